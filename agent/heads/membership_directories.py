@@ -73,6 +73,11 @@ class Membership(Struct, frozen=True, omit_defaults=True):
     leaving: bool = False
     """In `next`: this head leaves its cluster, and will use this directory."""
 
+    @property
+    def is_complete(self) -> bool:
+        """True if the join or leave that prepares this directory has nothing left to do."""
+        return self.join is None and not self.leaving
+
 
 def _raises_unavailable(work: Callable[P, T]) -> Callable[P, T]:
     @wraps(work)
@@ -106,6 +111,12 @@ class MembershipDirectory:
         """Replace `membership.json`."""
         durable_files.write_atomically(self.path / "membership.json", msgspec.json.encode(membership))
 
+    @_raises_unavailable
+    def remove_member_data(self) -> None:
+        """Remove the data of former etcd members. Each one occupies more than 60 MiB."""
+        for path in self.path.glob("etcd/*"):
+            shutil.rmtree(path)
+
 
 class MembershipDirectories:
     """The membership directories of this head, and the links to them."""
@@ -115,9 +126,14 @@ class MembershipDirectories:
 
     @_raises_unavailable
     def current(self) -> MembershipDirectory:
-        """Return the directory in use. At the first start, create it, and move the records of version 0.1 there."""
+        """Return the directory to use after a start. Finishes a change that lacks only its `switch`.
+
+        The first start creates the directory, and moves the records of version 0.1 there.
+        """
         if self.is_first_start:
             self._replace_link(CURRENT, self.create(Membership()))
+        if (pending := self.pending()) is not None and pending.read().is_complete:
+            self.switch(pending)
         current = self._read_link(CURRENT)
         if not current.records_path.exists():
             for suffix in ("-wal", "-shm", ""):  # The database itself comes last, so an interrupted move is repeated.
@@ -160,8 +176,8 @@ class MembershipDirectories:
     def switch(self, directory: MembershipDirectory) -> None:
         """Use this directory from the next start of the agent on."""
         self._replace_link(FORMER, self._read_link(CURRENT))
-        self._replace_link(CURRENT, directory)
-        (self._state / NEXT).unlink(missing_ok=True)
+        self._replace_link(NEXT, directory)
+        (self._state / NEXT).replace(self._state / CURRENT)
         durable_files.fsync_path(self._state)
 
     @_raises_unavailable

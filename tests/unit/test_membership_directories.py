@@ -74,8 +74,7 @@ def test_after_a_crash_the_old_or_the_new_membership_is_in_use(tmp_path: Path, c
         MembershipDirectories(state).current()
         is_cut = crasher.is_cut(lambda state=state: change(state), step)  # type: ignore[misc]
         found.append(engine(state))
-        following = MembershipDirectories(state).pending()
-        assert following is None or following.read() == Membership(ETCD)
+        assert MembershipDirectories(state).pending() is None, "the agent would continue it as a leave"
         change(state)
         assert engine(state) == ETCD
         assert len(list((state / "memberships").iterdir())) == 2, "the one in use and the one before"
