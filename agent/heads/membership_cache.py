@@ -41,6 +41,7 @@ class MembershipCache:
         """The record that this head should have. None while it has no certificate."""
         self.is_leaving = False
         """Whether this head deletes its own record, which is then no error."""
+        self._written_head: Head | None = None
         self._shared = shared
         self._store = store
         self._clock = clock
@@ -122,11 +123,11 @@ class MembershipCache:
             self.changed.set()
 
     def _must_write_own_record(self, own: Head, members: ClusterMembers) -> bool:
-        """Return whether the record is missing, or lacks this head's CA. Without the CA no head trusts this one."""
+        """Return whether the record is missing, is out of date, or lacks the CA by which heads trust this one."""
         record = members.heads.get(self.self_uid)
         if record is None:
             return not self._shared
-        return (own.ca_pem or "") not in (record.ca_pem or "")
+        return own != self._written_head or (own.ca_pem or "") not in (record.ca_pem or "")
 
     async def _ensure_cluster_id(self) -> str:
         """Return the cluster's id. At the first start of a head, create it. Raises Unavailable."""
@@ -169,6 +170,7 @@ class MembershipCache:
     async def _write_own_record(self, head: Head) -> None:
         if await retry_on_stale_revision(lambda: self._update_own_record(head)):
             await self.load()
+        self._written_head = head
 
     async def _update_own_record(self, head: Head) -> bool:
         """Write this head's own fields. Returns whether the record changed."""
