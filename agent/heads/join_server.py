@@ -68,8 +68,8 @@ class JoinServer:
     async def add_head(self, request: JoinRequest, claims: Claims | None) -> JoinResponse:
         """Add a head. The same request again changes nothing. `claims` are None for a local caller.
 
-        Raises Conflict (`version`, `clock`, `uid-taken`, `full`, `unreachable`), Forbidden (`token-used`), InvalidValue
-        and Unavailable.
+        Raises Conflict (`version`, `clock`, `uid-taken`, `url-taken`, `full`, `unreachable`), Forbidden (`token-used`),
+        InvalidValue and Unavailable.
         """
         cluster = self.describe_cluster()
         check_protocol(request.protocol, request.version, __version__)
@@ -118,7 +118,15 @@ class JoinServer:
                 "cw-headctl token --join",
                 code="token-used",
             )
-        if len(await self._store.list_records(Kind.HEAD)) >= MAX_HEADS:
+        heads = await self._store.list_records(Kind.HEAD)
+        for head in heads:
+            if head.body.get("url") == request.url and not head.body.get("evicted"):
+                raise Conflict(
+                    f"head {head.uid} already has the URL {request.url}. If the joining head replaces that head, "
+                    f"remove that head first. Run on a head of the cluster: cw-headctl heads evict {head.uid}",
+                    code="url-taken",
+                )
+        if len(heads) >= MAX_HEADS:
             raise Conflict(f"the cluster already has {MAX_HEADS} heads, which is the maximum", code="full")
         body = {**fields, "version": request.version[:100], "joined": rfc3339(self._clock.now())}
         if request.witness:
