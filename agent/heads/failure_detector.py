@@ -67,8 +67,8 @@ class FailureDetector:
 
     @property
     def tick_interval(self) -> float:
-        """Seconds between two ticks."""
-        return self._live.config.heartbeat.interval / TICKS_PER_INTERVAL
+        """Seconds between two ticks. A single head has nothing to detect, and wakes up less often."""
+        return self._live.config.heartbeat.interval / (TICKS_PER_INTERVAL if self.peers else 1)
 
     def on_change(self, callback: StateCallback) -> None:
         """Call `callback` after each change of a head's state."""
