@@ -81,6 +81,15 @@ class Head(Struct, frozen=True, omit_defaults=True):
     """The end of its maintenance, RFC 3339 UTC."""
 
 
+def wanted_voters(heads: int) -> int:
+    """Return how many of this number of heads vote in etcd.
+
+    Two heads have two votes, so that after a cut at most one side can write. Otherwise the number is odd: one vote more
+    tolerates no more failures. More than five votes would slow down every write.
+    """
+    return 3 if heads == 4 else min(heads, 5)
+
+
 class Service(Struct, frozen=True):
     """One row of GET /head/services. `since` is RFC 3339 UTC, `pid` is null if no process runs."""
 

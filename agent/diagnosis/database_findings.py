@@ -8,11 +8,9 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from agent.diagnosis.finding import Finding, Level, failed, format_duration, ok, warning
-from agent.model import format_bytes
+from agent.model import format_bytes, wanted_voters
 from agent.ports import EtcdMemberStatus
 
-MAX_VOTERS = 5
-"""The most voting members (see `agent.adapters.etcd.check_members`)."""
 MAX_COPY_AGE = 3600.0
 """Seconds. The agent updates its copy of etcd's records every 10 s, or every few minutes if the database is large."""
 _MEMBERS = "database members"
@@ -82,15 +80,15 @@ def check_members(
     elif len(voters) == 2 and not unhealthy and {*heads, *_head_uids(members)} - _head_uids(voters):
         finding = replace(finding, todo="wait a minute: another head is joining")
     found = [finding]
+    needs_voter = len(voters) < wanted_voters(len(heads))
     for member in members:
-        if not member.is_voter:
-            detail = "its member has no vote yet: it is catching up" + (
-                "" if member.healthy else ", and does not answer"
-            )
-            todo = f"wait a minute; if this does not change, see {_ETCD_JOURNAL}"
-            found.append(warning(_MEMBERS, _head_name(member.head_uid, self_uid), detail, todo))
+        if member.is_voter or (member.healthy and not needs_voter):  # A surplus head has a copy without a vote.
+            continue
+        detail = "its member has no vote" + (" yet: it is catching up" if member.healthy else ", and does not answer")
+        todo = "wait a minute; if this does not change, run `cw-headctl doctor` there"
+        found.append(warning(_MEMBERS, _head_name(member.head_uid, self_uid), detail, todo))
     without_member = sorted(set(heads) - _head_uids(members))
-    if len(voters) < MAX_VOTERS and without_member and len(voters) == len(members):
+    if needs_voter and without_member and len(voters) == len(members):
         names = ", ".join(_head_name(uid, self_uid) for uid in without_member)
         todo = f"wait a minute: the agents add the member; if this does not change, see {_AGENT_JOURNAL} there"
         found.append(warning(_MEMBERS, names, "it has no member of the database yet", todo))

@@ -6,17 +6,8 @@ from collections.abc import Collection, Mapping, Sequence
 from enum import StrEnum
 from typing import NamedTuple
 
-from agent.model import Head
+from agent.model import Head, wanted_voters
 from agent.ports import EtcdMemberStatus
-
-MAX_VOTERS = 5
-"""More would slow down every write and tolerate no likely failure."""
-_VOTERS_BY_HEADS = {1: 1, 2: 2, 3: 3, 4: 3}
-"""Voters by number of heads; `MAX_VOTERS` from five heads on.
-
-Two heads have two votes, so that after a cut at most one side can write. Otherwise the number is odd: one vote more
-tolerates no more failures. When a fifth head goes, the other four keep their votes, because this does no harm.
-"""
 
 
 class MemberAction(StrEnum):
@@ -46,20 +37,27 @@ def next_member_change(
     down: Collection[str],
     *,
     connected: bool,
+    stalled: EtcdMemberStatus | None = None,
 ) -> MemberChange | None:
     """Decide the next change, or None. One at a time, because etcd refuses others for seconds after a change.
 
     `heads` are all records, those of evicted heads too. A head has a `peer_url` as long as it offers to hold the
     database. `up` and `down` are uids. `connected`: all members accept the certificates of all others.
+
+    `stalled` is the latest learner that did not start in time. etcd allows only one learner, so the next head in the
+    order of the uids gets its place.
     """
     willing = {uid for uid, head in heads.items() if head.peer_url and not head.evicted}
     voters = [member for member in members if member.is_voter]
     good = [member for member in voters if member.head_uid in willing]
     staying = good or [member for member in voters if member.is_leader]  # If all heads leave, the leader is the last.
     learner = next((member for member in members if not member.is_voter), None)
-    if learner is not None and (learner.head_uid not in willing or learner.head_uid in down):
+    owners = {member.head_uid for member in members}
+    last_tried = stalled.head_uid if stalled else ""
+    candidates = sorted(willing & set(up) - owners, key=lambda uid: (uid <= last_tried, uid))
+    if learner is not None and (learner.head_uid not in willing - set(down) or (learner == stalled and candidates)):
         return MemberChange(MemberAction.REMOVE, learner.head_uid, learner.id)
-    if learner is not None and connected and len(good) < _VOTERS_BY_HEADS.get(len(willing), MAX_VOTERS):
+    if learner is not None and learner.started and connected and len(good) < wanted_voters(len(willing)):
         return MemberChange(MemberAction.PROMOTE, learner.head_uid, learner.id)
     # Those that are down go first: without the others there may be no quorum to remove them.
     for voter in sorted(voters, key=lambda voter: voter.head_uid not in down):
@@ -71,11 +69,9 @@ def next_member_change(
     for member in members:
         if member.head_uid in willing and member.peer_url != heads[member.head_uid].peer_url:
             return MemberChange(MemberAction.CHANGE_URL, member.head_uid, member.id)
-    owners = {member.head_uid for member in members}
     for uid, head in heads.items():
         if head.evicted and uid not in owners:
             return MemberChange(MemberAction.DELETE_RECORD, uid)
-    candidates = sorted(willing & set(up) - owners)
     return MemberChange(MemberAction.ADD, candidates[0]) if candidates and learner is None else None
 
 

@@ -32,3 +32,9 @@ def test_two_members_need_a_third_head_unless_one_is_joining() -> None:
     for members in (two, [*two, member("c", voter=False)]):
         finding, _ = check_members(members, ("a", "b", "c"), "a")
         assert finding.todo == "wait a minute: another head is joining"
+
+
+def test_the_fourth_head_needs_no_vote_but_the_fifth_does() -> None:
+    members = [member("a"), member("b"), member("c"), member("d", voter=False)]
+    assert [finding.level for finding in check_members(members, HEADS[:4], "a")] == [Level.OK]
+    assert [finding.level for finding in check_members(members, HEADS, "a")] == [Level.OK, Level.WARNING]

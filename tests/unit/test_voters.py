@@ -234,3 +234,22 @@ def test_a_voter_is_removable_if_the_others_have_a_quorum(health: tuple[bool | N
 def test_the_refusal_says_what_the_quorum_needs(members: list[EtcdMemberStatus], head: str, words: str | None) -> None:
     found = removal_refusal(members, head)
     assert found is None if words is None else words in str(found)
+
+
+def test_a_learner_that_does_not_start_gives_its_place_to_the_next_head() -> None:
+    stalled = replace(_learner(B), started=False)
+
+    def change(uids: str, *learner: EtcdMemberStatus) -> tuple[MemberAction, str] | None:
+        found = next_member_change(_heads(*uids), [*_voters(A), *learner], uids, "", connected=True, stalled=stalled)
+        return found[:2] if found else None
+
+    assert change("ab", stalled) is None
+    assert change("abc", stalled) == (MemberAction.REMOVE, B)
+    assert change("abc") == (MemberAction.ADD, C)
+    assert change("abc", _learner(B)) == (MemberAction.PROMOTE, B)
+
+
+def test_a_learner_that_does_not_start_delays_no_eviction() -> None:
+    members = [*_voters(A, B, C), replace(_learner(D), started=False)]
+    change = next_member_change(_heads(A, B, D, c=True), members, "abd", "", connected=True)
+    assert change == MemberChange(MemberAction.REMOVE, C, ord(C))

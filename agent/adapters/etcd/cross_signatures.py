@@ -42,7 +42,7 @@ class CrossSignatures:
         return set(self._received or ())
 
     async def exchange(self, heads: Mapping[str, Head]) -> bool:
-        """Get the missing signatures, and write the files for etcd. Returns whether a signature was revoked."""
+        """Get the missing signatures, and write the files for etcd. Returns whether etcd needs a restart."""
         if self._received is None:
             self._received = await run_in_thread(self._read)
         others = {uid: head for uid, head in heads.items() if uid != self._self_uid and head.ca_pem and head.url}

@@ -13,6 +13,7 @@ from typing import TypeVar
 
 from agent import durable_files
 from agent.adapters.etcd.etcd_settings import DATA_LINK, DATABASE_FILE, NEW_MEMBER_FILE, SETTINGS_FILE
+from agent.adapters.tls.peer_tls_files import RESTART_FILE
 from agent.errors import DependencyFailed, Forbidden, NotFound, TimedOut, Unavailable
 from agent.ports import JobType, UnitManager
 from agent.system_files import ETCD_UNIT
@@ -124,6 +125,8 @@ class EtcdUnit:
             raise Unavailable(f"{failure}: {err.reason}: {look}") from err
         if result != "done":
             raise Unavailable(f"{failure}: systemd says {result}: {look}")
+        if verb is JobType.STOP:
+            await run_in_thread(lambda: self._settings_file.with_name(RESTART_FILE).unlink(missing_ok=True))
 
 
 def _read_text(path: Path) -> str | None:

@@ -21,12 +21,16 @@ from agent.heads.head_status import ClusterView, HeadState
 from agent.heads.membership_cache import MembershipCache
 from agent.heads.voters import MemberAction, MemberChange, next_member_change
 from agent.model import Head, Kind
-from agent.ports import Delete, EtcdMemberStatus, RecordStore
+from agent.ports import Clock, Delete, EtcdMemberStatus, RecordStore
 
 log = structlog.get_logger()
 
 RESTART_TIMEOUT, POLL_INTERVAL = 5.0, 0.5
 """Seconds that `settled_members` waits for a member that restarts, and between two looks."""
+START_TIMEOUT = 60.0
+"""Seconds after which a new member that has not started gives its place to another head."""
+RESTART_SPACING = 5.0
+"""Seconds between the restarts of two members after an eviction."""
 
 
 class MemberChanger:
@@ -41,6 +45,7 @@ class MemberChanger:
         registry: MembershipCache,
         store: RecordStore,
         cluster_view: Callable[[], ClusterView],
+        clock: Clock,
     ) -> None:
         self.listed: Sequence[ListedMember] = ()
         """The members that the last pass saw."""
@@ -52,6 +57,9 @@ class MemberChanger:
         self._registry = registry
         self._store = store
         self._cluster_view = cluster_view
+        self._clock = clock
+        self._starting_since: dict[EtcdMemberStatus, float] = {}
+        self._stalled: EtcdMemberStatus | None = None
         client.member_url = self._member_url
 
     async def members(self) -> Sequence[EtcdMemberStatus]:
@@ -97,7 +105,8 @@ class MemberChanger:
         members = [replace(self._describe(one, None), is_leader=one.id == status.leader) for one in listed]
         heads = self._all_heads()
         up, down = self._heads_in_state(HeadState.UP), self._heads_in_state(HeadState.DOWN)
-        change = next_member_change(heads, members, up, down, connected=True)
+        self._update_stalled(members)
+        change = next_member_change(heads, members, up, down, connected=True, stalled=self._stalled)
         if change is not None and change.action == MemberAction.PROMOTE:
             owners = {member.head_uid for member in members} & set(self._registry.members.heads)
             if not await self._signatures.are_complete(owners, heads):
@@ -129,6 +138,28 @@ class MemberChanger:
                         await self._store.commit(Delete(Kind.HEAD, change.head, record.revision))
         except AgentError as err:
             log.debug("Database members do not change yet", reason=err.reason)
+
+    async def prepare_restart(self, member_id: int, since: float) -> bool:
+        """Return whether this head's member may restart now. All members must restart since that monotonic second.
+
+        They restart one after the other, so the others keep the quorum. The leader is last, and first hands over.
+        """
+        voters = [member for member in await self.members() if member.is_voter]
+        voters.sort(key=lambda member: (member.is_leader, member.id))
+        position = next((number for number, member in enumerate(voters) if member.id == member_id), 0)
+        if self._clock.monotonic() - since < position * RESTART_SPACING or not all(m.healthy for m in voters):
+            return False
+        if position and voters[position].is_leader:
+            await self._client.move_leader(self._client_url() or "", voters[0].id)
+            return False
+        return True
+
+    def _update_stalled(self, members: Sequence[EtcdMemberStatus]) -> None:
+        now = self._clock.monotonic()
+        self._starting_since = {one: self._starting_since.get(one, now) for one in members if not one.started}
+        for member, since in self._starting_since.items():
+            if now - since > START_TIMEOUT:
+                self._stalled = member
 
     def _all_heads(self) -> dict[str, Head]:
         return {**self._registry.members.heads, **self._registry.members.evicted}

@@ -46,8 +46,6 @@ QUICK_PASS_INTERVAL = 0.5
 """Seconds between two passes while a change is in progress."""
 MAX_QUICK_PASSES = 20
 """The loop's own interval applies after so many quick passes without a change."""
-RESTART_SPACING = 5.0
-"""Seconds between the restarts of two members after an eviction."""
 REPLACE_AFTER = 60.0
 """Seconds after which a member that does not answer is replaced, if the others have a quorum."""
 SHUTDOWN_TIMEOUT = 12.0
@@ -102,7 +100,7 @@ class MemberSupervisor:
         """When a signature was revoked. None once this head's member has restarted."""
         self._next_version_check = 0.0
         self.cluster = MemberChanger(
-            self._uid, client, lambda: self._client_url, self._signatures, registry, store, cluster_view
+            self._uid, client, lambda: self._client_url, self._signatures, registry, store, cluster_view, clock
         )
         registry.on_change(lambda _members: self._on_heads_changed())
 
@@ -179,8 +177,8 @@ class MemberSupervisor:
     async def reconcile(self) -> None:
         """Run one pass. Raises Unavailable."""
         heads = self._registry.members.heads
-        if await self._signatures.exchange(heads):
-            self._revoked_at = self._clock.monotonic()
+        needs_restart = await self._signatures.exchange(heads)
+        self._revoked_at = (self._revoked_at or self._clock.monotonic()) if needs_restart else None
         self._update_endpoints()
         listed = await self._read_members()
         have_members_changed, self.cluster.listed = listed != self.cluster.listed, listed
@@ -194,7 +192,7 @@ class MemberSupervisor:
             self._quick_passes_left = MAX_QUICK_PASSES
         if change is not None:
             await self.cluster.apply(change)
-        is_waiting = change is not None or own is None or not own.name or own.learner
+        is_waiting = change is not None or own is None or any(member.learner for member in listed)
         if is_waiting and self._quick_passes_left:
             self._quick_passes_left -= 1
             asyncio.get_running_loop().call_later(QUICK_PASS_INTERVAL, self.wake_event.set)
@@ -292,7 +290,10 @@ class MemberSupervisor:
 
     async def _start_new_member(self, listed: Sequence[ListedMember], own: ListedMember) -> None:
         name = f"{own.id:x}"
-        await self._save_member_name(name)
+        if name != self._membership.member:
+            await self._unit.stop()
+            await asyncio.to_thread(self._directory.remove_member_data)
+            await self._save_member_name(name)
         peers = {member.name or f"{member.id:x}": member.peer_urls[0] for member in listed if member is not own}
         await self._unit.run(render_settings(self._local_member(), name, peers), fresh=True)
         try:
@@ -333,20 +334,10 @@ class MemberSupervisor:
         )
 
     async def _drop_connections(self, status: StatusResponse, since: float) -> None:
-        """Restart this head's member after an eviction, because etcd checks certificates only at the handshake.
-
-        The members restart one after the other, the leader last, so the others keep the quorum.
-        """
-        members = sorted(await self.cluster.members(), key=lambda member: (member.is_leader, member.id))
-        position = [member.id for member in members].index(status.header.member_id)
-        if self._clock.monotonic() - since < position * RESTART_SPACING or not all(m.healthy for m in members):
-            return
-        if members[position].is_leader and position:
-            await self._client.move_leader(self._client_url or "", members[0].id)
-            return
-        log.info("Database member restarted, to end the connections of an evicted head")
-        self._revoked_at = None
-        await self._unit.restart()
+        """Restart this head's member after an eviction, because etcd checks certificates only at the handshake."""
+        if await self.cluster.prepare_restart(status.header.member_id, since):
+            log.info("Database member restarted, to end the connections of an evicted head")
+            await self._unit.restart()
 
     async def _save_etcd_version(self) -> None:
         """Save the cluster's version, for `EtcdUnit.version_problem`."""

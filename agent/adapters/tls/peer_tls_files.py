@@ -6,6 +6,7 @@ certificate followed by these signatures. An eviction revokes the signature of t
 
 from __future__ import annotations
 
+import contextlib
 import hashlib
 from collections.abc import Mapping
 from pathlib import Path
@@ -24,6 +25,8 @@ CA_KEY_FILE, CA_FILE, HEAD_CERTIFICATE_FILE = "ca.key", "ca.pem", "head.pem"
 key."""
 PEER_CERTIFICATE_FILE, CRL_FILE = "peer.pem", "peer.crl"
 """This head's certificate with the signatures by other heads, and the list of signatures that this head has revoked."""
+RESTART_FILE = "etcd.needs-restart"
+"""Exists from a revocation until etcd stops, because etcd keeps connections that were opened before."""
 _SIGNATURES_DIRECTORY = "issued"
 
 
@@ -34,7 +37,6 @@ class PeerTlsFiles:
         self._state_directory = state
         self._written_content: tuple[object, ...] = ()
         """The arguments of the last `write`."""
-        self._revoked: list[Path] | None = None
 
     def sign(self, uid: str, ca_pem: str) -> str:
         """Sign another head's CA. Returns PEM, and for the same CA always the same signature."""
@@ -58,25 +60,30 @@ class PeerTlsFiles:
         )
 
     def write(self, received: Mapping[str, str], heads: Mapping[str, str]) -> bool:
-        """Write the files for etcd. Returns whether a signature was revoked since the last call.
+        """Write the files for etcd. Returns whether a signature was revoked since etcd last stopped.
 
         `received`: the signatures of this head's CA, by the uid of the signer. `heads`: the CAs of the other heads.
         """
         head = (self._state_directory / HEAD_CERTIFICATE_FILE).read_text("ascii")
         state = (head, dict(received), dict(heads))
-        if state == self._written_content:
-            return False
+        if state != self._written_content:
+            self._write_crl(heads)
+            chain = head[head.index("-----BEGIN CERTIFICATE") :] + "".join(received.values())
+            durable_files.write_atomically(self._state_directory / PEER_CERTIFICATE_FILE, chain.encode())
+            self._written_content = state
+        return (self._state_directory / RESTART_FILE).exists()
+
+    def _write_crl(self, heads: Mapping[str, str]) -> None:
+        """Revoke the signatures of all CAs but these."""
         trusted = {self._signature_path(uid, ca_pem) for uid, ca_pem in heads.items()}
-        revoked = sorted(set((self._state_directory / _SIGNATURES_DIRECTORY).glob("*.pem")) - trusted)
-        crl = make_crl(self._load_ca(), [x509.load_pem_x509_certificate(path.read_bytes()) for path in revoked])
-        durable_files.write_atomically(self._state_directory / CRL_FILE, crl.public_bytes(Encoding.DER))
-        certificate = head[head.index("-----BEGIN CERTIFICATE") :]
-        durable_files.write_atomically(
-            self._state_directory / PEER_CERTIFICATE_FILE, (certificate + "".join(received.values())).encode()
-        )
-        former = revoked if self._revoked is None else self._revoked
-        self._written_content, self._revoked = state, revoked
-        return not set(revoked) <= set(former)
+        paths = sorted(set((self._state_directory / _SIGNATURES_DIRECTORY).glob("*.pem")) - trusted)
+        revoked = [x509.load_pem_x509_certificate(path.read_bytes()) for path in paths]
+        file, former = self._state_directory / CRL_FILE, set[int]()
+        with contextlib.suppress(FileNotFoundError, ValueError):
+            former = {entry.serial_number for entry in x509.load_der_x509_crl(file.read_bytes())}
+        if any(signature.serial_number not in former for signature in revoked):
+            durable_files.write_atomically(self._state_directory / RESTART_FILE, b"")
+        durable_files.write_atomically(file, make_crl(self._load_ca(), revoked).public_bytes(Encoding.DER))
 
     def _load_ca(self) -> CertificateAndKey:
         pair = read_key_file(self._state_directory / CA_KEY_FILE)
