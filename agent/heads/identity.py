@@ -13,6 +13,7 @@ INTERNAL_DOMAIN = "heads.internal"
 
 Other clients get the site's certificate if there is one.
 """
+_MAX_HISTORY = 4
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,18 +39,29 @@ class HeadIdentity:
     """When the certificate expires."""
 
 
-def main_address_first(
-    addresses: Sequence[str], network: Sequence[str] | None, former: Sequence[str]
-) -> tuple[str, ...]:
-    """Return this head's addresses. The first one is the address that other heads use.
+def select_address(
+    addresses: Sequence[str], network: Sequence[str] | None, history: Sequence[str]
+) -> tuple[str | None, list[str]]:
+    """Return the address that other heads use, and the new history: the selected addresses, the oldest first.
 
-    That address stays the same as long as the machine has it. `network` has the allowed addresses (None: all), and
-    `former` the previous result.
+    `addresses` are those of the machine, and `network` has the allowed ones (None: all). A head keeps its address as
+    long as the machine has it, and returns to it: after a boot, another interface may come up first. A new address is
+    the one that is most like the former address, because a head rarely moves to another network.
     """
     usable = [address for address in addresses if network is None or address in network]
-    main = former[0] if former and former[0] in usable else next(iter(usable), None)
-    rest = [address for address in addresses if address != main]
-    return tuple(rest) if main is None else (main, *rest)
+    if not usable:
+        return None, list(history)
+    former = [address for address in history if address in usable or address not in addresses]
+    for position, address in enumerate(former):
+        if address in usable:
+            return address, former[: position + 1]
+    selected = min(usable, key=lambda address: _distance(address, former[-1])) if former else usable[0]
+    return selected, [*former, selected][-_MAX_HISTORY:]
+
+
+def _distance(address: str, other: str) -> int:
+    """Return the number of bits after the common prefix of two addresses."""
+    return (int(ipaddress.ip_address(address)) ^ int(ipaddress.ip_address(other))).bit_length()
 
 
 def agent_url(listen: Sequence[str], addresses: Sequence[str]) -> str | None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from agent.heads.identity import agent_url, main_address_first
+from agent.heads.identity import agent_url, select_address
 
 BOTH = ("192.0.2.1", "198.51.100.1", "2001:db8::1")
 
@@ -29,26 +29,23 @@ def test_the_url_is_the_first_that_others_can_use(
     assert agent_url(listen, addresses) == url
 
 
+BMC, OLD, NEW = "192.168.5.2", "10.1.0.1", "10.1.0.9"
+
+
 @pytest.mark.parametrize(
-    ("addresses", "network", "former", "expected"),
+    ("addresses", "network", "history", "expected"),
     [
-        (["10.0.0.1", "10.1.0.1"], None, [], ("10.0.0.1", "10.1.0.1")),
-        (["10.0.0.1", "10.1.0.1"], None, ["10.1.0.1"], ("10.1.0.1", "10.0.0.1")),
-        (["10.0.0.1", "10.1.0.1"], None, ["10.9.0.1", "10.1.0.1"], ("10.0.0.1", "10.1.0.1")),
-        (["10.0.0.1", "10.1.0.1"], ["10.1.0.1"], ["10.0.0.1"], ("10.1.0.1", "10.0.0.1")),
-        (["10.0.0.1"], [], ["10.0.0.1"], ("10.0.0.1",)),
-        ([], None, ["10.0.0.1"], ()),
-    ],
-    ids=[
-        "the first at the first start",
-        "the former one stays",
-        "the machine does not have the former one any more",
-        "the configured network counts more than the former one",
-        "none in the configured network",
-        "no address",
+        pytest.param([OLD, BMC], None, [], (OLD, [OLD]), id="the first one at the first start"),
+        pytest.param([BMC, OLD], None, [OLD], (OLD, [OLD]), id="the former one stays"),
+        pytest.param([BMC], None, [OLD], (BMC, [OLD, BMC]), id="another interface comes up first"),
+        pytest.param([BMC, OLD], None, [OLD, BMC], (OLD, [OLD]), id="the former one returns"),
+        pytest.param([BMC, NEW], None, [OLD], (NEW, [OLD, NEW]), id="a new one in the same network"),
+        pytest.param([BMC, OLD], [OLD], [BMC], (OLD, [OLD]), id="the configured network counts more"),
+        pytest.param([BMC], [], [OLD], (None, [OLD]), id="none in the configured network"),
+        pytest.param([], None, [OLD], (None, [OLD]), id="no address"),
     ],
 )
-def test_a_head_keeps_its_main_address_as_long_as_it_has_it(
-    addresses: list[str], network: list[str] | None, former: list[str], expected: tuple[str, ...]
+def test_a_head_keeps_its_address(
+    addresses: list[str], network: list[str] | None, history: list[str], expected: tuple[str | None, list[str]]
 ) -> None:
-    assert main_address_first(addresses, network, former) == expected
+    assert select_address(addresses, network, history) == expected

@@ -5,19 +5,19 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable
 
+from agent.adapters.addresses import reachable_addresses
 from agent.adapters.tls.identity_files import IdentityFiles
 from agent.heads.identity import HeadIdentity
-from agent.loops import Loop, Loops, run_periodically
+from agent.loops import Loop, Loops, run_periodically, seconds_until_next
 from agent.ports import Clock
 
 CHECK_INTERVAL = 60.0
-"""Seconds between two checks. A check takes a millisecond.
+"""Seconds between two checks. A check takes a millisecond."""
+ADDRESS_INTERVAL = 3.0
+"""Seconds between two reads of this head's addresses. The sandbox has no netlink socket, which would report changes.
 
-The agent gets no event when an address changes. Until its certificate names the new address, other heads refuse this
-head's etcd there.
+Until the certificate names a new address, other heads refuse this head's etcd there.
 """
-NO_ADDRESS_INTERVAL = 2.0
-"""The interval while this head has no address. After a boot it may get one late."""
 
 
 class CertificateRenewer:
@@ -37,11 +37,21 @@ class CertificateRenewer:
         self._clock = clock
         self._on_change = on_change
         self._lock = asyncio.Lock()
+        self._addresses_changed = asyncio.Event()
         self._loop: Loop = loops.add("certificate", CHECK_INTERVAL)
 
     async def run(self) -> None:
         """Check for ever."""
-        await run_periodically(self._loop, self.check)
+        await run_periodically(self._loop, self.check, wake=self._addresses_changed)
+
+    async def watch_addresses(self) -> None:
+        """Start a check whenever this head's addresses change."""
+        known = set(self.identity.addresses)
+        while True:
+            await asyncio.sleep(seconds_until_next(self._clock.now().timestamp(), ADDRESS_INTERVAL))
+            if (present := set(reachable_addresses())) != known:
+                known = present
+                self._addresses_changed.set()
 
     async def check(self) -> None:
         """Issue a new certificate if necessary. Raises Unavailable if the files cannot be read or written."""
@@ -51,4 +61,3 @@ class CertificateRenewer:
                 identity = self.identity
                 await self._on_change(identity)
                 self._notified_identity = identity
-        self._loop.set_interval(CHECK_INTERVAL if self.identity.address else NO_ADDRESS_INTERVAL)

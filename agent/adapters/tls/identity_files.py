@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import contextlib
+import ipaddress
 from collections.abc import Callable
 from dataclasses import dataclass
 from datetime import datetime, timedelta
@@ -17,13 +19,14 @@ from agent.adapters.tls.peer_certificate import alternative_names, can_issue, fi
 from agent.adapters.tls.peer_tls_files import CA_FILE, CA_KEY_FILE, HEAD_CERTIFICATE_FILE
 from agent.durable_files import write_atomically
 from agent.errors import Unavailable
-from agent.heads.identity import INTERNAL_DOMAIN, HeadIdentity, agent_url, main_address_first
+from agent.heads.identity import INTERNAL_DOMAIN, HeadIdentity, agent_url, select_address
 from agent.heads.peer_authentication import HEAD_URN
 
 log = structlog.get_logger()
 
 RENEW_BEFORE = timedelta(days=30)
 """A certificate is renewed this long before it expires."""
+_ADDRESS_HISTORY_FILE = "addresses"
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,8 +61,8 @@ class IdentityFiles:
         Raises Unavailable if the files are damaged, belong to another head, or cannot be read or written. Blocks.
         """
         ca, head, reachable = self._load_or_make_ca(), read_key_file(self._head_file), self._head_addresses()
-        former = alternative_names(head.certificate).get_values_for_type(x509.IPAddress) if head else ()
-        addresses = main_address_first(reachable.addresses, reachable.allowed_addresses, tuple(map(str, former)))
+        main = self._select_address(reachable, head)
+        addresses = tuple(sorted(reachable.addresses, key=lambda address: address != main))
         subject = CertificateSubject(self._uid, (f"{self._uid}.{INTERNAL_DOMAIN}", *reachable.dns_names), addresses)
         if head is None:
             head = self._issue(ca, ec.generate_private_key(ec.SECP256R1()), subject, now, "there is none")
@@ -67,11 +70,6 @@ class IdentityFiles:
             self._check_owner(head.certificate)
             if reason := _reissue_reason(head.certificate, ca, subject, now):
                 head = self._issue(ca, head.key, subject, now, reason)
-        main = (
-            addresses[0]
-            if addresses and (reachable.allowed_addresses is None or addresses[0] in reachable.allowed_addresses)
-            else None
-        )
         return HeadIdentity(
             uid=self._uid,
             ca_pem=ca.certificate_pem,
@@ -83,6 +81,19 @@ class IdentityFiles:
             url=reachable.url or (agent_url(reachable.listen_addresses, (main,)) if main else None),
             expires_at=head.certificate.not_valid_after_utc,
         )
+
+    def _select_address(self, reachable: HeadAddresses, head: CertificateAndKey | None) -> str | None:
+        """Select the address for other heads. Without a saved history, the certificate has the former address."""
+        path, saved = self._directory / _ADDRESS_HISTORY_FILE, []
+        with contextlib.suppress(OSError, ValueError):
+            saved = [str(ipaddress.ip_address(word)) for word in path.read_text("ascii").split()]
+        named = alternative_names(head.certificate).get_values_for_type(x509.IPAddress) if head else []
+        former = saved or [str(address) for address in named[:1]]
+        address, history = select_address(reachable.addresses, reachable.allowed_addresses, former)
+        if history != saved:
+            with contextlib.suppress(Unavailable):  # A full disk must not cost a valid certificate.
+                write_atomically(path, "".join(f"{one}\n" for one in history).encode())
+        return address
 
     def _load_or_make_ca(self) -> CertificateAndKey:
         ca = read_key_file(self._directory / CA_KEY_FILE)
