@@ -35,6 +35,7 @@ from agent.api.routes import ROUTES
 from agent.app.certificate import find_addresses
 from agent.app.cluster_services import build_membership_services, open_cluster_services
 from agent.app.doctor_checks import DoctorChecks
+from agent.app.peer_checks import PeerChecks
 from agent.app.peer_status import PeerStatus
 from agent.config import LiveConfig, load
 from agent.database.backups import BackupManager
@@ -170,9 +171,7 @@ async def build_agent(
         database=database,
         members=lambda: registry.members,
         head_service=heads,
-        last_heartbeat=cluster.detector.last_heartbeat,
-        peers=peers,
-        peer_certificate_ends=peers.certificate_ends,
+        peer_checks=PeerChecks(live, clock, cluster),
         supervisor=supervisor,
         health_checker=health_checker,
         files=files,
@@ -239,7 +238,7 @@ async def build_agent(
     )
     background.repeat(loops.add("backups", BACKUP_INTERVAL), backups.create_daily, delay=FIRST_BACKUP_DELAY)
     if certificate.renewer is not None:
-        background.run_forever(certificate.renewer.run)
+        background.run_forever(certificate.renewer.run, certificate.renewer.watch_addresses)
     else:
         background.repeat(
             loops.add("certificate", DATABASE_INTERVAL), partial(certificate.restart_when_available, restart)

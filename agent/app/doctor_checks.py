@@ -7,8 +7,6 @@ import contextlib
 import os
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass
-from datetime import datetime
-from email.utils import parsedate_to_datetime
 from pathlib import Path
 
 from agent import __version__, system_files
@@ -18,20 +16,19 @@ from agent.adapters.ssh_keys import has_ssh_key_changed
 from agent.api.http_server import are_sockets_configured
 from agent.app.certificate import CertificateService
 from agent.app.database_manager import DatabaseManager
+from agent.app.peer_checks import PeerChecks
 from agent.config import CheckConfig, ConfigError, LiveConfig, changed_keys, load
 from agent.database.backups import BackupManager
 from agent.database.cluster_records import CLUSTER_RECORD_UID
 from agent.diagnosis import agent_findings, database_findings, file_findings, head_findings
 from agent.diagnosis.database_findings import DatabaseFacts
 from agent.diagnosis.doctor import DoctorCheck, DoctorCheckResult
-from agent.diagnosis.finding import Finding, Level, failed
-from agent.diagnosis.head_findings import HeadFacts
+from agent.diagnosis.finding import Finding, failed
 from agent.diagnosis.report import (
     BackupLine,
     CertificateLine,
     DatabaseLine,
     DatabaseMember,
-    HeadLine,
     MembersLine,
     ReportFields,
     ScanLine,
@@ -39,21 +36,18 @@ from agent.diagnosis.report import (
     StoreLine,
 )
 from agent.diagnosis.service_findings import HealthCheckFacts, ServiceFacts, check_health_checks, check_services
-from agent.errors import AgentError, Unavailable
+from agent.errors import Unavailable
 from agent.files.file_service import FileService
 from agent.heads.cluster_members import ClusterMembers
 from agent.heads.head_service import HeadService
-from agent.heads.head_status import HeadState, HeadStatus
-from agent.heads.heartbeat_message import PROTOCOL, HeartbeatMessage
+from agent.heads.head_status import HeadState
 from agent.loops import Loops
-from agent.model import Head, Kind, rfc3339
-from agent.ports import Clock, Dependency, PeerClient, Unit
+from agent.model import Kind, rfc3339
+from agent.ports import Clock, Dependency, Unit
 from agent.services.health_checker import HealthChecker
 from agent.services.supervisor import Supervisor
 from agent.services.unit_status import full_name, to_service
 
-PEER_TIMEOUT = 1.5
-"""Seconds. A whole check has 2 s."""
 _STORE_DISK_TODO = (
     "`cw-headctl files rm` moves unused files into the trash, `cw-headctl files empty-trash` deletes them for good"
 )
@@ -78,10 +72,7 @@ class DoctorChecks:
     database: DatabaseManager
     members: Callable[[], ClusterMembers]
     head_service: HeadService
-    last_heartbeat: Callable[[str], HeartbeatMessage | None]
-    peers: PeerClient
-    peer_certificate_ends: Callable[[], Mapping[str, datetime]]
-    """When the certificates expire that other heads have shown."""
+    peer_checks: PeerChecks
     supervisor: Supervisor
     health_checker: HealthChecker
     files: FileService
@@ -96,7 +87,8 @@ class DoctorChecks:
             *(DoctorCheck(dependency.name, self._dependency_check(dependency)) for dependency in self.dependencies),
             DoctorCheck("services", self._check_services),
             DoctorCheck("health checks", self._check_health),
-            DoctorCheck("heads", self._check_heads),
+            DoctorCheck("heads", self.peer_checks.check_heads),
+            DoctorCheck("cluster", self.peer_checks.check_split),
             DoctorCheck("database", self._check_database),
             DoctorCheck("database members", self._check_members),
             DoctorCheck("certificates", self._check_certificates),
@@ -171,83 +163,6 @@ class DoctorChecks:
             restart_may_help=state.last_result.restart_may_help,
             restart_error=self.supervisor.start_errors.get(unit.name),
         )
-
-    async def _check_heads(self) -> DoctorCheckResult:
-        heads, view = self.members().heads, self.head_service.cluster_view()
-        self_uid, timeout = self.live.config.head.uid, self.live.config.heartbeat.timeout
-        silent = (HeadState.DOWN, HeadState.MAINTENANCE)
-        asked = [
-            uid
-            for uid, head in heads.items()
-            if head.url and uid != self_uid and (uid not in view.statuses or view.statuses[uid].state not in silent)
-        ]
-        clock_offsets, errors = await self._query_heads(asked)
-        facts = [
-            self._head_facts(uid, head, view.statuses.get(uid, HeadStatus(HeadState.UNKNOWN)), errors.get(uid))
-            for uid, head in heads.items()
-        ]
-        lines = tuple(
-            HeadLine(
-                head.uid,
-                head.description,
-                head.state,
-                sum(age < timeout for age in head.heard_by.values()),
-                len(heads) - 1,
-                head.version,
-            )
-            for head in facts
-        )
-        fields = {"heads": lines, "standing": view.quorum_state, "verdict": view.source}
-        if self.head_service.problem:  # A removed head hears no other. The finding about the cluster has the reason.
-            return DoctorCheckResult([], fields)
-        certificates = [
-            head_findings.check_certificate(uid, expires, self.clock.now())
-            for uid, expires in self.peer_certificate_ends().items()
-            if uid in asked and uid not in errors  # Other certificates may have been renewed since.
-        ]
-        findings = [
-            *head_findings.check_head_states(self_uid, facts, view.quorum_state),
-            *head_findings.check_heartbeats(self_uid, facts, timeout, PROTOCOL),
-            *head_findings.check_versions(self_uid, facts, PROTOCOL),
-            *head_findings.check_clocks(self_uid, clock_offsets),
-            *(finding for finding in certificates if finding.level is not Level.OK),
-        ]
-        return DoctorCheckResult(findings, fields)
-
-    def _head_facts(self, uid: str, head: Head, status: HeadStatus, request_error: str | None) -> HeadFacts:
-        heartbeat, since = self.last_heartbeat(uid), status.since
-        return HeadFacts(
-            uid,
-            head.description,
-            status.state,
-            status.heard_by,
-            version=(heartbeat.version if heartbeat else None) or head.version,
-            protocol=heartbeat.protocol if heartbeat else None,
-            has_agent=bool(head.url),
-            request_error=request_error,
-            seconds_in_state=(self.clock.now() - datetime.fromisoformat(since)).total_seconds() if since else None,
-        )
-
-    async def _query_heads(self, uids: Sequence[str]) -> tuple[dict[str, float], dict[str, str]]:
-        """Send a request to each of these heads. Returns the offsets of their clocks in seconds, and the errors."""
-        clock_offsets: dict[str, float] = {}
-        errors: dict[str, str] = {}
-
-        async def query(uid: str) -> None:
-            sent = self.clock.now().timestamp()
-            try:
-                response = await self.peers.request(uid, "GET", "/healthz", timeout=PEER_TIMEOUT)
-            except AgentError as err:
-                errors[uid] = err.reason
-                return
-            received = self.clock.now().timestamp()
-            if (date := _parse_date_header(response.headers)) is not None:
-                clock_offsets[uid] = head_findings.clock_offset(date, sent, received)
-
-        async with asyncio.TaskGroup() as group:
-            for uid in uids:
-                group.create_task(query(uid))
-        return clock_offsets, errors
 
     async def _check_database(self) -> DoctorCheckResult:
         store = self.database.store
@@ -377,12 +292,3 @@ class DoctorChecks:
                 agent_findings.check_lost_lines(self.lost_log_lines()),
             ]
         )
-
-
-def _parse_date_header(headers: Mapping[str, str]) -> float | None:
-    """Return the Date header in seconds since 1970. None if it is missing or not valid."""
-    date = next((value for name, value in headers.items() if name.lower() == "date"), None)
-    try:
-        return parsedate_to_datetime(date).timestamp() if date else None
-    except ValueError:
-        return None

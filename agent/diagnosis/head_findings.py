@@ -68,6 +68,19 @@ def check_head_states(self_uid: str, heads: Sequence[HeadFacts], quorum_state: s
     return found or [ok("heads", "all heads", f"{count['up']} of {len(heads)} up{maintenance}")]
 
 
+def check_split(departed: Sequence[str], returned: Sequence[str]) -> list[Finding]:
+    """Report heads of this cluster that run in another one, and heads that still run in this head's former cluster."""
+    todo = (
+        "choose the side whose records count, and run `cw-headctl token --join` there. Run the printed command with "
+        "--force on each head of the other side"
+    )
+    effect = "so the records there and here can differ"
+    return [
+        *(failed("cluster", uid, f"it runs in another cluster, {effect}", todo) for uid in departed),
+        *(failed("cluster", uid, f"it runs in the former cluster of this head, {effect}", todo) for uid in returned),
+    ]
+
+
 def check_heartbeats(self_uid: str, heads: Sequence[HeadFacts], timeout: float, protocol: int) -> list[Finding]:
     """Find heads that are up but do not hear each other, or do not answer this head.
 

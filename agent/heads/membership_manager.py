@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable, Coroutine, Sequence
 from itertools import cycle
 from typing import Any, TypeVar
 from uuid import uuid4
@@ -32,6 +32,7 @@ from agent.heads.membership_directories import (
     MembershipDirectory,
 )
 from agent.heads.membership_results import JoinResult, LeaveResult, MigrationResult, RecoveryResult, Step, StepLog
+from agent.heads.split_clusters import standalone_cluster
 from agent.heads.voters import removal_refusal
 from agent.model import OBJECT_KINDS, Kind, Record, rfc3339
 from agent.ports import Clock, Delete, RecordStore
@@ -343,7 +344,7 @@ class MembershipManager:
         with self._backups.exclusive("go on alone"):
             backup, others = await self._backups.write(), self._other_heads()
             directory = await asyncio.to_thread(self._directories.create, Membership())
-            count = await self._copy_records(directory, uuid4().hex)
+            count = await self._copy_records(directory, uuid4().hex, lost=others)
             await asyncio.to_thread(self._directories.switch, directory)
         log.warning(
             "Database recovered: this head goes on alone, in a new cluster",
@@ -387,13 +388,9 @@ class MembershipManager:
     async def _count_objects(self) -> int:
         return sum([len(await self._store.list_records(kind)) for kind in OBJECT_KINDS])
 
-    async def _copy_records(self, directory: MembershipDirectory, cluster_id: str) -> int:
+    async def _copy_records(self, directory: MembershipDirectory, cluster_id: str, lost: Sequence[str] = ()) -> int:
         """Write the records that this head needs alone, for a new cluster. Returns their number."""
-        cluster = {
-            "id": cluster_id,
-            "made": rfc3339(self._clock.now()),
-            "former": self._membership.members.cluster,
-        }
+        cluster = standalone_cluster(cluster_id, self._membership.members, self._clock.now(), lost)
         records = select_standalone_records(await read_all_records(self._store), self._membership.self_uid, cluster)
         await self._database.create_sqlite(directory.records_path, records)
         return len(records)

@@ -1,0 +1,135 @@
+"""The doctor's checks that ask the other heads."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from datetime import datetime
+from email.utils import parsedate_to_datetime
+
+from agent.app.cluster_services import ClusterServices
+from agent.config import LiveConfig
+from agent.diagnosis import head_findings
+from agent.diagnosis.doctor import DoctorCheckResult
+from agent.diagnosis.finding import Level
+from agent.diagnosis.head_findings import HeadFacts
+from agent.diagnosis.report import (
+    HeadLine,
+)
+from agent.errors import AgentError
+from agent.heads.head_status import HeadState, HeadStatus
+from agent.heads.heartbeat_message import PROTOCOL
+from agent.heads.split_clusters import find_split_heads
+from agent.model import Head
+from agent.ports import Clock
+
+PEER_TIMEOUT = 1.5
+"""Seconds. A whole check has 2 s."""
+
+
+@dataclass(frozen=True, slots=True)
+class PeerChecks:
+    """One public method for each check."""
+
+    live: LiveConfig
+    clock: Clock
+    cluster: ClusterServices
+
+    async def check_split(self) -> DoctorCheckResult:
+        """Check whether the cluster has split after a recovery."""
+        cluster = self.cluster
+        if cluster.head_service.problem or cluster.database.store.problem:  # Other findings have the reason.
+            return DoctorCheckResult([], is_complete=False)
+        down = [head["uid"] for head in cluster.head_service.list_down()]
+        departed, returned = await find_split_heads(
+            cluster.database.store, cluster.introductions, cluster.membership_cache.members, down, self.clock.now()
+        )
+        return DoctorCheckResult(head_findings.check_split(departed, returned))
+
+    async def check_heads(self) -> DoctorCheckResult:
+        """Check the states, heartbeats, versions, clocks and certificates of the heads."""
+        heads, view = self.cluster.membership_cache.members.heads, self.cluster.head_service.cluster_view()
+        self_uid, timeout = self.live.config.head.uid, self.live.config.heartbeat.timeout
+        silent = (HeadState.DOWN, HeadState.MAINTENANCE)
+        asked = [
+            uid
+            for uid, head in heads.items()
+            if head.url and uid != self_uid and (uid not in view.statuses or view.statuses[uid].state not in silent)
+        ]
+        clock_offsets, errors = await self._query_heads(asked)
+        facts = [
+            self._head_facts(uid, head, view.statuses.get(uid, HeadStatus(HeadState.UNKNOWN)), errors.get(uid))
+            for uid, head in heads.items()
+        ]
+        lines = tuple(
+            HeadLine(
+                head.uid,
+                head.description,
+                head.state,
+                sum(age < timeout for age in head.heard_by.values()),
+                len(heads) - 1,
+                head.version,
+            )
+            for head in facts
+        )
+        fields = {"heads": lines, "standing": view.quorum_state, "verdict": view.source}
+        if self.cluster.head_service.problem:  # This head was removed. Another finding says so.
+            return DoctorCheckResult([], fields)
+        certificates = [
+            head_findings.check_certificate(uid, expires, self.clock.now())
+            for uid, expires in self.cluster.peers.certificate_ends().items()
+            if uid in asked and uid not in errors  # Other certificates may have been renewed since.
+        ]
+        findings = [
+            *head_findings.check_head_states(self_uid, facts, view.quorum_state),
+            *head_findings.check_heartbeats(self_uid, facts, timeout, PROTOCOL),
+            *head_findings.check_versions(self_uid, facts, PROTOCOL),
+            *head_findings.check_clocks(self_uid, clock_offsets),
+            *(finding for finding in certificates if finding.level is not Level.OK),
+        ]
+        return DoctorCheckResult(findings, fields)
+
+    def _head_facts(self, uid: str, head: Head, status: HeadStatus, request_error: str | None) -> HeadFacts:
+        heartbeat, since = self.cluster.detector.last_heartbeat(uid), status.since
+        return HeadFacts(
+            uid,
+            head.description,
+            status.state,
+            status.heard_by,
+            version=(heartbeat.version if heartbeat else None) or head.version,
+            protocol=heartbeat.protocol if heartbeat else None,
+            has_agent=bool(head.url),
+            request_error=request_error,
+            seconds_in_state=(self.clock.now() - datetime.fromisoformat(since)).total_seconds() if since else None,
+        )
+
+    async def _query_heads(self, uids: Sequence[str]) -> tuple[dict[str, float], dict[str, str]]:
+        """Send a request to each of these heads. Returns the offsets of their clocks in seconds, and the errors."""
+        clock_offsets: dict[str, float] = {}
+        errors: dict[str, str] = {}
+
+        async def query(uid: str) -> None:
+            sent = self.clock.now().timestamp()
+            try:
+                response = await self.cluster.peers.request(uid, "GET", "/healthz", timeout=PEER_TIMEOUT)
+            except AgentError as err:
+                errors[uid] = err.reason
+                return
+            received = self.clock.now().timestamp()
+            if (date := _parse_date_header(response.headers)) is not None:
+                clock_offsets[uid] = head_findings.clock_offset(date, sent, received)
+
+        async with asyncio.TaskGroup() as group:
+            for uid in uids:
+                group.create_task(query(uid))
+        return clock_offsets, errors
+
+
+def _parse_date_header(headers: Mapping[str, str]) -> float | None:
+    """Return the Date header in seconds since 1970. None if it is missing or not valid."""
+    date = next((value for name, value in headers.items() if name.lower() == "date"), None)
+    try:
+        return parsedate_to_datetime(date).timestamp() if date else None
+    except ValueError:
+        return None
