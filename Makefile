@@ -11,7 +11,6 @@ TESTS =
 # The number of test runs at the same time. Most tests wait.
 lanes = $(shell expr $$(nproc) + 2)
 pytest = tests/with-tmp $(python) -m pytest -q
-clusters = tests/field/test_clusters.py
 say = @printf '\n\033[1m== %s\033[0m\n'
 
 .PHONY: help setup packages lock lint test test-unit test-system test-release coverage bench soak run install man deb rpm check-packages etc clean
@@ -112,14 +111,15 @@ test: lint
 	    'Integration tests' '$(pytest) tests/integration' \
 	    'A booted head: attacks to heads' '$(pytest) $(wildcard tests/system/test_[a-h]*.py)' \
 	    'A booted head: installation to units' '$(pytest) $(wildcard tests/system/test_[i-z]*.py)' \
-	    'Cases from users, on booted heads' '$(pytest) tests/field --ignore=$(clusters)' \
+	    'Cases from users, on booted heads' '$(pytest) tests/field --ignore-glob="*/test_cluster*"' \
 	    'Unit tests' '$(pytest) tests/unit'
 
 # Slow by nature: clusters of booted heads, upgrades, other releases of Debian, a browser.
 test-release: setup
 	@$(MAKE) --no-print-directory -j 2 build/debian-12 build/debian-13
 	@tests/side-by-side $(lanes) \
-	    'Clusters of booted heads' '$(pytest) $(clusters) tests/system/cluster' \
+	    'Clusters of booted heads' '$(pytest) tests/field/test_clusters.py tests/system/cluster' \
+	    'Public reports about clusters' '$(pytest) tests/field/test_cluster_reports.py' \
 	    'Packages' '$(pytest) tests/system/packages' \
 	    'Both releases of Debian, a browser, generated requests' '$(pytest) tests/release'
 

@@ -31,13 +31,13 @@ _ENVIRONMENT = (
 Done = subprocess.CompletedProcess[str]
 
 
-def wait_for(condition: Callable[[], Any], what: str, seconds: float = 20.0) -> Any:
+def wait_for(condition: Callable[[], Any], what: str, seconds: float = 20.0, pause: float = 0.02) -> Any:
     """Return the first true value of `condition`. Raises TimeoutError, whose text has `what`."""
     deadline = time.monotonic() + seconds
     while not (value := condition()):
         if time.monotonic() > deadline:
             raise TimeoutError(f"waited {seconds:g} s for {what}")
-        time.sleep(0.02)
+        time.sleep(pause)
     return value
 
 

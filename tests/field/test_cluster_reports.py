@@ -1,0 +1,222 @@
+"""Public reports about clusters of etcd, k3s and kubeadm, replayed on booted heads. Each docstring names its report."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from uuid import uuid4
+
+import pytest
+
+from tests.support.heads import Head, Heads
+from tests.support.heads.cluster import ETCD, PORT, STATE, Cluster, everywhere
+from tests.support.heads.head import UNIT, wait_for
+
+pytestmark = pytest.mark.timeout(600)
+
+
+def problems(head: Head) -> str:
+    """Return the findings about the cluster that need an operator, one on each line."""
+    return "\n".join(
+        f"{finding['subject']}: {finding['detail']}; {finding['todo']}"
+        for finding in head.api("GET", "/head/doctor").data["findings"]
+        if finding["level"] != "ok" and finding["check"].startswith(("database", "heads", "links", "cluster"))
+    )
+
+
+def reports(head: Head, text: str, seconds: float = 60) -> None:
+    """Wait until a finding has this text."""
+    try:
+        wait_for(lambda: text in problems(head), "a finding", seconds, pause=0.5)
+    except TimeoutError:
+        pytest.fail(f"{head.name} does not report {text!r}, but:\n{problems(head)}")
+
+
+def recovers(cluster: Cluster, seconds: float = 90) -> None:
+    """Wait until every head can write, and has no finding about the cluster but the lack of a third head."""
+    cluster.settled(seconds=seconds)
+    for head in cluster.heads:
+
+        def is_well(head: Head = head) -> bool:
+            return all("add a third head" in line for line in problems(head).splitlines())
+
+        try:
+            wait_for(is_well, "no finding", seconds, pause=0.5)
+        except TimeoutError:
+            pytest.fail(f"{head.name} reports:\n{problems(head)}")
+    everywhere(cluster.heads, lambda head: head.api("POST", "/images", {"name": f"i{uuid4()}"}).status == 201, "writes")
+
+
+def member_directories(head: Head) -> list[str]:
+    return head.run("ls", f"{STATE}/current/etcd").stdout.split()
+
+
+def url_of(head: Head, asked: Head) -> str:
+    return str(asked.api("GET", "/heads").data[head.uid]["url"])
+
+
+def set_address(head: Head, address: str) -> None:
+    head.run("sh", "-c", f"ip addr del {head.address}/24 dev eth0 && ip addr add {address}/24 dev eth0")
+    head.address = address
+
+
+class TestThreeHeads:
+    @pytest.fixture(scope="class")
+    @staticmethod
+    def cluster(heads: Heads) -> Iterator[Cluster]:
+        """Two heads join the first one at the same moment."""
+        booted = heads.boot_all("rep1", "rep2", "rep3", state_size="600M")
+        with ThreadPoolExecutor(3) as pool:
+            list(pool.map(Head.start_agent, booted))
+            commands = [booted[0].run("cw-headctl", "token", "--join").stdout.strip() for _ in booted[1:]]
+            list(pool.map(lambda head, command: head.run("sh", "-c", command), booted[1:], commands))
+        cluster = Cluster(heads, booted)
+        cluster.settled()
+        yield cluster
+        heads.shut_down_all(booted)
+
+    def test_heads_join_at_the_same_moment(self, cluster: Cluster) -> None:
+        """k3s-io/k3s#4335: etcd accepts one learner at a time, and the second join failed for ever."""
+        recovers(cluster)
+
+    def test_all_heads_lose_power_and_one_returns_with_a_new_address(self, cluster: Cluster) -> None:
+        """k3s-io/k3s#5369, rancher/rke2#5651. That head starts first, so it cannot write its record at once."""
+        moved, *others = cluster.heads
+        for head in others:
+            cluster.run.power_off(head)
+        set_address(moved, "10.77.0.201")
+        cluster.run.power_off(moved)
+        for head in cluster.heads:
+            cluster.run.power_on(head)
+        recovers(cluster)
+        assert url_of(moved, others[0]) == f"https://10.77.0.201:{PORT}"
+
+    def test_cluster_interface_comes_up_after_another_one(self, cluster: Cluster) -> None:
+        """rancher/rke2#5651: the address of a member changed by accident. The head returns to its own address."""
+        head, other = cluster.heads[1:]
+        head.run("sh", "-c", "ip link add bmc type bridge && ip addr add 192.168.5.2/24 dev bmc && ip link set bmc up")
+        head.run("ip", "addr", "del", f"{head.address}/24", "dev", "eth0")
+        head.systemctl("restart", UNIT)
+        head.run("ip", "addr", "add", f"{head.address}/24", "dev", "eth0")
+        try:
+            recovers(cluster)
+            assert url_of(head, other) == f"https://{head.address}:{PORT}"
+        finally:
+            head.run("ip", "link", "del", "bmc")
+
+    def test_virtual_address_becomes_the_source_address(self, cluster: Cluster) -> None:
+        """kubernetes/kubeadm#2614: etcd refuses a member whose certificate lacks the address from keepalived."""
+        head = cluster.heads[1]
+        head.run("sh", "-c", "ip addr add 10.77.0.250/32 dev eth0; ip route add 10.77.0.0/25 dev eth0 src 10.77.0.250")
+        head.systemctl("restart", ETCD)
+        try:
+            recovers(cluster)
+            assert url_of(head, cluster.heads[0]) == f"https://{head.address}:{PORT}"
+        finally:
+            head.run("ip", "addr", "del", "10.77.0.250/32", "dev", "eth0")
+        recovers(cluster)
+
+    def test_host_name_changes(self, cluster: Cluster) -> None:
+        """projectcalico/calicoctl#967: after a reboot the host name had a domain, and the node was a stranger."""
+        head = cluster.heads[2]
+        head.run("hostname", f"{head.name}.example.org")
+        head.systemctl("restart", UNIT, ETCD)
+        recovers(cluster)
+
+    def test_power_failure_damages_the_log_of_a_member(self, cluster: Cluster) -> None:
+        """etcd-io/etcd#4012. A new member replaces it, and the damaged data do not stay on the disk."""
+        head = cluster.heads[2]
+        before = member_directories(head)
+        head.systemctl("stop", UNIT, ETCD)
+        damage = f"dd if=/dev/urandom of=$(ls {STATE}/etcd.data/member/wal/*.wal) bs=512 seek=1 count=1 conv=notrunc"
+        head.run("sh", "-c", damage)
+        head.systemctl("start", UNIT)
+        recovers(cluster, 150)
+        (after,) = member_directories(head)
+        assert after not in before
+
+    def test_disk_of_the_leader_is_full(self, cluster: Cluster) -> None:
+        """etcd-io/etcd#3068, #4220. The others continue, and the member returns when there is space again."""
+        head = cluster.etcd_leader()
+        other = cluster.others(head)[0]
+        head.systemctl("stop", UNIT, ETCD)
+        head.run("sh", "-c", f"cat /dev/zero > {STATE}/filler", check=False)
+        head.systemctl("start", UNIT)
+        for number in range(20):
+            image = {"name": f"full-{number}", "description": "x" * 1000}
+            wait_for(lambda: other.api("POST", "/images", image).status in (201, 409), "a write")  # noqa: B023
+        assert "the disk is full" in head.run("cw-headctl", "doctor", check=False).stdout
+        head.run("rm", f"{STATE}/filler")
+        recovers(cluster, 150)
+
+    def test_new_machine_gets_the_address_of_a_dead_head(self, cluster: Cluster) -> None:
+        """etcd-io/etcd#1868: "Peer address has existed". The join names the head that must be evicted first."""
+        first, _, head = cluster.heads
+        head.kill_for_good()
+        head.systemctl("stop", ETCD)
+        head.run("sh", "-c", f"rm -rf {STATE}/*")
+        dead, head.uid = head.uid, uuid4().hex
+        head.configure()
+        head.revive()
+        command = first.run("cw-headctl", "token", "--join").stdout.strip()
+
+        assert f"cw-headctl heads evict {dead}" in head.run("sh", "-c", command, check=False).stderr
+
+        wait_for(lambda: first.api("DELETE", f"/head/{dead}").status in (200, 404), "the eviction", 60, pause=1)
+        head.run("sh", "-c", command)
+        recovers(cluster)
+
+    def test_majority_returns_after_a_recovery(self, cluster: Cluster) -> None:
+        """k3s-io/k3s#2467: one server was reset while the others were off. Both sides say that there are two."""
+        alone, *others = cluster.heads
+        for head in others:
+            cluster.run.power_off(head)
+        wait_for(lambda: "X-Stale" in alone.api("GET", "/heads").headers, "the quorum to be lost")
+        alone.run("cw-headctl", "database", "recover", "--yes")
+        for head in others:
+            cluster.run.power_on(head)
+
+        reports(alone, "runs in the former cluster")
+        reports(others[0], "runs in another cluster")
+
+        cluster.rejoin(alone)
+        recovers(cluster)
+
+
+class TestTwoHeads:
+    @pytest.fixture(scope="class")
+    @staticmethod
+    def cluster(heads: Heads) -> Iterator[Cluster]:
+        cluster = Cluster(heads)
+        cluster.start(heads.boot_all("pair1", "pair2"))
+        cluster.settled()
+        yield cluster
+        heads.shut_down_all(cluster.heads)
+
+    def test_both_heads_reboot_at_the_same_moment(self, cluster: Cluster) -> None:
+        """CorfuDB/CorfuDB#2209. Both give up their votes. No reboot leaves the data of a member behind."""
+        for head in cluster.heads:
+            head.run("systemctl", "poweroff", "--no-block", check=False)
+        everywhere(cluster.heads, lambda head: not head.is_on, "to be off", 60)
+        for head in cluster.heads:
+            head.power_on()
+        recovers(cluster)
+        assert [len(member_directories(head)) for head in cluster.heads] == [1, 1]
+
+    def test_one_head_gets_a_new_address(self, cluster: Cluster) -> None:
+        """etcd-io/etcd#639. The change of the member's URL needs the vote of that member."""
+        other, head = cluster.heads
+        set_address(head, "10.77.0.202")
+        wait_for(lambda: head.address in url_of(head, other), "the new URL", 90)
+        recovers(cluster)
+
+    def test_head_that_cannot_hold_the_database_does_not_block_the_next_one(self, cluster: Cluster) -> None:
+        """k3s-io/k3s#2306: a learner behind a firewall kept the only place for learners.
+
+        Afterwards there are four heads. One of them has no vote, which is not a problem.
+        """
+        blocked, good = cluster.run.boot_all("pair3", "pair4")
+        with cluster.run.network.closed(blocked.name, 52392):
+            cluster.add([blocked, good])
+            wait_for(lambda: cluster.voters() == 3, "a third vote", 150, pause=1)
+        recovers(cluster, 180)
