@@ -26,9 +26,9 @@ class Scanner:
     """One scan, which runs in a thread. Set `cancelled` to end it early."""
 
     def __init__(self, referenced_names: Set[str]) -> None:
-        self._referenced_names = referenced_names
+        self._is_referenced = referenced_names.__contains__  # For a subclass of set, this is faster than `in`.
         self._unreferenced: list[str] = []
-        self._file_count = 0
+        self._referenced_count = 0
         self._skipped: list[KeptFile] = []
         self.symlinks: list[str] = []
         """All symbolic links in the store."""
@@ -44,37 +44,38 @@ class Scanner:
             except OSError as err:
                 if err.errno not in REMOVED_ERRORS:
                     self._skipped.append(KeptFile(directory, _skip_reason(store, directory, err)))
-        return ScanResult(self._unreferenced, self._file_count, self._skipped)
+        return ScanResult(self._unreferenced, self._referenced_count + len(self._unreferenced), self._skipped)
 
     def _scan_directory(self, store: StoreRoot, directory: str) -> list[str]:
         """Scan the files of one directory. Return its subdirectories. Raises OSError if it cannot be read."""
-        path = store.full_path(directory)
         prefix = f"{directory}/" if directory else ""
-        is_hidden = "/." in f"/{directory}"
-        files: list[str] = []
+        path, is_referenced, referenced = f"{store.path}/{prefix}", self._is_referenced, 0
+        unreferenced: list[str] = []
         subdirectories: list[str] = []
         with os.scandir(path) as entries:
             for entry in entries:
-                name = entry.name
-                if name[0] == "." and not (is_hidden or is_temporary(name) or entry.is_symlink()):
-                    continue
-                filename = prefix + name
-                if entry.is_file(follow_symlinks=False):
-                    files.append(filename)
+                filename = prefix + entry.name
+                is_file = entry.is_file(follow_symlinks=False)
+                if is_file and is_referenced(filename):  # Nearly all entries of a large store end here.
+                    referenced += 1
                 elif entry.is_symlink():
                     self.symlinks.append(filename)
+                elif entry.name[0] == "." and not ("/." in f"/{directory}" or is_temporary(entry.name)):
+                    continue
+                elif is_file:
+                    unreferenced.append(filename)
                 elif not entry.is_dir(follow_symlinks=False) or filename == _LOST_AND_FOUND:
                     continue
                 elif filename in store.mounts:
                     self._skipped.append(KeptFile(filename, "is another file system, which the agent leaves alone"))
                 else:
                     subdirectories.append(filename)
-        unreferenced = [file for file in files if file not in self._referenced_names]
         # Most directories of a large store have only referenced files, and need no further system call.
-        if (unreferenced or subdirectories) and not os.access(path, os.X_OK, effective_ids=True):
-            raise PermissionError(errno.EACCES, os.strerror(errno.EACCES))
-        self._file_count += len(files)
-        self._unreferenced += unreferenced
+        if unreferenced or subdirectories:
+            if not os.access(path, os.X_OK, effective_ids=True):
+                raise PermissionError(errno.EACCES, os.strerror(errno.EACCES))
+            self._unreferenced += unreferenced
+        self._referenced_count += referenced
         return subdirectories
 
 
@@ -92,10 +93,19 @@ def resolve_symlinks(root: str, links: Sequence[str]) -> dict[str, str]:
 
     A link to the root has the path "".
     """
-    prefix = root.rstrip("/") + "/"
-    targets = {link: os.path.realpath(prefix + link) + "/" for link in links}
-    return {
-        link: target.removeprefix(prefix).rstrip("/")
-        for link, target in targets.items()
-        if target.startswith(prefix) and target != f"{prefix}{link}/"  # The target of an endless link is itself.
-    }
+    status = os.stat(root)
+    targets = {link: _path_in_store(os.path.realpath(f"{root}/{link}"), root, status) for link in links}
+    # The target of an endless link is itself.
+    return {link: target for link, target in targets.items() if target is not None and target != link}
+
+
+def _path_in_store(path: str, root: str, root_status: os.stat_result) -> str | None:
+    """Return an absolute path relative to the root, or to another mount of the root. None if it is outside."""
+    if f"{path}/".startswith(root.rstrip("/") + "/"):
+        return path.removeprefix(root).lstrip("/")
+    parts = path.split("/")
+    for end in range(2, len(parts) + 1):
+        with suppress(OSError):
+            if os.path.samestat(os.stat("/".join(parts[:end])), root_status):
+                return "/".join(parts[end:])
+    return None
