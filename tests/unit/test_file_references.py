@@ -67,6 +67,10 @@ def test_names_never_contain_the_separators_of_the_database(text: str) -> None:
         ({"cmdline": "inst.repo=rocky/"}, "rocky/vmlinuz"),
         ({"script": "initrd http://h/images/${mac:hexhyp}.img"}, "images/aa-bb.img"),
         ({"script": "kernel http://h/vmlinuz-$(uname -r)"}, "vmlinuz-5.14"),
+        ({"script": r"wimboot \\head1\store\winpe\boot.wim"}, "winpe/boot.wim"),
+        ({"description": "needs “rescue.iso” too"}, "rescue.iso"),
+        ({"urls": ["http://h/get?file=my+image.iso"]}, "my image.iso"),
+        ({"urls": ["http://h/vmlinuz-6.1+rt"]}, "vmlinuz-6.1+rt"),
     ],
 )
 def test_a_file_is_referenced_in_doubt(body: dict[str, Any], filename: str) -> None:
