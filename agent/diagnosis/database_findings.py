@@ -7,7 +7,7 @@ from collections.abc import Collection, Iterable, Sequence
 from msgspec import Struct
 from msgspec.structs import replace
 
-from agent.diagnosis.finding import Finding, Level, failed, format_duration, ok, warning
+from agent.diagnosis.finding import Finding, FindingAction, Level, failed, format_duration, ok, warning
 from agent.model import format_bytes, wanted_voters
 from agent.ports import EtcdMemberStatus
 
@@ -48,7 +48,8 @@ def check_database(facts: DatabaseFacts) -> list[Finding]:
         return found
     if not facts.uses_site_etcd and facts.size > 0.8 * _QUOTA:
         detail = f"it has {format_bytes(facts.size)}, and refuses writes from {format_bytes(_QUOTA)} on"
-        found = [warning("database", name, detail, "free space with `cw-headctl database clean`")]
+        clean = FindingAction("Clean", "POST", "/database/clean")
+        found = [warning("database", name, detail, "free space with `cw-headctl database clean`", clean)]
     if facts.copy_age is not None and facts.copy_age > MAX_COPY_AGE:
         detail = f"it is {format_duration(facts.copy_age)} old. This head uses it if it starts before the others"
         todo = f"free space on the disk of the state directory; {_AGENT_JOURNAL} shows why it is not written"

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from datetime import datetime
 
-from agent.diagnosis.finding import Finding, failed, format_duration, ok, warning
+from agent.diagnosis.finding import Finding, FindingAction, failed, format_duration, ok, warning
 from agent.disk_usage import DiskUsage
 from agent.model import KeptFile, format_bytes
 
@@ -16,6 +16,9 @@ WARN_BEFORE_EXPIRY = 7 * DAY
 """Seconds before the platform's token expires."""
 _STORE = "file store"
 _MAX_SHOWN = 3
+# These findings repeat the result of the last scan, which can be ten minutes old.
+_RESCAN = FindingAction("Rescan", "GET", "/head/files/unused")
+_RESCAN_MISSING = FindingAction("Rescan", "GET", "/head/files/missing")
 
 
 def check_scan(failure: str | None, skipped: Sequence[KeptFile]) -> list[Finding]:
@@ -25,12 +28,14 @@ def check_scan(failure: str | None, skipped: Sequence[KeptFile]) -> list[Finding
     """
     if failure is not None:
         todo = "until this is fixed, unused files can be neither listed nor removed: cw-headctl files unused"
-        return [failed("unused files", _STORE, failure, todo)]
+        return [failed("unused files", _STORE, failure, todo, _RESCAN)]
     unreadable = [directory for directory in skipped if "Run: " in directory.reason]
     if not unreadable:
         return [ok("unused files", _STORE, "every directory can be read")]
     return [
-        warning("unused files", directory.filename, f"not scanned: {directory.reason}", "cw-headctl files unused")
+        warning(
+            "unused files", directory.filename, f"not scanned: {directory.reason}", "cw-headctl files unused", _RESCAN
+        )
         for directory in unreadable[:_MAX_SHOWN]
     ]
 
@@ -42,10 +47,10 @@ def check_missing_files(referenced: int, here: Sequence[str], everywhere: Sequen
         return ok("missing files", _STORE, f"all {referenced} files that objects refer to are there")
     if len(here) == referenced > 1:
         detail = f"objects refer to {referenced} files, and none of them is there. Is the store's file system mounted?"
-        return failed("missing files", _STORE, detail, f"findmnt; mount -a; {todo}")
+        return failed("missing files", _STORE, detail, f"findmnt; mount -a; {todo}", _RESCAN_MISSING)
     if everywhere:
         detail = f"{_format_names(everywhere)} missing on every head: nodes that need them cannot boot"
-        return failed("missing files", _STORE, detail, todo)
+        return failed("missing files", _STORE, detail, todo, _RESCAN_MISSING)
     return ok("missing files", _STORE, f"{_format_names(here)} missing here, but not on another head")
 
 

@@ -37,7 +37,7 @@ class FindingAction(Struct, frozen=True):
     """One word for a button."""
     method: str
     path: str
-    body: dict[str, Any]
+    body: dict[str, Any] | None = None
 
 
 class Finding(Struct, frozen=True):

@@ -75,6 +75,11 @@ def test_an_unreadable_directory_hides_only_itself(store: Head) -> None:
     assert f"chmod g+rx {place(store, 'secret')}" in skipped["reason"]
     assert "secret" in store.run("cw-headctl", "doctor", check=False).stdout
     store.run("chmod", "2775", place(store, "secret"))
+    (action,) = (
+        one["action"] for one in store.api("GET", "/head/doctor").data["findings"] if one["subject"] == "secret"
+    )
+    store.api(action["method"], action["path"], action["body"])
+    assert "secret" not in store.run("cw-headctl", "doctor", check=False).stdout
 
 
 def test_a_file_named_in_a_kernel_command_line_or_a_url_is_referenced(store: Head) -> None:
@@ -182,6 +187,17 @@ def test_a_file_behind_a_linked_directory_is_referenced(store: Head) -> None:
     create(store, "/bootconfigs", {"name": "latest", "kernel": {"filename": "latest/vmlinuz"}})
     becomes_unused(store, "v4/vmlinuz")
     assert "v5/vmlinuz" not in unused(store)
+
+
+def test_a_link_through_a_second_mount_of_the_store_counts(store: Head) -> None:
+    """NixOS/nix#3060. The store is also mounted below the root of a web server, and the link has that path."""
+    write(store, "twice/v1", "twice/v2")
+    store.run("mount", "--mkdir", "--bind", store.store, "/srv/www")
+    store.run("ln", "-s", "/srv/www/twice/v2", place(store, "twice/current"))
+    create(store, "/images", {"name": "twice", "content": {"filename": "twice/current"}})
+    becomes_unused(store, "twice/v1")
+    assert "twice/v2" not in unused(store) | kept(store)
+    store.run("umount", "/srv/www")
 
 
 def test_a_link_that_is_set_back_to_a_removed_image_restores_it(store: Head) -> None:
