@@ -334,6 +334,11 @@ class Config:
     store_from_platform: bool = False
     """True if `files.root` is the file store of the platform: named in base.ini, or the default if it names none."""
 
+    @property
+    def needs_platform_url(self) -> bool:
+        """True if only the platform knows which files are needed, and the agent cannot ask it."""
+        return self.store_from_platform and not (self.files.platform_url or self.files.records_complete)
+
 
 SECTIONS: dict[str, type[Any]] = {
     "head": HeadConfig,

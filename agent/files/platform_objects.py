@@ -61,7 +61,7 @@ class PlatformState(Struct, frozen=True):
 
 def references_unknown_reason(config: Config) -> str | None:
     """Return why the configured sources do not know all references, and the two ways out. None if they do."""
-    if not config.store_from_platform or config.files.platform_url or config.files.records_complete:
+    if not config.needs_platform_url:
         return None
     return (
         f"cannot tell which files are needed: {config.files.root} is the platform's file store, and the agent does not "

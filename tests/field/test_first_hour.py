@@ -64,7 +64,7 @@ def test_a_value_that_is_set_is_replaced_only_if_somebody_agrees(head: Head) -> 
 
 
 def test_at_a_terminal_it_asks_what_it_cannot_know(new: Head) -> None:
-    """Enter accepts what is offered. Where the platform's base.ini is, nothing is asked."""
+    """Enter accepts what is offered. Where the platform's base.ini is, only the URL of its API is asked."""
     typed = ("script", "-qec", "cw-headctl setup", "/dev/null")
     forget(new)
     told = new.run(*typed, stdin=f"{new.store}\n\n").stdout
@@ -72,8 +72,10 @@ def test_at_a_terminal_it_asks_what_it_cannot_know(new: Head) -> None:
     assert f"root = {new.store}\n" in new.path(CONFIG).read_text()
     forget(new)
     base_ini = new.write("/opt/scyld/clusterware/conf/base.ini", f"head.uid = {new.uid}\n", 0o600)
-    told = new.run(*typed, stdin="").stdout
-    assert "]: " not in told
+    told = new.run(*typed, stdin="https://127.0.0.1/api/v1\n").stdout
+    assert told.count("]: ") == 1
+    assert "platform_url = https://127.0.0.1/api/v1\n" in new.path(CONFIG).read_text()
+    assert "platform.token" in told, "the next step"
     assert new.api("GET", "/head/peerurl").data["uid"] == new.uid
     base_ini.unlink()
     forget(new)

@@ -6,6 +6,7 @@ import shlex
 import subprocess
 import sys
 from argparse import ArgumentParser, Namespace
+from contextlib import suppress
 from pathlib import Path
 from uuid import uuid4
 
@@ -14,6 +15,7 @@ from agent.config import Config, ConfigError, load
 from agent.config.editor import set_key
 from agent.config.loader import UidMissing
 from agent.config.sections import keys, template
+from agent.ctl.agent_client import request
 from agent.ctl.commands import config as config_command
 from agent.ctl.commands.doctor import run_doctor, summarize
 from agent.ctl.findings import format_findings
@@ -21,11 +23,17 @@ from agent.ctl.output import confirm, eprint
 from agent.ctl.parser import add_config_option, set_command
 from agent.ctl.result import CliError, CommandResult, ExitStatus
 
-_OPTION_KEYS = {"uid": ("head", "uid"), "store": ("files", "root"), "services": ("services", "patterns")}
+_OPTION_KEYS = {
+    "uid": ("head", "uid"),
+    "store": ("files", "root"),
+    "services": ("services", "patterns"),
+    "platform_url": ("files", "platform_url"),
+}
 """The options, each with the section and key that it sets."""
 _QUESTIONS = {
     "store": "Directory for images, kernels and ISOs",
     "services": "Services to supervise, with * for any text",
+    "platform_url": "URL of the platform's REST API, such as https://head1/api/v1. Without it, no file is unused",
 }
 
 
@@ -35,6 +43,7 @@ def add_arguments(parser: ArgumentParser) -> None:
     parser.add_argument("--uid", metavar="UID", help="this head's uid (default: the platform's, else a new one)")
     parser.add_argument("--store", metavar="DIRECTORY", help="the directory for images, kernels and ISOs")
     parser.add_argument("--services", metavar="PATTERNS", help="services to supervise, such as 'clusterware*, httpd'")
+    parser.add_argument("--platform-url", metavar="URL", help="the platform's REST API, which knows the needed files")
     add_config_option(parser)
 
 
@@ -62,6 +71,9 @@ def setup(arguments: Namespace) -> CommandResult:
     for command in commands:
         _run_command(*shlex.split(command))
         done.append(f"Ran {command}")
+    if text != before:
+        with suppress(CliError):  # The doctor reports the last search, which had the old configuration.
+            request(arguments.agent, "GET", "/head/files/unused", doing="search the file store")
     checked = run_doctor(arguments)
     findings = checked.data["findings"]
     problems = [finding for finding in findings if finding["level"] != "ok"]
@@ -77,13 +89,16 @@ def _edit_config(arguments: Namespace, path: Path, text: str) -> str:
     """Return the configuration with the given values. Ask for missing ones, and before a value is replaced."""
     before, given = text, {option: getattr(arguments, option) for option in _OPTION_KEYS}
     try:
-        uid = _parse_config(path, text).head.uid
+        config, unknown = _parse_config(path, text), []
     except UidMissing:
-        uid = given["uid"] = given["uid"] or uuid4().hex
-        config = _parse_config(path, set_key(text, "head", "uid", uid))
-        if sys.stdin.isatty() and not arguments.yes:
-            for option, question in _QUESTIONS.items():
-                given[option] = given[option] or _prompt(question, _configured_value(config, option))
+        given["uid"] = given["uid"] or uuid4().hex
+        config, unknown = _parse_config(path, set_key(text, "head", "uid", given["uid"])), ["store", "services"]
+    if config.needs_platform_url and not given["store"]:
+        unknown.append("platform_url")
+    if sys.stdin.isatty() and not arguments.yes:
+        for option in unknown:
+            given[option] = given[option] or _prompt(_QUESTIONS[option], _configured_value(config, option))
+    uid = config.head.uid
     if given["uid"] not in (None, uid):
         raise CliError(f"cannot set the uid {given['uid']}: this head is {uid}, and a head keeps its uid")
     for option, (section, key) in _OPTION_KEYS.items():
