@@ -13,13 +13,15 @@ from pathlib import Path
 import aiohttp
 import pytest
 
-from agent.adapters.tls.peer_tls_files import HEAD_CERTIFICATE_FILE, PEER_CERTIFICATE_FILE
+from agent.adapters.tls.peer_tls_files import HEAD_CERTIFICATE_FILE, PEER_CERTIFICATE_FILE, RESTART_FILE
+from agent.config.sections import EtcdConfig
 from agent.model import Kind
 from agent.ports import Put
 from tests.support.cluster_heads import ClusterHead, cluster_heads
 from tests.support.waiting import wait_for
 
 IMAGE = Put(Kind.IMAGE, "i" * 32, {"name": "rocky"}, "rocky")
+ETCD = EtcdConfig()
 PROXY = "/api/v1/database/etcd/v3/kv/range"
 
 
@@ -54,7 +56,7 @@ async def test_member_without_its_data_is_replaced(heads: list[ClusterHead]) -> 
 async def test_certificates_of_an_evicted_head_are_refused(heads: list[ClusterHead]) -> None:
     leader = next(one.head_uid for one in await heads[0].members() if one.is_leader)
     gone, *rest = sorted(heads, key=lambda head: head.uid != leader)
-    assert {await to_thread(opens_peer_port, one, gone) for one in rest} == {True}
+    assert {await to_thread(opens_port, one, gone) for one in rest} == {True}
     assert {await ask_for_records(one, gone) for one in rest} == {200}
     assert await ask_for_records(rest[0], None, (await rest[1].invitation()).token) == 403
 
@@ -64,16 +66,18 @@ async def test_certificates_of_an_evicted_head_are_refused(heads: list[ClusterHe
 
     assert {await ask_for_records(one, gone) for one in rest} == {None}
     for one in rest:
-        await wait_for(lambda: opens_peer_port(one, gone) is False)  # noqa: B023  it ends before that changes
+        await wait_for(lambda: opens_port(one, gone) is False)  # noqa: B023  it ends before that changes
+        await wait_for(lambda: opens_port(one, gone, ETCD.client_port) is False)  # noqa: B023
+        await wait_for(lambda: not (one.state / RESTART_FILE).exists(), seconds=120)  # noqa: B023
     await rest[1].write(IMAGE)
 
 
-def opens_peer_port(at: ClusterHead, shown: ClusterHead) -> bool | None:
+def opens_port(at: ClusterHead, shown: ClusterHead, port: int = ETCD.peer_port) -> bool | None:
     """Return whether a head's etcd accepts the certificate of another head's member. None while it restarts."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
     context.load_cert_chain(shown.state / PEER_CERTIFICATE_FILE, shown.state / HEAD_CERTIFICATE_FILE)
-    address = (at.address, at.live.config.etcd.peer_port)
+    address = (at.address, port)
     try:
         with socket.create_connection(address, timeout=5) as raw, context.wrap_socket(raw) as tls:
             tls.sendall(b"GET /version HTTP/1.1\r\nHost: etcd\r\n\r\n")

@@ -10,7 +10,13 @@ from dataclasses import dataclass
 from pathlib import Path
 from urllib.parse import urlsplit
 
-from agent.adapters.tls.peer_tls_files import CA_FILE, CRL_FILE, HEAD_CERTIFICATE_FILE, PEER_CERTIFICATE_FILE
+from agent.adapters.tls.peer_tls_files import (
+    CA_FILE,
+    CLIENT_CA_FILE,
+    CRL_FILE,
+    HEAD_CERTIFICATE_FILE,
+    PEER_CERTIFICATE_FILE,
+)
 from agent.config import Config
 from agent.errors import Unavailable
 from agent.heads.identity import HeadIdentity
@@ -92,11 +98,11 @@ def render_settings(member: LocalMember, token: str, peers: Mapping[str, str] | 
     (`agent.adapters.tls.peer_tls_files`). etcd reads the certificates and the revocation list at each handshake, so no
     restart is needed when a member joins or is removed.
     """
-    tls = {
-        "key-file": str(member.state_directory / HEAD_CERTIFICATE_FILE),
-        "trusted-ca-file": str(member.state_directory / CA_FILE),
-        "client-cert-auth": True,
-    }
+
+    def tls(certificate: str, trusted_ca: str) -> dict[str, object]:
+        files = {"key-file": HEAD_CERTIFICATE_FILE, "cert-file": certificate, "trusted-ca-file": trusted_ca}
+        return {"client-cert-auth": True, **{key: str(member.state_directory / name) for key, name in files.items()}}
+
     cluster = {**(peers or {}), member.uid: member.peer_url}
     settings = {
         "name": member.uid,
@@ -108,8 +114,8 @@ def render_settings(member: LocalMember, token: str, peers: Mapping[str, str] | 
         "initial-cluster": ",".join(f"{name}={peer_url}" for name, peer_url in sorted(cluster.items())),
         "initial-cluster-state": "new" if peers is None else "existing",
         "initial-cluster-token": token,
-        "client-transport-security": {**tls, "cert-file": str(member.state_directory / HEAD_CERTIFICATE_FILE)},
-        "peer-transport-security": {**tls, "cert-file": str(member.state_directory / PEER_CERTIFICATE_FILE)},
+        "client-transport-security": tls(HEAD_CERTIFICATE_FILE, CLIENT_CA_FILE),
+        "peer-transport-security": tls(PEER_CERTIFICATE_FILE, CA_FILE),
         # The configuration file has no documented key for the revocation list. This is the field of embed.Config.
         "PeerTLSInfo": {"CRLFile": str(member.state_directory / CRL_FILE)},
         # With a configuration file, etcd 3.4 disables the JSON gateway by default.

@@ -12,11 +12,18 @@ from pathlib import Path
 import structlog
 from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric import ec
+from cryptography.hazmat.primitives.serialization import Encoding
 
-from agent.adapters.tls.certificate_authority import CertificateAndKey, CertificateSubject, issue_certificate, make_ca
+from agent.adapters.tls.certificate_authority import (
+    CertificateAndKey,
+    CertificateSubject,
+    issue_certificate,
+    make_ca,
+    sign_ca,
+)
 from agent.adapters.tls.key_files import damaged_file_error, read_key_file
 from agent.adapters.tls.peer_certificate import alternative_names, can_issue, fingerprint, is_issued_by, key_sha256
-from agent.adapters.tls.peer_tls_files import CA_FILE, CA_KEY_FILE, HEAD_CERTIFICATE_FILE
+from agent.adapters.tls.peer_tls_files import CA_FILE, CA_KEY_FILE, CLIENT_CA_FILE, HEAD_CERTIFICATE_FILE
 from agent.durable_files import write_atomically
 from agent.errors import Unavailable
 from agent.heads.identity import INTERNAL_DOMAIN, HeadIdentity, agent_url, select_address
@@ -103,8 +110,9 @@ class IdentityFiles:
             log.info("Head CA created", file=str(self._directory / CA_KEY_FILE))
         elif not can_issue(ca.certificate):
             raise damaged_file_error(self._directory / CA_KEY_FILE, "its certificate is not that of a CA")
-        public = self._directory / CA_FILE
-        if not public.exists() or public.read_bytes() != ca.certificate_pem.encode():
+        public, for_clients = self._directory / CA_FILE, self._directory / CLIENT_CA_FILE
+        if not (public.exists() and for_clients.exists()) or public.read_bytes() != ca.certificate_pem.encode():
+            write_atomically(for_clients, sign_ca(ca, ca.certificate).public_bytes(Encoding.PEM))
             write_atomically(public, ca.certificate_pem.encode())
         return ca
 
