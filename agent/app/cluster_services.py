@@ -123,6 +123,7 @@ async def open_cluster_services(
         verdicts.cluster_view,
         live,
         database.etcd.cluster.settled_members if database.etcd is not None else None,
+        database.etcd.cluster.has_member if database.etcd is not None else None,
     )
     peers = HttpPeerClient(live, lambda: registry.members, certificate.identity, clock)
     heartbeat = HeartbeatService(live, registry, peers, detector, loops, clock)

@@ -46,14 +46,16 @@ class HeadService:
         get_cluster_view: ClusterViewSource,
         live: LiveConfig,
         get_etcd_members: Callable[[], Awaitable[Sequence[EtcdMemberStatus]]] | None = None,
+        has_etcd_member: Callable[[str], Awaitable[bool]] | None = None,
     ) -> None:
-        """`get_etcd_members` returns the members of the heads' own etcd. None if there is no such etcd."""
+        """The last two functions ask the heads' own etcd. They are None if there is no such etcd."""
         self._store = store
         self._membership = membership
         self._clock = clock
         self._get_cluster_view = get_cluster_view
         self._live = live
         self._get_etcd_members = get_etcd_members
+        self._has_etcd_member = has_etcd_member
         self._records = RecordCollection(store, HEADS, audit_log.log_changed)
 
     @property
@@ -96,14 +98,14 @@ class HeadService:
         await self._membership.load()
         return record
 
-    async def all(self) -> dict[str, Body]:
-        """Return every head with its state, by uid. Witnesses and heads that are being removed are left out."""
+    async def all(self, *, witnesses: bool = False) -> dict[str, Body]:
+        """Return the heads, or the witnesses, with their states by uid. Those that are being removed are left out."""
         records = (await self._records.list_all()).items()
         statuses = self.cluster_view().statuses
         return {
             uid: {**body, **_status_fields(statuses.get(uid))}
             for uid, body in records
-            if not body.get("evicted") and not body.get("witness")
+            if not body.get("evicted") and bool(body.get("witness")) == witnesses
         }
 
     async def get(self, uid: str) -> Record:
@@ -168,7 +170,7 @@ class HeadService:
                 raise Conflict(f"cannot remove the head {uid}: {why}", code="quorum")
             if only_down and (reason := self._reason_to_keep(uid, self.observed_view())):
                 raise Conflict(reason)
-            if record.body.get("peer_url"):
+            if record.body.get("peer_url") or await self._has_member(uid):
                 return record, await self._remove_with_etcd_member(record, expect)
             await self._store.commit(Delete(Kind.HEAD, uid, record.revision))
             return record, True
@@ -179,7 +181,7 @@ class HeadService:
         if not is_gone:
             raise TimedOut(
                 f"head {uid} is refused from now on, but still has its etcd member after {EVICTION_TIMEOUT:.0f} s. The "
-                f"other heads continue to remove it. To wait for that, run: cw-headctl heads evict {uid}"
+                "other heads continue to remove it. To see when it is gone, run: cw-headctl status"
             )
         return record
 
@@ -192,8 +194,8 @@ class HeadService:
 
         async def mark() -> bool:
             current = await self._store.get(Kind.HEAD, record.uid)
-            if current is None:
-                return False
+            if current is None:  # A hostile head can delete its record, and write it again while it has a member.
+                return await self._has_member(record.uid)
             if not current.body.get("evicted"):
                 body = {**current.body, "evicted": True}
                 await self._store.commit(build_put(HEADS, record.uid, body, current.revision))
@@ -206,6 +208,9 @@ class HeadService:
             expect = None
             await asyncio.sleep(POLL_INTERVAL)
         return True
+
+    async def _has_member(self, uid: str) -> bool:
+        return self._has_etcd_member is not None and await self._has_etcd_member(uid)
 
     def list_down(self) -> list[dict[str, Any]]:
         """Return the other heads that are down, without witnesses."""

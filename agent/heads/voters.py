@@ -44,8 +44,8 @@ def next_member_change(
     `heads` are all records, those of evicted heads too. A head has a `peer_url` as long as it offers to hold the
     database. `up` and `down` are uids. `connected`: all members accept the certificates of all others.
 
-    `stalled` is the latest learner that did not start in time. etcd allows only one learner, so the next head in the
-    order of the uids gets its place.
+    `stalled` is the latest learner that did not start or catch up in time. etcd allows only one learner, so the next
+    head in the order of the uids gets its place.
     """
     willing = {uid for uid, head in heads.items() if head.peer_url and not head.evicted}
     voters = [member for member in members if member.is_voter]

@@ -19,6 +19,7 @@ ADDED, STARTED = ListedMember(1), ListedMember(1, "a" * 32)
         (None, STARTED, {"has_data": True}, OwnMemberStep.WAIT),
         (UNWILLING, None, {}, OwnMemberStep.OFFER),
         (WILLING, None, {}, OwnMemberStep.WAIT),
+        (Head("key", peer_url="https://192.0.2.9:2380"), None, {}, OwnMemberStep.OFFER),
         (WILLING, ADDED, {}, OwnMemberStep.START_NEW),
         (WILLING, STARTED, {"has_data": True}, OwnMemberStep.RUN),
         (WILLING, STARTED, {"has_data": False}, OwnMemberStep.RETIRE),
@@ -31,4 +32,4 @@ ADDED, STARTED = ListedMember(1), ListedMember(1, "a" * 32)
 )
 def test_next_step(head: Head | None, member: ListedMember | None, facts: dict[str, bool], step: OwnMemberStep) -> None:
     defaults = {"has_member_directory": False, "has_data": False, "is_lost": False, "is_leaving": False}
-    assert next_own_member_step(head, member, **{**defaults, **facts}) is step
+    assert next_own_member_step(head, member, peer_url=WILLING.peer_url, **{**defaults, **facts}) is step

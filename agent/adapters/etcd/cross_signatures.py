@@ -72,13 +72,13 @@ class CrossSignatures:
         """Return whether the other heads still list this head in their cluster.
 
         A single head that denies it does not count if another one confirms it. Two do: heads that were removed
-        together still list each other.
+        together still list each other. Heads that have left for another cluster count only if no head confirms it.
         """
         others = {uid: head for uid, head in heads.items() if uid != self._self_uid and head.url}
         answers = await asyncio.gather(*(self.fetch_cluster_info(uid, head) for uid, head in others.items()))
-        confirmed = sum(bool(answer.get("signature")) for answer in answers)
-        denied = sum(bool(answer) for answer in answers) - confirmed
-        return denied == 0 or (denied == 1 and confirmed > 0)
+        confirming = {str(answer.get("cluster")) for answer in answers if answer.get("signature")}
+        denying = [str(answer.get("cluster")) for answer in answers if answer and not answer.get("signature")]
+        return sum(cluster in confirming for cluster in denying) < 2 if confirming else not denying
 
     async def fetch_cluster_info(self, uid: str, head: Head) -> Mapping[str, Any]:
         """Ask another head about its cluster. Returns nothing if it does not answer."""

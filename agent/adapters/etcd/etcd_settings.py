@@ -135,3 +135,8 @@ def render_settings(member: LocalMember, token: str, peers: Mapping[str, str] | 
         "log-level": "error",
     }
     return json.dumps(settings, indent=1) + "\n"
+
+
+def permanent_settings(text: str) -> dict[str, object]:
+    """Return the settings that count at every start. etcd reads the others only at the first start of a member."""
+    return {name: value for name, value in json.loads(text).items() if not name.startswith("initial-cluster")}

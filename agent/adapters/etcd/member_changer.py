@@ -8,6 +8,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import Callable, Sequence
+from functools import partial
 
 import structlog
 from msgspec.structs import replace
@@ -27,8 +28,10 @@ log = structlog.get_logger()
 
 RESTART_TIMEOUT, POLL_INTERVAL = 5.0, 0.5
 """Seconds that `settled_members` waits for a member that restarts, and between two looks."""
-START_TIMEOUT = 60.0
-"""Seconds after which a new member that has not started gives its place to another head."""
+PROMOTION_TIMEOUT, LEARNER_TIMEOUT = 8.0, 60.0
+"""Seconds after which other changes no longer wait for a learner, and after which another head gets its place."""
+MAX_RESTART_DELAY = 30.0
+"""Seconds that the restarts after an eviction wait for a member that does not answer."""
 RESTART_SPACING = 5.0
 """Seconds between the restarts of two members after an eviction."""
 
@@ -58,7 +61,8 @@ class MemberChanger:
         self._store = store
         self._cluster_view = cluster_view
         self._clock = clock
-        self._starting_since: dict[EtcdMemberStatus, float] = {}
+        self._awaited: EtcdMemberStatus | None = None
+        self._awaited_since = 0.0
         self._stalled: EtcdMemberStatus | None = None
         client.member_url = self._member_url
 
@@ -105,13 +109,22 @@ class MemberChanger:
         members = [replace(self._describe(one, None), is_leader=one.id == status.leader) for one in listed]
         heads = self._all_heads()
         up, down = self._heads_in_state(HeadState.UP), self._heads_in_state(HeadState.DOWN)
-        self._update_stalled(members)
-        change = next_member_change(heads, members, up, down, connected=True, stalled=self._stalled)
-        if change is not None and change.action == MemberAction.PROMOTE:
-            owners = {member.head_uid for member in members} & set(self._registry.members.heads)
-            if not await self._signatures.are_complete(owners, heads):
-                change = next_member_change(heads, members, up, down, connected=False)
-        return change
+        decide = partial(next_member_change, heads, members, up, down, stalled=self._stalled)
+        change = decide(connected=True)
+        promoted = change.member if change is not None and change.action == MemberAction.PROMOTE else None
+        waited = self._time_learner(next((one for one in members if one.id == promoted or not one.started), None))
+        if promoted is None:
+            return change
+        owners = {member.head_uid for member in members} & set(self._registry.members.heads)
+        if not await self._signatures.are_complete(owners, heads):
+            return decide(connected=False)
+        return (decide(connected=False) or change) if waited > PROMOTION_TIMEOUT else change
+
+    async def has_member(self, uid: str) -> bool:
+        """Return whether etcd lists a member of this head. False if no member answers."""
+        with contextlib.suppress(AgentError):
+            return any(member.name == uid for member in await self._client.members())
+        return False
 
     async def apply(self, change: MemberChange) -> None:
         """Make a change. A later pass repeats it if etcd refuses it, as it does for some seconds after a change."""
@@ -147,19 +160,23 @@ class MemberChanger:
         voters = [member for member in await self.members() if member.is_voter]
         voters.sort(key=lambda member: (member.is_leader, member.id))
         position = next((number for number, member in enumerate(voters) if member.id == member_id), 0)
-        if self._clock.monotonic() - since < position * RESTART_SPACING or not all(m.healthy for m in voters):
+        healthy = [member for member in voters if member.healthy]
+        delay = position * RESTART_SPACING + (0.0 if healthy == voters else MAX_RESTART_DELAY)
+        if self._clock.monotonic() - since < delay:
             return False
-        if position and voters[position].is_leader:
-            await self._client.move_leader(self._client_url() or "", voters[0].id)
+        if voters[position].is_leader and len(healthy) > 1:
+            await self._client.move_leader(self._client_url() or "", healthy[0].id)
             return False
         return True
 
-    def _update_stalled(self, members: Sequence[EtcdMemberStatus]) -> None:
+    def _time_learner(self, learner: EtcdMemberStatus | None) -> float:
+        """Return for how many seconds the cluster has waited for this learner to start, or to catch up."""
         now = self._clock.monotonic()
-        self._starting_since = {one: self._starting_since.get(one, now) for one in members if not one.started}
-        for member, since in self._starting_since.items():
-            if now - since > START_TIMEOUT:
-                self._stalled = member
+        if learner is None or learner != self._awaited:
+            self._awaited, self._awaited_since = learner, now
+        if now - self._awaited_since > LEARNER_TIMEOUT:
+            self._stalled = learner
+        return now - self._awaited_since
 
     def _all_heads(self) -> dict[str, Head]:
         return {**self._registry.members.heads, **self._registry.members.evicted}

@@ -7,10 +7,8 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import json
 import zlib
 from collections.abc import AsyncIterator, Callable, Sequence
-from typing import Any
 from urllib.parse import urlsplit
 
 import aiohttp
@@ -20,7 +18,7 @@ from msgspec.structs import replace
 from agent.adapters.etcd.cross_signatures import CrossSignatures
 from agent.adapters.etcd.etcd_client import EtcdClient
 from agent.adapters.etcd.etcd_errors import RetryElsewhere
-from agent.adapters.etcd.etcd_settings import LocalMember, make_local_member, render_settings
+from agent.adapters.etcd.etcd_settings import LocalMember, make_local_member, permanent_settings, render_settings
 from agent.adapters.etcd.etcd_tls import proxy_url
 from agent.adapters.etcd.etcd_unit import EtcdUnit, run_in_thread
 from agent.adapters.etcd.member_changer import MemberChanger
@@ -52,8 +50,6 @@ SHUTDOWN_TIMEOUT = 12.0
 """Seconds that the shutdown of the machine may wait until this head's member is removed."""
 VERSION_INTERVAL = 60.0
 """Seconds between two reads of the cluster's version."""
-_FIRST_START_SETTINGS = ("initial-cluster", "initial-cluster-state", "initial-cluster-token")
-"""etcd reads these settings only at the first start of a member."""
 
 
 class MemberSupervisor:
@@ -249,6 +245,7 @@ class MemberSupervisor:
         step = next_own_member_step(
             head,
             own,
+            peer_url=self._possible_peer_url(),
             has_member_directory=bool(self._membership.member),
             has_data=own is not None and bool(own.name) and self._local_member().has_data,
             is_lost=self._unresponsive_since is not None and now - self._unresponsive_since > REPLACE_AFTER,
@@ -286,7 +283,8 @@ class MemberSupervisor:
         except Unavailable as err:
             self.problem = f"this head cannot hold the database: {err.reason}"
             return False
-        return True
+        self.problem = await self._unit.version_problem(self._membership.etcd_version)
+        return self.problem is None
 
     async def _start_new_member(self, listed: Sequence[ListedMember], own: ListedMember) -> None:
         name = f"{own.id:x}"
@@ -300,7 +298,10 @@ class MemberSupervisor:
             await self._client.wait_until_ready(self._client_url or "", READY_TIMEOUT)
         except Unavailable as err:
             ports = f"{urlsplit(self._identity().url or '').port} and {self._config.etcd.peer_port}"
-            self.problem = f"{err.reason}. All heads must reach each other at the ports {ports}: check the firewalls"
+            self.problem = (
+                f"{err.reason}. All heads must reach each other at the ports {ports}. Check the firewalls, [heads] "
+                "network, and that this head's etcd is not older than all others"
+            )
             raise Unavailable(self.problem, code=err.code) from err
         log.info("Database member started", member=name)
         self._update_endpoints()
@@ -312,7 +313,7 @@ class MemberSupervisor:
     async def _run_member(self, member: LocalMember, status: StatusResponse | None) -> None:
         """Keep a member with data running with the right configuration. It answers when there is a quorum."""
         present, wanted = await self._unit.read_settings(), render_settings(member, "")
-        is_current = present is not None and _permanent_settings(present) == _permanent_settings(wanted)
+        is_current = present is not None and permanent_settings(present) == permanent_settings(wanted)
         if status is not None and is_current:
             self._unresponsive_since, self.problem = None, None
             await self._unit.mark_initialized()
@@ -322,7 +323,7 @@ class MemberSupervisor:
         if self._unresponsive_since is None:
             self._unresponsive_since = self._clock.monotonic()
         if problem := await self._unit.version_problem(self._membership.etcd_version):
-            self.problem = problem
+            self.problem, self._unresponsive_since = problem, None  # Its data are intact, so it is not lost.
             await self._unit.stop()
             raise Unavailable(problem, code="member-down")
         await self._unit.run(present if is_current and present else wanted)
@@ -365,10 +366,13 @@ class MemberSupervisor:
         member = self._running_member()
         return member.client_url if member else None
 
-    def _find_own(self, listed: Sequence[ListedMember]) -> ListedMember | None:
-        peer_url = None
+    def _possible_peer_url(self) -> str | None:
         with contextlib.suppress(Unavailable):
-            peer_url = self._local_member("-").peer_url
+            return self._local_member("-").peer_url
+        return None
+
+    def _find_own(self, listed: Sequence[ListedMember]) -> ListedMember | None:
+        peer_url = self._possible_peer_url()
         return next(
             (one for one in listed if one.name == self._uid or (not one.name and peer_url in one.peer_urls)), None
         )
@@ -382,8 +386,3 @@ class MemberSupervisor:
     async def _save_membership(self, membership: Membership) -> None:
         await run_in_thread(lambda: self._directory.write(membership))
         self._membership = membership
-
-
-def _permanent_settings(settings: str) -> dict[str, Any]:
-    """Return the settings that count at every start."""
-    return {name: value for name, value in json.loads(settings).items() if name not in _FIRST_START_SETTINGS}

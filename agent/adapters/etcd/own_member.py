@@ -31,6 +31,7 @@ def next_own_member_step(
     head: Head | None,
     member: ListedMember | None,
     *,
+    peer_url: str | None,
     has_member_directory: bool,
     has_data: bool,
     is_lost: bool,
@@ -40,6 +41,7 @@ def next_own_member_step(
 
     `head`: this head's record. `member`: this head's member as etcd lists it. `has_data`: its data directory has data.
     `is_lost`: it does not stay up although the others have a quorum. `is_leaving`: this head gives up its member.
+    `peer_url`: the URL that a member would have at this head's present address.
     """
     if head is None:  # The member runs until it is removed, because that may need its vote.
         return OwnMemberStep.STOP if member is None else OwnMemberStep.WAIT
@@ -48,7 +50,7 @@ def next_own_member_step(
     if member is None:
         if has_member_directory:
             return OwnMemberStep.FORGET
-        return OwnMemberStep.OFFER if head.peer_url is None else OwnMemberStep.WAIT
+        return OwnMemberStep.WAIT if peer_url and head.peer_url == peer_url else OwnMemberStep.OFFER
     if not member.name:
         return OwnMemberStep.START_NEW
     if has_data and not is_lost:
