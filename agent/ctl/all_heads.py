@@ -57,7 +57,8 @@ def merge_results(results: Mapping[str, CommandResult | CliError], labels: Mappi
             eprint(f"cw-headctl: {label}: {result}")
             continue
         data[uid] = {"ok": True, "data": result.data}
-        columns = columns or ("head", *result.columns)
+        if result.rows:
+            columns = ("head", *result.columns)
         rows += [(label, *row) for row in result.rows]
         lines += [f"{label}: {line}" for line in result.lines if line]
     exit_status = _merge_exit_statuses([result.exit_status for result in results.values()])

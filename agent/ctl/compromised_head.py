@@ -13,6 +13,7 @@ from typing import Any
 
 from agent.config import ConfigError, load
 from agent.ctl.agent_client import request
+from agent.ctl.head_lookup import with_witnesses
 from agent.ctl.output import eprint, format_count, sanitize
 from agent.ctl.result import CliError, CommandResult, ExitStatus, degraded_if
 from agent.message_ids import MESSAGE_IDS
@@ -39,8 +40,13 @@ def evict_compromised(arguments: Namespace, head: dict[str, Any]) -> CommandResu
     Degraded if a head was not confirmed or a token not revoked.
     """
     uid = head["uid"]
-    request(arguments.agent, "DELETE", f"/head/{uid}", doing=f"remove head {uid}")
-    eprint(f"Removed {uid}")
+    try:
+        request(arguments.agent, "DELETE", f"/head/{uid}", doing=f"remove head {uid}")
+        eprint(f"Removed {uid}")
+    except CliError as err:
+        if err.http_status != 404:  # Otherwise an earlier command has removed it.
+            eprint(f"No token is revoked yet. Run again: cw-headctl heads evict {uid} --compromised")
+            raise
     revoked, failed = _revoke_tokens(arguments, uid)
     eprint(f"Revoked {format_count(len(revoked), 'token')}")
     unconfirmed = list(_confirm_changed_heads(arguments, head))
@@ -49,6 +55,9 @@ def evict_compromised(arguments: Namespace, head: dict[str, Any]) -> CommandResu
     lines += [f"Not confirmed: {one}. To remove it: cw-headctl heads evict {one} --compromised" for one in unconfirmed]
     lines += [f"The head also knew {secret}" for secret in secrets]
     lines.append("It could read all records. Change passwords in kernel command lines and URLs, if there are any.")
+    lines.append(
+        "It could forge dates. Check that you know every head and token: cw-headctl heads; cw-headctl token ls"
+    )
     data = {"removed": uid, "revoked": revoked, "not_revoked": failed, "unconfirmed": unconfirmed, "known": secrets}
     return CommandResult(data, lines=lines, exit_status=degraded_if(failed or unconfirmed))
 
@@ -77,7 +86,7 @@ def _confirm_changed_heads(arguments: Namespace, removed: dict[str, Any]) -> Ite
     since = removed.get("joined") or ""
     changed = _heads_with_changed_keys(since)
     reply = request(arguments.agent, "GET", "/heads", doing="list the heads")
-    for uid, head in reply.data.items():
+    for uid, head in with_witnesses(reply).items():
         if uid == reply.meta["self"]:
             if changed and uid in changed:
                 eprint(f"The keys in this head's own record were changed. Run: systemctl restart {AGENT_UNIT}")

@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from typing import Any
 from urllib.parse import urlsplit
 
-from agent.ctl.agent_client import AgentEndpoint, request
+from agent.ctl.agent_client import AgentEndpoint, ApiResponse, request
 from agent.ctl.result import CliError, ExitStatus
 
 
@@ -15,7 +15,12 @@ def find_head(agent: AgentEndpoint, name: str) -> str:
     """Return the uid of the head with that uid, beginning of a uid, description or host name. Raises CliError."""
     if re.fullmatch(r"[a-z0-9]{32}", name):
         return name
-    return select_head(request(agent, "GET", "/heads", doing=f"find head {name}").data, name)
+    return select_head(with_witnesses(request(agent, "GET", "/heads", doing=f"find head {name}")), name)
+
+
+def with_witnesses(reply: ApiResponse) -> dict[str, Any]:
+    """Return the heads and the witnesses in the response to GET /heads, by uid."""
+    return {**reply.data, **reply.meta.get("witnesses", {})}
 
 
 def select_head(heads: Mapping[str, Mapping[str, Any]], name: str) -> str:

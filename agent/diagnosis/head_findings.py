@@ -71,8 +71,8 @@ def check_head_states(self_uid: str, heads: Sequence[HeadFacts], quorum_state: s
 def check_split(departed: Sequence[str], returned: Sequence[str]) -> list[Finding]:
     """Report heads of this cluster that run in another one, and heads that still run in this head's former cluster."""
     todo = (
-        "choose the side whose records count, and run `cw-headctl token --join` there. Run the printed command with "
-        "--force on each head of the other side"
+        "choose the side whose records count, and run `cw-headctl token --join` there. On each head of the other "
+        "side, run `cw-headctl leave` unless it is alone, and then the printed command with --force"
     )
     effect = "so the records there and here can differ"
     return [

@@ -32,3 +32,7 @@ def test_merged_rows_and_lines_name_their_head() -> None:
 def test_a_partial_failure_is_degraded(results: list[CommandResult | CliError], status: ExitStatus) -> None:
     merged = merge_results(dict(zip("ab", results, strict=True)), {"a": "a", "b": "b"})
     assert merged.exit_status is status
+
+
+def test_the_first_head_may_have_no_table() -> None:
+    assert merge_results({ONE: DEGRADED, TWO: FINE}, {ONE: "a", TWO: "b"}).columns == ("head", "name")

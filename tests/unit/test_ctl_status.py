@@ -87,3 +87,10 @@ def test_on_all_heads_each_head_is_a_row() -> None:
 def test_the_doctor_counts_findings() -> None:
     assert summarize([FAILED, WARNING, FINE]) == "3 checks, 1 failed, 1 warning."
     assert summarize([FINE, IGNORED]) == "2 checks, all well, 1 ignored."
+
+
+def test_the_heads_that_hold_the_database_are_named() -> None:
+    roles = {"head1": (True, True), "head2": (True, False), "head3": (False, True)}
+    members = [{"head": head(name)["uid"], "voter": votes, "answers": well} for name, (votes, well) in roles.items()]
+    lines = shown(format_report(report(members={"voters": 2, "well": 1, "all": members}), NOW))
+    assert "held by      head1, head2 (no answer)" in lines

@@ -32,11 +32,12 @@ class ClusterViewMeta(TypedDict):
 
 
 class HeadsMeta(ClusterViewMeta):
-    """`timeout` is the seconds after which a silent head counts as not heard."""
+    """`timeout` is the seconds after which a silent head counts as not heard. `witnesses` are by uid."""
 
     self: str
     timeout: float
     problem: NotRequired[str]
+    witnesses: NotRequired[dict[str, dict[str, Any]]]
 
 
 class EvictionMeta(ClusterViewMeta):
@@ -77,6 +78,7 @@ class Maintenance(TypedDict):
 
 
 HEADS_BY_UID: Any = dict[str, HEADS.response_type]  # type: ignore[name-defined]  # The schema makes this type.
+_WITNESS_FIELDS = ("description", "state", "url", "joined")
 MAINTENANCE_DURATION = duration(1, 31 * 86400)
 
 
@@ -248,6 +250,8 @@ async def _read_heads(request: RequestContext) -> tuple[dict[str, Any], dict[str
         "timeout": request.ctx.live.config.heartbeat.timeout,
         **_cluster_view_meta(heads.cluster_view()),
     }
+    if witnesses := await heads.all(witnesses=True):
+        meta["witnesses"] = {uid: {name: one.get(name) for name in _WITNESS_FIELDS} for uid, one in witnesses.items()}
     return await heads.all(), meta | ({"problem": heads.problem} if heads.problem else {})
 
 

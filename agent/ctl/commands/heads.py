@@ -53,7 +53,8 @@ def list_heads(arguments: Namespace) -> CommandResult:
     """List the heads. Degraded if one is not up, or if the database has no quorum."""
     reply = request(arguments.agent, "GET", "/heads", doing="list the heads")
     heads = sorted(reply.data.values(), key=lambda head: (_STATE_ORDER.index(head["state"]), head["uid"]))
-    lines = []
+    witnesses = reply.meta.get("witnesses", {})
+    lines = [f"Witness {uid}, {one['description']}: {one['state']}" for uid, one in witnesses.items()]
     if problem := reply.meta.get("problem"):
         lines.append(f"{problem[0].upper()}{problem[1:]}")
     elif reply.meta.get("standing") == "minority":
@@ -65,7 +66,7 @@ def list_heads(arguments: Namespace) -> CommandResult:
         ("uid", "state", "description", "heard by", "last seen", "since", "url"),
         [_head_row(head, reply) for head in heads],
         lines,
-        degraded_if(problem or reply.stale_seconds is not None or not _all_up(reply.data)),
+        degraded_if(problem or reply.stale_seconds is not None or not _all_up(reply.data | witnesses)),
     )
 
 
@@ -118,7 +119,12 @@ def evict(arguments: Namespace) -> CommandResult:
     if arguments.down:
         return _evict_down(arguments)
     doing = f"remove head {arguments.uid}"
-    ((uid, head),) = _get_head(arguments, doing).items()
+    try:
+        ((uid, head),) = _get_head(arguments, doing).items()
+    except CliError as err:
+        if not arguments.compromised or err.http_status != 404:
+            raise
+        uid, head = arguments.uid, {"uid": arguments.uid, "description": "", "state": "not in the cluster any more"}
     name = head["description"] or "without a description"
     lines = [
         f"1 head leaves the cluster for good: {uid}, {name}, {head['state']}.",

@@ -6,6 +6,7 @@ from argparse import ArgumentParser, Namespace
 
 from agent.ctl.agent_client import get_cluster_info, request, wait_for_restart
 from agent.ctl.commands.join import JOIN_TIMEOUT
+from agent.ctl.head_lookup import with_witnesses
 from agent.ctl.output import confirm, format_count
 from agent.ctl.parser import set_command
 from agent.ctl.result import CliError, CommandResult, ExitStatus
@@ -17,7 +18,7 @@ def add_arguments(parser: ArgumentParser) -> None:
 
 
 def leave(arguments: Namespace) -> CommandResult:
-    """Have a head leave its cluster."""
+    """Take a head out of its cluster."""
     agent = arguments.agent
     if (heads := _count_heads(arguments)) != 1:  # The agent refuses if this head is alone.
         cluster = f"its cluster of {heads}" if heads else "its cluster"
@@ -37,7 +38,7 @@ def leave(arguments: Namespace) -> CommandResult:
 def _count_heads(arguments: Namespace) -> int | None:
     """Return the size of the cluster. None if the database is lost: a head may leave for that reason."""
     try:
-        return len(request(arguments.agent.on(None), "GET", "/heads", doing="list the heads").data)
+        return len(with_witnesses(request(arguments.agent.on(None), "GET", "/heads", doing="list the heads")))
     except CliError as err:
         if err.exit_status is not ExitStatus.FAILED:
             raise

@@ -48,6 +48,7 @@ def format_report(report: dict[str, Any], now: float) -> CommandResult:
     details = {
         "services": _format_services(report.get("services")),
         "database": _format_database(report.get("database"), report.get("members")),
+        "held by": _format_voters(report.get("members") or {}, report.get("heads") or []),
         "file store": _format_store(report.get("store")),
         "trash": _format_trash(report.get("store")),
         "certificate": _format_certificate(report.get("certificate")),
@@ -120,6 +121,16 @@ def _format_database(database: dict[str, Any] | None, members: dict[str, Any] | 
     if database["age"] is not None:
         parts.append(f"read {database['age']:.0f} s ago")
     return ", ".join(parts)
+
+
+def _format_voters(members: dict[str, Any], heads: list[dict[str, Any]]) -> str:
+    names = {head["uid"]: head["description"] for head in heads}
+    voters = [
+        (names.get(member["head"]) or member["head"]) + ("" if member["answers"] else " (no answer)")
+        for member in members.get("all", [])
+        if member["voter"]
+    ]
+    return ", ".join(sorted(voters))
 
 
 def _format_store(store: dict[str, Any] | None) -> str | None:

@@ -23,4 +23,8 @@ def test_with_a_witness_one_of_two_heads_may_fail(heads: Heads) -> None:
     wait_for(lambda: left.api("GET", "/heads/down").data, "the other head to be down", 20)
     left.run("cw-headctl", "heads", "evict", "--down", "--yes")
     assert set(left.api("GET", "/heads").data) == {left.uid}
+
+    assert f"Witness {witness.uid}" in left.run("cw-headctl", "heads", check=False).stdout
+    review = ("cw-headctl", "heads", "evict", gone.uid, "--compromised", "--yes")
+    wait_for(lambda: f"Not confirmed: {witness.uid}" in left.run(*review, check=False).stdout, "a later review", 60)
     heads.shut_down_all(machines)
