@@ -21,8 +21,9 @@ from agent.database.cluster_records import CLUSTER_RECORD_UID, read_all_records,
 from agent.errors import AgentError, Conflict, Forbidden, NotFound, PreconditionFailed, TimedOut, Unavailable
 from agent.heads.head_database import HeadDatabase
 from agent.heads.join_client import JoinClient, JoinParameters, make_join_request
-from agent.heads.join_protocol import ClusterInfo, JoinResponse
+from agent.heads.join_protocol import JoinResponse
 from agent.heads.membership_cache import MembershipCache
+from agent.heads.membership_checks import MembershipChecks
 from agent.heads.membership_directories import (
     ETCD,
     SQLITE,
@@ -33,8 +34,7 @@ from agent.heads.membership_directories import (
 )
 from agent.heads.membership_results import JoinResult, LeaveResult, MigrationResult, RecoveryResult, Step, StepLog
 from agent.heads.split_clusters import standalone_cluster
-from agent.heads.voters import removal_refusal
-from agent.model import OBJECT_KINDS, Kind, Record, rfc3339
+from agent.model import Kind, Record, rfc3339
 from agent.ports import Clock, Delete, RecordStore
 
 log = structlog.get_logger()
@@ -73,7 +73,9 @@ class MembershipManager:
         self._backups = backups
         self._clock = clock
         self._restart = restart
-        self._site_etcd = site_etcd
+        self._checks = MembershipChecks(current, store, database, membership, site_etcd)
+        self._is_decided = False
+        """The cluster has done its part of the change, so this head cannot go back."""
         self._task: asyncio.Task[Any] | None = None
         self._steps: StepLog | None = None
         self.joining_url: str | None = None
@@ -148,10 +150,7 @@ class MembershipManager:
         """
         if self._task is None or self.joining_url is None:
             return False
-        self._task.cancel()
-        await asyncio.wait([self._task])
-        await asyncio.to_thread(self._directories.abandon_change)
-        self._end_change()
+        await self._abort_change()
         log.warning("Join aborted", todo="if the cluster lists this head, run there: cw-headctl heads evict")
         return True
 
@@ -167,21 +166,21 @@ class MembershipManager:
                 )
             cluster = await self._client.fetch_heads(endpoint, parameters.token)
         with steps.record("look at this head"):
-            if self._is_member(info, cluster):
+            if self._checks.is_member(info, cluster):
                 return JoinResult(info.cluster, uid, info.uid, already=True, steps=steps.all)
-            await self._check_join(info, cluster, force=parameters.force)
+            await self._checks.check_join(info, cluster, force=parameters.force)
             own = self._membership.own_head
             if own is None:
                 raise Unavailable(
                     "cannot join: this head has no certificate. To see why: cw-headctl doctor", code="no-record"
                 )
             request = make_join_request(own, uid, self._clock.now(), witness=parameters.witness)
-        if await self._count_objects():
+        if await self._checks.count_objects():
             with steps.record("back up the database"):
                 await self._backups.write()
         await self._database.pause_writes(_JOINING_MESSAGE)
         try:
-            await self._check_alone(force=parameters.force)  # Again, because a head may have joined this one.
+            await self._checks.check_alone(force=parameters.force)  # Again, because a head may have joined this one.
             endpoints = {info.uid: endpoint, **cluster.endpoints()}
             endpoints.pop(uid, None)
             attempt = JoinAttempt(parameters.token, msgspec.to_builtins(request), endpoints, info.cluster)
@@ -200,9 +199,7 @@ class MembershipManager:
         with steps.record("take over the membership"):
             heads = [Record(Kind.HEAD, uid, 0, body) for uid, body in cluster.heads.items()]
             cluster_record = Record(Kind.CLUSTER, CLUSTER_RECORD_UID, 0, {"id": cluster.cluster})
-            await self._database.create_sqlite(directory.records_path, [cluster_record, *heads])
-            await asyncio.to_thread(directory.write, Membership(ETCD, cluster.etcd))
-            await asyncio.to_thread(self._directories.switch, directory)
+            await self._complete(directory, Membership(ETCD, cluster.etcd), [cluster_record, *heads])
         log.warning("Joined a cluster", cluster=cluster.cluster, peer=by)
         self._restart()
         return JoinResult(cluster.cluster, self._membership.self_uid, by, already=False, steps=steps.all)
@@ -223,42 +220,6 @@ class MembershipManager:
                 step.result = f"no answer yet: {err.reason}"
                 await asyncio.sleep(RETRY_DELAY)
 
-    def _is_member(self, info: ClusterInfo, cluster: JoinResponse) -> bool:
-        """Return whether this head already is a working member of that cluster."""
-        members, own = self._membership.members, self._membership.own_head
-        record = cluster.heads.get(members.self_uid)
-        has_same_key = record is not None and own is not None and record.get("key_sha256") == own.key_sha256
-        return info.cluster == members.cluster and has_same_key and self._store.staleness is None
-
-    async def _check_join(self, info: ClusterInfo, cluster: JoinResponse, *, force: bool) -> None:
-        """Raise Conflict if this head must not join."""
-        if cluster.site_etcd != self._site_etcd:
-            which = "the cluster" if cluster.site_etcd else "this head"
-            raise Conflict(
-                f"cannot join: only {which} uses an etcd that the site runs. Set the same [etcd] endpoints on all "
-                "heads, and restart the agent",
-                code="other-etcd",
-            )
-        await self._check_alone(force=force)
-        count = await self._count_objects()
-        if count and info.cluster != self._membership.members.cluster and not force:
-            raise Conflict(
-                f"cannot join: this head has {count} images, boot configurations or repositories, and those of the "
-                "cluster would replace them. To allow that, add --force. A backup is written first",
-                code="has-objects",
-            )
-
-    async def _check_alone(self, *, force: bool) -> None:
-        """Raise Conflict if this head is in a cluster. `force` helps only if the cluster has lost its quorum."""
-        others = self._other_heads()
-        if others and not (force and self._store.staleness is not None) and await self._database.is_listed():
-            more = f" and {len(others) - 1} more" if len(others) > 1 else ""
-            raise Conflict(
-                f"cannot join: this head is in a cluster with {others[0]}{more}. Leave that cluster first. Run: "
-                "cw-headctl leave. If it has lost its quorum for good, add --force to the join instead",
-                code="joined-elsewhere",
-            )
-
     async def leave(self) -> LeaveResult:
         """Leave the cluster, and continue alone with a copy of the records.
 
@@ -266,10 +227,10 @@ class MembershipManager:
         """
         self._check_idle()
         is_member = self._membership.problem is None
-        if self._current.engine == SQLITE or (is_member and not self._other_heads()):
+        if self._current.engine == SQLITE or (is_member and not self._checks.other_heads()):
             raise Conflict("cannot leave: this head is not in a cluster with other heads", code="alone")
         if is_member:
-            await self._check_leave()
+            await self._checks.check_leave()
         steps = StepLog()
         with steps.record("back up the database"):
             await self._backups.create()
@@ -277,20 +238,9 @@ class MembershipManager:
         await asyncio.to_thread(self._directories.begin_change, directory)
         return await self._run_in_background(self._finish_leave(directory, steps), steps)
 
-    async def _check_leave(self) -> None:
-        if self._store.staleness is None:
-            if why := removal_refusal(await self._database.settled_members(), self._membership.self_uid):
-                raise Conflict(f"cannot leave: {why}", code="quorum")
-        elif await self._database.is_listed():
-            raise Unavailable(
-                "cannot leave: the database has no quorum. Start the other heads. If they will not return, run: "
-                "cw-headctl database recover",
-                code="no-quorum",
-            )
-
     async def _finish_leave(self, directory: MembershipDirectory, steps: StepLog) -> LeaveResult:
         """Give up the vote, copy the records, delete this head's record, and switch to the new directory."""
-        uid, others, cluster = self._membership.self_uid, self._other_heads(), uuid4().hex
+        uid, others, cluster = self._membership.self_uid, self._checks.other_heads(), uuid4().hex
         self._membership.is_leaving = True
         while True:
             try:
@@ -306,8 +256,7 @@ class MembershipManager:
             except Unavailable as err:
                 log.warning("Leave waits for the database", reason=err.reason)
                 await asyncio.sleep(RETRY_DELAY)
-        await asyncio.to_thread(directory.write, Membership())
-        await asyncio.to_thread(self._directories.switch, directory)
+        await self._complete(directory, Membership())
         log.warning("Left the cluster", former=self._membership.members.cluster, remaining=others)
         self._restart()
         return LeaveResult(uid, cluster, tuple(others), steps.all)
@@ -324,25 +273,12 @@ class MembershipManager:
 
         Raises Conflict (`not-etcd`, `has-quorum`, `adopted`) or Unavailable.
         """
+        self._checks.check_recovery()
+        if self.joining_url is None:
+            await self._abort_change()  # A leave would wait for the quorum for ever.
         self._check_idle()
-        if self._current.engine == SQLITE:
-            raise Conflict(
-                "cannot recover: this head is alone, and its database needs no quorum. If the database is damaged, "
-                "run: cw-headctl database restore",
-                code="not-etcd",
-            )
-        if self._site_etcd:
-            raise Conflict(
-                "cannot recover: the site runs the etcd ([etcd] endpoints). Recover it as its manual says",
-                code="adopted",
-            )
-        if self._store.staleness is None:
-            raise Conflict(
-                "cannot recover: the database has its quorum. To remove a lost head, run: cw-headctl heads evict",
-                code="has-quorum",
-            )
         with self._backups.exclusive("go on alone"):
-            backup, others = await self._backups.write(), self._other_heads()
+            backup, others = await self._backups.write(), self._checks.other_heads()
             directory = await asyncio.to_thread(self._directories.create, Membership())
             count = await self._copy_records(directory, uuid4().hex, lost=others)
             await asyncio.to_thread(self._directories.switch, directory)
@@ -355,6 +291,33 @@ class MembershipManager:
         )
         self._restart()
         return RecoveryResult(count, others, backup)
+
+    async def _complete(
+        self, directory: MembershipDirectory, membership: Membership, records: Sequence[Record] = ()
+    ) -> None:
+        """Fill the directory and switch to it. If the disk is full, wait for space."""
+        self._is_decided, logged = True, ""
+        while True:
+            try:
+                if records:
+                    await self._database.create_sqlite(directory.records_path, records)
+                await asyncio.to_thread(directory.write, membership)
+                return await asyncio.to_thread(self._directories.switch, directory)
+            except Unavailable as err:
+                if err.reason != logged:
+                    log.error("Change of membership failed", reason=err.reason, todo="fix this; the agent tries again")
+                logged = err.reason
+                await asyncio.sleep(RETRY_DELAY)
+
+    async def _abort_change(self) -> None:
+        """End the change in progress, and keep the current membership. Raises Conflict if it is too late."""
+        if self._is_decided:
+            self._check_idle()
+        if self._task is not None:
+            self._task.cancel()
+            await asyncio.wait([self._task])
+            await asyncio.to_thread(self._directories.abandon_change)
+            self._end_change()
 
     async def _run_in_background(self, work: Coroutine[Any, Any, T], steps: StepLog) -> T:
         """Finish a change, even if the client disconnects."""
@@ -379,14 +342,6 @@ class MembershipManager:
     def _check_idle(self) -> None:
         if self._task is not None:
             raise Conflict("this head is joining or leaving a cluster: wait until it has finished", code="busy")
-
-    def _other_heads(self) -> list[str]:
-        """Return the other heads that have an agent. A head that was registered by hand has none."""
-        heads = self._membership.members.heads
-        return sorted(uid for uid, head in heads.items() if uid != self._membership.self_uid and head.version)
-
-    async def _count_objects(self) -> int:
-        return sum([len(await self._store.list_records(kind)) for kind in OBJECT_KINDS])
 
     async def _copy_records(self, directory: MembershipDirectory, cluster_id: str, lost: Sequence[str] = ()) -> int:
         """Write the records that this head needs alone, for a new cluster. Returns their number."""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import signal
 from collections.abc import AsyncIterator
 from dataclasses import replace
 from pathlib import Path
@@ -55,10 +56,11 @@ async def test_a_refused_join_changes_nothing(heads: list[ClusterHead]) -> None:
 
 async def test_a_head_refuses_changes_until_the_join_is_aborted(heads: list[ClusterHead]) -> None:
     """As after a crash: the request was sent, and the cluster does not answer any more."""
-    _, second, _ = heads
+    _, second, third = heads
     memberships, own = MembershipDirectories(second.state), second.cluster.membership_cache.own_head
     assert own is not None
     request = msgspec.to_builtins(make_join_request(own, second.uid, SystemClock().now(), witness=False))
+    invitation = await second.invitation()
     silent = {"a" * 32: HeadEndpoint("https://127.0.0.1:1", own.ca_pem or "")}
     memberships.begin_change(
         memberships.create(Membership(ETCD, join=JoinAttempt("a token", request, silent, "c" * 32)))
@@ -71,6 +73,9 @@ async def test_a_head_refuses_changes_until_the_join_is_aborted(heads: list[Clus
         await second.cluster.database.store.commit(IMAGE)
     assert refused.value.code == "changing"
     await wait_for(lambda: second.changes.steps)
+    with pytest.raises(Conflict, match=r"join that cluster, at https://127\.0\.0\.1:1") as busy:
+        await third.changes.join(invitation)
+    assert busy.value.code == "busy"
     assert await second.changes.abort_join()
 
     await second.cluster.database.store.commit(IMAGE)
@@ -116,3 +121,24 @@ async def test_a_head_leaves_with_a_copy_of_the_records(heads: list[ClusterHead]
     assert (await names(second), second.cluster.database.membership.engine) == (["rocky"], SQLITE)
     await first.cluster.membership_cache.load()
     assert list(first.cluster.membership_cache.members.heads) == [first.uid]
+
+
+async def test_a_leave_that_loses_the_quorum_ends_with_a_recovery(heads: list[ClusterHead]) -> None:
+    first, second, _ = heads
+    await first.form()
+    await second.join(first)
+    await first.wait_for_voters(first, second)
+    await second.write(IMAGE)
+    memberships, starts = MembershipDirectories(second.state), second.starts
+    memberships.begin_change(memberships.create(Membership(leaving=True)))
+    first.stop()
+    await first.etcd.end(signal.SIGKILL)
+    second.restart()
+    await second.restarted(starts)
+    await wait_for(lambda: second.changes.steps)
+
+    await second.changes.recover()
+
+    await second.restarted(starts + 1)
+    assert (await names(second), second.cluster.database.membership.engine) == (["rocky"], SQLITE)
+    assert memberships.pending() is None

@@ -1,0 +1,104 @@
+"""The conditions under which this head may join a cluster, leave it, or continue alone."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from agent.errors import Conflict, Unavailable
+from agent.heads.head_database import HeadDatabase
+from agent.heads.join_protocol import ClusterInfo, JoinResponse
+from agent.heads.membership_cache import MembershipCache
+from agent.heads.membership_directories import (
+    SQLITE,
+    Membership,
+)
+from agent.heads.voters import removal_refusal
+from agent.model import OBJECT_KINDS
+from agent.ports import RecordStore
+
+
+@dataclass(frozen=True, slots=True)
+class MembershipChecks:
+    """No method changes anything. `site_etcd`: the configuration names an etcd that the site runs."""
+
+    current: Membership
+    store: RecordStore
+    database: HeadDatabase
+    membership: MembershipCache
+    site_etcd: bool
+
+    def is_member(self, info: ClusterInfo, cluster: JoinResponse) -> bool:
+        """Return whether this head already is a working member of that cluster."""
+        members, own = self.membership.members, self.membership.own_head
+        record = cluster.heads.get(members.self_uid)
+        has_same_key = record is not None and own is not None and record.get("key_sha256") == own.key_sha256
+        return info.cluster == members.cluster and has_same_key and self.store.staleness is None
+
+    async def check_join(self, info: ClusterInfo, cluster: JoinResponse, *, force: bool) -> None:
+        """Raise Conflict if this head must not join."""
+        if cluster.site_etcd != self.site_etcd:
+            which = "the cluster" if cluster.site_etcd else "this head"
+            raise Conflict(
+                f"cannot join: only {which} uses an etcd that the site runs. Set the same [etcd] endpoints on all "
+                "heads, and restart the agent",
+                code="other-etcd",
+            )
+        await self.check_alone(force=force)
+        count = await self.count_objects()
+        if count and info.cluster != self.membership.members.cluster and not force:
+            raise Conflict(
+                f"cannot join: this head has {count} images, boot configurations or repositories, and those of the "
+                "cluster would replace them. To allow that, add --force. A backup is written first",
+                code="has-objects",
+            )
+
+    async def check_alone(self, *, force: bool) -> None:
+        """Raise Conflict if this head is in a cluster. `force` helps only if the cluster has lost its quorum."""
+        others = self.other_heads()
+        if others and not (force and self.store.staleness is not None) and await self.database.is_listed():
+            more = f" and {len(others) - 1} more" if len(others) > 1 else ""
+            raise Conflict(
+                f"cannot join: this head is in a cluster with {others[0]}{more}. Leave that cluster first. Run: "
+                "cw-headctl leave. If it has lost its quorum for good, add --force to the join instead",
+                code="joined-elsewhere",
+            )
+
+    async def check_leave(self) -> None:
+        """Raise Conflict if the others would lose their quorum, and Unavailable if there is none."""
+        if self.store.staleness is None:
+            if why := removal_refusal(await self.database.settled_members(), self.membership.self_uid):
+                raise Conflict(f"cannot leave: {why}", code="quorum")
+        elif await self.database.is_listed():
+            raise Unavailable(
+                "cannot leave: the database has no quorum. Start the other heads. If they will not return, run: "
+                "cw-headctl database recover",
+                code="no-quorum",
+            )
+
+    def check_recovery(self) -> None:
+        """Raise Conflict unless the etcd of the heads has lost its quorum."""
+        if self.current.engine == SQLITE:
+            raise Conflict(
+                "cannot recover: this head is alone, and its database needs no quorum. If the database is damaged, "
+                "run: cw-headctl database restore",
+                code="not-etcd",
+            )
+        if self.site_etcd:
+            raise Conflict(
+                "cannot recover: the site runs the etcd ([etcd] endpoints). Recover it as its manual says",
+                code="adopted",
+            )
+        if self.store.staleness is None:
+            raise Conflict(
+                "cannot recover: the database has its quorum. To remove a lost head, run: cw-headctl heads evict",
+                code="has-quorum",
+            )
+
+    def other_heads(self) -> list[str]:
+        """Return the other heads that have an agent. A head that was registered by hand has none."""
+        heads = self.membership.members.heads
+        return sorted(uid for uid, head in heads.items() if uid != self.membership.self_uid and head.version)
+
+    async def count_objects(self) -> int:
+        """Return the number of images, boot configurations and repositories."""
+        return sum([len(await self.store.list_records(kind)) for kind in OBJECT_KINDS])
