@@ -14,6 +14,7 @@ from agent.errors import AgentError, BadRequest, Forbidden, InvalidValue, Unavai
 from agent.heads.cluster_members import ClusterMembers
 from agent.heads.heartbeat_message import PROTOCOL, HeartbeatMessage, decode
 from agent.heads.outage import Outage
+from agent.heads.peer_authentication import normalize_address
 from agent.log import run_outside_request
 
 log = structlog.get_logger()
@@ -39,6 +40,7 @@ class _HeartbeatConnection:
 
     def __init__(self, head_uid: str, transport: asyncio.Transport, authorize: AuthorizeHead) -> None:
         self.head_uid = head_uid
+        self.local_address = normalize_address(transport.get_extra_info("sockname")[0])
         self._transport = transport
         self._authorize = authorize
 
@@ -71,6 +73,10 @@ class HeartbeatConnections:
 
     def __len__(self) -> int:
         return len(self._connections)
+
+    def arrive_at(self, address: str) -> bool:
+        """Return whether another head sends its heartbeats to this address of this head."""
+        return any(connection.local_address == address for connection in self._connections.values())
 
     async def serve(self, request: web.BaseRequest, authorize: AuthorizeHead) -> web.StreamResponse:
         """Receive heartbeats until the connection ends. Raises InvalidValue, BadRequest, Unavailable."""

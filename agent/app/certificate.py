@@ -90,14 +90,25 @@ class CertificateService:
 
 
 def find_addresses(config: Config) -> HeadAddresses:
-    """Return the names and addresses of this head for its certificate."""
+    """Return the names and addresses of this head for its certificate. Blocks if it asks DNS."""
     network: tuple[str, ...] | None = None
+    addresses = reachable_addresses()
     names = [*host_names(socket.gethostname()), *config.api.names]
     if host := urlsplit(config.api.url).hostname:
         try:
             network = (str(ipaddress.ip_address(host)),)
         except ValueError:
             names.append(host)
+            if len(addresses) > 1 and not config.heads.network:
+                network = tuple(_resolve(host).intersection(addresses)) or None
     if config.heads.network:
         network = addresses_in(config.heads.network)
-    return HeadAddresses(tuple(dict.fromkeys(names)), reachable_addresses(), config.api.listen, config.api.url, network)
+    return HeadAddresses(tuple(dict.fromkeys(names)), addresses, config.api.listen, config.api.url, network)
+
+
+def _resolve(host: str) -> set[str]:
+    """Return the addresses of a name. Without DNS there are none, and the head keeps its address."""
+    try:
+        return {str(address[0]) for *_, address in socket.getaddrinfo(host, None)}
+    except (OSError, UnicodeError):
+        return set()

@@ -25,7 +25,7 @@ from agent.app.certificate import CertificateService
 from agent.app.database_manager import DatabaseManager, open_database
 from agent.config import LiveConfig
 from agent.database.backups import BackupManager
-from agent.errors import Unavailable
+from agent.errors import Conflict, Unavailable
 from agent.heads.audit_log import log_state_change
 from agent.heads.cluster_members import ClusterMembers
 from agent.heads.failure_detector import FailureDetector
@@ -107,9 +107,11 @@ async def open_cluster_services(
         todo = "see `cw-headctl database restore`" if damaged else "fix this; the agent tries again by itself"
         log.error("Database cannot be used", reason=err.reason, todo=todo)
     if database.etcd is not None:
-        with contextlib.suppress(Unavailable):
-            if own := registry.members.heads.get(config.head.uid):
-                await check_not_cloned(certificate.identity(), own, clock)
+        try:
+            await _check_not_cloned(certificate, registry, clock)
+        except Conflict:
+            await database.etcd_unit.stop()  # It has the member id of the original.
+            raise
         await database.etcd.start()
     if isinstance(store, EtcdStore):
         await store.wait_for_quorum()
@@ -146,6 +148,21 @@ async def open_cluster_services(
         event_streams=event_streams,
         introductions=introductions,
     )
+
+
+async def _check_not_cloned(certificate: CertificateService, registry: MembershipCache, clock: SystemClock) -> None:
+    with contextlib.suppress(Unavailable):
+        if own := registry.members.heads.get(registry.self_uid):
+            await check_not_cloned(certificate.identity(), own, clock)
+
+
+async def restart_if_cloned(cluster: ClusterServices, clock: SystemClock, restart: Callable[[], None]) -> None:
+    """Repeat the check of the start, which a copy passes if its network comes up late. Raises Unavailable."""
+    try:
+        await _check_not_cloned(cluster.certificate, cluster.membership_cache, clock)
+    except Conflict as err:
+        restart()
+        raise Unavailable(err.reason, code=err.code) from err
 
 
 def write_ca_file(members: ClusterMembers) -> None:

@@ -33,7 +33,7 @@ from agent.api.metrics.sources import MetricSources
 from agent.api.openapi import cached_document
 from agent.api.routes import ROUTES
 from agent.app.certificate import find_addresses
-from agent.app.cluster_services import build_membership_services, open_cluster_services
+from agent.app.cluster_services import build_membership_services, open_cluster_services, restart_if_cloned
 from agent.app.doctor_checks import DoctorChecks
 from agent.app.peer_checks import PeerChecks
 from agent.app.peer_status import PeerStatus
@@ -127,6 +127,8 @@ async def build_agent(
     )
     database, registry, heads = cluster.database, cluster.membership_cache, cluster.head_service
     certificate, peers, store, etcd = cluster.certificate, cluster.peers, database.store, database.etcd
+    if etcd is not None:
+        registry.check_write = partial(restart_if_cloned, cluster, clock, restart)
     supervisor.restarter.maintenance_end = partial(_maintenance_end, heads)
 
     # The file store and the maintenance of the database.
@@ -238,7 +240,10 @@ async def build_agent(
     )
     background.repeat(loops.add("backups", BACKUP_INTERVAL), backups.create_daily, delay=FIRST_BACKUP_DELAY)
     if certificate.renewer is not None:
-        background.run_forever(certificate.renewer.run, certificate.renewer.watch_addresses)
+        background.run_forever(
+            certificate.renewer.run,
+            partial(certificate.renewer.watch_addresses, cluster.heartbeat_connections.arrive_at),
+        )
     else:
         background.repeat(
             loops.add("certificate", DATABASE_INTERVAL), partial(certificate.restart_when_available, restart)

@@ -13,7 +13,6 @@ INTERNAL_DOMAIN = "heads.internal"
 
 Other clients get the site's certificate if there is one.
 """
-_MAX_HISTORY = 4
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,29 +38,27 @@ class HeadIdentity:
     """When the certificate expires."""
 
 
-def select_address(
-    addresses: Sequence[str], network: Sequence[str] | None, history: Sequence[str]
-) -> tuple[str | None, list[str]]:
-    """Return the address that other heads use, and the new history: the selected addresses, the oldest first.
+def select_address(addresses: Sequence[str], network: Sequence[str] | None, former: Sequence[str]) -> str | None:
+    """Return the address that other heads use. `network` has the allowed addresses (None: all).
 
-    `addresses` are those of the machine, and `network` has the allowed ones (None: all). A head keeps its address as
-    long as the machine has it, and returns to it: after a boot, another interface may come up first. A new address is
-    the one that is most like the former address, because a head rarely moves to another network.
+    `former` has the address at which another head last reached this one, and then the address in use. The head keeps
+    the first of them that the machine has: after a boot, another interface may come up first. Otherwise it takes the
+    most similar address, because a head rarely moves to another network.
     """
     usable = [address for address in addresses if network is None or address in network]
-    if not usable:
-        return None, list(history)
-    former = [address for address in history if address in usable or address not in addresses]
-    for position, address in enumerate(former):
-        if address in usable:
-            return address, former[: position + 1]
-    selected = min(usable, key=lambda address: _distance(address, former[-1])) if former else usable[0]
-    return selected, [*former, selected][-_MAX_HISTORY:]
+    if former:
+        usable.sort(key=lambda address: (address not in former, _distance(address, former[0])))
+    return next(iter(usable), None)
 
 
 def _distance(address: str, other: str) -> int:
     """Return the number of bits after the common prefix of two addresses."""
     return (int(ipaddress.ip_address(address)) ^ int(ipaddress.ip_address(other))).bit_length()
+
+
+def https_url(address: str, port: int) -> str:
+    """Return the URL for an address or a name."""
+    return f"https://[{address}]:{port}" if ":" in address else f"https://{address}:{port}"
 
 
 def agent_url(listen: Sequence[str], addresses: Sequence[str]) -> str | None:
@@ -74,5 +71,5 @@ def agent_url(listen: Sequence[str], addresses: Sequence[str]) -> str | None:
         else:
             usable = [] if bound.is_loopback else [str(bound)]
         if usable:
-            return f"https://[{usable[0]}]:{port}" if ":" in usable[0] else f"https://{usable[0]}:{port}"
+            return https_url(usable[0], int(port))
     return None

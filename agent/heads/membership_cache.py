@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from uuid import uuid4
 
 import msgspec
@@ -41,6 +41,8 @@ class MembershipCache:
         """The record that this head should have. None while it has no certificate."""
         self.is_leaving = False
         """Whether this head deletes its own record, which is then no error."""
+        self.check_write: Callable[[], Awaitable[None]] | None = None
+        """Runs before each change of this head's own record, and raises Unavailable to prevent it."""
         self._written_head: Head | None = None
         self._shared = shared
         self._store = store
@@ -196,6 +198,8 @@ class MembershipCache:
         return True
 
     async def _commit(self, record: Record, body: Body) -> None:
+        if self.check_write is not None:
+            await self.check_write()
         try:
             revision = await self._store.commit(build_put(HEADS, record.uid, body, record.revision))
         except NotFound as err:

@@ -101,6 +101,7 @@ class TestThreeHeads:
         try:
             recovers(cluster)
             assert url_of(head, other) == f"https://{head.address}:{PORT}"
+            assert head.api("GET", "/head/peerurl").data["peer_url"] == f"https://{head.address}:52392"
         finally:
             head.run("ip", "link", "del", "bmc")
 
@@ -140,7 +141,7 @@ class TestThreeHeads:
         head = cluster.etcd_leader()
         other = cluster.others(head)[0]
         head.systemctl("stop", UNIT, ETCD)
-        head.run("sh", "-c", f"cat /dev/zero > {STATE}/filler", check=False)
+        head.run("sh", "-c", f"rm {STATE}/etcd.data/member/wal/*.tmp; cat /dev/zero > {STATE}/filler", check=False)
         head.systemctl("start", UNIT)
         for number in range(20):
             image = {"name": f"full-{number}", "description": "x" * 1000}

@@ -58,10 +58,24 @@ def cluster(heads: Heads) -> Iterator[Cluster]:
         head.systemctl("daemon-reexec")
         own = f"{head.address}/24"
         head.run("sh", "-c", f"ip a del {own} dev eth0; ip a add {NAT}/24 dev eth0; ip a add {own} dev eth0")
-    cluster = Cluster(heads, config="[heads]\nnetwork = 10.77.0.0/24\n")
-    cluster.start(booted)
+    for head in booted:
+        head.start_agent(network_setting(head))
+    cluster = Cluster(heads, booted[:1])
+    for head in booted[1:]:
+        cluster.join(head)
     yield cluster
     heads.shut_down_all(booted)
+
+
+def host_of(head: Head) -> str:
+    return head.name if head.name == "nat2" else head.address
+
+
+def network_setting(head: Head) -> str:
+    """Each head selects the network in another way: by the network, by its name, and by its address."""
+    if head.name == "nat1":
+        return "[heads]\nnetwork = 10.77.0.0/24\n"
+    return f"[api]\nurl = https://{host_of(head)}:{PORT}\n"
 
 
 def own_record(head: Head) -> dict[str, object]:
@@ -88,8 +102,9 @@ def replace_state(head: Head, state: bytes) -> None:
 def test_same_nat_address_and_a_proxy(cluster: Cluster) -> None:
     cluster.settled()
     for head in cluster.heads:
-        assert own_record(head)["url"] == f"https://{head.address}:52390"
-        assert own_record(head)["peer_url"] == f"https://{head.address}:52392"
+        assert own_record(head)["url"] == f"https://{host_of(head)}:52390"
+        assert own_record(head)["peer_url"] == f"https://{host_of(head)}:52392"
+        assert head.path("/run/clusterware-head-agent/ca.pem").read_text().count("BEGIN") == 3
 
 
 def test_address_on_another_interface(cluster: Cluster) -> None:
@@ -104,24 +119,29 @@ def test_address_on_another_interface(cluster: Cluster) -> None:
     cluster.settled()
 
 
-def test_copied_machine_beside_the_original(cluster: Cluster, heads: Heads) -> None:
-    original = cluster.heads[1]
+@pytest.mark.parametrize(("number", "network"), [(0, "late"), (1, "at boot")])
+def test_copied_machine_beside_the_original(cluster: Cluster, heads: Heads, number: int, network: str) -> None:
+    original = cluster.heads[number]
+    before = own_record(original)
     with copied_state(original) as state:
         pass
     cluster.settled()
     copy = heads.boot("copy", state_size="2G")
-    copy.configure(cluster.config)
+    copy.configure(network_setting(original))
     copy.write(BASE, original.path(BASE).read_text())
     replace_state(copy, state)
 
-    copy.systemctl("start", "--no-block", UNIT)
+    if network == "late":
+        copy.run("sh", "-c", f"ip addr flush dev eth0; systemctl start {UNIT}; ip addr add {copy.address}/24 dev eth0")
+    else:
+        copy.systemctl("start", "--no-block", UNIT)
     told = f"another machine runs as head {original.uid}, at https://{original.address}"
     wait_for(lambda: told in copy.journal(), "the copy to stop itself", 60)
     wait_for(lambda: "Another machine runs as this head" in original.journal(), "the original to say so")
     assert copy.address in original.journal()
     assert copy.show(ETCD, "ActiveState") == "inactive"
     heads.shut_down(copy)
-    assert own_record(original)["url"] == f"https://{original.address}:52390"
+    assert [own_record(original)[name] for name in ("url", "peer_url")] == [before["url"], before["peer_url"]]
     cluster.settled()
 
 

@@ -33,19 +33,18 @@ BMC, OLD, NEW = "192.168.5.2", "10.1.0.1", "10.1.0.9"
 
 
 @pytest.mark.parametrize(
-    ("addresses", "network", "history", "expected"),
+    ("addresses", "network", "former", "expected"),
     [
-        pytest.param([OLD, BMC], None, [], (OLD, [OLD]), id="the first one at the first start"),
-        pytest.param([BMC, OLD], None, [OLD], (OLD, [OLD]), id="the former one stays"),
-        pytest.param([BMC], None, [OLD], (BMC, [OLD, BMC]), id="another interface comes up first"),
-        pytest.param([BMC, OLD], None, [OLD, BMC], (OLD, [OLD]), id="the former one returns"),
-        pytest.param([BMC, NEW], None, [OLD], (NEW, [OLD, NEW]), id="a new one in the same network"),
-        pytest.param([BMC, OLD], [OLD], [BMC], (OLD, [OLD]), id="the configured network counts more"),
-        pytest.param([BMC], [], [OLD], (None, [OLD]), id="none in the configured network"),
-        pytest.param([], None, [OLD], (None, [OLD]), id="no address"),
+        pytest.param([BMC, OLD], None, [], BMC, id="the first one at the first start"),
+        pytest.param([BMC, OLD], None, [OLD], OLD, id="the former one stays"),
+        pytest.param([BMC], None, [OLD, OLD], BMC, id="another interface comes up first"),
+        pytest.param([BMC, OLD], None, [OLD, BMC], OLD, id="the one at which it was reached returns"),
+        pytest.param([BMC, NEW], None, [OLD], NEW, id="a new one in the same network"),
+        pytest.param([BMC, OLD], [OLD], [BMC], OLD, id="the configured network counts more"),
+        pytest.param([BMC], [], [OLD], None, id="none in the configured network"),
     ],
 )
 def test_a_head_keeps_its_address(
-    addresses: list[str], network: list[str] | None, history: list[str], expected: tuple[str | None, list[str]]
+    addresses: list[str], network: list[str] | None, former: list[str], expected: str | None
 ) -> None:
-    assert select_address(addresses, network, history) == expected
+    assert select_address(addresses, network, former) == expected

@@ -19,7 +19,7 @@ from agent.adapters.tls.peer_tls_files import (
 )
 from agent.config import Config
 from agent.errors import Unavailable
-from agent.heads.identity import HeadIdentity
+from agent.heads.identity import HeadIdentity, https_url
 
 SETTINGS_FILE = "etcd.yaml"
 """The configuration file in the agent's state directory. The unit does not start without it."""
@@ -39,11 +39,6 @@ MAX_TXN_OPS = 4096
 """A commit of many records, with their names, is one transaction."""
 MAX_REQUEST_BYTES = 8 * 2**20
 """A commit may have several records, and the body of each may have 1 MiB (`api.max_body`)."""
-
-
-def https_url(address: str, port: int) -> str:
-    """Return the URL for an address or a name."""
-    return f"https://[{address}]:{port}" if ":" in address else f"https://{address}:{port}"
 
 
 @dataclass(frozen=True, slots=True)

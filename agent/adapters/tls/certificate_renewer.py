@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 from collections.abc import Awaitable, Callable
 
 from agent.adapters.addresses import reachable_addresses
 from agent.adapters.tls.identity_files import IdentityFiles
+from agent.errors import Unavailable
 from agent.heads.identity import HeadIdentity
 from agent.loops import Loop, Loops, run_periodically, seconds_until_next
 from agent.ports import Clock
@@ -44,14 +46,18 @@ class CertificateRenewer:
         """Check for ever."""
         await run_periodically(self._loop, self.check, wake=self._addresses_changed)
 
-    async def watch_addresses(self) -> None:
-        """Start a check whenever this head's addresses change."""
-        known = set(self.identity.addresses)
+    async def watch_addresses(self, is_reached_at: Callable[[str], bool]) -> None:
+        """Start a check whenever this head's addresses change. Save the address at which other heads reach it."""
+        known, saved = set(self.identity.addresses), None
         while True:
             await asyncio.sleep(seconds_until_next(self._clock.now().timestamp(), ADDRESS_INTERVAL))
             if (present := set(reachable_addresses())) != known:
                 known = present
                 self._addresses_changed.set()
+            if (address := self.identity.address) and address != saved and is_reached_at(address):
+                with contextlib.suppress(Unavailable):  # The disk is full.
+                    await asyncio.to_thread(self._files.save_reached_address, address)
+                    saved = address
 
     async def check(self) -> None:
         """Issue a new certificate if necessary. Raises Unavailable if the files cannot be read or written."""

@@ -33,7 +33,7 @@ log = structlog.get_logger()
 
 RENEW_BEFORE = timedelta(days=30)
 """A certificate is renewed this long before it expires."""
-_ADDRESS_HISTORY_FILE = "addresses"
+_REACHED_ADDRESS_FILE = "address"
 
 
 @dataclass(frozen=True, slots=True)
@@ -68,7 +68,7 @@ class IdentityFiles:
         Raises Unavailable if the files are damaged, belong to another head, or cannot be read or written. Blocks.
         """
         ca, head, reachable = self._load_or_make_ca(), read_key_file(self._head_file), self._head_addresses()
-        main = self._select_address(reachable, head)
+        main = select_address(reachable.addresses, reachable.allowed_addresses, self._former_addresses(head))
         addresses = tuple(sorted(reachable.addresses, key=lambda address: address != main))
         subject = CertificateSubject(self._uid, (f"{self._uid}.{INTERNAL_DOMAIN}", *reachable.dns_names), addresses)
         if head is None:
@@ -89,18 +89,15 @@ class IdentityFiles:
             expires_at=head.certificate.not_valid_after_utc,
         )
 
-    def _select_address(self, reachable: HeadAddresses, head: CertificateAndKey | None) -> str | None:
-        """Select the address for other heads. Without a saved history, the certificate has the former address."""
-        path, saved = self._directory / _ADDRESS_HISTORY_FILE, []
+    def save_reached_address(self, address: str) -> None:
+        """Remember that another head has reached this one at this address. Raises Unavailable. Blocks."""
+        write_atomically(self._directory / _REACHED_ADDRESS_FILE, f"{address}\n".encode())
+
+    def _former_addresses(self, head: CertificateAndKey | None) -> list[str]:
+        former = alternative_names(head.certificate).get_values_for_type(x509.IPAddress)[:1] if head else []
         with contextlib.suppress(OSError, ValueError):
-            saved = [str(ipaddress.ip_address(word)) for word in path.read_text("ascii").split()]
-        named = alternative_names(head.certificate).get_values_for_type(x509.IPAddress) if head else []
-        former = saved or [str(address) for address in named[:1]]
-        address, history = select_address(reachable.addresses, reachable.allowed_addresses, former)
-        if history != saved:
-            with contextlib.suppress(Unavailable):  # A full disk must not cost a valid certificate.
-                write_atomically(path, "".join(f"{one}\n" for one in history).encode())
-        return address
+            former.insert(0, ipaddress.ip_address((self._directory / _REACHED_ADDRESS_FILE).read_text("ascii").strip()))
+        return [str(address) for address in former]
 
     def _load_or_make_ca(self) -> CertificateAndKey:
         ca = read_key_file(self._directory / CA_KEY_FILE)
