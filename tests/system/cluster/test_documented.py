@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from tests.support.heads import Head, Heads
-from tests.support.heads.cluster import Cluster
+from tests.support.heads.cluster import Cluster, says_removed
 from tests.support.heads.head import Done, wait_for
 from tests.system.cluster.conftest import CONFIG, SLACK, TIMEOUT
 
@@ -87,6 +87,9 @@ def test_every_command_of_the_page_works(heads: Heads, three_alone: list[Head]) 
     operator.types(one, "cw-headctl heads evict --down --force", "--yes")
     assert set(one.api("GET", "/heads").data) == {one.uid}
     assert _code(one) is None
+    heads.power_on(two)
+    wait_for(lambda: says_removed(two), "the other head to say how to join again", 3 * SLACK)
+    assert two.api("POST", "/repos", {"name": "refused"}).status == 503
 
     three.revive()
     cluster.heads = [one]

@@ -6,7 +6,7 @@ import signal
 import subprocess
 
 from tests.support.heads import Head
-from tests.support.heads.cluster import STATE, Cluster, everywhere
+from tests.support.heads.cluster import ETCD, STATE, Cluster, everywhere
 from tests.support.heads.head import UNIT, wait_for
 from tests.system.cluster.conftest import SLACK
 
@@ -29,3 +29,18 @@ def _kill_during(head: Head, *command: str) -> None:
         wait_for(lambda: begun.is_symlink() or process.poll() is not None, "the change to begin", SLACK)
         head.signal(signal.SIGKILL, UNIT)
         process.communicate()
+
+
+def test_the_others_finish_the_eviction_of_a_killed_agent(three: Cluster) -> None:
+    leader = three.etcd_leader()
+    other, evicted = three.others(leader)
+    command = leader.argv("cw-headctl", "heads", "evict", evicted.uid, "--yes")
+    with subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL):
+        wait_for(lambda: evicted.uid not in other.api("GET", "/heads").data, "the eviction to begin", 2 * SLACK)
+        for unit in (UNIT, ETCD):
+            leader.signal(signal.SIGKILL, unit)
+
+    Cluster(three.run, [leader, other]).settled(seconds=6 * SLACK)
+    everywhere([leader, other], lambda head: not head.path(f"{STATE}/etcd.needs-restart").exists(), "restarts", 90)
+    wait_for(lambda: leader.api("POST", "/repos", {"name": "evicted"}).status in (201, 409), "a write", 3 * SLACK)
+    three.rejoin(evicted)
