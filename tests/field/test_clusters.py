@@ -189,6 +189,7 @@ def test_one_head_tells_the_others_that_they_were_removed(cluster: Cluster) -> N
     """A head believes its database, not a peer, about its own membership."""
     first, second, liar = cluster.heads
     liar.kill_for_good()
+    liar.systemctl("stop", "clusterware-head-agent.socket")  # It still has the port.
     liar.write("/srv/liar.py", LIAR)
     liar.run("systemd-run", "--quiet", "--unit=liar", "python3", "/srv/liar.py", str(PORT), f"{STATE}/head.pem")
     wait_for(lambda: "GET /api/v1/head/heartbeat" in liar.journal("liar"), "the others to ask it", 60)

@@ -21,7 +21,9 @@ async def test_the_event_stream_has_changes_but_not_heartbeats(tmp_path: Path) -
         [{}, {"last_seen": "2", "heard_by": {"b": 0.9}}, {"heard_by": {"b": 60.0}}, {"state": "down"}]
     )
 
-    async def heads() -> dict[str, Any]:
+    async def heads(*, witnesses: bool = False) -> dict[str, Any]:
+        if witnesses:
+            return {}
         head.update(next(looks, {}))
         return {"a": dict(head)}
 

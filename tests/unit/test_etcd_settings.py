@@ -36,11 +36,11 @@ def test_settings_to_join_a_cluster() -> None:
 
 def test_both_ports_trust_this_heads_ca_only() -> None:
     settings = _settings("token")
-    for side, shown in (("client-transport-security", "head.pem"), ("peer-transport-security", "peer.pem")):
-        assert settings[side] == {
+    for side, shown, trusted in (("client", "head.pem", "client-ca.pem"), ("peer", "peer.pem", "ca.pem")):
+        assert settings[f"{side}-transport-security"] == {
             "cert-file": f"/var/lib/agent/{shown}",
             "key-file": "/var/lib/agent/head.pem",
-            "trusted-ca-file": "/var/lib/agent/ca.pem",
+            "trusted-ca-file": f"/var/lib/agent/{trusted}",
             "client-cert-auth": True,
         }
     assert settings["PeerTLSInfo"] == {"CRLFile": "/var/lib/agent/peer.crl"}

@@ -175,7 +175,7 @@ async def test_an_evicted_head_is_refused_before_its_etcd_member_is_removed() ->
     removing = asyncio.create_task(records.service.remove(PEER))
     await marked.wait()
     records.clock.move(EVICTION_TIMEOUT)
-    with pytest.raises(TimedOut, match=f"cw-headctl heads evict {PEER}"):
+    with pytest.raises(TimedOut, match=f"{PEER} is refused from now on"):
         await removing
     assert PEER not in records.membership.members.heads
     assert PEER in records.membership.members.evicted

@@ -167,7 +167,7 @@ async def test_an_administrators_token_adds_any_number_of_heads() -> None:
     claims = await cluster.token(ADMIN_PERMISSION)
     for uid in (PEER, OTHER):
         cluster.newcomer.shown = replace(cluster.newcomer.shown, uid=uid)
-        await cluster.admission.add_head(replace(cluster.request, uid=uid), claims)
+        await cluster.admission.add_head(replace(cluster.request, uid=uid, url=f"https://{uid}:52390"), claims)
     assert cluster.registry.members.heads.keys() == {ME, PEER, OTHER}
 
 
@@ -203,3 +203,11 @@ async def test_a_single_head_must_form_a_cluster_first() -> None:
     )
     with pytest.raises(Conflict, match="cw-headctl token --join"):
         single.describe_cluster()
+
+
+async def test_a_joining_head_needs_an_https_url() -> None:
+    """All heads would send requests there."""
+    cluster = await Cluster().start()
+    with pytest.raises(InvalidValue, match="https"):
+        await cluster.admission.add_head(replace(cluster.request, url="http://192.0.2.9:80"), await cluster.token())
+    assert cluster.newcomer.asked == []

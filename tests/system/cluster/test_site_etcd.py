@@ -17,7 +17,7 @@ def test_heads_join_and_leave_on_the_etcd_of_the_site(heads: Heads) -> None:
         head.write(file, pem)
     etcd = f"etcd --data-dir /srv/etcd --listen-client-urls {url} --advertise-client-urls {url} --client-cert-auth"
     files = [f"--{name}-file={file}" for name in ("cert", "key", "trusted-ca")]
-    first.run("systemd-run", "--service-type=notify", *etcd.split(), *files)
+    first.run("systemd-run", "--unit=site-etcd", "--service-type=notify", *etcd.split(), *files)
 
     cluster = Cluster(heads, config=f"[etcd]\nendpoints = {url}\nca = {file}\ncertificate = {file}\n")
     cluster.start(machines)
