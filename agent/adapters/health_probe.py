@@ -16,7 +16,7 @@ from typing_extensions import override
 
 from agent import __version__
 from agent.config import CheckConfig
-from agent.services.check_state import CheckResult
+from agent.services.check_state import ProbeResult
 
 _HEADERS = {"User-Agent": f"clusterware-head-agent/{__version__}"}
 _DEFAULT_PORTS = {"http": 80, "https": 443}
@@ -31,28 +31,28 @@ class HealthProbe:
         self._dns_lock = asyncio.Lock()
         """Allows one DNS query at a time. If DNS hangs, it blocks one of the agent's threads, not all."""
 
-    async def connect(self, check: CheckConfig) -> CheckResult:
+    async def connect(self, check: CheckConfig) -> ProbeResult:
         """Connect once. The result has the error of the service, the network or the configuration."""
         url = urlsplit(check.http or f"tcp://{check.tcp}")
         host, port = url.hostname or "", url.port or _DEFAULT_PORTS[url.scheme]
         try:
             addresses = await self._resolve(host, port)
         except OSError as err:
-            return CheckResult(f"cannot resolve {host}: {err.strerror}", restart_may_help=False)
+            return ProbeResult(f"cannot resolve {host}: {err.strerror}", restart_may_help=False)
         try:
             trust = await self._tls_context(check.ca) if url.scheme == "https" else None
         except OSError as err:
             why = "it has no certificate in PEM format" if isinstance(err, ssl.SSLError) else err.strerror
-            return CheckResult(f"cannot read {check.ca}: {why}", restart_may_help=False)
+            return ProbeResult(f"cannot read {check.ca}: {why}", restart_may_help=False)
         try:
             async with asyncio.timeout(check.timeout):
                 return await (_probe_http(check.http, addresses, trust) if check.http else _probe_tcp(addresses))
         except TimeoutError:
-            return CheckResult(f"no answer within {check.timeout:g} s")
+            return ProbeResult(f"no answer within {check.timeout:g} s")
         except aiohttp.ClientConnectorCertificateError as err:
             self._tls_contexts.pop(check.ca, None)  # The CA's file may have changed.
             why = getattr(err.certificate_error, "verify_message", "") or str(err.certificate_error)
-            return CheckResult(f"its certificate is not valid here: {why}", restart_may_help=False)
+            return ProbeResult(f"its certificate is not valid here: {why}", restart_may_help=False)
         except (aiohttp.ClientError, OSError) as err:
             return _failed_attempt(err)
 
@@ -89,7 +89,7 @@ class _StaticResolver(AbstractResolver):
         """Nothing is open."""
 
 
-async def _probe_tcp(addresses: Sequence[ResolveResult]) -> CheckResult:
+async def _probe_tcp(addresses: Sequence[ResolveResult]) -> ProbeResult:
     """Try the addresses until one accepts. Raises the OSError of the last one."""
     for address in addresses[:-1]:
         try:
@@ -99,13 +99,13 @@ async def _probe_tcp(addresses: Sequence[ResolveResult]) -> CheckResult:
     return await _connect(addresses[-1])
 
 
-async def _connect(address: ResolveResult) -> CheckResult:
+async def _connect(address: ResolveResult) -> ProbeResult:
     _, writer = await asyncio.open_connection(address["host"], address["port"])
     writer.close()
-    return CheckResult()
+    return ProbeResult()
 
 
-async def _probe_http(url: str, addresses: Sequence[ResolveResult], trust: ssl.SSLContext | None) -> CheckResult:
+async def _probe_http(url: str, addresses: Sequence[ResolveResult], trust: ssl.SSLContext | None) -> ProbeResult:
     """Send one request on a new connection. Raises aiohttp.ClientError or OSError."""
     connector = aiohttp.TCPConnector(ssl=trust or True, resolver=_StaticResolver(addresses), force_close=True)
     timeout = aiohttp.ClientTimeout(total=None)
@@ -114,22 +114,22 @@ async def _probe_http(url: str, addresses: Sequence[ResolveResult], trust: ssl.S
         session.get(url, allow_redirects=False) as response,
     ):
         if response.status < 400:
-            return CheckResult()
-        return CheckResult(f"HTTP status {response.status}", restart_may_help=response.status >= 500)
+            return ProbeResult()
+        return ProbeResult(f"HTTP status {response.status}", restart_may_help=response.status >= 500)
 
 
-def _failed_attempt(err: aiohttp.ClientError | OSError) -> CheckResult:
+def _failed_attempt(err: aiohttp.ClientError | OSError) -> ProbeResult:
     """Return the result for an error of the connection."""
     match err:
         case OSError(errno=errno.ECONNREFUSED):
-            return CheckResult("the connection is refused: no process listens there")
+            return ProbeResult("the connection is refused: no process listens there")
         case aiohttp.ServerDisconnectedError() | ConnectionError() | OSError(errno=errno.ECONNRESET):
-            return CheckResult("it closes the connection without an answer")
+            return ProbeResult("it closes the connection without an answer")
         case ssl.SSLError():
-            return CheckResult(
+            return ProbeResult(
                 "it does not speak TLS there, or no version that this head accepts", restart_may_help=False
             )
         case OSError():
-            return CheckResult(f"cannot connect: {err.strerror or err}", restart_may_help=False)
+            return ProbeResult(f"cannot connect: {err.strerror or err}", restart_may_help=False)
         case _:
-            return CheckResult("it does not speak HTTP there", restart_may_help=False)
+            return ProbeResult("it does not speak HTTP there", restart_may_help=False)

@@ -50,7 +50,7 @@ class AppContext:
     heads: HeadService
     objects: Mapping[Kind, RecordCollection]
     """Images, boot configurations and repositories."""
-    file_collector: FileService
+    files: FileService
     file_references: References
     platform: PlatformObjects
     """Empty without files.platform_url."""
@@ -58,8 +58,8 @@ class AppContext:
     backups: BackupManager
     database_checker: DatabaseChecker
     membership: MembershipManager
-    admission: JoinServer
-    engine: RecordStore
+    join_server: JoinServer
+    store: RecordStore
     etcd: LocalEtcdMember | None
     """The etcd member of this head. None on a single head, and if the site runs etcd."""
     run_id: str
@@ -73,5 +73,5 @@ class AppContext:
     event_streams: EventStreams
     heartbeat_connections: HeartbeatConnections
     token_maker: TokenMaker
-    token_records: TokenStore
+    token_store: TokenStore
     supervisor: Supervisor

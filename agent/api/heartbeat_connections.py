@@ -35,7 +35,7 @@ AuthorizeHead = Callable[[], str | None]
 """Authorizes the other head again and returns its uid. Raises Forbidden, Unavailable."""
 
 
-class _HeartbeatConnection:
+class _IncomingConnection:
     """The connection of one head."""
 
     def __init__(self, head_uid: str, transport: asyncio.Transport, authorize: AuthorizeHead) -> None:
@@ -64,7 +64,7 @@ class HeartbeatConnections:
     def __init__(self, live: LiveConfig, on_heartbeat: Callable[[HeartbeatMessage], None]) -> None:
         self._live = live
         self._on_heartbeat = on_heartbeat
-        self._connections: dict[str, _HeartbeatConnection] = {}
+        self._connections: dict[str, _IncomingConnection] = {}
         self._refusals: dict[str, tuple[Outage, float]] = {}
         """The refusals of each address, and the time of the latest. The latest is at the end."""
         self._newer_protocol_runs: dict[str, str] = {}
@@ -97,7 +97,7 @@ class HeartbeatConnections:
             await websocket.prepare(request)
         except ConnectionError as err:
             raise Unavailable("the other head disconnected") from err
-        connection = _HeartbeatConnection(head_uid, request.transport, authorize)
+        connection = _IncomingConnection(head_uid, request.transport, authorize)
         if (previous := self._connections.pop(head_uid, None)) is not None:
             previous.abort()
         self._connections[head_uid] = connection
@@ -147,7 +147,7 @@ class HeartbeatConnections:
         for connection in list(self._connections.values()):
             connection.abort()
 
-    async def _receive(self, websocket: web.WebSocketResponse, connection: _HeartbeatConnection) -> None:
+    async def _receive(self, websocket: web.WebSocketResponse, connection: _IncomingConnection) -> None:
         while True:
             message = await websocket.receive()
             if message.type not in (web.WSMsgType.BINARY, web.WSMsgType.TEXT):

@@ -17,7 +17,7 @@ from agent.adapters.etcd.member_supervisor import MemberSupervisor
 from agent.adapters.peers.clone_check import check_not_cloned
 from agent.adapters.peers.http_peer_client import HttpPeerClient
 from agent.adapters.peers.http_unverified_peer_client import HttpUnverifiedPeerClient
-from agent.adapters.sqlite.errors import DatabaseDamaged
+from agent.adapters.sqlite.sqlite_errors import DatabaseDamaged
 from agent.adapters.tls.identity_files import HeadAddresses, IdentityFiles
 from agent.api.event_streams import EventStreams
 from agent.api.heartbeat_connections import HeartbeatConnections
@@ -57,7 +57,7 @@ class ClusterServices:
     heartbeat: HeartbeatService
     heartbeat_connections: HeartbeatConnections
     event_streams: EventStreams
-    introductions: HttpUnverifiedPeerClient
+    unverified_peers: HttpUnverifiedPeerClient
 
 
 async def open_cluster_services(
@@ -74,17 +74,17 @@ async def open_cluster_services(
     files = IdentityFiles(config.state.directory, config.head.uid, find_addresses)
     certificate = CertificateService(files, live, clock, loops)
     database = await open_database(
-        config, stack, units, clock, loops, certificate.identity, lambda: registry.members,
+        config, stack, units, clock, loops, certificate.identity, lambda: membership_cache.members,
         is_disk_full=certificate.renewer is None,
     )  # fmt: skip
     store = database.store
-    registry = MembershipCache(store, config.head.uid, clock, shared=database.membership.engine == ETCD)
+    membership_cache = MembershipCache(store, config.head.uid, clock, shared=database.membership.engine == ETCD)
     detector = FailureDetector(
-        lambda: registry.members, config.head.uid, live, clock, can_write=lambda: store.staleness is None
+        lambda: membership_cache.members, config.head.uid, live, clock, can_write=lambda: store.staleness is None
     )
     detector.on_change(log_state_change)
-    verdicts = SharedFailureDetector(store, lambda: registry.members, detector, clock)
-    introductions = HttpUnverifiedPeerClient(clock)
+    verdicts = SharedFailureDetector(store, lambda: membership_cache.members, detector, clock)
+    unverified_peers = HttpUnverifiedPeerClient(clock)
     if database.etcd_client is not None and not database.uses_site_etcd:
         database.etcd = MemberSupervisor(
             config,
@@ -94,21 +94,23 @@ async def open_cluster_services(
             database.etcd_unit,
             database.peer_files,
             certificate.identity,
-            registry,
+            membership_cache,
             store,
-            lambda: verdicts.cluster_view(registry.members, clock.now()),
-            introductions,
+            lambda: verdicts.cluster_view(membership_cache.members, clock.now()),
+            unverified_peers,
             clock,
         )
     try:
-        await registry.load()  # In a cluster, this reads the copy on the disk: etcd needs the addresses of the heads.
+        await (
+            membership_cache.load()
+        )  # In a cluster, this reads the copy on the disk: etcd needs the addresses of the heads.
     except Unavailable as err:
         damaged = err.code == DatabaseDamaged.default_code
         todo = "see `cw-headctl database restore`" if damaged else "fix this; the agent tries again by itself"
         log.error("Database cannot be used", reason=err.reason, todo=todo)
     if database.etcd is not None:
         try:
-            await _check_not_cloned(certificate, registry, clock)
+            await _check_not_cloned(certificate, membership_cache, clock)
         except Conflict:
             await database.etcd_unit.stop()  # It has the member id of the original.
             raise
@@ -116,28 +118,28 @@ async def open_cluster_services(
     if isinstance(store, EtcdStore):
         await store.wait_for_quorum()
         with contextlib.suppress(Unavailable):
-            await registry.load()
-    await certificate.enable_tls(registry, ssh_key_path)
+            await membership_cache.load()
+    await certificate.enable_tls(membership_cache, ssh_key_path)
     head_service = HeadService(
         store,
-        registry,
+        membership_cache,
         clock,
         verdicts.cluster_view,
         live,
         database.etcd.cluster.settled_members if database.etcd is not None else None,
         database.etcd.cluster.has_member if database.etcd is not None else None,
     )
-    peers = HttpPeerClient(live, lambda: registry.members, certificate.identity, clock)
-    heartbeat = HeartbeatService(live, registry, peers, detector, loops, clock)
+    peers = HttpPeerClient(live, lambda: membership_cache.members, certificate.identity, clock)
+    heartbeat = HeartbeatService(live, membership_cache, peers, detector, loops, clock)
     heartbeat_connections, event_streams = HeartbeatConnections(live, heartbeat.receive), EventStreams()
-    registry.on_change(heartbeat_connections.recheck)
-    registry.on_change(event_streams.recheck)
-    registry.on_change(write_ca_file)
+    membership_cache.on_change(heartbeat_connections.recheck)
+    membership_cache.on_change(event_streams.recheck)
+    membership_cache.on_change(write_ca_file)
     with contextlib.suppress(Unavailable):
-        write_ca_file(registry.members)
+        write_ca_file(membership_cache.members)
     return ClusterServices(
         database=database,
-        membership_cache=registry,
+        membership_cache=membership_cache,
         detector=detector,
         verdicts=verdicts,
         head_service=head_service,
@@ -146,13 +148,15 @@ async def open_cluster_services(
         heartbeat=heartbeat,
         heartbeat_connections=heartbeat_connections,
         event_streams=event_streams,
-        introductions=introductions,
+        unverified_peers=unverified_peers,
     )
 
 
-async def _check_not_cloned(certificate: CertificateService, registry: MembershipCache, clock: SystemClock) -> None:
+async def _check_not_cloned(
+    certificate: CertificateService, membership_cache: MembershipCache, clock: SystemClock
+) -> None:
     with contextlib.suppress(Unavailable):
-        if own := registry.members.heads.get(registry.self_uid):
+        if own := membership_cache.members.heads.get(membership_cache.self_uid):
             await check_not_cloned(certificate.identity(), own, clock)
 
 
@@ -183,14 +187,14 @@ def build_membership_services(
     cluster: ClusterServices, backups: BackupManager, clock: SystemClock, restart: Callable[[], None]
 ) -> tuple[MembershipManager, JoinServer]:
     """Build the services that let this head join and leave, and that let other heads join."""
-    database, registry = cluster.database, cluster.membership_cache
+    database, membership_cache = cluster.database, cluster.membership_cache
     membership = MembershipManager(
         database.memberships,
         database.membership,
         database.store,
         database,
-        registry,
-        JoinClient(cluster.introductions, clock),
+        membership_cache,
+        JoinClient(cluster.unverified_peers, clock),
         backups,
         clock,
         restart,
@@ -198,8 +202,8 @@ def build_membership_services(
     )
     join_server = JoinServer(
         database.store,
-        registry,
-        cluster.introductions,
+        membership_cache,
+        cluster.unverified_peers,
         clock,
         database.membership.cluster_id,
         lambda: membership.joining_url,

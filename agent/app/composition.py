@@ -114,7 +114,7 @@ async def build_agent(
         loops,
         clock,
         partial(load, config_path),
-        note=JsonStateFile(state / "services.json"),
+        state_file=JsonStateFile(state / "services.json"),
         restart_wanted=health_checker.needs_restart,
     )
     health_checker.check_failed = supervisor.restarter.wake
@@ -125,10 +125,10 @@ async def build_agent(
     cluster = await open_cluster_services(
         live, stack, units, clock, loops, ssh_key_path, partial(find_addresses, config)
     )
-    database, registry, heads = cluster.database, cluster.membership_cache, cluster.head_service
+    database, membership_cache, heads = cluster.database, cluster.membership_cache, cluster.head_service
     certificate, peers, store, etcd = cluster.certificate, cluster.peers, database.store, database.etcd
     if etcd is not None:
-        registry.check_write = partial(restart_if_cloned, cluster, clock, restart)
+        membership_cache.check_write = partial(restart_if_cloned, cluster, clock, restart)
     supervisor.restarter.maintenance_end = partial(_maintenance_end, heads)
 
     # The file store and the maintenance of the database.
@@ -142,24 +142,24 @@ async def build_agent(
         lambda: references_unknown_reason(live.config),
         file_store.symlink_targets,
     )
-    peer_status = PeerStatus(registry, heads, peers)
+    peer_status = PeerStatus(membership_cache, heads, peers)
     lock = MaintenanceLock(store, config.head.uid, clock, peer_status.is_gone)
     files = FileService(
         file_store, references, lock, live, loops, clock, units.clock_is_synchronized, peer_status.missing_files
     )
     store.on_change(files.on_change)
-    backups = BackupManager(store, state / "backups", live, clock, registry.load)
+    backups = BackupManager(store, state / "backups", live, clock, membership_cache.load)
     cleaner = DatabaseCleaner(store, LeftoverCleaner(files), backups, lock, live, clock)
     membership, join_server = build_membership_services(cluster, backups, clock, restart)
 
     # The doctor.
     dependencies = (
         Dependency("systemd", _as_async(lambda: supervisor.problem)),
-        Dependency("database", _as_async(lambda: None if registry.problem else store.problem)),
+        Dependency("database", _as_async(lambda: None if membership_cache.problem else store.problem)),
         Dependency("database member", _as_async(lambda: etcd.problem if etcd is not None else None)),
-        Dependency("files", partial(_files_problem, registry, files)),
+        Dependency("files", partial(_files_problem, membership_cache, files)),
         Dependency("certificate", _as_async(lambda: certificate.problem)),
-        Dependency("cluster", _as_async(lambda: registry.problem)),
+        Dependency("cluster", _as_async(lambda: membership_cache.problem)),
     )
     checks = DoctorChecks(
         live=live,
@@ -171,7 +171,7 @@ async def build_agent(
         dependencies=dependencies,
         certificate=certificate,
         database=database,
-        members=lambda: registry.members,
+        members=lambda: membership_cache.members,
         head_service=heads,
         peer_checks=PeerChecks(live, clock, cluster),
         supervisor=supervisor,
@@ -210,22 +210,22 @@ async def build_agent(
         backups=backups,
         database_checker=DatabaseChecker(store, cleaner, schemas),
         membership=membership,
-        admission=join_server,
-        engine=store,
+        join_server=join_server,
+        store=store,
         etcd=etcd,
         run_id=cluster.detector.run_id,
         staleness=lambda: store.staleness,
         peers=peers,
         heartbeat_connections=cluster.heartbeat_connections,
         event_streams=cluster.event_streams,
-        members=lambda: registry.members,
+        members=lambda: membership_cache.members,
         identity=certificate.identity,
-        token_maker=JwtMaker(ssh_key_path, lambda: registry.members, clock),
-        token_records=TokenStore(store, registry, clock),
+        token_maker=JwtMaker(ssh_key_path, lambda: membership_cache.members, clock),
+        token_store=TokenStore(store, membership_cache, clock),
         heads=heads,
         objects=objects,
         supervisor=supervisor,
-        file_collector=files,
+        files=files,
         file_references=references,
         platform=platform,
     )
@@ -234,7 +234,7 @@ async def build_agent(
 
     # The loops.
     background.run_forever(files.run_scans, files.run_trash, cluster.heartbeat.run, doctor.watch_ignored)
-    background.repeat(loops.add("members", MEMBERS_INTERVAL), registry.reconcile, wake=registry.changed)
+    background.repeat(loops.add("members", MEMBERS_INTERVAL), membership_cache.reconcile, wake=membership_cache.changed)
     background.repeat(
         loops.add("verdicts", DATABASE_INTERVAL), cluster.verdicts.reconcile, wake=cluster.verdicts.changed
     )
@@ -272,10 +272,10 @@ def _maintenance_end(heads: HeadService) -> str | None:
         return None
 
 
-async def _files_problem(registry: MembershipCache, files: FileService) -> str | None:
+async def _files_problem(membership_cache: MembershipCache, files: FileService) -> str | None:
     """Return why files cannot be removed. A witness has no file store."""
     with contextlib.suppress(Unavailable):
-        own = registry.members.heads.get(registry.self_uid)
+        own = membership_cache.members.heads.get(membership_cache.self_uid)
         if own is not None and own.witness:
             return None
     return await files.problem()

@@ -23,8 +23,7 @@ from agent.database.cluster_records import CLUSTER_RECORD_UID
 from agent.diagnosis import agent_findings, database_findings, file_findings, head_findings
 from agent.diagnosis.database_findings import DatabaseFacts
 from agent.diagnosis.doctor import DoctorCheck, DoctorCheckResult
-from agent.diagnosis.finding import Finding, failed
-from agent.diagnosis.report import (
+from agent.diagnosis.doctor_report import (
     BackupLine,
     CertificateLine,
     DatabaseLine,
@@ -35,6 +34,7 @@ from agent.diagnosis.report import (
     ServicesLine,
     StoreLine,
 )
+from agent.diagnosis.finding import Finding, failed
 from agent.diagnosis.service_findings import HealthCheckFacts, ServiceFacts, check_health_checks, check_services
 from agent.errors import Unavailable
 from agent.files.file_service import FileService

@@ -12,11 +12,11 @@ from agent.app.cluster_services import ClusterServices
 from agent.config import LiveConfig
 from agent.diagnosis import head_findings
 from agent.diagnosis.doctor import DoctorCheckResult
-from agent.diagnosis.finding import Level
-from agent.diagnosis.head_findings import HeadFacts
-from agent.diagnosis.report import (
+from agent.diagnosis.doctor_report import (
     HeadLine,
 )
+from agent.diagnosis.finding import Level
+from agent.diagnosis.head_findings import HeadFacts
 from agent.errors import AgentError
 from agent.heads.head_status import HeadState, HeadStatus
 from agent.heads.heartbeat_message import PROTOCOL
@@ -43,7 +43,7 @@ class PeerChecks:
             return DoctorCheckResult([], is_complete=False)
         down = [head["uid"] for head in cluster.head_service.list_down()]
         departed, returned = await find_split_heads(
-            cluster.database.store, cluster.introductions, cluster.membership_cache.members, down, self.clock.now()
+            cluster.database.store, cluster.unverified_peers, cluster.membership_cache.members, down, self.clock.now()
         )
         return DoctorCheckResult(head_findings.check_split(departed, returned))
 

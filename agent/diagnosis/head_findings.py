@@ -97,9 +97,9 @@ def check_heartbeats(self_uid: str, heads: Sequence[HeadFacts], timeout: float, 
     listeners = [uid for uid, head in sorted(up.items()) if head.protocol is None or head.protocol <= protocol]
     found = []
     for uid, head in sorted(up.items()):
-        deaf = [other for other in listeners if other != uid and head.heard_by.get(other, timeout) >= timeout]
-        if deaf:
-            names = ", ".join(_head_name(other, self_uid) for other in deaf)
+        unreached = [other for other in listeners if other != uid and head.heard_by.get(other, timeout) >= timeout]
+        if unreached:
+            names = ", ".join(_head_name(other, self_uid) for other in unreached)
             todo = f"check the network between them: port 52390 of {uid} must be open to them"
             found.append(warning("links", _head_name(uid, self_uid), f"it is up, but not heard by {names}", todo))
         elif head.request_error is not None:

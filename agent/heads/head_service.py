@@ -41,7 +41,7 @@ class HeadService:
     def __init__(
         self,
         store: RecordStore,
-        membership: MembershipCache,
+        membership_cache: MembershipCache,
         clock: Clock,
         get_cluster_view: ClusterViewSource,
         live: LiveConfig,
@@ -50,7 +50,7 @@ class HeadService:
     ) -> None:
         """The last two functions ask the heads' own etcd. They are None if there is no such etcd."""
         self._store = store
-        self._membership = membership
+        self._membership_cache = membership_cache
         self._clock = clock
         self._get_cluster_view = get_cluster_view
         self._live = live
@@ -61,24 +61,24 @@ class HeadService:
     @property
     def self_uid(self) -> str:
         """This head's uid."""
-        return self._membership.self_uid
+        return self._membership_cache.self_uid
 
     @property
     def problem(self) -> str | None:
         """Why this head is not in its cluster any more, and what to do. None if it is a member."""
-        return self._membership.problem
+        return self._membership_cache.problem
 
     def cluster_view(self) -> ClusterView:
         """Return the states as operators see them, with `maintenance`. Raises Unavailable."""
-        return with_maintenance(self.observed_view(), self._membership.members.heads, self._clock.now())
+        return with_maintenance(self.observed_view(), self._membership_cache.members.heads, self._clock.now())
 
     def observed_view(self) -> ClusterView:
         """Return the states that the failure detector reports. Raises Unavailable."""
-        return self._get_cluster_view(self._membership.members, self._clock.now())
+        return self._get_cluster_view(self._membership_cache.members, self._clock.now())
 
     def maintenance_end(self, uid: str) -> str | None:
         """Return when the maintenance of a head ends, RFC 3339 UTC. None if it is not in maintenance."""
-        return maintenance_end(self._membership.members.heads.get(self._resolve_uid(uid)), self._clock.now())
+        return maintenance_end(self._membership_cache.members.heads.get(self._resolve_uid(uid)), self._clock.now())
 
     async def set_maintenance(self, uid: str, seconds: float) -> Record:
         """Start maintenance of a head for this many seconds. 0 ends it. Raises NotFound."""
@@ -95,7 +95,7 @@ class HeadService:
             return Record(Kind.HEAD, uid, revision, body, record.name)
 
         record = await retry_on_stale_revision(attempt)
-        await self._membership.load()
+        await self._membership_cache.load()
         return record
 
     async def all(self, *, witnesses: bool = False) -> dict[str, Body]:
@@ -121,32 +121,32 @@ class HeadService:
 
     def warnings(self, record: Record) -> list[str]:
         """Return warnings about a valid record. Raises Unavailable."""
-        others = {uid: head for uid, head in self._membership.members.heads.items() if uid != record.uid}
+        others = {uid: head for uid, head in self._membership_cache.members.heads.items() if uid != record.uid}
         return record_warnings(record.body, others)
 
     async def register(self, body: Body, guard: Guard = allow_change) -> Record:
         """Create the record of a head. Raises InvalidValue, Conflict if the uid exists, and the errors of `guard`."""
         uid, fields = HEADS.read_new(body)
         guard({}, fields)
-        if str(uid) in self._membership.members.evicted:
+        if str(uid) in self._membership_cache.members.evicted:
             raise Conflict(f"head {uid} is being removed: try again in a few seconds", code="busy")
         head = {**fields, "joined": rfc3339(self._clock.now())}
         revision = await self._store.commit(build_put(HEADS, str(uid), head, ABSENT))
         record = Record(Kind.HEAD, str(uid), revision, head)
         audit_log.log_registered(record)
-        await self._membership.load()
+        await self._membership_cache.load()
         return record
 
     async def patch(self, uid: str, body: Body, expect: int | None = None, guard: Guard = allow_change) -> Record:
         """Change some fields. Raises NotFound, InvalidValue, PreconditionFailed, and the errors of `guard`."""
         record = await self._records.patch(self._resolve_uid(uid), body, expect, guard)
-        await self._membership.load()
+        await self._membership_cache.load()
         return record
 
     async def replace(self, uid: str, body: Body, expect: int | None = None, guard: Guard = allow_change) -> Record:
         """Change all fields that a client may set. Raises the same errors as `patch`."""
         record = await self._records.replace(self._resolve_uid(uid), body, expect, guard)
-        await self._membership.load()
+        await self._membership_cache.load()
         return record
 
     async def remove(self, uid: str, expect: int | None = None, *, only_down: bool = False) -> Record:
@@ -177,7 +177,7 @@ class HeadService:
 
         record, is_gone = await retry_on_stale_revision(attempt, expect)
         audit_log.log_removed(record)
-        await self._membership.load()
+        await self._membership_cache.load()
         if not is_gone:
             raise TimedOut(
                 f"head {uid} is refused from now on, but still has its etcd member after {EVICTION_TIMEOUT:.0f} s. The "
@@ -214,7 +214,7 @@ class HeadService:
 
     def list_down(self) -> list[dict[str, Any]]:
         """Return the other heads that are down, without witnesses."""
-        heads = self._membership.members.heads
+        heads = self._membership_cache.members.heads
         return [
             {
                 "uid": uid,
@@ -232,13 +232,17 @@ class HeadService:
 
         Raises Unavailable without a quorum, and Conflict (`two-heads`) if the reason is the other one of two heads.
         """
-        if self._store.staleness is not None and len(self._membership.members.heads) == 2 and self.list_down():
+        if self._store.staleness is not None and len(self._membership_cache.members.heads) == 2 and self.list_down():
             raise Conflict(TWO_HEADS_MESSAGE, code="two-heads")
         check_quorum(self._store.staleness)
         view, result = self.observed_view(), EvictionResult([], [])
         down = {row["uid"]: row for row in self.list_down()}
         for uid, status in view.statuses.items():
-            if uid == self.self_uid or status.state is HeadState.UP or self._membership.members.heads[uid].witness:
+            if (
+                uid == self.self_uid
+                or status.state is HeadState.UP
+                or self._membership_cache.members.heads[uid].witness
+            ):
                 continue
             reason = self._reason_to_keep(uid, view)
             if reason is not None:

@@ -39,14 +39,14 @@ class HeartbeatService:
     def __init__(
         self,
         live: LiveConfig,
-        membership: MembershipCache,
+        membership_cache: MembershipCache,
         peers: PeerClient,
         detector: FailureDetector,
         loops: Loops,
         clock: Clock,
     ) -> None:
         self._live = live
-        self._membership = membership
+        self._membership_cache = membership_cache
         self._peers = peers
         self._detector = detector
         self._clock = clock
@@ -56,7 +56,7 @@ class HeartbeatService:
         self._stopped = False
         self.tick_lag = Histogram(LAG_BUCKETS)
         """By how many seconds each tick was late."""
-        membership.on_change(self._on_members_change)
+        membership_cache.on_change(self._on_members_change)
 
     @property
     def connection_count(self) -> int:
@@ -123,10 +123,10 @@ class HeartbeatService:
     def _target_uids(self) -> set[str]:
         """Return all other heads, or none if this head was removed from the cluster."""
         try:
-            members = self._membership.members
+            members = self._membership_cache.members
         except Unavailable:
             return set()  # `_on_members_change` follows when they are known.
-        is_member = members.self_uid in members.heads and self._membership.problem is None
+        is_member = members.self_uid in members.heads and self._membership_cache.problem is None
         return set(members.heads) - {members.self_uid} if is_member else set()
 
     async def _maintain_connection(self, uid: str) -> None:

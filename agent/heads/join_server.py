@@ -30,7 +30,7 @@ class JoinServer:
     def __init__(
         self,
         store: RecordStore,
-        membership: MembershipCache,
+        membership_cache: MembershipCache,
         client: UnverifiedPeerClient,
         clock: Clock,
         etcd_cluster_id: str,
@@ -43,7 +43,7 @@ class JoinServer:
         `get_joining_url` returns the URL of the cluster that this head itself is joining.
         """
         self._store = store
-        self._membership = membership
+        self._membership_cache = membership_cache
         self._client = client
         self._clock = clock
         self._etcd_cluster_id = etcd_cluster_id
@@ -59,7 +59,7 @@ class JoinServer:
                 "this head is not in a cluster yet. To form one, run on this head: cw-headctl token --join",
                 code="not-a-cluster",
             )
-        members = self._membership.members
+        members = self._membership_cache.members
         if members.self_uid not in members.heads:
             raise Conflict("this head was removed from its cluster: join through another head", code="no-member")
         heads = {uid: msgspec.to_builtins(head) for uid, head in members.heads.items()}
@@ -79,7 +79,7 @@ class JoinServer:
         record = await retry_on_stale_revision(lambda: self._write_record(request, fields, claims))
         if record is not None:
             audit_log.log_registered(record)
-        await self._membership.load()
+        await self._membership_cache.load()
         return msgspec.structs.replace(cluster, heads=self.describe_cluster().heads)
 
     async def _check_url(self, request: JoinRequest) -> None:

@@ -24,12 +24,12 @@ class MembershipChecks:
     current: Membership
     store: RecordStore
     database: HeadDatabase
-    membership: MembershipCache
+    membership_cache: MembershipCache
     site_etcd: bool
 
     def is_member(self, info: ClusterInfo, cluster: JoinResponse) -> bool:
         """Return whether this head already is a working member of that cluster."""
-        members, own = self.membership.members, self.membership.own_head
+        members, own = self.membership_cache.members, self.membership_cache.own_head
         record = cluster.heads.get(members.self_uid)
         has_same_key = record is not None and own is not None and record.get("key_sha256") == own.key_sha256
         return info.cluster == members.cluster and has_same_key and self.store.staleness is None
@@ -45,7 +45,7 @@ class MembershipChecks:
             )
         await self.check_alone(force=force)
         count = await self.count_objects()
-        if count and info.cluster != self.membership.members.cluster and not force:
+        if count and info.cluster != self.membership_cache.members.cluster and not force:
             raise Conflict(
                 f"cannot join: this head has {count} images, boot configurations or repositories, and those of the "
                 "cluster would replace them. To allow that, add --force. A backup is written first",
@@ -66,7 +66,7 @@ class MembershipChecks:
     async def check_leave(self) -> None:
         """Raise Conflict if the others would lose their quorum, and Unavailable if there is none."""
         if self.store.staleness is None:
-            if why := removal_refusal(await self.database.settled_members(), self.membership.self_uid):
+            if why := removal_refusal(await self.database.settled_members(), self.membership_cache.self_uid):
                 raise Conflict(f"cannot leave: {why}", code="quorum")
         elif await self.database.is_listed():
             raise Unavailable(
@@ -96,8 +96,8 @@ class MembershipChecks:
 
     def other_heads(self) -> list[str]:
         """Return the other heads that have an agent. A head that was registered by hand has none."""
-        heads = self.membership.members.heads
-        return sorted(uid for uid, head in heads.items() if uid != self.membership.self_uid and head.version)
+        heads = self.membership_cache.members.heads
+        return sorted(uid for uid, head in heads.items() if uid != self.membership_cache.self_uid and head.version)
 
     async def count_objects(self) -> int:
         """Return the number of images, boot configurations and repositories."""

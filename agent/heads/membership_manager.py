@@ -55,7 +55,7 @@ class MembershipManager:
         current: Membership,
         store: RecordStore,
         database: HeadDatabase,
-        membership: MembershipCache,
+        membership_cache: MembershipCache,
         client: JoinClient,
         backups: BackupManager,
         clock: Clock,
@@ -68,12 +68,12 @@ class MembershipManager:
         self._current = current
         self._store = store
         self._database = database
-        self._membership = membership
+        self._membership_cache = membership_cache
         self._client = client
         self._backups = backups
         self._clock = clock
         self._restart = restart
-        self._checks = MembershipChecks(current, store, database, membership, site_etcd)
+        self._checks = MembershipChecks(current, store, database, membership_cache, site_etcd)
         self._is_decided = False
         """The cluster has done its part of the change, so this head cannot go back."""
         self._task: asyncio.Task[Any] | None = None
@@ -155,7 +155,7 @@ class MembershipManager:
         return True
 
     async def _join(self, parameters: JoinParameters, steps: StepLog) -> JoinResult:
-        uid = self._membership.self_uid
+        uid = self._membership_cache.self_uid
         with steps.record("look at the cluster"):
             info, endpoint = await self._client.fetch_cluster_info(parameters)
             if info.uid == uid:
@@ -169,7 +169,7 @@ class MembershipManager:
             if self._checks.is_member(info, cluster):
                 return JoinResult(info.cluster, uid, info.uid, already=True, steps=steps.all)
             await self._checks.check_join(info, cluster, force=parameters.force)
-            own = self._membership.own_head
+            own = self._membership_cache.own_head
             if own is None:
                 raise Unavailable(
                     "cannot join: this head has no certificate. To see why: cw-headctl doctor", code="no-record"
@@ -202,7 +202,7 @@ class MembershipManager:
             await self._complete(directory, Membership(ETCD, cluster.etcd), [cluster_record, *heads])
         log.warning("Joined a cluster", cluster=cluster.cluster, peer=by)
         self._restart()
-        return JoinResult(cluster.cluster, self._membership.self_uid, by, already=False, steps=steps.all)
+        return JoinResult(cluster.cluster, self._membership_cache.self_uid, by, already=False, steps=steps.all)
 
     async def _request_join(self, attempt: JoinAttempt, step: Step) -> tuple[str, JoinResponse]:
         """Ask the heads of the cluster in turn until one answers. Returns that head's uid and its answer."""
@@ -226,7 +226,7 @@ class MembershipManager:
         Raises Conflict (`alone`, `quorum`, `busy`) or Unavailable. Then nothing has changed.
         """
         self._check_idle()
-        is_member = self._membership.problem is None
+        is_member = self._membership_cache.problem is None
         if self._current.engine == SQLITE or (is_member and not self._checks.other_heads()):
             raise Conflict("cannot leave: this head is not in a cluster with other heads", code="alone")
         if is_member:
@@ -240,11 +240,11 @@ class MembershipManager:
 
     async def _finish_leave(self, directory: MembershipDirectory, steps: StepLog) -> LeaveResult:
         """Give up the vote, copy the records, delete this head's record, and switch to the new directory."""
-        uid, others, cluster = self._membership.self_uid, self._checks.other_heads(), uuid4().hex
-        self._membership.is_leaving = True
+        uid, others, cluster = self._membership_cache.self_uid, self._checks.other_heads(), uuid4().hex
+        self._membership_cache.is_leaving = True
         while True:
             try:
-                if self._membership.problem is None and await self._database.is_listed():
+                if self._membership_cache.problem is None and await self._database.is_listed():
                     with steps.record("give up this head's part of the database"):
                         await self._database.remove_own_member()
                     await self._copy_records(directory, cluster)
@@ -257,12 +257,12 @@ class MembershipManager:
                 log.warning("Leave waits for the database", reason=err.reason)
                 await asyncio.sleep(RETRY_DELAY)
         await self._complete(directory, Membership())
-        log.warning("Left the cluster", former=self._membership.members.cluster, remaining=others)
+        log.warning("Left the cluster", former=self._membership_cache.members.cluster, remaining=others)
         self._restart()
         return LeaveResult(uid, cluster, tuple(others), steps.all)
 
     async def _delete_own_record(self) -> None:
-        record = await self._store.get(Kind.HEAD, self._membership.self_uid)
+        record = await self._store.get(Kind.HEAD, self._membership_cache.self_uid)
         if record is not None:
             # An earlier attempt may have deleted the record without an answer. Then the other heads refuse this one.
             with contextlib.suppress(NotFound, PreconditionFailed, Forbidden):
@@ -345,7 +345,9 @@ class MembershipManager:
 
     async def _copy_records(self, directory: MembershipDirectory, cluster_id: str, lost: Sequence[str] = ()) -> int:
         """Write the records that this head needs alone, for a new cluster. Returns their number."""
-        cluster = standalone_cluster(cluster_id, self._membership.members, self._clock.now(), lost)
-        records = select_standalone_records(await read_all_records(self._store), self._membership.self_uid, cluster)
+        cluster = standalone_cluster(cluster_id, self._membership_cache.members, self._clock.now(), lost)
+        records = select_standalone_records(
+            await read_all_records(self._store), self._membership_cache.self_uid, cluster
+        )
         await self._database.create_sqlite(directory.records_path, records)
         return len(records)

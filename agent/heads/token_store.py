@@ -29,9 +29,9 @@ class TokenRecord(Struct, frozen=True, omit_defaults=True):
 class TokenStore:
     """Every method raises Unavailable if the database cannot be used."""
 
-    def __init__(self, store: RecordStore, membership: MembershipCache, clock: Clock) -> None:
+    def __init__(self, store: RecordStore, membership_cache: MembershipCache, clock: Clock) -> None:
         self._store = store
-        self._membership = membership
+        self._membership_cache = membership_cache
         self._clock = clock
 
     async def add(self, claims: Claims) -> None:
@@ -73,5 +73,5 @@ class TokenStore:
             return msgspec.convert({**record.body, "revoked": True}, TokenRecord)
 
         revoked = await retry_on_stale_revision(attempt)
-        await self._membership.load()
+        await self._membership_cache.load()
         return revoked

@@ -47,27 +47,31 @@ def next_member_change(
     `stalled` is the latest learner that did not start or catch up in time. etcd allows only one learner, so the next
     head in the order of the uids gets its place.
     """
-    willing = {uid for uid, head in heads.items() if head.peer_url and not head.evicted}
+    eligible = {uid for uid, head in heads.items() if head.peer_url and not head.evicted}
     voters = [member for member in members if member.is_voter]
-    good = [member for member in voters if member.head_uid in willing]
-    staying = good or [member for member in voters if member.is_leader]  # If all heads leave, the leader is the last.
+    eligible_voters = [member for member in voters if member.head_uid in eligible]
+    staying = eligible_voters or [
+        member for member in voters if member.is_leader
+    ]  # If all heads leave, the leader is the last.
     learner = next((member for member in members if not member.is_voter), None)
     owners = {member.head_uid for member in members}
     last_tried = stalled.head_uid if stalled else ""
-    candidates = sorted(willing & set(up) - owners, key=lambda uid: (uid <= last_tried, uid))
-    if learner is not None and (learner.head_uid not in willing - set(down) or (learner == stalled and candidates)):
+    candidates = sorted(eligible & set(up) - owners, key=lambda uid: (uid <= last_tried, uid))
+    if learner is not None and (learner.head_uid not in eligible - set(down) or (learner == stalled and candidates)):
         return MemberChange(MemberAction.REMOVE, learner.head_uid, learner.id)
-    if learner is not None and learner.started and connected and len(good) < wanted_voters(len(willing)):
+    if learner is not None and learner.started and connected and len(eligible_voters) < wanted_voters(len(eligible)):
         return MemberChange(MemberAction.PROMOTE, learner.head_uid, learner.id)
     # Those that are down go first: without the others there may be no quorum to remove them.
     for voter in sorted(voters, key=lambda voter: voter.head_uid not in down):
         if voter not in staying:
             if voter.is_leader:
-                successor = next((member for member in good if member.head_uid not in down), good[0])
+                successor = next(
+                    (member for member in eligible_voters if member.head_uid not in down), eligible_voters[0]
+                )
                 return MemberChange(MemberAction.MOVE_LEADER, successor.head_uid, successor.id)
             return MemberChange(MemberAction.REMOVE, voter.head_uid, voter.id)
     for member in members:
-        if member.head_uid in willing and member.peer_url != heads[member.head_uid].peer_url:
+        if member.head_uid in eligible and member.peer_url != heads[member.head_uid].peer_url:
             return MemberChange(MemberAction.CHANGE_URL, member.head_uid, member.id)
     for uid, head in heads.items():
         if head.evicted and uid not in owners:

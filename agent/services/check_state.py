@@ -9,7 +9,7 @@ from agent.ports import Unit
 
 
 @dataclass(frozen=True, slots=True)
-class CheckResult:
+class ProbeResult:
     """The result of one attempt; `error` is None if the service answered."""
 
     error: str | None = None
@@ -25,7 +25,7 @@ class CheckState:
     """The start of the service (`Unit.since`)."""
     started_at: float
     """The same time, in monotonic seconds."""
-    last_result: CheckResult | None = None
+    last_result: ProbeResult | None = None
     has_answered: bool = False
     """True if the service has answered since its start."""
     failures: int = 0
@@ -55,7 +55,7 @@ def initial_state(unit: Unit, now: float, wall: float) -> CheckState:
     return CheckState(unit.since, now - running)
 
 
-def add_result(state: CheckState, attempt: CheckResult, now: float, check: CheckConfig) -> CheckState:
+def add_result(state: CheckState, attempt: ProbeResult, now: float, check: CheckConfig) -> CheckState:
     """The state after an attempt that ended at `now` (monotonic seconds).
 
     A new service has `start_period` seconds to answer for the first time.

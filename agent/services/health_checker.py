@@ -10,7 +10,7 @@ import structlog
 from agent.config import CheckConfig, LiveConfig
 from agent.loops import run_forever
 from agent.ports import Clock, Unit
-from agent.services.check_state import CheckResult, CheckState, add_result, initial_state, is_checked
+from agent.services.check_state import CheckState, ProbeResult, add_result, initial_state, is_checked
 from agent.services.unit_status import full_name, short_name
 
 log = structlog.get_logger()
@@ -22,7 +22,7 @@ class HealthChecker:
     def __init__(
         self,
         live: LiveConfig,
-        connect: Callable[[CheckConfig], Awaitable[CheckResult]],
+        connect: Callable[[CheckConfig], Awaitable[ProbeResult]],
         clock: Clock,
         *,
         paused: Callable[[str], bool] = lambda _: False,
@@ -90,7 +90,7 @@ class HealthChecker:
     def _is_checked(self, unit: Unit) -> bool:
         return is_checked(unit, paused=self._is_paused(unit.name))
 
-    def _record_result(self, name: str, unit: Unit, attempt: CheckResult, check: CheckConfig) -> None:
+    def _record_result(self, name: str, unit: Unit, attempt: ProbeResult, check: CheckConfig) -> None:
         now = self._clock.monotonic()
         old = self._states.get(name)
         if old is None or old.since != unit.since:

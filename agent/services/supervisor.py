@@ -55,12 +55,12 @@ class Supervisor:
         clock: Clock,
         check_config: Callable[[], object] = lambda: None,
         *,
-        note: PersistentState | None = None,
+        state_file: PersistentState | None = None,
         restart_wanted: Callable[[Unit], bool] = lambda _: False,
     ) -> None:
         """`check_config` raises ConfigError if the agent could not start with the configuration on disk.
 
-        `note` stores the state that survives a restart of the agent. `restart_wanted` returns whether a running unit
+        `state_file` survives a restart of the agent. `restart_wanted` returns whether a running unit
         needs a restart because it fails its health check.
         """
         self._manager = manager
@@ -68,7 +68,7 @@ class Supervisor:
         self._check_config = check_config
         self._clock = clock
         self._loop = loops.add("services", _INTERVAL)
-        self._saved = PersistentStateFile(note)
+        self._saved = PersistentStateFile(state_file)
         self.restarter = Restarter(manager, live, clock, self._saved, self.unit, self._start_restart, restart_wanted)
         self.action_runner = ActionRunner(manager, self.unit, clock)
         self.crash_loops = CrashLoopDetector(clock)

@@ -75,8 +75,8 @@ def resident(head: Head, unit: str) -> float:
 def cpu(head: Head, unit: str) -> float:
     """CPU seconds that its threads have used, to the nanosecond (proc(5)): a tick of the clock says too little."""
     pid = head.show(unit, "MainPID")
-    told = head.run("sh", "-c", f"cat /proc/{pid}/task/*/schedstat").stdout
-    return sum(int(line.split()[0]) for line in told.splitlines()) / 1e9
+    output = head.run("sh", "-c", f"cat /proc/{pid}/task/*/schedstat").stdout
+    return sum(int(line.split()[0]) for line in output.splitlines()) / 1e9
 
 
 def main() -> None:

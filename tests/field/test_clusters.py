@@ -135,8 +135,8 @@ def test_copied_machine_beside_the_original(cluster: Cluster, heads: Heads, numb
         copy.run("sh", "-c", f"ip addr flush dev eth0; systemctl start {UNIT}; ip addr add {copy.address}/24 dev eth0")
     else:
         copy.systemctl("start", "--no-block", UNIT)
-    told = f"another machine runs as head {original.uid}, at https://{original.address}"
-    wait_for(lambda: told in copy.journal(), "the copy to stop itself", 60)
+    output = f"another machine runs as head {original.uid}, at https://{original.address}"
+    wait_for(lambda: output in copy.journal(), "the copy to stop itself", 60)
     wait_for(lambda: "Another machine runs as this head" in original.journal(), "the original to say so")
     assert copy.address in original.journal()
     assert copy.show(ETCD, "ActiveState") == "inactive"

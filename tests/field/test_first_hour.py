@@ -67,15 +67,15 @@ def test_at_a_terminal_it_asks_what_it_cannot_know(new: Head) -> None:
     """Enter accepts what is offered. Where the platform's base.ini is, only the URL of its API is asked."""
     typed = ("script", "-qec", "cw-headctl setup", "/dev/null")
     forget(new)
-    told = new.run(*typed, stdin=f"{new.store}\n\n").stdout
-    assert told.count("]: ") == 2
+    output = new.run(*typed, stdin=f"{new.store}\n\n").stdout
+    assert output.count("]: ") == 2
     assert f"root = {new.store}\n" in new.path(CONFIG).read_text()
     forget(new)
     base_ini = new.write("/opt/scyld/clusterware/conf/base.ini", f"head.uid = {new.uid}\n", 0o600)
-    told = new.run(*typed, stdin="https://127.0.0.1/api/v1\n").stdout
-    assert told.count("]: ") == 1
+    output = new.run(*typed, stdin="https://127.0.0.1/api/v1\n").stdout
+    assert output.count("]: ") == 1
     assert "platform_url = https://127.0.0.1/api/v1\n" in new.path(CONFIG).read_text()
-    assert "platform.token" in told, "the next step"
+    assert "platform.token" in output, "the next step"
     assert new.api("GET", "/head/peerurl").data["uid"] == new.uid
     base_ini.unlink()
     forget(new)
@@ -95,9 +95,9 @@ def test_a_change_that_needs_a_restart_is_told_until_the_restart(head: Head) -> 
         for _ in range(3):
             assert f"To do: {RESTART}\n" in head.run("cw-headctl", "config", "apply").stdout
         for command in ("status", "doctor"):
-            told = " ".join(head.run("cw-headctl", command, check=False).stdout.split())
-            assert "restart needed: the agent does not use files.root yet" in told
-            assert RESTART in told
+            output = " ".join(head.run("cw-headctl", command, check=False).stdout.split())
+            assert "restart needed: the agent does not use files.root yet" in output
+            assert RESTART in output
         head.systemctl("restart", UNIT)
         assert "To do" not in head.run("cw-headctl", "config", "apply").stdout
         assert "restart needed" not in head.run("cw-headctl", "doctor", check=False).stdout

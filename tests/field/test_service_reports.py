@@ -42,10 +42,10 @@ def test_a_stop_that_ended_badly_was_a_success(units: UnitFiles) -> None:
     """systemd/systemd#6478: `stop` succeeds, and nobody learns that the service lost its data on the way."""
     units.run("clusterware-x", _ENDS_BADLY)
 
-    told = units.result("stop", "clusterware-x")
+    entry = units.result("stop", "clusterware-x")
 
-    assert told["result"] == "done"
-    assert "exit status 3" in told["detail"]
+    assert entry["result"] == "done"
+    assert "exit status 3" in entry["detail"]
 
 
 def test_a_restart_started_another_service_that_had_been_stopped(units: UnitFiles) -> None:
@@ -67,10 +67,10 @@ def test_a_start_silently_stopped_another_service(units: UnitFiles) -> None:
     units.run("clusterware-dhcpd")
     units.add("clusterware-dnsmasq", unit="Conflicts=clusterware-dhcpd.service")
 
-    told = units.result("start", "clusterware-dnsmasq")
+    entry = units.result("start", "clusterware-dnsmasq")
 
-    assert told["result"] == "done"
-    assert "stopped clusterware-dhcpd" in told["detail"]
+    assert entry["result"] == "done"
+    assert "stopped clusterware-dhcpd" in entry["detail"]
 
 
 def test_after_stop_and_start_a_dependent_service_was_down(units: UnitFiles) -> None:
@@ -78,9 +78,9 @@ def test_after_stop_and_start_a_dependent_service_was_down(units: UnitFiles) -> 
     units.run("clusterware-db")
     units.run("clusterware-api", unit="Requires=clusterware-db.service\nAfter=clusterware-db.service")
 
-    told = units.result("stop", "clusterware-db")
+    entry = units.result("stop", "clusterware-db")
 
-    assert "stopped clusterware-api" in told["detail"]
+    assert "stopped clusterware-api" in entry["detail"]
 
 
 def test_a_service_could_not_be_enabled_by_its_alias(units: UnitFiles) -> None:
@@ -119,16 +119,16 @@ def test_a_start_hung_during_a_daemon_reload(units: UnitFiles) -> None:
 def test_a_start_was_canceled_without_a_reason(units: UnitFiles) -> None:
     """sonic-net/sonic-buildimage#7508: "Job canceled" says neither by what nor how the service is now."""
     units.add("clusterware-x", f"ExecStartPre=/bin/sleep 5\n{SLEEP}")
-    told: list[dict[str, str]] = []
-    asking = threading.Thread(target=lambda: told.append(units.result("start", "clusterware-x")))
+    entry: list[dict[str, str]] = []
+    asking = threading.Thread(target=lambda: entry.append(units.result("start", "clusterware-x")))
     asking.start()
     units.wait("clusterware-x", "activating")
 
     units.head.systemctl("stop", "clusterware-x")
 
     asking.join()
-    assert told[0]["result"] == "failed"
-    assert "another request replaced it" in told[0]["detail"]
+    assert entry[0]["result"] == "failed"
+    assert "another request replaced it" in entry[0]["detail"]
 
 
 def test_a_reload_counted_as_a_failure(units: UnitFiles) -> None:
@@ -186,5 +186,5 @@ def test_systemd_skipped_a_service_at_boot_to_break_a_cycle(heads: Heads, units:
     skipped = next(name for name in ("clusterware-x", "clusterware-y") if units.state(name) == "inactive")
     wait_for(lambda: units.head.api("GET", "/head/services").status == 200, "the agent")
     units.wait_finding(skipped, "enabled and down")
-    told = units.head.run("cw-headctl", "services", "status", skipped, check=False).stdout
-    assert "systemd has not tried it since the boot" in told
+    entry = units.head.run("cw-headctl", "services", "status", skipped, check=False).stdout
+    assert "systemd has not tried it since the boot" in entry

@@ -74,12 +74,12 @@ def test_disable_removed_a_service_that_was_linked_from_elsewhere(units: UnitFil
     units.names.append("clusterware-linked.service")
     units.head.systemctl("enable", "--now", "/opt/x/clusterware-linked.service")
 
-    told = units.result("disable", "clusterware-linked")
+    entry = units.result("disable", "clusterware-linked")
 
-    assert told["result"] != "done"
-    assert "/opt/x/clusterware-linked.service" in told["detail"]
+    assert entry["result"] != "done"
+    assert "/opt/x/clusterware-linked.service" in entry["detail"]
     assert units.head.systemctl("is-enabled", "clusterware-linked") == "enabled"
-    units.head.run("sh", "-c", told["detail"].rpartition("Run: ")[2])
+    units.head.run("sh", "-c", entry["detail"].rpartition("Run: ")[2])
     assert units.head.systemctl("is-enabled", "clusterware-linked", check=False) == "linked"
     assert units.result("enable", "clusterware-linked")["result"] == "done"
 
@@ -89,11 +89,11 @@ def test_a_restart_ran_with_the_old_settings_and_said_done(units: UnitFiles) -> 
     units.run("clusterware-x")
     units.head.write(f"{UNITS}/clusterware-x.service.d/a.conf", "[Service]\nEnvironment=A=1\n")
 
-    told = units.result("restart", "clusterware-x")
+    entry = units.result("restart", "clusterware-x")
 
-    assert "changed on disk" in told["detail"]
-    assert "systemctl daemon-reload" in told["detail"]
-    units.head.run("sh", "-c", told["detail"].rpartition("Run: ")[2])
+    assert "changed on disk" in entry["detail"]
+    assert "systemctl daemon-reload" in entry["detail"]
+    units.head.run("sh", "-c", entry["detail"].rpartition("Run: ")[2])
     assert units.result("restart", "clusterware-x")["detail"] is None
 
 
@@ -107,21 +107,21 @@ def test_a_service_was_stopped_and_came_back(units: UnitFiles, suffix: str, text
     units.head.systemctl("start", f"clusterware-x.{suffix}")
     units.head.systemctl("start", "clusterware-x")
 
-    told = units.result("stop", "clusterware-x")
+    entry = units.result("stop", "clusterware-x")
 
-    assert told["result"] == "done"
-    assert f"clusterware-x.{suffix}" in told["detail"]
+    assert entry["result"] == "done"
+    assert f"clusterware-x.{suffix}" in entry["detail"]
 
 
 def test_a_failed_reload_ended_with_success(units: UnitFiles) -> None:
     """The service runs on with the settings that it had."""
     units.run("clusterware-x", f"{SLEEP}ExecReload=/bin/sh -c 'exit 7'")
 
-    told = units.result("reload", "clusterware-x")
+    entry = units.result("reload", "clusterware-x")
 
-    assert told["result"] == "failed"
-    assert "status 7" in told["detail"]
-    assert "success" not in told["detail"]
+    assert entry["result"] == "failed"
+    assert "status 7" in entry["detail"]
+    assert "success" not in entry["detail"]
 
 
 def test_the_advice_for_a_runtime_mask_did_nothing(units: UnitFiles) -> None:
@@ -131,10 +131,10 @@ def test_the_advice_for_a_runtime_mask_did_nothing(units: UnitFiles) -> None:
     try:
         units.head.systemctl("daemon-reload")
         units.head.systemctl("mask", "--runtime", "clusterware-x")
-        for told in (units.result("enable", "clusterware-x"), units.result("start", "clusterware-x")):
-            assert told["result"] == "failed"
-            assert "masked" in told["detail"]
-        units.head.run("sh", "-c", told["detail"].rpartition("Run: ")[2])
+        for entry in (units.result("enable", "clusterware-x"), units.result("start", "clusterware-x")):
+            assert entry["result"] == "failed"
+            assert "masked" in entry["detail"]
+        units.head.run("sh", "-c", entry["detail"].rpartition("Run: ")[2])
         assert units.result("start", "clusterware-x")["result"] == "done"
     finally:
         units.head.path("/usr/lib/systemd/system/clusterware-x.service").unlink()
@@ -145,10 +145,10 @@ def test_a_service_enabled_until_the_next_boot_could_not_be_disabled(units: Unit
     units.add("clusterware-x")
     units.head.systemctl("enable", "--runtime", "clusterware-x")
 
-    told = units.result("disable", "clusterware-x")
+    entry = units.result("disable", "clusterware-x")
 
-    assert told["result"] == "failed"
-    units.head.run("sh", "-c", told["detail"].rpartition("Run: ")[2])
+    assert entry["result"] == "failed"
+    units.head.run("sh", "-c", entry["detail"].rpartition("Run: ")[2])
     assert units.head.systemctl("is-enabled", "clusterware-x", check=False) == "disabled"
 
 
@@ -160,9 +160,9 @@ def test_a_pasted_command_named_another_service(units: UnitFiles) -> None:
     units.head.systemctl("start", name, check=False)
     wait_for(lambda: units.state(name) == "failed", "it to fail")
 
-    told = units.wait_finding(name, "journalctl")
-    assert f"'{name}" in told["todo"]
-    assert name in told["todo"].replace(f"'{name}", "") or told["todo"].count(name) == told["todo"].count(f"'{name}")
+    entry = units.wait_finding(name, "journalctl")
+    assert f"'{name}" in entry["todo"]
+    assert name in entry["todo"].replace(f"'{name}", "") or entry["todo"].count(name) == entry["todo"].count(f"'{name}")
 
 
 def test_a_service_that_waits_for_its_start_was_down(units: UnitFiles) -> None:
@@ -172,27 +172,27 @@ def test_a_service_that_waits_for_its_start_was_down(units: UnitFiles) -> None:
     units.head.systemctl("enable", "clusterware-x")
     units.head.systemctl("start", "--no-block", "clusterware-slow", "clusterware-x")
 
-    told = units.wait_finding("clusterware-x", "starting")
-    assert "down" not in told["detail"]
+    entry = units.wait_finding("clusterware-x", "starting")
+    assert "down" not in entry["detail"]
 
 
 def test_a_start_whose_condition_does_not_hold_was_done(units: UnitFiles) -> None:
     """systemd calls the job done, and the service does not run."""
     units.add("clusterware-x", unit="ConditionPathExists=/nowhere")
     for word in ("start", "restart"):
-        told = units.result(word, "clusterware-x")
-        assert told["result"] == "skipped"
-        assert "ConditionPathExists=/nowhere" in told["detail"]
+        entry = units.result(word, "clusterware-x")
+        assert entry["result"] == "skipped"
+        assert "ConditionPathExists=/nowhere" in entry["detail"]
 
 
 def test_a_service_that_died_right_after_its_start_was_done(units: UnitFiles) -> None:
     """It says so where systemd knows by then, as it does of a service that tells when it is ready."""
     units.add("clusterware-x", "Type=notify\nExecStart=/bin/sh -c 'exit 4'")
 
-    told = units.result("start", "clusterware-x")
+    entry = units.result("start", "clusterware-x")
 
-    assert told["result"] == "failed"
-    assert "status 4" in told["detail"]
+    assert entry["result"] == "failed"
+    assert "status 4" in entry["detail"]
 
 
 def test_a_start_was_told_as_failed_without_the_service_that_it_needs(units: UnitFiles) -> None:
@@ -200,10 +200,10 @@ def test_a_start_was_told_as_failed_without_the_service_that_it_needs(units: Uni
     units.add("clusterware-db", "Type=oneshot\nExecStart=/bin/false")
     units.add("clusterware-api", unit="Requires=clusterware-db.service\nAfter=clusterware-db.service")
 
-    told = units.result("start", "clusterware-api")
+    entry = units.result("start", "clusterware-api")
 
-    assert told["result"] == "failed"
-    assert "clusterware-db" in told["detail"]
+    assert entry["result"] == "failed"
+    assert "clusterware-db" in entry["detail"]
 
 
 def test_the_agent_runs_all_the_while(head: Head) -> None:

@@ -167,9 +167,9 @@ def test_a_service_could_not_be_stopped_while_the_agent_restarted_it(units: Unit
     units.head.systemctl("kill", "--signal=KILL", "clusterware-x")
     units.wait("clusterware-x", "activating")
 
-    told = units.result("stop", "clusterware-x")
+    entry = units.result("stop", "clusterware-x")
 
-    assert (told["result"], told["took"] < 30) == ("done", True)
+    assert (entry["result"], entry["took"] < 30) == ("done", True)
     assert units.state("clusterware-x") in ("inactive", "failed")
 
 

@@ -20,10 +20,10 @@ def test_all_addresses_are_found() -> None:
 
 
 def test_only_stable_global_addresses_are_reachable() -> None:
-    told = reachable_addresses()
-    assert set(told) <= {entry["local"] for entry in _by_netlink() if entry["scope"] == "global"}
-    assert not any((ip := ipaddress.ip_address(a)).is_loopback or ip.is_link_local for a in told)
-    assert [":" in address for address in told] == sorted(":" in address for address in told)
+    output = reachable_addresses()
+    assert set(output) <= {entry["local"] for entry in _by_netlink() if entry["scope"] == "global"}
+    assert not any((ip := ipaddress.ip_address(a)).is_loopback or ip.is_link_local for a in output)
+    assert [":" in address for address in output] == sorted(":" in address for address in output)
 
 
 def test_a_head_has_the_names_of_hosts_and_of_its_search_domains(tmp_path: Path) -> None:

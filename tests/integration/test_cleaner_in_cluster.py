@@ -145,10 +145,10 @@ async def test_a_clean_stops_when_it_loses_the_lock(services: DatabaseServices, 
     with pytest.raises(Conflict) as lost:
         await services.cleaner.clean()
     assert lost.value.code == "lock-lost"
-    told = lost.value.data
-    assert isinstance(told, CleanResult)
-    assert [action.action for action in told.performed if action.kind == "engine"] == engine.done
-    assert len(told.performed) < len(told.actions)
+    output = lost.value.data
+    assert isinstance(output, CleanResult)
+    assert [action.action for action in output.performed if action.kind == "engine"] == engine.done
+    assert len(output.performed) < len(output.actions)
     record = await engine.get(Kind.LOCK, MAINTENANCE_LOCK)
     assert record is not None
     assert record.body["holder"] == uid(3)

@@ -39,7 +39,7 @@ def setup(files: MemoryFiles) -> FilesSetup:
 async def http(setup: FilesSetup, tmp_path: Path) -> AsyncIterator[aiohttp.ClientSession]:
     """A client of the API."""
     routes = [route for route in ROUTES if route.path.startswith("/head/files/")]
-    context = {"file_collector": setup.service, "file_references": setup.all_references}
+    context = {"files": setup.service, "file_references": setup.all_references}
     async with (
         served(tmp_path / "s", routes, context=context),
         client(tmp_path / "s") as session,

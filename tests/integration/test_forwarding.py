@@ -161,13 +161,13 @@ async def test_a_stale_response_has_its_age(heads: list[ConnectedHead]) -> None:
     second.age.append(12.7)
     answer = await first.peers.request(second.uid, "GET", "/test/known-head")
     assert answer.headers["X-Stale"] == "12"
-    told = await raw(
+    output = await raw(
         first.socket,
         f"GET /test/known-head HTTP/1.1\r\nHost: h\r\nX-Head: {second.uid}\r\nConnection: close\r\n\r\n".encode(),
     )
-    assert b"X-Stale: 12\r\n" in told
-    told = await raw(second.socket, b"HEAD /test/known-head HTTP/1.1\r\nHost: h\r\nConnection: close\r\n\r\n")
-    assert b"X-Stale: 12\r\n" in told
+    assert b"X-Stale: 12\r\n" in output
+    output = await raw(second.socket, b"HEAD /test/known-head HTTP/1.1\r\nHost: h\r\nConnection: close\r\n\r\n")
+    assert b"X-Stale: 12\r\n" in output
     second.age.append(None)
     answer = await first.peers.request(second.uid, "GET", "/test/known-head")
     assert "X-Stale" not in answer.headers

@@ -61,9 +61,9 @@ async def http(tmp_path: Path, engine: SimpleNamespace, dead: set[str]) -> Async
         )
 
     async with SqliteStore.open(tmp_path / "agent.db") as store:
-        registry = MembershipCache(store, ME, clock)
-        await registry.publish_own_head(Head(ssh_public=pair("ed25519").public, addresses=("10.0.0.1",)))
-        heads = HeadService(store, registry, clock, watch, LiveConfig(Config()))
+        membership_cache = MembershipCache(store, ME, clock)
+        await membership_cache.publish_own_head(Head(ssh_public=pair("ed25519").public, addresses=("10.0.0.1",)))
+        heads = HeadService(store, membership_cache, clock, watch, LiveConfig(Config()))
         context = {"heads": heads, "engine": engine}
         async with served(tmp_path / "socket", ROWS, context=context), client(tmp_path / "socket") as session:
             yield session

@@ -36,5 +36,5 @@ async def test_the_event_stream_has_changes_but_not_heartbeats(tmp_path: Path) -
         http.get(PATH) as response,
     ):
         stream = events(response)
-        told = [(await next_of(stream)).data["data"]["a"] for _ in range(3)]
-    assert [(one["state"], one["heard_by"]["b"]) for one in told] == [("up", 0.1), ("up", 60.0), ("down", 60.0)]
+        output = [(await next_of(stream)).data["data"]["a"] for _ in range(3)]
+    assert [(one["state"], one["heard_by"]["b"]) for one in output] == [("up", 0.1), ("up", 60.0), ("down", 60.0)]

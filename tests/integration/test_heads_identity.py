@@ -56,9 +56,9 @@ async def http(tmp_path: Path, authorizer: FixedCaller) -> AsyncIterator[aiohttp
         return ClusterView(QuorumState.ALONE, "local", {})
 
     store, clock = MemoryStore(), SystemClock()
-    registry = MembershipCache(store, ME, clock)
-    await registry.publish_own_head(Head(ssh_public=pair("ed25519").public, ca_pem=CA, addresses=("10.0.0.1",)))
-    heads = HeadService(store, registry, clock, watch, LiveConfig(Config()))
+    membership_cache = MembershipCache(store, ME, clock)
+    await membership_cache.publish_own_head(Head(ssh_public=pair("ed25519").public, ca_pem=CA, addresses=("10.0.0.1",)))
+    heads = HeadService(store, membership_cache, clock, watch, LiveConfig(Config()))
     path = tmp_path / "socket"
     async with served(path, ROWS, context={"heads": heads}, authorizer=authorizer), client(path) as session:
         yield session

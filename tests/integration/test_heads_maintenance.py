@@ -41,9 +41,9 @@ async def http(tmp_path: Path, clock: StillClock) -> AsyncIterator[aiohttp.Clien
         return ClusterView(QuorumState.MAJORITY, "local", conditions)
 
     store = MemoryStore()
-    registry = MembershipCache(store, ME, clock)
-    await registry.publish_own_head(Head(ssh_public=pair("ed25519").public, ca_pem=make_ca(ME).certificate_pem))
-    heads = HeadService(store, registry, clock, watch, LiveConfig(Config()))
+    membership_cache = MembershipCache(store, ME, clock)
+    await membership_cache.publish_own_head(Head(ssh_public=pair("ed25519").public, ca_pem=make_ca(ME).certificate_pem))
+    heads = HeadService(store, membership_cache, clock, watch, LiveConfig(Config()))
     await heads.register({"uid": PEER, "ssh_public": pair("ed25519", 1).public})
     path = tmp_path / "socket"
     async with served(path, ROWS, context={"heads": heads}), client(path) as session:

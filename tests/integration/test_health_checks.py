@@ -13,7 +13,7 @@ import pytest
 from agent.adapters.systemd.unit_manager import SystemdUnitManager
 from agent.config import CheckConfig, Config, LiveConfig, ServicesConfig
 from agent.loops import Loops
-from agent.services.check_state import CheckResult, CheckState
+from agent.services.check_state import CheckState, ProbeResult
 from agent.services.health_checker import HealthChecker
 from agent.services.supervisor import Supervisor
 from tests.support.clock import StillClock
@@ -25,7 +25,7 @@ from tests.support.waiting import wait_for
 
 ONE, TWO = "clusterware-one.service", "clusterware-two.service"
 CHECK = CheckConfig(tcp="localhost:1", interval=0.01, failures=3, start_period=0.0)
-HANGS = CheckResult("no answer within 10 s")
+HANGS = ProbeResult("no answer within 10 s")
 
 
 @dataclass
@@ -37,7 +37,7 @@ class Setting:
     live: LiveConfig
     clock: StillClock
     checker: HealthChecker = field(init=False)
-    attempt: CheckResult = field(default_factory=CheckResult)
+    attempt: ProbeResult = field(default_factory=ProbeResult)
     attempts: Counter[str] = field(default_factory=Counter)
     """Target -> number of attempts."""
     paused: set[str] = field(default_factory=set)
@@ -45,7 +45,7 @@ class Setting:
     def __post_init__(self) -> None:
         self.checker = HealthChecker(self.live, self.connect, self.clock, paused=self.paused.__contains__)
 
-    async def connect(self, check: CheckConfig) -> CheckResult:
+    async def connect(self, check: CheckConfig) -> ProbeResult:
         self.attempts[check.tcp] += 1
         return self.attempt
 
@@ -115,10 +115,10 @@ async def test_a_failed_check_is_logged_once(setting: Setting) -> None:
         setting.configure(one=CHECK)
         assert (await setting.failed()).last_result == HANGS
         await setting.more_attempts()
-        setting.attempt = CheckResult()
+        setting.attempt = ProbeResult()
         await wait_for(lambda: setting.state and not setting.state.failed)
-    told = [line["event"] for line in logs if "ealth check" in line["event"]]
-    assert told == ["Health check failed", "Health check passed again"]
+    output = [line["event"] for line in logs if "ealth check" in line["event"]]
+    assert output == ["Health check failed", "Health check passed again"]
     assert "RestartUnit" not in setting.systemd.calls
 
 
@@ -159,7 +159,7 @@ async def test_a_failed_check_can_restart_the_service(setting: Setting) -> None:
 
 
 async def test_an_error_that_a_restart_cannot_fix_causes_no_restart(setting: Setting) -> None:
-    setting.attempt = CheckResult("its certificate is not valid here", restart_may_help=False)
+    setting.attempt = ProbeResult("its certificate is not valid here", restart_may_help=False)
     setting.configure(one=replace(CHECK, restart=True))
     await setting.failed()
     setting.clock.move(3600)

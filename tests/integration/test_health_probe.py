@@ -13,7 +13,7 @@ import pytest
 
 from agent.adapters.health_probe import HealthProbe
 from agent.config import CheckConfig
-from agent.services.check_state import CheckResult
+from agent.services.check_state import ProbeResult
 from tests.support.daemon import free_port
 from tests.support.pki import Holder, around_now, authority, certificate
 
@@ -50,17 +50,17 @@ def http(status: str) -> bytes:
 @pytest.mark.parametrize(
     ("answer", "attempt"),
     [
-        (http("200 OK"), CheckResult()),
-        (http("204 No Content"), CheckResult()),
-        (http("302 Found"), CheckResult()),
-        (http("404 Not Found"), CheckResult("HTTP status 404", restart_may_help=False)),
-        (http("503 Service Unavailable"), CheckResult("HTTP status 503")),
-        (b"", CheckResult("it closes the connection without an answer")),
-        (b"220 mail.example ESMTP\r\n", CheckResult("it does not speak HTTP there", restart_may_help=False)),
-        (None, CheckResult("no answer within 0.3 s")),
+        (http("200 OK"), ProbeResult()),
+        (http("204 No Content"), ProbeResult()),
+        (http("302 Found"), ProbeResult()),
+        (http("404 Not Found"), ProbeResult("HTTP status 404", restart_may_help=False)),
+        (http("503 Service Unavailable"), ProbeResult("HTTP status 503")),
+        (b"", ProbeResult("it closes the connection without an answer")),
+        (b"220 mail.example ESMTP\r\n", ProbeResult("it does not speak HTTP there", restart_may_help=False)),
+        (None, ProbeResult("no answer within 0.3 s")),
     ],
 )
-async def test_an_answer_over_http(answer: bytes | None, attempt: CheckResult) -> None:
+async def test_an_answer_over_http(answer: bytes | None, attempt: ProbeResult) -> None:
     async with served(answer) as port:
         assert (
             await HealthProbe().connect(CheckConfig(http=f"http://localhost:{port}/health?x=1", timeout=SHORT))
@@ -70,13 +70,13 @@ async def test_an_answer_over_http(answer: bytes | None, attempt: CheckResult) -
 
 async def test_a_service_that_accepts_connections_passes_a_tcp_check() -> None:
     async with served(None) as port:
-        assert await HealthProbe().connect(CheckConfig(tcp=f"localhost:{port}")) == CheckResult()
+        assert await HealthProbe().connect(CheckConfig(tcp=f"localhost:{port}")) == ProbeResult()
 
 
 @pytest.mark.parametrize("check", [{"tcp": "localhost:{}"}, {"http": "http://127.0.0.1:{}/"}])
 async def test_a_port_without_a_service(check: dict[str, str]) -> None:
     target = {name: value.format(free_port()) for name, value in check.items()}
-    refused = CheckResult("the connection is refused: no process listens there")
+    refused = ProbeResult("the connection is refused: no process listens there")
     assert await HealthProbe().connect(CheckConfig(tcp=target.get("tcp", ""), http=target.get("http", ""))) == refused
 
 
@@ -111,7 +111,7 @@ async def test_a_certificate(tmp_path: Path, expired: object, name: str, trusted
     async with served(http("200 OK"), tls_of(ca, tmp_path, expired=bool(expired), name=name)) as port:
         attempt = await HealthProbe().connect(CheckConfig(http=f"https://localhost:{port}/", ca=tmp_path / "ca.pem"))
     if error is None:
-        assert attempt == CheckResult()
+        assert attempt == ProbeResult()
     else:
         assert error in (attempt.error or "")
         assert not attempt.restart_may_help
@@ -139,7 +139,7 @@ async def test_a_renewed_ca_is_read_after_a_failure(tmp_path: Path) -> None:
         check = CheckConfig(http=f"https://localhost:{port}/", ca=path)
         assert (await probe.connect(check)).error is not None
         path.write_text(new.pem)
-        assert await probe.connect(check) == CheckResult()
+        assert await probe.connect(check) == ProbeResult()
 
 
 @pytest.mark.parametrize(("content", "why"), [(None, "No such file or directory"), ("x", "no certificate in PEM")])

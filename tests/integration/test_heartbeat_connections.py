@@ -70,7 +70,7 @@ def beats_of(here: ConnectedHead, other: ConnectedHead) -> int:
 async def remove(here: ConnectedHead, gone: ConnectedHead) -> None:
     """What DELETE /head/<uid> does."""
     await here.store.commit(Delete(Kind.HEAD, gone.uid))
-    await here.registry.load()
+    await here.membership_cache.load()
 
 
 @contextlib.asynccontextmanager
@@ -150,8 +150,8 @@ async def test_a_head_with_a_newer_protocol_is_up(visited: tuple[ConnectedHead, 
                 count = beats_of(first, newer)
                 await link.send_str(frame % (newer.uid, count))
                 await wait_for(lambda: beats_of(first, newer) > count)  # noqa: B023  it ends before that changes
-    told = [line for line in lines if line["event"] == "Head has a newer protocol"]
-    assert [(line["head_uid"], line["version"], line["protocol"]) for line in told] == [(newer.uid, "9.0", 2)]
+    output = [line for line in lines if line["event"] == "Head has a newer protocol"]
+    assert [(line["head_uid"], line["version"], line["protocol"]) for line in output] == [(newer.uid, "9.0", 2)]
 
 
 async def test_a_heartbeat_in_another_heads_name_is_refused(visited: tuple[ConnectedHead, ConnectedHead]) -> None:
@@ -290,5 +290,5 @@ async def test_an_unknown_head_warns_once_until_it_is_known(
 
 def warnings(lines: list[MutableMapping[str, Any]]) -> list[str]:
     """What was warned of, but that the machine is busy."""
-    told = [line["event"] for line in lines if line["log_level"] in ("warning", "error", "critical")]
-    return [event for event in told if event != "Periodic work overran its interval"]
+    output = [line["event"] for line in lines if line["log_level"] in ("warning", "error", "critical")]
+    return [event for event in output if event != "Periodic work overran its interval"]

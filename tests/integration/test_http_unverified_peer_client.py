@@ -22,29 +22,31 @@ TOLD = http_answer(
 
 
 @pytest.fixture
-def introductions() -> HttpUnverifiedPeerClient:
+def unverified_peers() -> HttpUnverifiedPeerClient:
     return HttpUnverifiedPeerClient(SystemClock())
 
 
 async def test_a_probe_returns_the_answer_and_the_servers_time(
-    introductions: HttpUnverifiedPeerClient, tmp_path: Path
+    unverified_peers: HttpUnverifiedPeerClient, tmp_path: Path
 ) -> None:
     async with fake_server(certificate(authority(), PEER), tmp_path, TOLD) as there:
-        answer, clock = await introductions.probe(there.url)
+        answer, clock = await unverified_peers.probe(there.url)
     assert answer.data == {"uid": "u", "cluster": "c", "ca_pem": "p"}
     assert clock == datetime(2030, 5, 1, 12, tzinfo=UTC)
     assert there.received.startswith(b"GET /api/v1/head/peerurl HTTP/1.1\r\n")
 
 
 async def test_requests_after_a_probe_trust_the_servers_ca(
-    introductions: HttpUnverifiedPeerClient, tmp_path: Path
+    unverified_peers: HttpUnverifiedPeerClient, tmp_path: Path
 ) -> None:
     async with connected_heads(tmp_path, 1) as (head,):
-        answer, clock = await introductions.probe(head.url)
+        answer, clock = await unverified_peers.probe(head.url)
         assert clock is not None
         assert abs(clock - datetime.now(UTC)) < timedelta(seconds=5)
         assert (answer.data["uid"], answer.data["cluster"]) == (head.uid, CLUSTER)
-        refused = await introductions.request(head.url, answer.data["ca_pem"], "no.such.token", "GET", "/heads", None)
+        refused = await unverified_peers.request(
+            head.url, answer.data["ca_pem"], "no.such.token", "GET", "/heads", None
+        )
         assert (refused.status, refused.envelope["success"]) == (401, False)
 
 
@@ -58,28 +60,30 @@ async def test_requests_after_a_probe_trust_the_servers_ca(
     ],
 )
 async def test_another_server_is_not_taken_for_an_agent(
-    introductions: HttpUnverifiedPeerClient, tmp_path: Path, answer: bytes, reason: str
+    unverified_peers: HttpUnverifiedPeerClient, tmp_path: Path, answer: bytes, reason: str
 ) -> None:
     async with fake_server(certificate(authority()), tmp_path, answer) as there:
         with pytest.raises(Unavailable, match=reason):
-            await introductions.probe(there.url)
+            await unverified_peers.probe(there.url)
 
 
-async def test_each_network_error_has_its_own_message(introductions: HttpUnverifiedPeerClient, tmp_path: Path) -> None:
+async def test_each_network_error_has_its_own_message(
+    unverified_peers: HttpUnverifiedPeerClient, tmp_path: Path
+) -> None:
     async with fake_server(None, tmp_path) as plain:
         with pytest.raises(Unavailable, match="does not speak TLS"):
-            await introductions.probe(plain.url)
+            await unverified_peers.probe(plain.url)
     with pytest.raises(Unavailable, match=r"the name no\.such\.invalid does not resolve"):
-        await introductions.probe("https://no.such.invalid:52390")
+        await unverified_peers.probe("https://no.such.invalid:52390")
     with pytest.raises(Unavailable, match="https://"):
-        await introductions.probe("head1:52390")
+        await unverified_peers.probe("head1:52390")
     with socket.create_server(("127.0.0.1", 0)) as taken:
         port = taken.getsockname()[1]
     with pytest.raises(Unavailable, match="nothing listens there"):
-        await introductions.probe(f"https://127.0.0.1:{port}")
+        await unverified_peers.probe(f"https://127.0.0.1:{port}")
 
 
-async def test_a_timeout_mentions_a_firewall(introductions: HttpUnverifiedPeerClient) -> None:
+async def test_a_timeout_mentions_a_firewall(unverified_peers: HttpUnverifiedPeerClient) -> None:
     with socket.socket() as full:  # a backlog that is full swallows the attempts to connect, as a firewall does
         full.bind(("127.0.0.1", 0))
         full.listen(0)
@@ -88,12 +92,12 @@ async def test_a_timeout_mentions_a_firewall(introductions: HttpUnverifiedPeerCl
             socket.create_connection(("127.0.0.1", port)),
             pytest.raises(Unavailable, match="a firewall is in between"),
         ):
-            await introductions.probe(f"https://127.0.0.1:{port}")
+            await unverified_peers.probe(f"https://127.0.0.1:{port}")
 
 
 @pytest.mark.parametrize("name", ["another CA", "below the CA", "expired"])
 async def test_the_token_is_sent_only_to_a_verified_server(
-    introductions: HttpUnverifiedPeerClient, tmp_path: Path, name: str
+    unverified_peers: HttpUnverifiedPeerClient, tmp_path: Path, name: str
 ) -> None:
     ca = authority()
     match name:
@@ -106,8 +110,8 @@ async def test_the_token_is_sent_only_to_a_verified_server(
             shown, reason = certificate(ca, PEER, valid=past), "compare the clocks"
     async with fake_server(shown, tmp_path) as there:
         with pytest.raises(Unavailable, match=reason):
-            await introductions.request(there.url, ca.pem, "hush", "POST", "/heads/join", {})
+            await unverified_peers.request(there.url, ca.pem, "hush", "POST", "/heads/join", {})
         assert not there.received
     async with fake_server(certificate(ca, PEER), tmp_path) as right:
-        assert (await introductions.request(right.url, ca.pem, "hush", "POST", "/heads/join", {})).data == "hello"
+        assert (await unverified_peers.request(right.url, ca.pem, "hush", "POST", "/heads/join", {})).data == "hello"
         assert b"Authorization: Bearer hush\r\n" in right.received

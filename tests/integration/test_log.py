@@ -90,10 +90,10 @@ def test_a_service_started_without_journald_logs_to_the_journal(
     subprocess.run([sys.executable, "-c", code], cwd=ROOT, stderr=subprocess.DEVNULL, check=True, timeout=30)
 
     try:
-        told = journald.recv(2**16)
+        output = journald.recv(2**16)
     except BlockingIOError:
-        told = b""
-    assert (b"MESSAGE=Agent started\n" in told) is journals
+        output = b""
+    assert (b"MESSAGE=Agent started\n" in output) is journals
 
 
 def test_a_command_can_be_copied_from_a_line_into_a_shell() -> None:

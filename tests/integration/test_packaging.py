@@ -69,8 +69,8 @@ def test_a_changed_configuration_is_kept(root: Path) -> None:
 
 
 def test_documents_in_messages_are_installed(root: Path) -> None:
-    told = {line for source in (*MESSAGES, *sorted((CHECKOUT / "build/man").iterdir())) for line in _lines(source)}
-    named = [path for line in told for path in re.findall(rf"/usr/share/doc/{NAME}/([\w./-]*\w)", line)]
+    output = {line for source in (*MESSAGES, *sorted((CHECKOUT / "build/man").iterdir())) for line in _lines(source)}
+    named = [path for line in output for path in re.findall(rf"/usr/share/doc/{NAME}/([\w./-]*\w)", line)]
 
     assert {name for name in named if not (root / f"usr/share/doc/{NAME}" / name).exists()} == set()
     assert {"docs/operations.md", "docs/upgrade.md"} <= {*named}

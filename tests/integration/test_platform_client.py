@@ -72,8 +72,8 @@ class Platform:
             platform_ca=self.directory / ca,
         )
         live = LiveConfig(Config(files=files, state=StateConfig(directory=self.directory)))
-        note = JsonStateFile(self.directory / STATE_FILE)
-        return PlatformObjects(PlatformClient(live, self.clock, time_limit).fetch_objects, note, live, self.clock)
+        state_file = JsonStateFile(self.directory / STATE_FILE)
+        return PlatformObjects(PlatformClient(live, self.clock, time_limit).fetch_objects, state_file, live, self.clock)
 
 
 @pytest.fixture

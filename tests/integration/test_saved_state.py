@@ -44,8 +44,8 @@ class Machine:
         live = LiveConfig(
             Config(services=ServicesConfig(patterns=("clusterware*",), heal_backoff=10.0, heal_per_hour=1))
         )
-        note = JsonStateFile(self.path)
-        supervisor = Supervisor(SystemdUnitManager(self.bus.address), live, Loops(), self.clock, note=note)
+        state_file = JsonStateFile(self.path)
+        supervisor = Supervisor(SystemdUnitManager(self.bus.address), live, Loops(), self.clock, state_file=state_file)
         running = asyncio.create_task(supervisor.run())
         await supervisor.wait_until_ready()
         try:

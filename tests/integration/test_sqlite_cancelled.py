@@ -18,12 +18,12 @@ def pair(number: int) -> tuple[Put, Put]:
 
 async def test_a_cancelled_commit_is_applied_completely_or_not_at_all(tmp_path: Path) -> None:
     async with SqliteStore.open(tmp_path / "agent.db") as store:
-        told: list[int] = []
-        store.on_change(lambda kinds: told.append(len(kinds)))
+        output: list[int] = []
+        store.on_change(lambda kinds: output.append(len(kinds)))
         await store.commit(*pair(0))
         present = 0
         for number in range(1, 120):
-            told.clear()
+            output.clear()
             commit = asyncio.ensure_future(store.commit(*pair(number)))
             for _ in range(number % 40):
                 await asyncio.sleep(0)
@@ -35,7 +35,7 @@ async def test_a_cancelled_commit_is_applied_completely_or_not_at_all(tmp_path: 
             assert images[0].revision == repos[0].revision
             if images[0].body["n"] != present:
                 present = images[0].body["n"]
-                assert told
+                assert output
             assert await store.list_references() == {f"f{present}"}
         await store.commit(*pair(1000))
         assert await store.check_integrity() == []

@@ -187,14 +187,14 @@ async def test_a_directory_that_is_a_file_is_reported(tmp_path: Path) -> None:
 
 async def test_callback_runs_when_the_database_opens_again(tmp_path: Path) -> None:
     async with SqliteStore.open(tmp_path / "later" / "agent.db") as store:
-        told: list[frozenset[Kind]] = []
-        store.on_change(told.append)
+        output: list[frozenset[Kind]] = []
+        store.on_change(output.append)
         with pytest.raises(Unavailable):
             await store.reopen_if_needed()
-        assert told == []
+        assert output == []
         (tmp_path / "later").mkdir()
         await store.reopen_if_needed()
-        assert told == [frozenset(Kind)]
+        assert output == [frozenset(Kind)]
 
 
 @pytest.mark.parametrize("damage", [garbage_body, garbage_reference])
@@ -213,12 +213,12 @@ async def test_a_check_finds_new_damage(tmp_path: Path) -> None:
     path = tmp_path / "agent.db"
     await fill(path, 1000)
     async with SqliteStore.open(path) as store:
-        told: set[Kind] = set()
-        store.on_change(told.update)
+        output: set[Kind] = set()
+        store.on_change(output.update)
         overwrite(path, 20 * 4096, os.urandom(40 * 4096))
         assert await store.check_integrity()
         assert store.problem is not None
-        assert told == set(Kind)
+        assert output == set(Kind)
         with pytest.raises(Unavailable):
             await store.get(Kind.IMAGE, UID)
 

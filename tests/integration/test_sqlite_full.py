@@ -51,12 +51,12 @@ async def test_the_problem_ends_when_the_disk_has_space_again(disk: SmallDisk) -
             await store.commit(*(big(n) for n in range(1, 50)))
         await store.reopen_if_needed()
         assert store.problem is not None
-        told: list[frozenset[Kind]] = []
-        store.on_change(told.append)
+        output: list[frozenset[Kind]] = []
+        store.on_change(output.append)
         disk.free()
         await store.reopen_if_needed()
         assert store.problem is None
-        assert told == [frozenset(Kind)]
+        assert output == [frozenset(Kind)]
         assert await store.commit(big(1)) == done + 1
 
 

@@ -75,8 +75,8 @@ async def test_a_generated_client_has_every_route_and_works(document: Path, daem
     await ran(*generate, "--meta", "none", "--output-path", tmp_path / "client", "--config", settings, cwd=tmp_path)
     modules = [path for path in (tmp_path / "client/api").glob("*/*.py") if path.name != "__init__.py"]
     assert len(modules) == len(ROUTES)
-    told = await ran(TOOLS / "python", "-c", USE, *access(daemon), cwd=tmp_path)
-    assert told.split() == [UID]
+    reported = await ran(TOOLS / "python", "-c", USE, *access(daemon), cwd=tmp_path)
+    assert reported.split() == [UID]
 
 
 @pytest.mark.timeout(900)

@@ -53,11 +53,11 @@ LONG = 120.0
 
 
 class ClusterHead:
-    """One head. `cluster`, `changes` and `admission` are those of the present run of its agent."""
+    """One head. `cluster`, `changes` and `join_server` are those of the present run of its agent."""
 
     cluster: ClusterServices
     changes: MembershipManager
-    admission: JoinServer
+    join_server: JoinServer
 
     def __init__(self, directory: Path, number: int, addresses: Sequence[str]) -> None:
         self.uid = f"{number:032d}"
@@ -94,24 +94,24 @@ class ClusterHead:
         live, clock, loops = self.live, SystemClock(), Loops()
         async with AsyncExitStack() as stack, asyncio.TaskGroup() as group:
             cluster = await open_cluster_services(live, stack, self.etcd, clock, loops, self.key, lambda: self._place)
-            store, registry, etcd = cluster.database.store, cluster.membership_cache, cluster.database.etcd
+            store, membership_cache, etcd = cluster.database.store, cluster.membership_cache, cluster.database.etcd
             verdicts = cluster.verdicts
-            backups = BackupManager(store, self.state / "backups", live, clock, registry.load)
+            backups = BackupManager(store, self.state / "backups", live, clock, membership_cache.load)
             self.cluster = cluster
-            self.changes, self.admission = build_membership_services(cluster, backups, clock, self.restart)
+            self.changes, self.join_server = build_membership_services(cluster, backups, clock, self.restart)
             app_context = SimpleNamespace(
                 live=live,
                 http_metrics=HttpMetrics(),
-                engine=store,
+                store=store,
                 staleness=lambda: store.staleness,
-                members=lambda: registry.members,
+                members=lambda: membership_cache.members,
                 identity=cluster.certificate.identity,
                 peers=cluster.peers,
                 heartbeat_connections=cluster.heartbeat_connections,
                 event_streams=cluster.event_streams,
                 etcd=etcd,
                 run_id=cluster.detector.run_id,
-                admission=self.admission,
+                join_server=self.join_server,
             )
             authorizer = Authorizer(
                 live, app_context.members, JwtVerifier(), PeerCertificate.from_der, lambda: (), clock
@@ -120,7 +120,12 @@ class ClusterHead:
             background = BackgroundTasks(group)
             background.run_forever(
                 cluster.heartbeat.run,
-                partial(run_periodically, loops.add("members", 5.0), registry.reconcile, wake=registry.changed),
+                partial(
+                    run_periodically,
+                    loops.add("members", 5.0),
+                    membership_cache.reconcile,
+                    wake=membership_cache.changed,
+                ),
                 partial(run_periodically, loops.add("verdicts", 5.0), verdicts.reconcile, wake=verdicts.changed),
             )
             if etcd is not None:
@@ -154,10 +159,10 @@ class ClusterHead:
 
     async def invitation(self) -> JoinParameters:
         """What an operator brings to one head that is to join this one's cluster."""
-        registry, clock = self.cluster.membership_cache, SystemClock()
-        maker = JwtMaker(self.key, lambda: registry.members, clock)
+        membership_cache, clock = self.cluster.membership_cache, SystemClock()
+        maker = JwtMaker(self.key, lambda: membership_cache.members, clock)
         issued = await maker.make("alice", ["HeadsJoin"], timedelta(hours=1))
-        await TokenStore(self.cluster.database.store, registry, clock).add(issued.claims)
+        await TokenStore(self.cluster.database.store, membership_cache, clock).add(issued.claims)
         return JoinParameters(self.url, issued.token, self._ca_sha256())
 
     def _ca_sha256(self) -> str:

@@ -76,7 +76,7 @@ class ConnectedHead:
     directory: Path
     live: LiveConfig
     store: MemoryStore
-    registry: MembershipCache
+    membership_cache: MembershipCache
     files: IdentityFiles
     place: list[HeadAddresses]
     identities: list[HeadIdentity]
@@ -115,7 +115,7 @@ class ConnectedHead:
     @property
     def members(self) -> ClusterMembers:
         """Return the members that it knows."""
-        return self.registry.members
+        return self.membership_cache.members
 
     def record(self) -> Head:
         """Return its own record."""
@@ -136,7 +136,7 @@ class ConnectedHead:
         for other in others:
             body = {**json_roundtrip(other.record()), **changes}
             await self.store.commit(Put(Kind.HEAD, other.uid, body))
-        await self.registry.reconcile()
+        await self.membership_cache.reconcile()
 
     def reissue(self) -> None:
         """Issue another certificate for the same key, as after a change of the addresses."""
@@ -171,15 +171,15 @@ class ConnectedHeads:
         live = LiveConfig(Config(head=HeadSection(uid=uid(number)), heartbeat=self._heartbeat))
         clock, loops, store = SystemClock(), Loops(), MemoryStore()
         await store.commit(Put(Kind.CLUSTER, "cluster", {"id": CLUSTER}))
-        registry = MembershipCache(store, uid(number), clock)
+        membership_cache = MembershipCache(store, uid(number), clock)
         place = [HeadAddresses((), (f"127.0.0.{number}",), ())]
         files = IdentityFiles(directory / "state", uid(number), lambda: place[0])
         identities = [files.load_or_issue(clock.now())]
         ends = contextlib.AsyncExitStack()
-        peers = HttpPeerClient(live, lambda: registry.members, lambda: identities[-1], clock)
-        detector = FailureDetector(lambda: registry.members, uid(number), live, clock)
-        heads = HeadService(store, registry, clock, detector.cluster_view, live)
-        heartbeat = HeartbeatService(live, registry, peers, detector, loops, clock)
+        peers = HttpPeerClient(live, lambda: membership_cache.members, lambda: identities[-1], clock)
+        detector = FailureDetector(lambda: membership_cache.members, uid(number), live, clock)
+        heads = HeadService(store, membership_cache, clock, detector.cluster_view, live)
+        heartbeat = HeartbeatService(live, membership_cache, peers, detector, loops, clock)
         beats: list[HeartbeatMessage] = []
 
         def heard(beat: HeartbeatMessage) -> None:
@@ -187,16 +187,16 @@ class ConnectedHeads:
             heartbeat.receive(beat)
 
         links = HeartbeatConnections(live, heard)
-        registry.on_change(links.recheck)
+        membership_cache.on_change(links.recheck)
         streams = EventStreams()
-        registry.on_change(streams.recheck)
+        membership_cache.on_change(streams.recheck)
         listener = listener or socket.create_server((f"127.0.0.{number}", 0))
         made = ConnectedHead(
             number,
             directory,
             live,
             store,
-            registry,
+            membership_cache,
             files,
             place,
             identities,
@@ -212,7 +212,7 @@ class ConnectedHeads:
             ends=ends,
         )
         self.heads.append(made)
-        await registry.publish_own_head(made.record())
+        await membership_cache.publish_own_head(made.record())
         return made
 
     @contextlib.asynccontextmanager
@@ -221,7 +221,7 @@ class ConnectedHeads:
         context = SimpleNamespace(
             live=head.live,
             http_metrics=HttpMetrics(),
-            engine=head.store,
+            store=head.store,
             staleness=lambda: head.age[-1],
             etcd=None,
             run_id="a run",
@@ -242,7 +242,7 @@ class ConnectedHeads:
         with head.listener, unix_listener(head.socket) as unix:
             async with (
                 head.ends,
-                _background(head.heartbeat.run(), _following(head.registry)),
+                _background(head.heartbeat.run(), _following(head.membership_cache)),
                 run_server(api, [head.listener, unix], tls.listener_context, lambda: 0.0),
             ):
                 yield head
@@ -262,11 +262,11 @@ async def connected_heads(directory: Path, count: int, timeout: float = TIMEOUT)
         yield heads
 
 
-async def _following(registry: MembershipCache) -> None:
+async def _following(membership_cache: MembershipCache) -> None:
     while True:
-        await registry.changed.wait()
-        registry.changed.clear()
-        await registry.reconcile()
+        await membership_cache.changed.wait()
+        membership_cache.changed.clear()
+        await membership_cache.reconcile()
 
 
 @contextlib.asynccontextmanager

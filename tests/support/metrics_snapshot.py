@@ -62,13 +62,13 @@ def full_snapshot() -> MetricsSnapshot:
         supervisor=SimpleNamespace(
             units=units, restarter=restarter, action_runner=SimpleNamespace(result_counts=ended)
         ),
-        file_collector=SimpleNamespace(
+        files=SimpleNamespace(
             totals=totals,
             removed=FileTotals(),
             missing=SimpleNamespace(on_this_head=("a",), on_all_heads=()),
             trash=SimpleNamespace(disk_usage=50.0, content=FileTotals(), restored=FileTotals(), purged=FileTotals()),
         ),
-        engine=SimpleNamespace(backend="etcd", problem=None, revision=1),
+        store=SimpleNamespace(backend="etcd", problem=None, revision=1),
         staleness=lambda: None,
         metric_sources=SimpleNamespace(
             heartbeat=SimpleNamespace(connection_count=HEADS - 1, tick_lag=Histogram((0.1, 1.0))),

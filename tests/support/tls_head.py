@@ -119,10 +119,10 @@ async def running_head(directory: Path) -> AsyncIterator[Head]:
     )
     store = MemoryStore()
     context = SimpleNamespace(
-        engine=SimpleNamespace(backend="sqlite", staleness=None),
+        store=SimpleNamespace(backend="sqlite", staleness=None),
         etcd=None,
         run_id="a run",
-        token_records=TokenStore(store, MembershipCache(store, ME, clock), clock),
+        token_store=TokenStore(store, MembershipCache(store, ME, clock), clock),
         staleness=lambda: None,
         heartbeat_connections=HeartbeatConnections(running.live, lambda _: None),
         event_streams=EventStreams(),

@@ -306,12 +306,12 @@ def lines(head: Head, request_id: str, last: str) -> list[dict[str, str]]:
     """The lines of a request, once the one that begins so is there: a thread of the agent's writes them in order."""
 
     def found() -> list[dict[str, str]]:
-        told = head.run("journalctl", "-q", "-o", "json", "-u", UNIT, f"REQUEST_ID={request_id}").stdout
-        read = [json.loads(line) for line in told.splitlines()]
+        output = head.run("journalctl", "-q", "-o", "json", "-u", UNIT, f"REQUEST_ID={request_id}").stdout
+        read = [json.loads(line) for line in output.splitlines()]
         return read if any(line["MESSAGE"].startswith(last) for line in read) else []
 
-    told: list[dict[str, str]] = wait_for(found, f"the line {last}")
-    return told
+    output: list[dict[str, str]] = wait_for(found, f"the line {last}")
+    return output
 
 
 def test_a_change_of_keys_is_audited_apart_with_who_and_from_where(network: Network) -> None:

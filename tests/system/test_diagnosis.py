@@ -35,9 +35,9 @@ def found(head: Head, *, answers: bool = True) -> dict[str, dict[str, Any]]:
 
 
 def test_of_a_head_that_is_well_nothing_is_told(ill: Head) -> None:
-    told = ill.run("cw-headctl", "status").stdout.splitlines()
-    assert "Everything is well." in told
-    assert len(told) <= 24
+    output = ill.run("cw-headctl", "status").stdout.splitlines()
+    assert "Everything is well." in output
+    assert len(output) <= 24
     assert found(ill) == {}
 
 

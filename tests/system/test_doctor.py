@@ -68,8 +68,8 @@ def test_the_command_of_a_finding_fixes_an_open_socket(own: Head) -> None:
 def test_the_command_of_a_finding_starts_the_agent(own: Head) -> None:
     own.systemctl("stop", *UNITS)
     found = amiss(own, UNREACHABLE)["agent"]
-    told = " ".join(own.run("cw-headctl", "doctor", check=False).stdout.split())
-    assert "it is not running (inactive)" in told
+    output = " ".join(own.run("cw-headctl", "doctor", check=False).stdout.split())
+    assert "it is not running (inactive)" in output
     assert found["level"] == "failed"
     own.run("sh", "-c", found["todo"].split("`")[1])
     assert amiss(own, OK) == {}

@@ -143,10 +143,10 @@ def test_a_head_registered_by_address_is_let_in(stranger: Caller, head: Head) ->
     [("", 400), ("not json", 400), ("[]", 400), ('{"status": 1}', 422), ('{"x": 1}', 422), ("{}", 422)],
 )
 def test_bad_bodies_are_told_what_is_wrong(peer: Caller, body: str, code: int) -> None:
-    answered, told = peer.ask("POST", "/head/services", body)
+    answered, result = peer.ask("POST", "/head/services", body)
 
     assert answered == code
-    assert told["success"] is False
+    assert result["success"] is False
 
 
 def test_head_and_options_and_wrong_methods(stranger: Caller) -> None:

@@ -63,8 +63,8 @@ def test_a_single_head_forms_a_cluster_and_can_be_written_at_once(formed: Head) 
 def test_etcd_runs_as_the_agents_user_in_a_tight_sandbox(formed: Head) -> None:
     pid = formed.show(ETCD, "MainPID")
     assert formed.run("stat", "-c", "%U", f"/proc/{pid}").stdout.strip() == "clusterware-agent"
-    told = formed.run("systemd-analyze", "security", "--no-pager", ETCD).stdout
-    found = re.search(r"Overall exposure level for \S+: ([\d.]+)", told)
+    output = formed.run("systemd-analyze", "security", "--no-pager", ETCD).stdout
+    found = re.search(r"Overall exposure level for \S+: ([\d.]+)", output)
     assert found is not None
     assert float(found[1]) <= 1.5
     assert formed.run("systemd-analyze", "verify", ETCD).stderr == ""

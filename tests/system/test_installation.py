@@ -42,9 +42,9 @@ def test_systemd_finds_nothing_wrong_with_the_units(head: Head) -> None:
 
 
 def test_systemd_judges_the_sandbox_to_be_tight(head: Head) -> None:
-    told = head.run("systemd-analyze", "security", "--no-pager", UNIT).stdout
+    output = head.run("systemd-analyze", "security", "--no-pager", UNIT).stdout
 
-    found = re.search(r"Overall exposure level for \S+: ([\d.]+)", told)
+    found = re.search(r"Overall exposure level for \S+: ([\d.]+)", output)
     assert found is not None
     assert float(found[1]) <= 1.5
 
@@ -76,12 +76,12 @@ def test_the_journal_explains_what_the_agent_says(head: Head) -> None:
     assert "clusterware" not in head.run("journalctl", "--update-catalog").stderr
 
     explained = ("journalctl", "-x", "-u", UNIT, f"MESSAGE_ID={MESSAGE_IDS['Agent started']}")
-    told = wait_for(lambda: head.run(*explained, check=False).stdout, "the line")
+    output = wait_for(lambda: head.run(*explained, check=False).stdout, "the line")
 
-    assert "Subject: Agent started" in told
-    assert f"The agent, version {__version__}, is ready" in told
-    assert "Documentation: man:clusterware-head-agent(8)" in told
-    assert "@" not in told
+    assert "Subject: Agent started" in output
+    assert f"The agent, version {__version__}, is ready" in output
+    assert "Documentation: man:clusterware-head-agent(8)" in output
+    assert "@" not in output
     assert "Subject: Agent started" in head.run("cw-headctl", "logs", "-x", "--lines", "all").stdout
 
 

@@ -34,8 +34,8 @@ def machine() -> Iterator[Head]:
 
 
 def test_each_printed_command_works_in_the_throw_away_head() -> None:
-    with Heads() as heads, throwaway.agent(heads) as told:
-        for meaning, command in told:
+    with Heads() as heads, throwaway.agent(heads) as output:
+        for meaning, command in output:
             done = subprocess.run(command, shell=True, capture_output=True, text=True, cwd=CHECKOUT, timeout=30)
             expected = (0, 3) if re.search("cw-headctl (services$|status)", command) else (0,)
             assert done.returncode in expected, f"{meaning}: {command}: {done.stdout}{done.stderr}"

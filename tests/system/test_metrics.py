@@ -33,10 +33,10 @@ def test_restarts_by_systemd_are_counted(head: Head) -> None:
     wait_for(lambda: Scraped.of(scrape(head)).value(restarts, unit=DNS) > before, "it to be restarted")
     wait_for(lambda: Scraped.of(scrape(head)).value("clusterware_head_unit_up", unit=DNS) == 1, "it to be up")
     states = "clusterware_head_unit_state"
-    told = {
+    output = {
         dict(has)["state"] for name, has in Scraped.of(scrape(head)).series if name == states and ("unit", DNS) in has
     }
-    assert told == {"active"}
+    assert output == {"active"}
 
 
 def test_process_metrics_work_in_the_sandbox(head: Head) -> None:

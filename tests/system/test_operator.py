@@ -86,9 +86,9 @@ def test_a_changed_configuration_is_told_and_applied(fresh: Callable[[], Head]) 
     assert check.returncode == 3
     assert "clusterware-head-agent.socket.d/50-config.conf differs" in check.stdout
 
-    told = one.run("cw-headctl", "config", "apply").stdout.splitlines()
-    assert len([line for line in told if line.startswith("Wrote /etc/")]) == 3
-    todo = next(line for line in told if line.startswith("To do: "))
+    output = one.run("cw-headctl", "config", "apply").stdout.splitlines()
+    assert len([line for line in output if line.startswith("Wrote /etc/")]) == 3
+    todo = next(line for line in output if line.startswith("To do: "))
     one.run("sh", "-c", todo.removeprefix("To do: "))
 
     assert one.run("cw-headctl", "config", "check").returncode == 0
@@ -99,9 +99,9 @@ def test_a_changed_configuration_is_told_and_applied(fresh: Callable[[], Head]) 
 def test_a_store_is_made_where_there_is_none(own: Head) -> None:
     config = own.write("/root/made.ini", f"[files]\nroot = {STORE}\n")
 
-    told = own.run("cw-headctl", "config", "apply", "--config", "/root/made.ini").stdout
+    output = own.run("cw-headctl", "config", "apply", "--config", "/root/made.ini").stdout
 
-    assert told.startswith(f"Made {STORE}, for root and the group clusterware-agent\n")
+    assert output.startswith(f"Made {STORE}, for root and the group clusterware-agent\n")
     assert own.run("stat", "-c", "%a %U %G", STORE).stdout.split() == ["2775", "root", "clusterware-agent"]
     config.unlink()
     own.run("cw-headctl", "config", "apply")
@@ -121,9 +121,9 @@ def test_the_way_out_that_is_told_of_a_closed_store_is_one(own: Head, prepare: s
     own.write("/root/closed.ini", f"[files]\nroot = {place}\n")
     check = ("cw-headctl", "config", "apply", "--config", "/root/closed.ini")
 
-    told = own.run(*check, check=False)
-    assert told.returncode == 3
-    line = next(x for x in told.stdout.splitlines() if said.format(place) in x)
+    output = own.run(*check, check=False)
+    assert output.returncode == 3
+    line = next(x for x in output.stdout.splitlines() if said.format(place) in x)
     own.run("sh", "-c", line.partition(said.format(place))[2])
 
     assert own.run(*check).returncode == 0
@@ -135,18 +135,18 @@ def test_a_place_that_does_not_do_is_told(own: Head, root: str, why: str) -> Non
     own.run("sh", "-c", "mkdir -p /home/store")
     own.write("/root/odd.ini", f"[files]\nroot = {root}\n")
 
-    told = own.run("cw-headctl", "config", "check", "--config", "/root/odd.ini", check=False)
+    output = own.run("cw-headctl", "config", "check", "--config", "/root/odd.ini", check=False)
 
-    assert told.returncode == 3
-    assert why in told.stdout
+    assert output.returncode == 3
+    assert why in output.stdout
 
 
 def test_a_store_is_not_made_where_others_could_put_another(own: Head) -> None:
     own.run("sh", "-c", "mkdir -p -m 1777 /srv/open")
     own.write("/root/open.ini", "[files]\nroot = /srv/open/store\n")
 
-    told = own.run("cw-headctl", "config", "apply", "--config", "/root/open.ini", check=False)
+    output = own.run("cw-headctl", "config", "apply", "--config", "/root/open.ini", check=False)
 
-    assert told.returncode == 1
-    assert "other users may write there" in told.stderr
+    assert output.returncode == 1
+    assert "other users may write there" in output.stderr
     assert not own.path("/srv/open/store").exists()

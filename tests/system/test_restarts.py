@@ -27,9 +27,9 @@ def test_a_restart_under_load_drops_no_request(head: Head, elsewhere: Host) -> N
             pid = head.show(UNIT, "MainPID")
             head.systemctl("restart", UNIT)
             assert head.show(UNIT, "MainPID") not in (pid, "0")
-        told = [json.loads(load.communicate(timeout=90)[0]) for load in (many, others)]
+        output = [json.loads(load.communicate(timeout=90)[0]) for load in (many, others)]
 
-    assert [load["ends"] for load in told] == [{"200": 1200}, {"200": 400}]
+    assert [load["ends"] for load in output] == [{"200": 1200}, {"200": 400}]
     assert head.systemctl("is-active", "clusterware-head-agent.socket") == "active"
 
 
@@ -52,14 +52,14 @@ def test_an_agent_that_keeps_crashing_under_load_holds_back_and_is_found_by_its_
         for number in range(1, 7):
             wait_for(lambda n=number: len(remembered.read_text().split()) == n, "the start to be noted")  # type: ignore[misc]
             one.systemctl("kill", "--signal=KILL", UNIT)
-        told = wait_for(
+        output = wait_for(
             lambda: re.findall(r"Start delayed starts=\d+ seconds=(\d+)", one.journal())[1:], "the second pause"
         )
         caller.kill()
 
     assert one.api("GET", "/healthz").status == 200
     assert one.systemctl("is-active", "clusterware-head-agent.socket") == "active"
-    assert told == ["4"]  # after 2
+    assert output == ["4"]  # after 2
 
 
 def test_a_stuck_agent_is_restarted_by_the_watchdog(fresh: Callable[[], Head]) -> None:

@@ -115,14 +115,14 @@ def test_code_of_somebody_elses_in_the_agent_gets_nowhere(head: Head) -> None:
     try:
         head.systemctl("daemon-reload")
         head.systemctl("start", "captive")
-        told = next(line for line in head.journal("captive.service").splitlines() if line.startswith("{"))
+        output = next(line for line in head.journal("captive.service").splitlines() if line.startswith("{"))
     finally:
         head.run(
             "rm", "-r", "/etc/systemd/system/captive.service", "/etc/systemd/system/captive.service.d", "/root/.secret"
         )
         head.systemctl("daemon-reload")
 
-    assert json.loads(told) == {"tried": len(captive.attempts(2, "", "")), "worked": []}
+    assert json.loads(output) == {"tried": len(captive.attempts(2, "", "")), "worked": []}
 
 
 def test_no_other_process_of_its_user_looks_inside_it(head: Head) -> None:

@@ -16,12 +16,12 @@ GOAL = 1.5
 
 @pytest.mark.parametrize("unit", [UNIT, ENGINE])
 def test_the_exposure_is_low(head: Head, unit: str) -> None:
-    told = head.run("systemd-analyze", "--no-pager", "security", unit).stdout
+    output = head.run("systemd-analyze", "--no-pager", "security", unit).stdout
 
-    found = re.search(r"Overall exposure level for (\S+): ([\d.]+)", told)
-    assert found is not None, told
+    found = re.search(r"Overall exposure level for (\S+): ([\d.]+)", output)
+    assert found is not None, output
     assert found[1] == unit
-    assert float(found[2]) <= GOAL, told
+    assert float(found[2]) <= GOAL, output
 
 
 def test_systemd_understands_every_line(head: Head) -> None:

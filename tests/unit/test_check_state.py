@@ -6,14 +6,14 @@ import pytest
 
 from agent.config import CheckConfig
 from agent.ports import Unit
-from agent.services.check_state import CheckResult, CheckState, add_result, initial_state, is_checked
+from agent.services.check_state import CheckState, ProbeResult, add_result, initial_state, is_checked
 
 CHECK = CheckConfig(tcp="localhost:1", failures=3, start_period=90.0)
-REFUSED, ANSWERED = CheckResult("refused"), CheckResult()
+REFUSED, ANSWERED = ProbeResult("refused"), ProbeResult()
 LONG_AGO, NOW = -10_000.0, 1000.0
 
 
-def attempts(*results: CheckResult, started: float = LONG_AGO, each: float = 30.0) -> CheckState:
+def attempts(*results: ProbeResult, started: float = LONG_AGO, each: float = 30.0) -> CheckState:
     """The state after these results, with `each` seconds between them."""
     state = CheckState(since=1, started_at=started)
     for number, result in enumerate(results):
@@ -32,7 +32,7 @@ def attempts(*results: CheckResult, started: float = LONG_AGO, each: float = 30.
         ([REFUSED, REFUSED, REFUSED, ANSWERED], False),
     ],
 )
-def test_a_check_fails_after_enough_failures_in_a_row(results: list[CheckResult], failed: object) -> None:
+def test_a_check_fails_after_enough_failures_in_a_row(results: list[ProbeResult], failed: object) -> None:
     assert attempts(*results).failed is failed
 
 

@@ -159,10 +159,10 @@ def test_a_heartbeat_interval_above_the_suspect_time_is_refused(tmp_path: Path, 
 
 
 def test_a_password_in_a_url_is_refused_and_not_repeated(tmp_path: Path) -> None:
-    told = refused(tmp_path, f"[head]\nuid = {UID}\n[etcd]\nendpoints = https://root:hu@sh@10.0.0.1:2379\n")
+    output = refused(tmp_path, f"[head]\nuid = {UID}\n[etcd]\nendpoints = https://root:hu@sh@10.0.0.1:2379\n")
 
-    assert "'https://...@10.0.0.1:2379' is not allowed" in told
-    assert "sh@" not in told
+    assert "'https://...@10.0.0.1:2379' is not allowed" in output
+    assert "sh@" not in output
 
 
 def test_a_missing_uid_names_both_files(tmp_path: Path) -> None:

@@ -103,10 +103,10 @@ def test_every_document_is_linked() -> None:
 
 
 def test_commands_in_messages_are_valid(capsys: pytest.CaptureFixture[str]) -> None:
-    told = [found for source in MESSAGES for found in commands(advice(source), "cw-headctl")]
-    for said, words in told:
+    output = [found for source in MESSAGES for found in commands(advice(source), "cw-headctl")]
+    for said, words in output:
         assert (wrong := typed(words[1:], capsys)) is None, f"{said.where}: {said.text}: {wrong}"
-    assert len(told) > 100
+    assert len(output) > 100
 
 
 def test_these_checks_find_errors(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:

@@ -59,21 +59,21 @@ class Room:
         self.loops = Loops()
         self.store, self.peers, self.clock = MemoryStore(), CountingPeers(), StillClock()
         clock = self.clock
-        self.registry = MembershipCache(self.store, ME, clock)
-        self.detector = FailureDetector(lambda: self.registry.members, ME, live, clock)
-        self.heartbeat = HeartbeatService(live, self.registry, self.peers, self.detector, self.loops, clock)
+        self.membership_cache = MembershipCache(self.store, ME, clock)
+        self.detector = FailureDetector(lambda: self.membership_cache.members, ME, live, clock)
+        self.heartbeat = HeartbeatService(live, self.membership_cache, self.peers, self.detector, self.loops, clock)
 
     async def know(self, *uids: str) -> None:
         """Add members."""
         for uid in uids:
             self.peers.heads.setdefault(uid, answers())
             await self.store.commit(Put(Kind.HEAD, uid, {"ssh_public": SOME_KEY}))
-        await self.registry.load()
+        await self.membership_cache.load()
 
     async def forget(self, uid: str) -> None:
         """Remove a member."""
         await self.store.commit(Delete(Kind.HEAD, uid))
-        await self.registry.load()
+        await self.membership_cache.load()
 
     def beats(self, uid: str) -> list[HeartbeatMessage]:
         """The heartbeats that a head received."""
@@ -83,7 +83,7 @@ class Room:
 @pytest.fixture
 async def room() -> AsyncIterator[Room]:
     made = Room()
-    await made.registry.publish_own_head(Head(SOME_KEY))
+    await made.membership_cache.publish_own_head(Head(SOME_KEY))
     task = asyncio.get_running_loop().create_task(made.heartbeat.run())
     yield made
     task.cancel()
@@ -164,7 +164,7 @@ async def test_a_removed_head_sends_no_heartbeats(room: Room) -> None:
     assert room.peers.links == links
 
 
-def told(lines: list[MutableMapping[str, Any]]) -> list[tuple[str, str]]:
+def output(lines: list[MutableMapping[str, Any]]) -> list[tuple[str, str]]:
     """What stands in the journal at its usual level, but that work overran: the machine is busy then."""
     lines = [line for line in lines if line["event"] != "Periodic work overran its interval"]
     return [(line["event"], line["head_uid"]) for line in lines if line["log_level"] != "debug"]
@@ -177,7 +177,7 @@ async def test_a_short_outage_is_not_logged(room: Room) -> None:
         await wait_for(lambda: room.peers.links > 2)
         del room.peers.away[PEER]
         await wait_for(lambda: room.beats(PEER))
-    assert told(lines) == []
+    assert output(lines) == []
 
 
 async def test_a_long_outage_is_logged_once_and_so_is_its_end(room: Room) -> None:
@@ -193,7 +193,7 @@ async def test_a_long_outage_is_logged_once_and_so_is_its_end(room: Room) -> Non
         await wait_for(lambda: room.peers.links > links + 2)
         del room.peers.away[PEER]
         await wait_for(lambda: room.beats(PEER))
-    assert told(lines) == [("Heartbeats do not reach a head", PEER), ("Heartbeats reach a head again", PEER)]
+    assert output(lines) == [("Heartbeats do not reach a head", PEER), ("Heartbeats reach a head again", PEER)]
     assert "systemctl status" in next(line["todo"] for line in lines if "todo" in line)
 
 
@@ -205,12 +205,12 @@ async def test_changed_credentials_cause_a_new_connection(room: Room) -> None:
         links = room.peers.links
         room.peers.connections[PEER].closed.set_result(Unavailable("changed", code=CREDENTIALS_CHANGED))
         await wait_for(lambda: room.peers.links > links)
-    assert told(lines) == []
+    assert output(lines) == []
 
 
 async def test_a_connection_task_that_ends_by_itself_ends_the_agent() -> None:
     room = Room()
-    await room.registry.publish_own_head(Head(SOME_KEY))
+    await room.membership_cache.publish_own_head(Head(SOME_KEY))
     room.peers.stray = True
     await room.know(PEER)
     with pytest.raises(ExceptionGroup, match="unhandled errors") as caught:

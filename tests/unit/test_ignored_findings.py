@@ -93,11 +93,11 @@ def test_a_finding_is_ignored_until_it_is_worse_or_gone(
 class Examined:
     """A doctor of one check, whose findings a test sets."""
 
-    def __init__(self, note: MemoryState) -> None:
+    def __init__(self, state_file: MemoryState) -> None:
         self.findings: list[Finding] = []
         self.certain = True
         about = {"uid": "u", "description": "d", "version": "1"}
-        self.doctor = Doctor([DoctorCheck("a", self._look)], lambda: about, StillClock(), IgnoredFindings(note))
+        self.doctor = Doctor([DoctorCheck("a", self._look)], lambda: about, StillClock(), IgnoredFindings(state_file))
 
     async def _look(self) -> DoctorCheckResult:
         return DoctorCheckResult(self.findings, is_complete=self.certain)
@@ -132,8 +132,8 @@ async def test_an_ignored_finding_counts_again_after_it_was_gone() -> None:
 
 
 async def test_an_ignored_finding_survives_a_restart_of_the_agent() -> None:
-    note = MemoryState()
-    before, after = Examined(note), Examined(note)
+    state_file = MemoryState()
+    before, after = Examined(state_file), Examined(state_file)
     before.findings = after.findings = [ODD]
     await before.doctor.ignore(compute_id(ODD))
     assert await after.shown() == [("head2", True)]
@@ -151,9 +151,9 @@ async def test_an_unknown_finding_cannot_be_ignored() -> None:
 
 
 async def test_a_finding_is_not_ignored_if_the_disk_fails() -> None:
-    note = MemoryState()
-    note.problem = "the disk is full"
-    examined = Examined(note)
+    state_file = MemoryState()
+    state_file.problem = "the disk is full"
+    examined = Examined(state_file)
     examined.findings = [ODD]
     with pytest.raises(Unavailable):
         await examined.doctor.ignore(compute_id(ODD))
@@ -161,8 +161,8 @@ async def test_a_finding_is_not_ignored_if_the_disk_fails() -> None:
 
 
 async def test_a_damaged_state_file_ignores_nothing() -> None:
-    note = MemoryState()
-    note.content = {"a": 5}
-    examined = Examined(note)
+    state_file = MemoryState()
+    state_file.content = {"a": 5}
+    examined = Examined(state_file)
     examined.findings = [ODD]
     assert await examined.shown() == [("head2", False)]

@@ -107,15 +107,15 @@ class Cluster:
 
     def __init__(self) -> None:
         self.store, self.clock, self.newcomer = MemoryStore(backend="etcd"), StillClock(), OtherAgent(PEER)
-        self.registry = MembershipCache(self.store, ME, self.clock, shared=True)
-        self.admission = JoinServer(
-            self.store, self.registry, self.newcomer, self.clock, "e7cd", lambda: None, site_etcd=False
+        self.membership_cache = MembershipCache(self.store, ME, self.clock, shared=True)
+        self.join_server = JoinServer(
+            self.store, self.membership_cache, self.newcomer, self.clock, "e7cd", lambda: None, site_etcd=False
         )
         self.request = make_join_request(OWN, PEER, self.clock.now(), witness=False)
 
     async def start(self) -> Cluster:
         await self.store.commit(Put(Kind.HEAD, ME, {"ssh_public": SOME_KEY}))
-        await self.registry.load()
+        await self.membership_cache.load()
         return self
 
     async def token(self, permission: str = JOIN_PERMISSION) -> Claims:
@@ -127,14 +127,14 @@ class Cluster:
             self.clock.now() + timedelta(hours=1),
             token_id=f"t{self.store.revision}",
         )
-        await TokenStore(self.store, self.registry, self.clock).add(claims)
+        await TokenStore(self.store, self.membership_cache, self.clock).add(claims)
         return claims
 
     async def refusal(self, claims: Claims | None, request: JoinRequest | None = None) -> str:
         """The code with which the newcomer is refused. Nothing is written."""
         revision = self.store.revision
         with pytest.raises(AgentError) as refused:
-            await self.admission.add_head(request or self.request, claims)
+            await self.join_server.add_head(request or self.request, claims)
         assert self.store.revision == revision
         return refused.value.code
 
@@ -142,24 +142,24 @@ class Cluster:
 async def test_a_repeated_join_request_changes_nothing() -> None:
     cluster = await Cluster().start()
     claims = await cluster.token()
-    added = await cluster.admission.add_head(cluster.request, claims)
+    added = await cluster.join_server.add_head(cluster.request, claims)
     assert added.heads.keys() == {ME, PEER}
-    assert cluster.registry.members.heads[PEER].url == URL
+    assert cluster.membership_cache.members.heads[PEER].url == URL
     revision = cluster.store.revision
-    assert await cluster.admission.add_head(cluster.request, claims) == added
+    assert await cluster.join_server.add_head(cluster.request, claims) == added
     assert cluster.store.revision == revision
 
 
 async def test_a_token_adds_one_head_once() -> None:
     cluster = await Cluster().start()
     claims = await cluster.token()
-    await cluster.admission.add_head(cluster.request, claims)
+    await cluster.join_server.add_head(cluster.request, claims)
     cluster.newcomer.shown = replace(cluster.newcomer.shown, uid=OTHER)
     assert await cluster.refusal(claims, replace(cluster.request, uid=OTHER)) == "token-used"
     cluster.newcomer.shown = replace(cluster.newcomer.shown, uid=PEER)
     await cluster.store.commit(Delete(Kind.HEAD, PEER))
     assert await cluster.refusal(claims) == "token-used"
-    await cluster.admission.add_head(cluster.request, await cluster.token())
+    await cluster.join_server.add_head(cluster.request, await cluster.token())
 
 
 async def test_an_administrators_token_adds_any_number_of_heads() -> None:
@@ -167,8 +167,8 @@ async def test_an_administrators_token_adds_any_number_of_heads() -> None:
     claims = await cluster.token(ADMIN_PERMISSION)
     for uid in (PEER, OTHER):
         cluster.newcomer.shown = replace(cluster.newcomer.shown, uid=uid)
-        await cluster.admission.add_head(replace(cluster.request, uid=uid, url=f"https://{uid}:52390"), claims)
-    assert cluster.registry.members.heads.keys() == {ME, PEER, OTHER}
+        await cluster.join_server.add_head(replace(cluster.request, uid=uid, url=f"https://{uid}:52390"), claims)
+    assert cluster.membership_cache.members.heads.keys() == {ME, PEER, OTHER}
 
 
 async def test_the_cluster_refuses_invalid_join_requests() -> None:
@@ -178,12 +178,12 @@ async def test_the_cluster_refuses_invalid_join_requests() -> None:
     assert await cluster.refusal(claims, replace(request, time=late)) == "clock"
     assert await cluster.refusal(claims, replace(request, protocol=PROTOCOL + 2)) == "version"
     with pytest.raises(InvalidValue):
-        await cluster.admission.add_head(replace(request, addresses=("127.0.0.1",)), claims)
+        await cluster.join_server.add_head(replace(request, addresses=("127.0.0.1",)), claims)
     cluster.newcomer.shown = replace(cluster.newcomer.shown, uid=OTHER)
     assert await cluster.refusal(claims) == "unreachable", "another head answers at its URL"
     cluster.newcomer.shown = replace(cluster.newcomer.shown, uid=PEER)
     with pytest.raises(Forbidden, match="does not know this token"):
-        await cluster.admission.add_head(
+        await cluster.join_server.add_head(
             request, Claims(ME, "join", frozenset({JOIN_PERMISSION}), late, token_id="forgotten")
         )
     await cluster.store.commit(Put(Kind.HEAD, PEER, {"ssh_public": SOME_KEY, "key_sha256": "b" * 64}))
@@ -199,7 +199,7 @@ async def test_the_cluster_refuses_invalid_join_requests() -> None:
 async def test_a_single_head_must_form_a_cluster_first() -> None:
     cluster = await Cluster().start()
     single = JoinServer(
-        cluster.store, cluster.registry, cluster.newcomer, cluster.clock, "", lambda: None, site_etcd=False
+        cluster.store, cluster.membership_cache, cluster.newcomer, cluster.clock, "", lambda: None, site_etcd=False
     )
     with pytest.raises(Conflict, match="cw-headctl token --join"):
         single.describe_cluster()
@@ -209,5 +209,5 @@ async def test_a_joining_head_needs_an_https_url() -> None:
     """All heads would send requests there."""
     cluster = await Cluster().start()
     with pytest.raises(InvalidValue, match="https"):
-        await cluster.admission.add_head(replace(cluster.request, url="http://192.0.2.9:80"), await cluster.token())
+        await cluster.join_server.add_head(replace(cluster.request, url="http://192.0.2.9:80"), await cluster.token())
     assert cluster.newcomer.asked == []

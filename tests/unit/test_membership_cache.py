@@ -25,19 +25,19 @@ def store() -> MemoryStore:
 
 
 @pytest.fixture
-def registry(store: MemoryStore) -> MembershipCache:
+def membership_cache(store: MemoryStore) -> MembershipCache:
     """The cache of a single head."""
     return MembershipCache(store, ME, StillClock())
 
 
-async def test_before_the_first_load_there_are_no_members(registry: MembershipCache) -> None:
+async def test_before_the_first_load_there_are_no_members(membership_cache: MembershipCache) -> None:
     with pytest.raises(Unavailable):
-        _ = registry.members
+        _ = membership_cache.members
 
 
-async def test_the_first_start_creates_the_cluster_and_this_heads_record(registry: MembershipCache) -> None:
-    await registry.publish_own_head(OWN)
-    members = registry.members
+async def test_the_first_start_creates_the_cluster_and_this_heads_record(membership_cache: MembershipCache) -> None:
+    await membership_cache.publish_own_head(OWN)
+    members = membership_cache.members
     assert len(members.cluster) == 32
     assert members.self_uid == ME
     assert list(members.heads) == [ME]
@@ -45,17 +45,17 @@ async def test_the_first_start_creates_the_cluster_and_this_heads_record(registr
     assert members.heads[ME].joined == "2030-05-01T12:00:00.000Z"
 
 
-async def test_the_cluster_keeps_its_id(registry: MembershipCache, store: MemoryStore) -> None:
-    await registry.load()
+async def test_the_cluster_keeps_its_id(membership_cache: MembershipCache, store: MemoryStore) -> None:
+    await membership_cache.load()
     other = MembershipCache(store, PEER, StillClock())
     await other.load()
-    assert registry.members.cluster == other.members.cluster
+    assert membership_cache.members.cluster == other.members.cluster
 
 
-async def test_a_later_start_keeps_the_operators_fields(registry: MembershipCache, store: MemoryStore) -> None:
+async def test_a_later_start_keeps_the_operators_fields(membership_cache: MembershipCache, store: MemoryStore) -> None:
     stored = {"ssh_public": "old", "description": "theirs", "joined": "then", "novel": [1]}
     await store.commit(Put(Kind.HEAD, ME, stored))
-    await registry.publish_own_head(OWN)
+    await membership_cache.publish_own_head(OWN)
     record = await store.get(Kind.HEAD, ME)
     assert record is not None
     assert record.body == {
@@ -67,67 +67,69 @@ async def test_a_later_start_keeps_the_operators_fields(registry: MembershipCach
     }
 
 
-async def test_an_unchanged_record_is_not_written(registry: MembershipCache, store: MemoryStore) -> None:
-    await registry.publish_own_head(OWN)
-    before, members = store.revision, registry.members
-    await registry.publish_own_head(OWN)
+async def test_an_unchanged_record_is_not_written(membership_cache: MembershipCache, store: MemoryStore) -> None:
+    await membership_cache.publish_own_head(OWN)
+    before, members = store.revision, membership_cache.members
+    await membership_cache.publish_own_head(OWN)
     assert store.revision == before
-    assert registry.members is members
+    assert membership_cache.members is members
 
 
-async def test_a_site_can_add_a_ca_but_not_remove_the_heads_own(registry: MembershipCache, store: MemoryStore) -> None:
+async def test_a_site_can_add_a_ca_but_not_remove_the_heads_own(
+    membership_cache: MembershipCache, store: MemoryStore
+) -> None:
     site = authority("the site").pem
     await store.commit(Put(Kind.HEAD, ME, {"ssh_public": SOME_KEY, "ca_pem": CA + site}))
-    await registry.publish_own_head(OWN)
-    assert registry.members.heads[ME].ca_pem == CA + site
+    await membership_cache.publish_own_head(OWN)
+    assert membership_cache.members.heads[ME].ca_pem == CA + site
     await store.commit(Put(Kind.HEAD, ME, {"ssh_public": SOME_KEY, "ca_pem": site}))
-    await registry.reconcile()
-    assert registry.members.heads[ME].ca_pem == CA
+    await membership_cache.reconcile()
+    assert membership_cache.members.heads[ME].ca_pem == CA
 
 
-async def test_a_changed_key_is_logged_as_a_warning(registry: MembershipCache, store: MemoryStore) -> None:
+async def test_a_changed_key_is_logged_as_a_warning(membership_cache: MembershipCache, store: MemoryStore) -> None:
     await store.commit(Put(Kind.HEAD, ME, {"ssh_public": "ssh-ed25519 AAAA", "ca_pem": CA}))
     with log_lines() as logs:
-        await registry.publish_own_head(OWN)
+        await membership_cache.publish_own_head(OWN)
     assert [line["fields"] for line in logs if line["event"] == "Head key changed"] == [["ssh_public"]]
 
 
 async def test_a_removed_head_does_not_add_itself_again(store: MemoryStore) -> None:
-    registry = MembershipCache(store, ME, StillClock(), shared=True)
+    membership_cache = MembershipCache(store, ME, StillClock(), shared=True)
     await store.commit(Put(Kind.HEAD, PEER, {"ssh_public": SOME_KEY}))
-    assert registry.problem is None
+    assert membership_cache.problem is None
     with log_lines() as logs:
-        await registry.publish_own_head(OWN)
-        await registry.reconcile()
-    assert list(registry.members.heads) == [PEER]
-    assert "cw-headctl token --join" in str(registry.problem)
+        await membership_cache.publish_own_head(OWN)
+        await membership_cache.reconcile()
+    assert list(membership_cache.members.heads) == [PEER]
+    assert "cw-headctl token --join" in str(membership_cache.problem)
     assert [line["event"] for line in logs if line["log_level"] == "error"] == ["Head no longer in its cluster"]
     await store.commit(Put(Kind.HEAD, ME, {"ssh_public": SOME_KEY}))
-    await registry.load()
-    assert registry.problem is None
+    await membership_cache.load()
+    assert membership_cache.problem is None
 
 
-async def test_evicted_heads_are_no_members(registry: MembershipCache, store: MemoryStore) -> None:
+async def test_evicted_heads_are_no_members(membership_cache: MembershipCache, store: MemoryStore) -> None:
     await store.commit(
         Put(Kind.HEAD, PEER, {"ssh_public": SOME_KEY, "evicted": True}),
         Put(Kind.TOKEN, "good", {"revoked": False}),
         Put(Kind.TOKEN, "bad", {"revoked": True}),
     )
-    await registry.publish_own_head(OWN)
-    assert (list(registry.members.heads), list(registry.members.evicted)) == ([ME], [PEER])
-    assert registry.members.revoked == {"bad"}
+    await membership_cache.publish_own_head(OWN)
+    assert (list(membership_cache.members.heads), list(membership_cache.members.evicted)) == ([ME], [PEER])
+    assert membership_cache.members.revoked == {"bad"}
 
 
-async def test_a_head_offers_and_withdraws_its_peer_url(registry: MembershipCache, store: MemoryStore) -> None:
-    await registry.publish_own_head(OWN)
+async def test_a_head_offers_and_withdraws_its_peer_url(membership_cache: MembershipCache, store: MemoryStore) -> None:
+    await membership_cache.publish_own_head(OWN)
     for url in ("https://10.0.0.1:52392", None):
-        await registry.set_peer_url(url)
-        assert registry.members.heads[ME].peer_url == url
+        await membership_cache.set_peer_url(url)
+        assert membership_cache.members.heads[ME].peer_url == url
         revision = store.revision
-        await registry.set_peer_url(url)
-        await registry.publish_own_head(OWN)
+        await membership_cache.set_peer_url(url)
+        await membership_cache.publish_own_head(OWN)
         assert store.revision == revision
-    assert registry.members.heads[ME].description == "me"
+    assert membership_cache.members.heads[ME].description == "me"
 
 
 class ElsewhereToo(MemoryStore):
@@ -144,54 +146,56 @@ class ElsewhereToo(MemoryStore):
 
 
 async def test_two_heads_can_write_a_record_at_the_same_time() -> None:
-    registry = MembershipCache(ElsewhereToo(), ME, StillClock())
-    await registry.publish_own_head(OWN)
-    assert registry.members.heads[ME].description == "theirs"
-    assert registry.members.heads[ME].addresses == OWN.addresses
+    membership_cache = MembershipCache(ElsewhereToo(), ME, StillClock())
+    await membership_cache.publish_own_head(OWN)
+    assert membership_cache.members.heads[ME].description == "theirs"
+    assert membership_cache.members.heads[ME].addresses == OWN.addresses
 
 
-async def test_a_change_by_another_head_wakes_the_loop(registry: MembershipCache, store: MemoryStore) -> None:
-    await registry.publish_own_head(OWN)
-    registry.changed.clear()
+async def test_a_change_by_another_head_wakes_the_loop(membership_cache: MembershipCache, store: MemoryStore) -> None:
+    await membership_cache.publish_own_head(OWN)
+    membership_cache.changed.clear()
     await store.commit(Put(Kind.IMAGE, PEER, {}))
-    assert not registry.changed.is_set()
-    before = registry.members.revision
+    assert not membership_cache.changed.is_set()
+    before = membership_cache.members.revision
     await store.commit(Put(Kind.HEAD, PEER, {"ssh_public": SOME_KEY}))
-    assert registry.changed.is_set()
-    await registry.reconcile()
-    assert PEER in registry.members.heads
-    assert registry.members.revision > before
+    assert membership_cache.changed.is_set()
+    await membership_cache.reconcile()
+    assert PEER in membership_cache.members.heads
+    assert membership_cache.members.revision > before
 
 
-async def test_a_single_head_restores_its_lost_record(registry: MembershipCache, store: MemoryStore) -> None:
-    await registry.publish_own_head(OWN)
+async def test_a_single_head_restores_its_lost_record(membership_cache: MembershipCache, store: MemoryStore) -> None:
+    await membership_cache.publish_own_head(OWN)
     await store.commit(Delete(Kind.HEAD, ME))
-    await registry.reconcile()
-    assert ME in registry.members.heads
+    await membership_cache.reconcile()
+    assert ME in membership_cache.members.heads
 
 
-async def test_without_a_database_there_are_no_members(registry: MembershipCache, store: MemoryStore) -> None:
-    await registry.publish_own_head(OWN)
+async def test_without_a_database_there_are_no_members(membership_cache: MembershipCache, store: MemoryStore) -> None:
+    await membership_cache.publish_own_head(OWN)
     store.problem = "gone"
     with pytest.raises(Unavailable):
-        await registry.reconcile()
+        await membership_cache.reconcile()
     with pytest.raises(Unavailable, match="gone"):
-        _ = registry.members
+        _ = membership_cache.members
     store.problem = None
-    await registry.reconcile()
-    assert ME in registry.members.heads
+    await membership_cache.reconcile()
+    assert ME in membership_cache.members.heads
 
 
-async def test_a_failed_write_of_the_own_record_is_repeated(registry: MembershipCache, store: MemoryStore) -> None:
+async def test_a_failed_write_of_the_own_record_is_repeated(
+    membership_cache: MembershipCache, store: MemoryStore
+) -> None:
     store.problem = "not yet"
     with pytest.raises(Unavailable):
-        await registry.publish_own_head(OWN)
+        await membership_cache.publish_own_head(OWN)
     store.problem = None
-    await registry.reconcile()
-    assert registry.members.heads[ME].version == "1"
+    await membership_cache.reconcile()
+    assert membership_cache.members.heads[ME].version == "1"
 
 
-async def test_an_invalid_record_makes_no_member(registry: MembershipCache, store: MemoryStore) -> None:
+async def test_an_invalid_record_makes_no_member(membership_cache: MembershipCache, store: MemoryStore) -> None:
     await store.commit(Put(Kind.HEAD, PEER, {"ssh_public": 5}))
-    await registry.publish_own_head(OWN)
-    assert list(registry.members.heads) == [ME]
+    await membership_cache.publish_own_head(OWN)
+    assert list(membership_cache.members.heads) == [ME]

@@ -15,8 +15,8 @@ def test_a_short_outage_is_not_logged() -> None:
 
 def test_each_reason_is_logged_once() -> None:
     outage = Outage(100.0)
-    told = [outage.should_log(why, 105.0 + n, TIMEOUT) for n, why in enumerate(["a", "a", "b", "a", "b"])]
-    assert told == [True, False, True, False, False]
+    output = [outage.should_log(why, 105.0 + n, TIMEOUT) for n, why in enumerate(["a", "a", "b", "a", "b"])]
+    assert output == [True, False, True, False, False]
     assert outage.should_log_recovery()
     assert not outage.should_log_recovery()
 

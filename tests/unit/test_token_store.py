@@ -20,8 +20,8 @@ class Room:
 
     def __init__(self) -> None:
         self.clock, store = StillClock(), MemoryStore()
-        self.registry = MembershipCache(store, ME, self.clock)
-        self.tokens = TokenStore(store, self.registry, self.clock)
+        self.membership_cache = MembershipCache(store, ME, self.clock)
+        self.tokens = TokenStore(store, self.membership_cache, self.clock)
 
     async def add(self, token_id: str, minutes: float) -> None:
         """Note a token that is valid for so long."""
@@ -52,7 +52,7 @@ async def test_a_revoked_token_stays_in_the_list() -> None:
     room = Room()
     await room.add("lost", 60)
     assert (await room.tokens.revoke("lost")).revoked
-    assert room.registry.members.revoked == {"lost"}
+    assert room.membership_cache.members.revoked == {"lost"}
     assert (await room.tokens.all())["lost"].revoked
     with pytest.raises(NotFound, match="token ls"):
         await room.tokens.revoke("unknown")

@@ -45,7 +45,7 @@ class MemberChanger:
         client: EtcdClient,
         client_url: Callable[[], str | None],
         signatures: CrossSignatures,
-        registry: MembershipCache,
+        membership_cache: MembershipCache,
         store: RecordStore,
         cluster_view: Callable[[], ClusterView],
         clock: Clock,
@@ -57,7 +57,7 @@ class MemberChanger:
         self._client = client
         self._client_url = client_url
         self._signatures = signatures
-        self._registry = registry
+        self._membership_cache = membership_cache
         self._store = store
         self._cluster_view = cluster_view
         self._clock = clock
@@ -103,7 +103,7 @@ class MemberChanger:
         if status.leader != status.header.member_id:
             # The agent of an evicted head may be stopped or hostile. So any other agent removes such a leader.
             leader = next((one for one in listed if one.id == status.leader), None)
-            if leader is None or leader.name in self._registry.members.heads:
+            if leader is None or leader.name in self._membership_cache.members.heads:
                 return None
             return MemberChange(MemberAction.REMOVE, leader.name, leader.id)
         members = [replace(self._describe(one, None), is_leader=one.id == status.leader) for one in listed]
@@ -115,7 +115,7 @@ class MemberChanger:
         waited = self._time_learner(next((one for one in members if one.id == promoted or not one.started), None))
         if promoted is None:
             return change
-        owners = {member.head_uid for member in members} & set(self._registry.members.heads)
+        owners = {member.head_uid for member in members} & set(self._membership_cache.members.heads)
         if not await self._signatures.are_complete(owners, heads):
             return decide(connected=False)
         return (decide(connected=False) or change) if waited > PROMOTION_TIMEOUT else change
@@ -179,7 +179,7 @@ class MemberChanger:
         return now - self._awaited_since
 
     def _all_heads(self) -> dict[str, Head]:
-        return {**self._registry.members.heads, **self._registry.members.evicted}
+        return {**self._membership_cache.members.heads, **self._membership_cache.members.evicted}
 
     def _heads_in_state(self, state: HeadState) -> set[str]:
         return {uid for uid, status in self._cluster_view().statuses.items() if status.state is state}
@@ -195,5 +195,5 @@ class MemberChanger:
     def _member_url(self, member: ListedMember) -> str | None:
         if member.name == self._self_uid:
             return self._client_url()
-        head = self._registry.members.heads.get(member.name)
+        head = self._membership_cache.members.heads.get(member.name)
         return proxy_url(head.url) if head is not None and head.url else None

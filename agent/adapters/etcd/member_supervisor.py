@@ -64,7 +64,7 @@ class MemberSupervisor:
         unit: EtcdUnit,
         peer_files: PeerTlsFiles,
         identity: Callable[[], HeadIdentity],
-        registry: MembershipCache,
+        membership_cache: MembershipCache,
         store: RecordStore,
         cluster_view: Callable[[], ClusterView],
         peers: UnverifiedPeerClient,
@@ -83,7 +83,7 @@ class MemberSupervisor:
         self._peer_files = peer_files
         self._signatures = CrossSignatures(self._uid, directory.path / "signatures.json", peer_files, peers)
         self._identity = identity
-        self._registry = registry
+        self._membership_cache = membership_cache
         self._store = store
         self._clock = clock
         self._is_leaving = False
@@ -96,9 +96,9 @@ class MemberSupervisor:
         """When a signature was revoked. None once this head's member has restarted."""
         self._next_version_check = 0.0
         self.cluster = MemberChanger(
-            self._uid, client, lambda: self._client_url, self._signatures, registry, store, cluster_view, clock
+            self._uid, client, lambda: self._client_url, self._signatures, membership_cache, store, cluster_view, clock
         )
-        registry.on_change(lambda _members: self._on_heads_changed())
+        membership_cache.on_change(lambda _members: self._on_heads_changed())
 
     # --- Requests of other heads ---
 
@@ -115,7 +115,7 @@ class MemberSupervisor:
 
     def cross_sign_ca(self, uid: str) -> str | None:
         """Sign the CA of another head. None if the cluster has no such head. Blocks. Raises Unavailable."""
-        head = self._registry.members.heads.get(uid)
+        head = self._membership_cache.members.heads.get(uid)
         return self._peer_files.sign(uid, head.ca_pem) if head is not None and head.ca_pem else None
 
     @contextlib.asynccontextmanager
@@ -137,7 +137,7 @@ class MemberSupervisor:
 
     async def is_listed(self) -> bool:
         """Return whether the other heads still list this head in their cluster."""
-        return await self._signatures.is_listed(self._registry.members.heads)
+        return await self._signatures.is_listed(self._membership_cache.members.heads)
 
     async def prepare_shutdown(self) -> None:
         """Give up this head's member if it is one of two, so that the other head can write during the shutdown."""
@@ -152,10 +152,10 @@ class MemberSupervisor:
         """Give up this head's member, and wait until the others have removed it. Raises Unavailable."""
         self._is_leaving = True
         while True:
-            await self._registry.set_peer_url(None)
+            await self._membership_cache.set_peer_url(None)
             if self._find_own(await self._client.members()) is None:
                 break
-            if len(self._registry.members.heads) == 1:
+            if len(self._membership_cache.members.heads) == 1:
                 return  # All heads leave. The last one keeps its member until the others are gone.
             self.wake_event.set()
             await asyncio.sleep(QUICK_PASS_INTERVAL)
@@ -172,7 +172,7 @@ class MemberSupervisor:
 
     async def reconcile(self) -> None:
         """Run one pass. Raises Unavailable."""
-        heads = self._registry.members.heads
+        heads = self._membership_cache.members.heads
         needs_restart = await self._signatures.exchange(heads)
         self._revoked_at = (self._revoked_at or self._clock.monotonic()) if needs_restart else None
         self._update_endpoints()
@@ -201,7 +201,7 @@ class MemberSupervisor:
     def _update_endpoints(self) -> None:
         """Ask this head's member first, then the heads with a member, then all others."""
         try:
-            heads = self._registry.members.heads
+            heads = self._membership_cache.members.heads
         except Unavailable:
             heads = {}
         holders = {member.name for member in self.cluster.listed}
@@ -230,7 +230,7 @@ class MemberSupervisor:
     async def _check_removed(self) -> None:
         """If there is no quorum, ask the other heads whether they removed this one. Then raise Unavailable."""
         self._is_removed = self._store.staleness is not None and not await self.is_listed()
-        self._registry.set_evicted_by_peers(is_denied=self._is_removed)
+        self._membership_cache.set_evicted_by_peers(is_denied=self._is_removed)
         if self._is_removed:
             await self._unit.stop()
             self._update_endpoints()
@@ -262,18 +262,18 @@ class MemberSupervisor:
                 await self._save_member_name("")
             case OwnMemberStep.OFFER:
                 if await self._can_run():
-                    await self._registry.set_peer_url(self._local_member("-").peer_url)
+                    await self._membership_cache.set_peer_url(self._local_member("-").peer_url)
             case OwnMemberStep.START_NEW:
                 assert own is not None
                 await self._start_new_member(listed, own)
             case OwnMemberStep.RETIRE:
                 file = str(self._local_member().data_directory)
                 log.warning("Database member lost: it is replaced by a new one", file=file)
-                await self._registry.set_peer_url(None)
+                await self._membership_cache.set_peer_url(None)
             case OwnMemberStep.RUN:
                 member = self._local_member()
                 if head is not None and head.peer_url != member.peer_url:
-                    await self._registry.set_peer_url(member.peer_url)
+                    await self._membership_cache.set_peer_url(member.peer_url)
                 await self._run_member(member, status)
 
     async def _can_run(self) -> bool:
@@ -317,7 +317,7 @@ class MemberSupervisor:
         if status is not None and is_current:
             self._unresponsive_since, self.problem = None, None
             await self._unit.mark_initialized()
-            if self._revoked_at is not None and not self._registry.members.evicted:
+            if self._revoked_at is not None and not self._membership_cache.members.evicted:
                 await self._drop_connections(status, self._revoked_at)
             return
         if self._unresponsive_since is None:

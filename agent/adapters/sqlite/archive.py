@@ -14,8 +14,8 @@ from typing import Any
 import msgspec
 
 from agent.adapters.sqlite.database_file import companion_path, connect, create_private_file, remove_database
-from agent.adapters.sqlite.errors import DatabaseDamaged, translate_os_error
 from agent.adapters.sqlite.schema import check_database, migrate
+from agent.adapters.sqlite.sqlite_errors import DatabaseDamaged, translate_os_error
 from agent.durable_files import fsync_path
 from agent.errors import InvalidValue, Unavailable
 from agent.model import Kind, Record

@@ -21,8 +21,8 @@ from agent.adapters.sqlite.database_file import (
     finish_restore,
     is_valid_backup,
 )
-from agent.adapters.sqlite.errors import DatabaseDamaged, DiskFull, translate_os_error
 from agent.adapters.sqlite.schema import MIGRATIONS, check_database, migrate, schema_version
+from agent.adapters.sqlite.sqlite_errors import DatabaseDamaged, DiskFull, translate_os_error
 from agent.database.backup_directory import Backup, BackupDirectory
 from agent.errors import Unavailable
 

@@ -6,7 +6,7 @@ import sqlite3
 
 import msgspec
 
-from agent.adapters.sqlite.errors import DatabaseDamaged
+from agent.adapters.sqlite.sqlite_errors import DatabaseDamaged
 from agent.database import find_record_references
 
 APPLICATION_ID = 0x43574841

@@ -17,9 +17,9 @@ from agent.adapters.commit_gate import CommitGate
 from agent.adapters.sqlite import archive
 from agent.adapters.sqlite import database_file as sqlite_file
 from agent.adapters.sqlite.archive import ArchivedRecord
-from agent.adapters.sqlite.connections import MIN_FREE_SPACE, WRITE_ACTION, SqliteConnections
-from agent.adapters.sqlite.errors import DatabaseDamaged
 from agent.adapters.sqlite.schema import find_damage
+from agent.adapters.sqlite.sqlite_connections import MIN_FREE_SPACE, WRITE_ACTION, SqliteConnections
+from agent.adapters.sqlite.sqlite_errors import DatabaseDamaged
 from agent.database.file_references import NameSet
 from agent.errors import InvalidValue, NotFound, Unavailable
 from agent.model import OBJECT_KINDS, Kind, Record
@@ -312,8 +312,8 @@ async def _apply(writer: aiosqlite.Connection, changes: tuple[Change, ...]) -> t
 
 async def _put(writer: aiosqlite.Connection, put: Put, body: str, revision: int) -> None:
     if put.name is not None:
-        namesake = "SELECT 1 FROM record WHERE kind = ? AND name = ? AND uid != ?"
-        if await _fetch_number(writer, namesake, put.kind, put.name, put.uid):
+        same_name = "SELECT 1 FROM record WHERE kind = ? AND name = ? AND uid != ?"
+        if await _fetch_number(writer, same_name, put.kind, put.name, put.uid):
             raise name_conflict(put)
     record = await _fetch_number(
         writer,

@@ -8,8 +8,8 @@ from agent import support_data
 from agent.api.event_streams import EVENT_STREAM_TYPE, snapshot_stream
 from agent.api.request_context import RequestContext, Result
 from agent.api.router import Route, RouteAccess
+from agent.diagnosis.doctor_report import Report, without_measurements
 from agent.diagnosis.finding import Finding
-from agent.diagnosis.report import Report, without_measurements
 
 MAX_REPORT_AGE = 5.0
 """Seconds for which all event streams share one report."""

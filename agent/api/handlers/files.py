@@ -82,7 +82,7 @@ class MissingMeta(TypedDict):
 @Route("GET", "/head/files/unused", RouteAccess.KNOWN_HEAD, data=list[StoredFile], meta=UnusedMeta)
 async def list_unused(request: RequestContext) -> Result:
     """List the files that no object refers to and no process uses."""
-    scan = await request.ctx.file_collector.find_unused()
+    scan = await request.ctx.files.find_unused()
     return Result([candidate.stored_file for candidate in scan.unused], meta=scan.meta)
 
 
@@ -116,9 +116,7 @@ async def remove_named(request: RequestContext) -> Result:
 
 
 async def _remove(request: RequestContext, filenames: frozenset[str] | None) -> Result:
-    removal = await request.ctx.file_collector.remove(
-        filenames, dry_run=request.flag("dry_run"), force=request.flag("force")
-    )
+    removal = await request.ctx.files.remove(filenames, dry_run=request.flag("dry_run"), force=request.flag("force"))
     request.audit_fields |= {"files": len(removal.removed), "bytes": removal.meta["bytes"]}
     return Result(removal.removed, meta=removal.meta)
 
@@ -126,7 +124,7 @@ async def _remove(request: RequestContext, filenames: frozenset[str] | None) -> 
 @Route("GET", "/head/files/progress", RouteAccess.KNOWN_HEAD, data=Progress | None)
 async def show_progress(request: RequestContext) -> Result:
     """Show the progress of a running search or removal of unused files, or null."""
-    return Result(request.ctx.file_collector.progress)
+    return Result(request.ctx.files.progress)
 
 
 @Route("GET", "/head/files/references", RouteAccess.KNOWN_HEAD, parameters=("filename",), data=list[FileReferrer])
@@ -138,7 +136,7 @@ async def list_references(request: RequestContext) -> Result:
 @Route("GET", "/head/files/missing", RouteAccess.KNOWN_HEAD, data=list[FileReferrer], meta=MissingMeta)
 async def list_missing(request: RequestContext) -> Result:
     """List the files that objects name and that are not in this head's store."""
-    missing = request.ctx.file_collector.missing
+    missing = request.ctx.files.missing
     await missing.refresh()
     meta = {
         "referenced": missing.referenced_count,
@@ -162,7 +160,7 @@ async def accept_empty(request: RequestContext) -> Result:
 @Route("GET", "/head/files/trash", RouteAccess.KNOWN_HEAD, data=list[TrashEntry], meta=Totals)
 async def list_trash(request: RequestContext) -> Result:
     """List the files in the trash, the oldest first."""
-    trash = await request.ctx.file_collector.trash.list_files()
+    trash = await request.ctx.files.trash.list_files()
     return Result([_trash_entry(file) for file in trash], meta=_totals(trash))
 
 
@@ -179,7 +177,7 @@ async def restore_files(request: RequestContext) -> Result:
     """Restore files from the trash: all named files, or none. Never replaces another file."""
     body = await request.body_as(RestoreFilesRequest)
     request.audit_fields["filename"] = list(body.filenames)
-    restored, kept = await request.ctx.file_collector.trash.restore(body.filenames, body.slot)
+    restored, kept = await request.ctx.files.trash.restore(body.filenames, body.slot)
     return _trash_result(restored, kept)
 
 
@@ -194,7 +192,7 @@ async def restore_files(request: RequestContext) -> Result:
 )
 async def empty_trash(request: RequestContext) -> Result:
     """Delete all files in the trash. `force` does not check whether an object refers to them."""
-    deleted, kept = await request.ctx.file_collector.trash.empty(force=request.flag("force"))
+    deleted, kept = await request.ctx.files.trash.empty(force=request.flag("force"))
     request.audit_fields |= _totals(deleted)
     return _trash_result(deleted, kept)
 

@@ -46,7 +46,7 @@ async def show_cluster_info(request: RequestContext) -> Result:
         ClusterInfo(
             uid=identity.uid,
             cluster=ctx.members().cluster,
-            store=ctx.engine.backend,
+            store=ctx.store.backend,
             version=__version__,
             ca_pem=identity.ca_pem,
             run=ctx.run_id,
@@ -60,7 +60,7 @@ async def show_cluster_info(request: RequestContext) -> Result:
 @Route("GET", "/heads/join", RouteAccess.TOKEN, "HeadsJoin", data=JoinResponse)
 async def show_join_info(request: RequestContext) -> Result:
     """List the heads of the cluster, for a head that is about to join."""
-    return Result(request.ctx.admission.describe_cluster())
+    return Result(request.ctx.join_server.describe_cluster())
 
 
 @Route("POST", "/heads/join", RouteAccess.TOKEN, "HeadsJoin", body=JoinRequest, data=JoinResponse)
@@ -68,7 +68,7 @@ async def add_head(request: RequestContext) -> Result:
     """Add a head to the cluster. The same request again returns the same answer."""
     body = await request.body_as(JoinRequest)
     request.audit_fields["head_uid"] = body.uid
-    return Result(await request.ctx.admission.add_head(body, request.caller.claims))
+    return Result(await request.ctx.join_server.add_head(body, request.caller.claims))
 
 
 @Route("POST", "/head/join", RouteAccess.ROOT, body=JoinBody, data=JoinResult)

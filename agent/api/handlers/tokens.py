@@ -55,7 +55,7 @@ async def make_token(request: RequestContext) -> Result:
         raise invalid_field("lifespan", f"must be at most {hours:g} h with {JOIN_PERMISSION}")
     issued = await request.ctx.token_maker.make(body.subject, permissions, lifespan)
     claims = issued.claims
-    await request.ctx.token_records.add(claims)
+    await request.ctx.token_store.add(claims)
     expires = rfc3339(claims.expires)
     log.info(
         "Token issued",
@@ -72,7 +72,7 @@ async def make_token(request: RequestContext) -> Result:
 @Route("GET", "/tokens", RouteAccess.LOCAL, data=dict[str, TokenRecord])
 async def list_tokens(request: RequestContext) -> Result:
     """List the tokens by id, without expired ones."""
-    return Result(await request.ctx.token_records.all())
+    return Result(await request.ctx.token_store.all())
 
 
 @Route("DELETE", "/token/{id}", RouteAccess.ROOT, data=TokenRecord)
@@ -80,7 +80,7 @@ async def revoke_token(request: RequestContext) -> Result:
     """Revoke a token on all heads."""
     token_id = request.path_param("id")
     request.audit_fields["token_id"] = token_id
-    revoked = await request.ctx.token_records.revoke(token_id)
+    revoked = await request.ctx.token_store.revoke(token_id)
     log.info("Token revoked", token_id=token_id, subject=revoked.subject, audit=1)
     return Result(revoked)
 

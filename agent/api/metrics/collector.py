@@ -154,7 +154,7 @@ def service_metrics(snapshot: MetricsSnapshot) -> Iterator[Metric]:
 
 def file_metrics(snapshot: MetricsSnapshot) -> Iterator[Metric]:
     """Files of this head, as of the last scan. A scrape does not start a scan."""
-    collector = snapshot.ctx.file_collector
+    collector = snapshot.ctx.files
     scan, trash, missing = collector.totals, collector.trash, collector.missing
     files: dict[str, float] = {}
     sizes: dict[str, float] = {}
@@ -205,7 +205,7 @@ def file_metrics(snapshot: MetricsSnapshot) -> Iterator[Metric]:
 def database_metrics(snapshot: MetricsSnapshot) -> Iterator[Metric]:
     """Database, its etcd members, and the backups on this head."""
     ctx, backups = snapshot.ctx, snapshot.backups
-    engine, age = ctx.engine, ctx.staleness()
+    engine, age = ctx.store, ctx.staleness()
     members = {member.head_uid: member for member in snapshot.etcd_members}
     yield gauge("database_info", "Always 1. The label is sqlite or etcd.", {engine.backend: 1}, "engine")
     yield gauge("database_usable", "1 if the database accepts writes.", engine.problem is None)

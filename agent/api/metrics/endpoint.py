@@ -68,7 +68,7 @@ async def get_metrics(request: RequestContext) -> Result:
 async def take_snapshot(ctx: AppContext) -> MetricsSnapshot:
     """Read everything that the metrics need."""
     size, backups, etcd_members, dependencies = await asyncio.gather(
-        _await_or_none(ctx.engine.size()),
+        _await_or_none(ctx.store.size()),
         _await_or_none(ctx.backups.list_backups()),
         _await_or_none(ctx.metric_sources.etcd_members()),
         check_dependencies(ctx.dependencies),

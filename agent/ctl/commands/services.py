@@ -89,8 +89,10 @@ def run_action(arguments: Namespace) -> CommandResult:
     if failed := results - {"done", "skipped"}:
         units = " ".join(f"-u {shlex.quote(service['name'])}" for service in services)
         lines.append(f"To see why: journalctl -n 20 {units}")
-    fallen = _find_fallen(arguments, services)
-    lines += [f"{name} was started, and is down again. Run: journalctl -n 20 -u {shlex.quote(name)}" for name in fallen]
+    down_again = _find_down_again(arguments, services)
+    lines += [
+        f"{name} was started, and is down again. Run: journalctl -n 20 -u {shlex.quote(name)}" for name in down_again
+    ]
     return CommandResult(
         services,
         ("name", "status", "action", "result", "took", "detail"),
@@ -106,11 +108,11 @@ def run_action(arguments: Namespace) -> CommandResult:
             for service, step in steps
         ],
         lines,
-        ExitStatus.FAILED if failed else degraded_if(fallen or "skipped" in results),
+        ExitStatus.FAILED if failed else degraded_if(down_again or "skipped" in results),
     )
 
 
-def _find_fallen(arguments: Namespace, services: list[dict[str, Any]]) -> list[str]:
+def _find_down_again(arguments: Namespace, services: list[dict[str, Any]]) -> list[str]:
     """Return the services that failed right after a successful start. One that did its work and ended is fine."""
     started = {
         service["name"]
@@ -151,7 +153,7 @@ def _change_pause(arguments: Namespace, verb: str, body: dict[str, Any]) -> Comm
 
 def watch_services(arguments: Namespace) -> None:
     """Print the services, then each change, until Ctrl-C."""
-    from agent.ctl.service_events import print_events
+    from agent.ctl.service_watch import print_events
 
     print_events(arguments)
 

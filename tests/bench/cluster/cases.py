@@ -185,7 +185,7 @@ def _harmless(cluster: Cluster, what: str, fault: Callable[[], None]) -> Iterato
 
 def minority(cluster: Cluster, rounds: int) -> Iterator[Row]:
     """One head of three cut off from the others."""
-    told: list[float] = []
+    output: list[float] = []
     refusals: list[int] = []
     for number in range(min(rounds, 3)):
         small = cluster.heads[number]
@@ -193,11 +193,11 @@ def minority(cluster: Cluster, rounds: int) -> Iterator[Row]:
         with watching(cluster.heads) as seen:
             since = time.monotonic()
             cluster.run.network.partition([small.name], [head.name for head in rest])
-            told += seen.took([small], STANDING, "minority", since, TIMEOUT)
+            output += seen.took([small], STANDING, "minority", since, TIMEOUT)
             refusals.append(small.api("DELETE", "/heads/down").status)
             cluster.run.network.repair()
         cluster.settled()
-    yield Row("partition: the smaller part says `minority`", spread(told), "<= 5 s")
+    yield Row("partition: the smaller part says `minority`", spread(output), "<= 5 s")
     yield Row("partition: DELETE /heads/down there", " ".join(map(str, refusals)), "409 or 503")
 
 

@@ -25,10 +25,10 @@ def finds(head: Head, condition: Callable[[dict[tuple[str, str], dict[str, Any]]
 def test_status_reports_stopped_members_and_wrong_clocks(three: Cluster) -> None:
     first, second, third = three.heads
     wait_for(lambda: not amiss(first), "a cluster that is well", 3 * SLACK)
-    told = first.run("cw-headctl", "status").stdout.splitlines()
-    assert "Everything is well." in told
-    assert max(map(len, told)) <= 80
-    assert len(told) <= 24
+    output = first.run("cw-headctl", "status").stdout.splitlines()
+    assert "Everything is well." in output
+    assert max(map(len, output)) <= 80
+    assert len(output) <= 24
 
     third.kill_for_good(ETCD)
     second.set_clock("+1d")

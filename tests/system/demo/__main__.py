@@ -36,16 +36,16 @@ def main() -> int:
         signal.signal(number, _stop)
     try:
         if size := os.environ.get("HEADS"):
-            with Heads() as heads, cluster.agents(heads, size) as told:
-                _show(told)
+            with Heads() as heads, cluster.agents(heads, size) as output:
+                _show(output)
                 cluster.serve_power(heads)
         elif Path("/run/systemd/system").is_dir():
-            with here.agent() as told:
-                _show(told)
+            with here.agent() as output:
+                _show(output)
                 signal.pause()
         else:
-            with Heads() as heads, throwaway.agent(heads) as told:
-                _show(told)
+            with Heads() as heads, throwaway.agent(heads) as output:
+                _show(output)
                 signal.pause()
     except Stopped:
         print("\nStopped. Everything was removed.")
@@ -55,9 +55,9 @@ def main() -> int:
     return 0
 
 
-def _show(told: list[tuple[str, str]]) -> None:
+def _show(output: list[tuple[str, str]]) -> None:
     print(f"\n{BOLD}The agent runs. Try these commands in another terminal, in this directory:{PLAIN}\n")
-    for meaning, command in told:
+    for meaning, command in output:
         print(f"  # {meaning}\n  {command}\n")
     print(f"{BOLD}Press Ctrl-C to stop the agent and remove everything.{PLAIN}", flush=True)
 

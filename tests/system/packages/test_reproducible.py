@@ -61,12 +61,12 @@ def test_builds_are_reproducible(tmp_path: Path, builder: str) -> None:
 
 def test_the_package_has_correct_checksums_and_size(tmp_path: Path, current: Path) -> None:
     subprocess.run(["dpkg-deb", "--raw-extract", str(current), str(tmp_path)], check=True)
-    told = (tmp_path / "DEBIAN/md5sums").read_text().splitlines()
+    output = (tmp_path / "DEBIAN/md5sums").read_text().splitlines()
     files = {
         str(path.relative_to(tmp_path)) for path in tmp_path.rglob("*") if path.is_file() and not path.is_symlink()
     }
 
-    summed = {line.split("  ", 1)[1] for line in told}
+    summed = {line.split("  ", 1)[1] for line in output}
     size = subprocess.run(["dpkg-deb", "--field", str(current), "Installed-Size"], capture_output=True, check=True)
 
     assert summed == {name for name in files if not name.startswith(("DEBIAN/", "etc/"))}
@@ -77,10 +77,10 @@ def test_the_package_has_correct_checksums_and_size(tmp_path: Path, current: Pat
 
 
 def test_all_programs_of_the_units_are_dependencies(current: Path) -> None:
-    told = subprocess.run(
+    output = subprocess.run(
         ["dpkg-deb", "--field", str(current), "Depends", "Suggests"], capture_output=True, text=True, check=True
     ).stdout
-    named = set(re.findall(r"[a-z][a-z0-9.+-]+", told))
+    named = set(re.findall(r"[a-z][a-z0-9.+-]+", output))
     units = "".join(unit.read_text() for unit in (CHECKOUT / "systemd").glob("*.service"))
     programs = set(re.findall(r"^Exec\w+=(/\S+)", units, re.MULTILINE)) - {
         "/usr/libexec/clusterware-head-agent/clusterware-head-agent"

@@ -88,14 +88,14 @@ def three(bare: Heads, current: Path) -> Iterator[list[Head]]:
 
 def install(head: Head) -> str:
     """As the page says; what it prints of the agent."""
-    told = types(head, INSTALL, "apt-get install ./clusterware-head-agent_0.2.0-1_amd64.deb", more=" --yes")
-    return "\n".join(line for line in told.splitlines() if line.startswith(NAME))
+    output = types(head, INSTALL, "apt-get install ./clusterware-head-agent_0.2.0-1_amd64.deb", more=" --yes")
+    return "\n".join(line for line in output.splitlines() if line.startswith(NAME))
 
 
 def join(founder: Head, head: Head, more: str = "") -> None:
     """As the page says: what `token --join` prints is run on the new head."""
-    told = types(founder, README, "cw-headctl token --join").splitlines()
-    (printed,) = (line for line in told if " | cw-headctl join " in line)
+    output = types(founder, README, "cw-headctl token --join").splitlines()
+    (printed,) = (line for line in output if " | cw-headctl join " in line)
     assert "is a member of the cluster" in said(head, printed + more)
 
 
@@ -108,9 +108,9 @@ def all_up(head: Head, count: int) -> Callable[[], bool]:
 def test_a_day_of_an_operator(bare: Heads, three: list[Head]) -> None:
     one, two, last = three
     with ThreadPoolExecutor(3) as pool:
-        told = list(pool.map(install, three))
-    _first_configuration(one, told[0])
-    assert told[1:] == ["", ""]
+        output = list(pool.map(install, three))
+    _first_configuration(one, output[0])
+    assert output[1:] == ["", ""]
 
     _form_a_cluster(one, two, last)
     _mend_a_service(one)
@@ -122,11 +122,11 @@ def test_a_day_of_an_operator(bare: Heads, three: list[Head]) -> None:
     _take_a_head_out(one, last)
 
 
-def _first_configuration(head: Head, told: str) -> None:
-    assert "[head] uid: is not set" in told
+def _first_configuration(head: Head, output: str) -> None:
+    assert "[head] uid: is not set" in output
     assert active(head) == ["inactive"] * 2
     assert "[head] uid: is not set" in said(head, "cw-headctl doctor", status=UNREACHABLE)
-    assert "To configure and start it: cw-headctl setup" in told
+    assert "To configure and start it: cw-headctl setup" in output
     assert "Wrote /etc/polkit-1/rules.d" in types(head, INSTALL, "cw-headctl setup", more=f" --uid {head.uid}")
     assert head.uid in types(head, INSTALL, "clusterware-head-agent --check-config")
     said(head, "useradd --create-home alice")

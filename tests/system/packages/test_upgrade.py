@@ -55,11 +55,11 @@ def load(client: Host, head: Head, rate: float, *options: str) -> Iterator[list[
     url = f"https://{head.address}:52390/api/v1/head/peerurl"
     argv = [sys.executable, "-m", "tests.support.heads.load", url, "--seconds", "120", "--rate", str(rate), "--again"]
     argv += options
-    told: list[dict[str, Any]] = []
+    reported: list[dict[str, Any]] = []
     with subprocess.Popen(client.argv(*argv), stdout=subprocess.PIPE, text=True, cwd=CHECKOUT) as process:
-        yield told
+        yield reported
         process.send_signal(signal.SIGTERM)
-        told.append(json.loads(process.communicate(timeout=90)[0]))
+        reported.append(json.loads(process.communicate(timeout=90)[0]))
 
 
 def test_an_upgrade_drops_no_request_of_200_a_second(
@@ -74,7 +74,7 @@ def test_an_upgrade_drops_no_request_of_200_a_second(
     pids = [head.show(UNIT, "MainPID")]
 
     with load(client, head, 50) as anew, load(client, head, 150, "--keep") as kept:
-        told = apt(head, current, *KEEP)
+        reported = apt(head, current, *KEEP)
         assert (state(head), answering(head)) == (("ii", __version__), __version__)
         pids.append(head.show(UNIT, "MainPID"))
 
@@ -86,7 +86,7 @@ def test_an_upgrade_drops_no_request_of_200_a_second(
     assert head.path(CONFIG).read_text() == CHANGED
     assert head.api("GET", f"/image/{image}").data[image]["name"] == "kept"
     assert not head.path("/var/lib/clusterware-head-agent/agent.db").exists()  # It is in the membership directory now.
-    assert not [line for line in told.stdout.splitlines() if line.startswith((f"{NAME}:", "To do"))]
+    assert not [line for line in reported.stdout.splitlines() if line.startswith((f"{NAME}:", "To do"))]
 
 
 def test_the_backup_before_a_migration_allows_to_go_back(

@@ -12,8 +12,8 @@ import aiosqlite
 import structlog
 
 from agent.adapters.sqlite import database_file as sqlite_file
-from agent.adapters.sqlite.errors import DatabaseDamaged, DiskFull, translate_os_error, translate_sqlite_error
 from agent.adapters.sqlite.migration import prepare_database
+from agent.adapters.sqlite.sqlite_errors import DatabaseDamaged, DiskFull, translate_os_error, translate_sqlite_error
 from agent.errors import Unavailable
 
 log = structlog.get_logger()
