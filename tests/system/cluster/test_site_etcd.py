@@ -8,18 +8,19 @@ from tests.support.heads.cluster import ETCD, Cluster, everywhere
 
 def test_heads_join_and_leave_on_the_etcd_of_the_site(heads: Heads) -> None:
     first, second = machines = heads.boot_all("site1", "site2")
-    url, file = f"https://{first.address}:2379", "/etc/site-etcd.pem"
+    url, file, ca = f"https://{first.address}:2379", "/etc/site-etcd.pem", "/etc/site-ca.pem"
     issue = (
         f"openssl req -x509 -newkey rsa:2048 -nodes -keyout - -subj /O=site -addext subjectAltName=IP:{first.address}"
     )
     pem = first.run(*issue.split()).stdout
     for head in machines:
         head.write(file, pem)
+        head.write(ca, pem[pem.index("-----BEGIN CERTIFICATE") :])
     etcd = f"etcd --data-dir /srv/etcd --listen-client-urls {url} --advertise-client-urls {url} --client-cert-auth"
-    files = [f"--{name}-file={file}" for name in ("cert", "key", "trusted-ca")]
+    files = [f"--cert-file={file}", f"--key-file={file}", f"--trusted-ca-file={ca}"]
     first.run("systemd-run", "--unit=site-etcd", "--service-type=notify", *etcd.split(), *files)
 
-    cluster = Cluster(heads, config=f"[etcd]\nendpoints = {url}\nca = {file}\ncertificate = {file}\n")
+    cluster = Cluster(heads, config=f"[etcd]\nendpoints = {url}\nca = {ca}\ncertificate = {file}\n")
     cluster.start(machines)
 
     everywhere(machines, cluster.well, "both heads to be up", 60)
