@@ -8,8 +8,8 @@ from pathlib import Path
 from agent.errors import Unavailable
 
 
-def write_atomically(path: Path, content: bytes) -> None:
-    """Replace a file, with mode 0600. Raises Unavailable. Blocks."""
+def write_atomically(path: Path, content: bytes, mode: int = 0o600, owner: tuple[int, int] | None = None) -> None:
+    """Replace a file. `owner` is a uid and a gid. Raises Unavailable. Blocks."""
     draft = path.with_name(f".{path.name}.new")
     try:
         draft.unlink(missing_ok=True)
@@ -17,6 +17,9 @@ def write_atomically(path: Path, content: bytes) -> None:
         with os.fdopen(descriptor, "wb") as file:
             file.write(content)
             file.flush()
+            if owner is not None:
+                os.fchown(descriptor, *owner)
+            os.fchmod(descriptor, mode)
             os.fsync(descriptor)
         draft.replace(path)
         fsync_path(path.parent)

@@ -64,9 +64,9 @@ class Loops:
     def __init__(self) -> None:
         self.all: list[Loop] = []
 
-    def add(self, name: str, interval: float, limit: float | None = None) -> Loop:
-        """Register a loop. `limit` is its `stall_timeout`: by default three intervals, at least 30 s."""
-        loop = Loop(name, interval, limit if limit is not None else _default_stall_timeout(interval), time.monotonic())
+    def add(self, name: str, interval: float) -> Loop:
+        """Register a loop. It is stuck after three intervals, at least 30 s."""
+        loop = Loop(name, interval, _default_stall_timeout(interval), time.monotonic())
         self.all.append(loop)
         return loop
 

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from datetime import UTC, datetime
 from enum import StrEnum
-from typing import Annotated, Any
+from typing import Any
 
-from msgspec import Meta, Struct
+from msgspec import Struct
 
 UID_PATTERN = "^[a-z0-9]{32}$"
 """A uid has 32 lower-case letters and digits (the platform's API reference)."""
@@ -51,11 +51,6 @@ class FileReference(Struct, frozen=True, forbid_unknown_fields=True):
     chksum: str | None = None
     size: int | None = None
     mtime: str | None = None
-
-
-MAX_COUNT = 2**53 - 1
-"""The highest integer that every JSON parser can read exactly."""
-Count = Annotated[int, Meta(ge=0, le=MAX_COUNT)]
 
 
 class Head(Struct, frozen=True, omit_defaults=True):

@@ -10,7 +10,7 @@ from typing import Any
 import msgspec
 from typing_extensions import override
 
-from agent.durable_files import fsync_path, write_atomically
+from agent.durable_files import write_atomically
 from agent.errors import Unavailable
 from agent.ports.persistent_state import PersistentState
 
@@ -29,10 +29,6 @@ class JsonStateFile(PersistentState):
     async def write(self, content: Mapping[str, Any]) -> None:
         await asyncio.to_thread(write_atomically, self._path, msgspec.json.encode(content))
 
-    @override
-    async def clear(self) -> None:
-        await asyncio.to_thread(self._clear)
-
     def _read(self) -> dict[str, Any] | None:
         try:
             return msgspec.json.decode(self._path.read_bytes(), type=dict[str, Any])
@@ -40,10 +36,3 @@ class JsonStateFile(PersistentState):
             return None
         except (OSError, msgspec.MsgspecError) as err:
             raise Unavailable(f"cannot read {self._path}: {err}") from err
-
-    def _clear(self) -> None:
-        try:
-            self._path.unlink(missing_ok=True)
-            fsync_path(self._path.parent)
-        except OSError as err:
-            raise Unavailable(f"cannot remove {self._path}: {err.strerror}") from err

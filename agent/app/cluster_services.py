@@ -25,6 +25,7 @@ from agent.app.certificate import CertificateService
 from agent.app.database_manager import DatabaseManager, open_database
 from agent.config import LiveConfig
 from agent.database.backups import BackupManager
+from agent.durable_files import write_atomically
 from agent.errors import Conflict, Unavailable
 from agent.heads.audit_log import log_state_change
 from agent.heads.cluster_members import ClusterMembers
@@ -175,12 +176,9 @@ def write_ca_file(members: ClusterMembers) -> None:
         path = Path(directory) / "ca.pem"
         cas = dict.fromkeys(head.ca_pem.strip() for head in members.heads.values() if head.ca_pem)
         try:
-            new = path.with_suffix(".new")
-            new.write_text("".join(f"{ca_pem}\n" for ca_pem in cas))
-            new.chmod(0o644)
-            new.replace(path)
-        except OSError as err:
-            log.warning("CAs of the heads not written", file=str(path), reason=err.strerror)
+            write_atomically(path, "".join(f"{ca_pem}\n" for ca_pem in cas).encode(), 0o644)  # /run is in memory.
+        except Unavailable as err:
+            log.warning("CAs of the heads not written", file=str(path), reason=err.reason)
 
 
 def build_membership_services(

@@ -7,14 +7,23 @@ from collections.abc import Collection, Iterable, Sequence
 from msgspec import Struct
 from msgspec.structs import replace
 
-from agent.diagnosis.finding import Finding, FindingAction, Level, failed, format_duration, ok, warning
+from agent.diagnosis.finding import (
+    THIS_HEAD,
+    Finding,
+    FindingAction,
+    Level,
+    failed,
+    format_duration,
+    head_name,
+    ok,
+    warning,
+)
 from agent.model import format_bytes, wanted_voters
 from agent.ports import EtcdMemberStatus
 
 MAX_COPY_AGE = 3600.0
 """Seconds. The agent updates its copy of etcd's records every 10 s, or every few minutes if the database is large."""
 _MEMBERS = "database members"
-_THIS_HEAD = "this head"
 _QUOTA = 2 * 2**30
 """Bytes at which the agent's etcd refuses writes."""
 _ETCD_JOURNAL = "`journalctl -u clusterware-head-agent-etcd` there"
@@ -71,7 +80,7 @@ def check_members(
     voters = [member for member in members if member.is_voter]
     unhealthy = [member.head_uid for member in voters if not member.healthy]
     quorum = len(voters) // 2 + 1
-    finding = _quorum_finding(len(voters), [_head_name(uid, self_uid) for uid in unhealthy])
+    finding = _quorum_finding(len(voters), [head_name(uid, self_uid) for uid in unhealthy])
     if unhealthy and len(voters) - len(unhealthy) >= quorum:
         if all(uid in maintenance for uid in unhealthy):
             finding = ok(_MEMBERS, finding.subject, f"{finding.detail}; in maintenance")
@@ -87,10 +96,10 @@ def check_members(
             continue
         detail = "its member has no vote" + (" yet: it is catching up" if member.healthy else ", and does not answer")
         todo = "wait a minute; if this does not change, run `cw-headctl doctor` there"
-        found.append(warning(_MEMBERS, _head_name(member.head_uid, self_uid), detail, todo))
+        found.append(warning(_MEMBERS, head_name(member.head_uid, self_uid), detail, todo))
     without_member = sorted(set(heads) - _head_uids(members))
     if needs_voter and without_member and len(voters) == len(members):
-        names = ", ".join(_head_name(uid, self_uid) for uid in without_member)
+        names = ", ".join(head_name(uid, self_uid) for uid in without_member)
         todo = f"wait a minute: the agents add the member; if this does not change, see {_AGENT_JOURNAL} there"
         found.append(warning(_MEMBERS, names, "it has no member of the database yet", todo))
     return found
@@ -130,7 +139,7 @@ def merge_quorum_findings(findings: Sequence[Finding]) -> list[Finding]:
         return [
             finding for finding in findings if finding.check not in _PERIODIC_CHECKS or "quorum" not in finding.detail
         ]
-    lost = next((finding for finding in database if finding.subject != _THIS_HEAD), database[0])
+    lost = next((finding for finding in database if finding.subject != THIS_HEAD), database[0])
     merged = lost
     for finding in caused:
         if finding.check == _MEMBERS:
@@ -141,9 +150,5 @@ def merge_quorum_findings(findings: Sequence[Finding]) -> list[Finding]:
 def _is_caused_by_lost_quorum(finding: Finding) -> bool:
     if finding.check == _MEMBERS:
         return finding.level is Level.FAILED
-    is_own = finding.check == "database" or finding.subject == _THIS_HEAD
+    is_own = finding.check == "database" or finding.subject == THIS_HEAD
     return is_own and finding.level is not Level.OK and "quorum" in finding.detail
-
-
-def _head_name(uid: str, self_uid: str) -> str:
-    return _THIS_HEAD if uid == self_uid else uid

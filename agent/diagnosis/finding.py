@@ -10,6 +10,8 @@ from typing import Any
 from msgspec import Struct
 from msgspec.structs import replace
 
+THIS_HEAD = "this head"
+"""The subject of findings about the head that reports them."""
 _PATH = re.compile(r"(?<![\w:/.~-])/[^\s,;:()'\"`]+")
 """An absolute path, but not the path of a URL or a slash between two words."""
 _REDACTED_PATH = "(a path of that head)"
@@ -75,6 +77,11 @@ def failed(check: str, subject: str, detail: str, todo: str, action: FindingActi
 def make_service_action(verb: str, name: str) -> FindingAction:
     """Return the request that starts or restarts a service."""
     return FindingAction(verb.capitalize(), "POST", "/head/services", {"status": verb, "services": [name]})
+
+
+def head_name(uid: str, self_uid: str) -> str:
+    """Return the subject of a finding about a head."""
+    return THIS_HEAD if uid == self_uid else uid
 
 
 def worst_level(findings: Iterable[Finding]) -> Level:

@@ -10,7 +10,7 @@ from statistics import median
 
 from msgspec import Struct
 
-from agent.diagnosis.finding import Finding, failed, format_duration, ok, warning
+from agent.diagnosis.finding import THIS_HEAD, Finding, failed, format_duration, head_name, ok, warning
 
 DAY = 86400.0
 WARN_CLOCK_OFFSET = 5.0
@@ -19,7 +19,6 @@ FAIL_CLOCK_OFFSET = 60.0
 """Seconds from which a head refuses the tokens of another head."""
 WARN_BEFORE_EXPIRY, FAIL_BEFORE_EXPIRY = 25 * DAY, 7 * DAY
 """Seconds. The agent renews a certificate 30 days before it expires, so a warning means that the renewal failed."""
-_THIS_HEAD = "this head"
 _VERSION = re.compile(r"(\d+)\.(\d+)")
 _LOOK = "run `systemctl status clusterware-head-agent` there"
 _UPGRADE = "finish the upgrade: install the same version on all heads, one after the other"
@@ -50,7 +49,7 @@ def check_head_states(self_uid: str, heads: Sequence[HeadFacts], quorum_state: s
     found = []
     if quorum_state == "minority":
         detail = "the database has no quorum here, so this head may be cut off from the others"
-        found.append(failed("heads", _THIS_HEAD, detail, "check its network with `ip -s link`, then the other heads"))
+        found.append(failed("heads", THIS_HEAD, detail, "check its network with `ip -s link`, then the other heads"))
     for head in heads:
         has_verdict = head.state != "unknown" or head.seconds_in_state is not None
         if head.uid == self_uid or head.state in ("up", "maintenance") or (head.has_agent and not has_verdict):
@@ -99,9 +98,9 @@ def check_heartbeats(self_uid: str, heads: Sequence[HeadFacts], timeout: float, 
     for uid, head in sorted(up.items()):
         unreached = [other for other in listeners if other != uid and head.heard_by.get(other, timeout) >= timeout]
         if unreached:
-            names = ", ".join(_head_name(other, self_uid) for other in unreached)
+            names = ", ".join(head_name(other, self_uid) for other in unreached)
             todo = f"check the network between them: port 52390 of {uid} must be open to them"
-            found.append(warning("links", _head_name(uid, self_uid), f"it is up, but not heard by {names}", todo))
+            found.append(warning("links", head_name(uid, self_uid), f"it is up, but not heard by {names}", todo))
         elif head.request_error is not None:
             detail = f"it sends heartbeats, but did not answer a request: {head.request_error}"
             found.append(warning("links", uid, detail, f"{_LOOK}, and check the firewall for port 52390"))
@@ -147,7 +146,7 @@ def check_clocks(self_uid: str, offsets: Mapping[str, float]) -> list[Finding]:
     The median of all clocks counts as right. With two heads, nothing shows which clock is wrong.
     """
     if not offsets:
-        return [ok("clock", _THIS_HEAD, "there is no other clock to compare it with")]
+        return [ok("clock", THIS_HEAD, "there is no other clock to compare it with")]
     if len(offsets) == 1:
         ((uid, offset),) = offsets.items()
         if abs(offset) < WARN_CLOCK_OFFSET:
@@ -161,7 +160,7 @@ def check_clocks(self_uid: str, offsets: Mapping[str, float]) -> list[Finding]:
         if abs(offset - middle) >= WARN_CLOCK_OFFSET:
             detail = f"its clock is {_format_offset(offset - middle)} the other heads'"
             where = "here" if uid == self_uid else "there"
-            found.append(_clock_finding(_head_name(uid, self_uid), detail, offset - middle, where))
+            found.append(_clock_finding(head_name(uid, self_uid), detail, offset - middle, where))
     return found or [ok("clock", "all heads", f"the clocks of all {len(clocks)} heads agree")]
 
 
@@ -207,7 +206,3 @@ def check_site_certificate(problem: str | None, expires: datetime | None, now: d
         detail = f"it expires in {format_duration(left)}; then clients get the head's own"
         return [warning("certificates", subject, detail, todo)]
     return [ok("certificates", subject, f"valid for {format_duration(left)}")]
-
-
-def _head_name(uid: str, self_uid: str) -> str:
-    return _THIS_HEAD if uid == self_uid else uid

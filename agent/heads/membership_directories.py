@@ -26,6 +26,7 @@ from msgspec import Struct
 from typing_extensions import override
 
 from agent import durable_files
+from agent.disk_usage import read_disk_usage
 from agent.errors import Unavailable
 from agent.heads.join_protocol import HeadEndpoint
 
@@ -39,8 +40,8 @@ CURRENT, NEXT, FORMER = "current", "next", "former"
 _DIRECTORIES = "memberships"
 _OLD_DATABASE = "agent.db"
 """The database of version 0.1, in the state directory."""
-MIN_FREE_SHARE = 0.1
-"""The former membership is removed when the agent starts and less than this share of the disk is free."""
+MAX_USED_PERCENT = 90.0
+"""The former membership is removed when the agent starts and the disk is fuller than this."""
 
 
 class JoinAttempt(Struct, frozen=True):
@@ -183,8 +184,7 @@ class MembershipDirectories:
     @_raises_unavailable
     def remove_unused(self) -> None:
         """Remove the directories without a link. If the disk is nearly full, also remove the former membership."""
-        disk = shutil.disk_usage(self._state)
-        if disk.free < MIN_FREE_SHARE * disk.total:
+        if read_disk_usage(self._state).used_percent > MAX_USED_PERCENT:
             (self._state / FORMER).unlink(missing_ok=True)
         links = [self._state / name for name in (CURRENT, NEXT, FORMER)]
         in_use = {link.resolve() for link in links if link.is_symlink()}

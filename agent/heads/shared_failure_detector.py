@@ -16,14 +16,13 @@ from agent.errors import Conflict, NotFound, PreconditionFailed
 from agent.heads.cluster_members import ClusterMembers
 from agent.heads.failure_detector import FailureDetector
 from agent.heads.head_status import ClusterView, HeadState, HeadStatus, QuorumState
+from agent.heads.membership_directories import ETCD
 from agent.heads.monitored_peer import MonitoredPeer
 from agent.model import Kind, Record
 from agent.ports import ABSENT, Change, Clock, Delete, Put, RecordStore
 
 log = structlog.get_logger()
 
-SHARED_ENGINE = "etcd"
-"""The database engine that the heads of a cluster share."""
 _MIN_REPEAT_DELAY, _MAX_REPEAT_DELAY = 5.0, 600.0
 """Seconds before this head repeats a record that another head has deleted. The delay doubles each time.
 
@@ -77,7 +76,7 @@ class SharedFailureDetector:
 
     async def reconcile(self) -> None:
         """Read the records, and write what this head knows better. Raises Unavailable."""
-        if self._store.backend != SHARED_ENGINE:
+        if self._store.backend != ETCD:
             return
         self._update_records(await self._store.list_records(Kind.VERDICT))
         if self._store.staleness is not None:

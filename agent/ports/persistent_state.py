@@ -16,7 +16,3 @@ class PersistentState(Protocol):
     async def write(self, content: Mapping[str, Any]) -> None:
         """Replace the object. It is durable when this returns."""
         ...
-
-    async def clear(self) -> None:
-        """Delete the object."""
-        ...

@@ -29,8 +29,3 @@ class MemoryState(PersistentState):
         if self.problem:
             raise Unavailable(self.problem)
         self.content = dict(content)
-
-    @override
-    async def clear(self) -> None:
-        """Delete the content."""
-        self.content = None

@@ -131,11 +131,9 @@ class EtcdClient:
                 begin = kv.key + b"\0"
             more = page.more
 
-    async def txn(
-        self, compare: Sequence[RequestBody], success: Sequence[RequestBody], failure: Sequence[RequestBody] = ()
-    ) -> TxnResponse:
+    async def txn(self, compare: Sequence[RequestBody], success: Sequence[RequestBody]) -> TxnResponse:
         """Execute a transaction that may be executed twice."""
-        return await self.call("kv/txn", {"compare": compare, "success": success, "failure": failure}, TxnResponse)
+        return await self.call("kv/txn", {"compare": compare, "success": success}, TxnResponse)
 
     async def members(self) -> tuple[ListedMember, ...]:
         """Return all members. A member answers this without a quorum too."""

@@ -5,7 +5,6 @@ from __future__ import annotations
 import errno
 import os
 import subprocess
-import tempfile
 from argparse import ArgumentParser, Namespace
 from collections.abc import Sequence
 from contextlib import suppress
@@ -19,6 +18,8 @@ from agent.ctl.command_journal import CommandJournal
 from agent.ctl.commands.doctor import get_doctor_report
 from agent.ctl.parser import add_command, add_config_option, add_subcommands, set_command
 from agent.ctl.result import CliError, CommandResult, ExitStatus, degraded_if
+from agent.durable_files import write_atomically
+from agent.errors import Unavailable
 
 log = CommandJournal()
 
@@ -68,9 +69,10 @@ def apply(arguments: Namespace) -> CommandResult:
         for path in changed:
             replace_file(path, files[path])
             done.append(f"Wrote {path}")
-    except (OSError, LookupError) as err:
+    except (OSError, LookupError, CliError) as err:
         uid = config.head.uid
-        why = f"{err.filename}: {err.strerror}" if isinstance(err, OSError) else f"{err}. Run: systemd-sysusers"
+        why = f"{err.filename}: {err.strerror}" if isinstance(err, OSError) else str(err)
+        why += ". Run: systemd-sysusers" if isinstance(err, LookupError) else ""
         log.warning("Configuration not applied", audit=1, result="failed", head_uid=uid, reason=why, done=done)
         raise CliError(f"cannot apply the configuration: {why}") from err
     if done:
@@ -116,18 +118,11 @@ def replace_file(path: Path, text: str) -> None:
     path.parent.mkdir(mode=0o755, parents=True, exist_ok=True)
     path = path.resolve()
     status = path.stat() if path.exists() else None
-    with tempfile.NamedTemporaryFile("w", dir=path.parent, prefix=".", delete=False) as file:
-        try:
-            file.write(text)
-            file.flush()
-            if status is not None:
-                os.fchown(file.fileno(), status.st_uid, status.st_gid)
-            os.fchmod(file.fileno(), 0o644 if status is None else status.st_mode & 0o777)
-            os.fsync(file.fileno())
-            os.rename(file.name, path)
-        except BaseException:
-            os.unlink(file.name)
-            raise
+    mode, owner = (status.st_mode & 0o777, (status.st_uid, status.st_gid)) if status else (0o644, None)
+    try:
+        write_atomically(path, text.encode(), mode, owner)
+    except Unavailable as err:
+        raise CliError(err.reason) from err
 
 
 def _reload_units() -> None:
