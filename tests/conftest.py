@@ -1,4 +1,4 @@
-"""What every test gets: nothing that it starts may outlive it."""
+"""Fixtures for all tests. Nothing that a test starts may outlive it."""
 
 from __future__ import annotations
 

@@ -56,7 +56,7 @@ class RequestContext:
     authorize: Callable[[], Caller]
     """Authorize the request again, for responses without an end. Raises Forbidden, Unauthorized, Unavailable."""
     audit_fields: dict[str, Any] = field(default_factory=dict)
-    """What the request changes, for the audit line: `unit`, `head_uid`, `object`, `filename` and similar."""
+    """The targets of the request, for the audit line: `unit`, `head_uid`, `object`, `filename` and similar."""
 
     def path_param(self, name: str) -> str:
         """Return a parameter of the path."""

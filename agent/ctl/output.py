@@ -117,7 +117,10 @@ def confirm(arguments: Namespace, action: str, plan: CommandResult, word: str = 
     if arguments.yes:
         return
     if not sys.stdin.isatty():
-        raise CliError(f"cannot {action}: nobody can confirm it. To confirm it in advance, add --yes", ExitStatus.USAGE)
+        raise CliError(
+            f"cannot {action}: there is no terminal to confirm it. To confirm it in advance, add --yes",
+            ExitStatus.USAGE,
+        )
     print(f"Type {word} to go on: " if word else "Go on? [y/N] ", end="", file=sys.stderr, flush=True)
     answer = sys.stdin.readline().strip()
     if answer != word if word else answer.lower() not in ("y", "yes"):

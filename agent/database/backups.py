@@ -136,7 +136,7 @@ class BackupManager:
             others = [path / other.name for other in await self.list_backups() if other != backup]
             if not force and not await self._any_valid(others) and await self._any_valid([path / name]):
                 raise Conflict(
-                    f"cannot remove {name}: it is the only sound backup. Make another one first: "
+                    f"cannot remove {name}: it is the only valid backup. Make another one first: "
                     "cw-headctl database backup. To remove it anyway, add --force",
                     code="last-backup",
                 )

@@ -93,7 +93,7 @@ def _state_finding(facts: ServiceFacts) -> Finding | None:
 def _down_finding(facts: ServiceFacts, look: str, start: str) -> Finding | None:
     service, action = facts.service, make_service_action("start", facts.service.name)
     if facts.reached_limit:
-        detail = f"it failed ({service.result}), and healing is paused: {facts.no_restart_reason}"
+        detail = f"it failed ({service.result}), and has reached the limit of restarts: {facts.no_restart_reason}"
         return failed("services", service.name, detail, f"run {look}, fix the cause, then {start}", action)
     state = f"{service.active_state}, {service.result}" if service.result != "success" else service.active_state
     if service.should_run:

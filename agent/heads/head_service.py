@@ -32,7 +32,7 @@ EVICTION_TIMEOUT = 20.0
 POLL_INTERVAL = 0.2
 """Seconds between two checks whether the member is removed."""
 SELF = "self"
-"""Stands for this head's uid in a path."""
+"""Means this head's uid in a path."""
 
 
 class HeadService:

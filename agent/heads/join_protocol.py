@@ -47,7 +47,7 @@ class JoinResponse(Struct, frozen=True):
     etcd: str
     heads: dict[str, dict[str, Any]]
     site_etcd: bool = False
-    """Whether the site runs the etcd. Then the configuration of the joining head must name it too."""
+    """True if the site runs the etcd. Then the configuration of the joining head must name it too."""
 
     def endpoints(self) -> dict[str, HeadEndpoint]:
         """Return where the heads answer, by uid."""

@@ -40,7 +40,7 @@ class MembershipCache:
         self.own_head: Head | None = None
         """The record that this head should have. None while it has no certificate."""
         self.is_leaving = False
-        """Whether this head deletes its own record, which is then no error."""
+        """True if this head deletes its own record, which is then no error."""
         self.check_write: Callable[[], Awaitable[None]] | None = None
         """Runs before each change of this head's own record, and raises Unavailable to prevent it."""
         self._written_head: Head | None = None

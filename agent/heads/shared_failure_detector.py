@@ -42,7 +42,7 @@ class DownRecord(Struct, frozen=True):
     """The uid of the author."""
     last_seen: str | None = None
     clean: bool = False
-    """Whether the head announced its stop."""
+    """True if the head announced its stop."""
 
 
 class _CachedRecord(NamedTuple):

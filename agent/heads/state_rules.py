@@ -21,13 +21,13 @@ class ObserverState(NamedTuple):
     """The state of this head as an observer of the others."""
 
     may_judge: bool = True
-    """Whether this head may report other heads as down."""
+    """True if this head may report other heads as down."""
     observing_since: float = NEVER
     """Since when this head has listened without a long pause, and with a quorum. Earlier silence proves nothing."""
     pause_ended: float = NEVER
     """When this head's last short pause ended. A head that was up counts as heard at that time."""
     many_silent: bool = False
-    """Whether half of the other heads or more fell silent together. Then the likely cause is the network."""
+    """True if half of the other heads or more fell silent together. Then the likely cause is the network."""
 
 
 def is_silent(peer: MonitoredPeer, now: float, observer: ObserverState, timeouts: HeartbeatConfig) -> bool:

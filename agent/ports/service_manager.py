@@ -73,7 +73,7 @@ class UnitDetails:
     stop_when_unneeded: bool = False
     """systemd stops it when no active unit needs it (StopWhenUnneeded=)."""
     start_attempted: bool = True
-    """Whether systemd has tried to start it since the boot."""
+    """True if systemd has tried to start it since the boot."""
     active_enter_time: int = 0
     """When it last became active, in microseconds of the monotonic clock; 0 if never."""
     active_exit_time: int = 0

@@ -122,13 +122,13 @@ def _unsupervised_reason(unit: Unit) -> str:
 def _not_failed_reason(unit: Unit) -> str:
     """Condition 2."""
     if unit.stop_requested:
-        return "somebody stopped it"
+        return "an operator stopped it"
     return "" if unit.active_state == "failed" else "it has not failed"
 
 
 def _stopped_units_reason(stopped: Sequence[str]) -> str:
     """Condition 2, for units that are started together with the service."""
-    return f"its start would start {_join_names(stopped)} too, but somebody stopped that" if stopped else ""
+    return f"its start would start {_join_names(stopped)} too, but an operator stopped that" if stopped else ""
 
 
 def _is_restart_prevented(context: RestartContext) -> bool:

@@ -146,7 +146,7 @@ class Restarter:
         return decide_restart(unit, context, self._live.config.services, now)
 
     async def _find_stopped(self, names: Sequence[str]) -> list[str]:
-        """The units that somebody stopped, and not systemd because of other units."""
+        """The units that an operator stopped, and not systemd because of other units."""
         stopped = []
         for name in names:
             if (unit := self._find(name)) is not None and self._saved.was_stopped(unit):

@@ -23,7 +23,7 @@ ALL_SERVICES = "*"
 
 
 class UnitFailure(Struct):
-    """The last failure of a unit. `stopped`: somebody stopped the unit before or after it failed."""
+    """The last failure of a unit. `stopped`: an operator stopped the unit before or after it failed."""
 
     since: int
     stopped: bool
@@ -44,7 +44,7 @@ class SavedState(Struct):
     """The boot time, as in UnitSnapshot. The state of units is valid for this boot only."""
     failures: dict[str, UnitFailure] = field(default_factory=dict)
     stops: dict[str, int] = field(default_factory=dict)
-    """Units that somebody stopped without an error, with their `Unit.since`."""
+    """Units that an operator stopped without an error, with their `Unit.since`."""
     waiting: dict[str, int] = field(default_factory=dict)
     """Units that are down only because a required unit was down, with their `Unit.since`."""
     restarts: dict[str, list[float]] = field(default_factory=dict)
@@ -114,14 +114,14 @@ class PersistentStateFile:
         return replace(unit, stop_requested=known.stopped)
 
     def record_stop(self, unit: Unit) -> None:
-        """Record that somebody stopped a unit."""
+        """Record that an operator stopped a unit."""
         if (known := self.state.failures.get(unit.name)) is not None:
             known.stopped = True
         elif unit.active_state == "inactive" and unit.type != ONE_SHOT and unit.condition_met:
             self.state.stops[unit.name] = unit.since
 
     def was_stopped(self, unit: Unit) -> bool:
-        """Return whether somebody stopped the unit, and not systemd because of a requirement."""
+        """Return whether an operator stopped the unit, and not systemd because of a requirement."""
         return self.state.stops.get(unit.name) == unit.since and unit.name not in self.state.waiting
 
     def forget(self, name: str) -> None:

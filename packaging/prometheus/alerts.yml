@@ -117,7 +117,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.unit }} is enabled and not up on {{ $labels.instance }}"
-          description: "The agent restarts failed services with growing delays. It does not start a service that somebody stopped."
+          description: "The agent restarts failed services with growing delays. It does not start a service that an operator stopped."
           action: "`cw-headctl services` and `journalctl -u {{ $labels.unit }}` show the reason. To start it: `cw-headctl services start {{ $labels.unit }}`. To keep it down: `cw-headctl services disable {{ $labels.unit }}`."
 
       - alert: ClusterWareHealthCheckFailed

@@ -151,7 +151,7 @@ if [ $1 -eq 0 ]; then
     if command -v semodule > /dev/null; then
         semodule -r %{policy} || :
     fi
-    # Without the agent, nobody needs this permission. `config apply` writes it again.
+    # Without the agent, this permission has no use. `config apply` writes it again.
     rm -f /etc/polkit-1/rules.d/60-%{name}.rules
     if %{booted}; then
         sed -n 's/^ListenStream=\(\/.*\)/\1/p' /etc/systemd/system/%{name}.socket.d/50-config.conf 2> /dev/null |

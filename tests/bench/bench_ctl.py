@@ -1,4 +1,4 @@
-"""What cw-headctl costs before it does anything: whole commands against scripts that ask the same with http.client.
+"""The start of cw-headctl: whole commands against scripts that send the same requests with http.client.
 
 The command runs as it is installed: compiled, started by its launcher, on the distribution's Python. Both are run in
 turn; ratios are of medians.

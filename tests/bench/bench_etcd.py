@@ -1,4 +1,4 @@
-"""What etcd costs: a commit beside a bare put, the gaps when members fail, an idle store's CPU."""
+"""The cost of etcd: a commit against a bare put, the gaps when members fail, and the CPU of an idle store."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What the agent costs while it does nothing: start, memory, CPU; on a booted head, against a process without a job.
+"""The start, memory and CPU of an idle agent on a booted head, against a process that does nothing.
 
 The baseline imports the same libraries, listens on a Unix socket and waits. Both are started in turn and told apart
 by nothing but what they do. Ratios are of medians over interleaved rounds.

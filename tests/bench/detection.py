@@ -1,4 +1,4 @@
-"""What the detector costs: microseconds per beat and per tick, and its share of a core for a cluster at rest.
+"""The cost of the failure detector: microseconds per heartbeat and per tick, and CPU for a cluster at rest.
 
 The baseline is the least that a head can do with a beat: to decode its frame.
 """

@@ -69,7 +69,7 @@ def baseline(root: Path) -> float:
 
 
 def finder(database: SqliteStore, store: LocalFileStore) -> UnusedFileFinder:
-    """What GET /head/files/unused asks in the running agent."""
+    """Build the finder that GET /head/files/unused uses."""
     live, clock = LiveConfig(Config(files=FilesConfig(min_age=0.0))), SystemClock()
     references = References([RecordObjects(database, live, clock)], lambda: None, store.symlink_targets)
     return UnusedFileFinder(store, references, live, clock)

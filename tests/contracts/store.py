@@ -1,4 +1,4 @@
-"""What every `RecordStore` does. Subclass it with a `store` fixture (and `path` for backups)."""
+"""The contract of `RecordStore`. Subclass it with a `store` fixture (and `path` for backups)."""
 
 from __future__ import annotations
 

@@ -85,7 +85,7 @@ def own_record(head: Head) -> dict[str, object]:
 
 @contextmanager
 def copied_state(head: Head) -> Iterator[bytes]:
-    """What the state directory of a stopped head holds; it starts again afterwards."""
+    """Stop a head, yield a copy of its state directory, and start it again."""
     head.systemctl("stop", UNIT, ETCD)
     try:
         command = ["tar", "-C", str(head.path(STATE)), "-cf", "-", "."]

@@ -1,4 +1,4 @@
-"""What operators see when a service runs and does not answer: one booted head with health checks."""
+"""Services that run but do not answer, on a booted head with health checks."""
 
 from __future__ import annotations
 

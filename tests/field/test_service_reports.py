@@ -56,7 +56,7 @@ def test_a_restart_started_another_service_that_had_been_stopped(units: UnitFile
 
     units.head.systemctl("kill", "--signal=KILL", "clusterware-b")
 
-    units.wait_finding("clusterware-b", "clusterware-a", "somebody stopped")
+    units.wait_finding("clusterware-b", "clusterware-a", "an operator stopped")
     assert units.state("clusterware-a") == "inactive"
     units.head.systemctl("start", "clusterware-a")
     wait_for(lambda: units.state("clusterware-b") == "active", "the failed service to be restarted then", 60)

@@ -1,4 +1,4 @@
-"""What operators were told of their services, and what was true."""
+"""The result of an action says what is true afterwards."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What operators saw of the restart policy: which services the agent restarts, and which it leaves alone."""
+"""The restart policy: the agent restarts some services, and leaves others alone."""
 
 from __future__ import annotations
 
@@ -61,7 +61,7 @@ def test_an_upgrade_started_what_the_operator_had_stopped(units: UnitFiles) -> N
 
     units.restart_agent()
 
-    units.wait_finding("clusterware-x", "somebody stopped")
+    units.wait_finding("clusterware-x", "an operator stopped")
     assert units.state("clusterware-x") == "failed"
 
 
@@ -75,7 +75,7 @@ def test_a_package_script_ended_the_restarts_of_a_failed_service(units: UnitFile
 
 @pytest.mark.parametrize("restart", ["", "Restart=on-failure\nRestartSec=100ms\n"])
 def test_after_a_boot_the_database_ran_and_what_needs_it_did_not(heads: Heads, units: UnitFiles, restart: str) -> None:
-    """Whether systemd or the agent restarts the database: systemd forgets the services that require it."""
+    """systemd forgets the services that require the database, also if it restarts the database itself."""
     service = f"Type=notify\nNotifyAccess=all\nExecStart=/bin/sh -c '{ONCE.format('db')}'\n{restart}"
     units.add("clusterware-db", service)
     units.add("clusterware-api", unit="Requires=clusterware-db.service\nAfter=clusterware-db.service")
@@ -132,7 +132,7 @@ def test_a_restart_of_the_agent_lost_the_second_half_of_stop_and_start(units: Un
 
 @pytest.mark.parametrize("how", ["BindsTo=clusterware-web.service", "StopWhenUnneeded=yes"])
 def test_a_service_stayed_down_because_systemd_had_stopped_its_helper(units: UnitFiles, how: str) -> None:
-    """Only what somebody stopped must not be started along with a failed service."""
+    """Only what an operator stopped must not be started along with a failed service."""
     units.add("clusterware-helper", unit=how, install="")
     units.run("clusterware-web", unit="Wants=clusterware-helper.service")
     units.wait("clusterware-helper", "active")

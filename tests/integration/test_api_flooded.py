@@ -85,7 +85,7 @@ def many_more(agent: Agent, sockets: list[socket.socket], source: str) -> None:
 
 
 def is_over(sock: socket.socket) -> bool:
-    """Whether the agent has closed a connection."""
+    """Return whether the agent has closed a connection."""
     poll = select.poll()
     poll.register(sock, select.POLLRDHUP)
     return bool(poll.poll(5000))
@@ -97,7 +97,7 @@ def open_connections(agent: Agent) -> int:
 
 
 async def answers(agent: Agent) -> bool:
-    """Whether operators, and strangers who only now come, are answered."""
+    """Return whether operators and new unauthenticated clients get answers."""
     local = await exchange(agent.socket, request("GET", "/healthz"))
     with socket.create_connection(("127.0.0.1", agent.port), 20) as plain, shaken(plain) as tls:
         tls.sendall(request("GET", "/healthz"))

@@ -190,7 +190,7 @@ async def test_the_last_valid_backup_is_removed_only_by_force(services: Database
     first, second, rotten = [await services.backups.create() for _ in range(3)]
     (services.directory / rotten.name).write_bytes(b"rotten")
     assert await services.backups.remove(first.name) == first
-    with pytest.raises(Conflict, match="only sound backup") as refused:
+    with pytest.raises(Conflict, match="only valid backup") as refused:
         await services.backups.remove(second.name)
     assert refused.value.code == "last-backup"
     await services.backups.remove(rotten.name)

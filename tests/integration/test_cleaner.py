@@ -258,7 +258,7 @@ def test_the_next_clean_completes_an_interrupted_one(world: dict[str, Any], step
 
 
 async def _cleaned(directory: Path, world: dict[str, Any], where: str | None, steps: int) -> Any:
-    """What is left after a clean, or after one that was cut off and a second one."""
+    """The state after a clean, or after an interrupted clean and a second one."""
     services = DatabaseServices(directory)
     services.keep(world["kept"])
     for number, days in enumerate(world["ages"]):

@@ -90,7 +90,7 @@ class FileLives(RuleBasedStateMachine):
 
     @rule()
     def look(self) -> None:
-        """What is listed is in its place, and not referred to."""
+        """Every listed file is in its place, and no object refers to it."""
         unused = self._run(self.setup.unused())
         assert set(unused or ()) <= present(self.root) - self.spelled.keys()
 
@@ -161,7 +161,7 @@ class FileLives(RuleBasedStateMachine):
         self.references.filenames.add(self.spelled[name])
 
     def _recover(self) -> None:
-        """What the agent's next look at the trash does, also after it was started again."""
+        """Maintain the trash as the agent does, also after a restart."""
         self.store.steps = None
         self.references.meanwhile = []
         self.runner.run(self.setup.service.trash.maintain())

@@ -128,7 +128,7 @@ async def test_interrupted_restore_changes_nothing_and_can_be_repeated(
 
 
 EXCHANGE = 5
-"""Which of its transactions puts new records in force; the one after it removes the former ones."""
+"""The number of the transaction that activates the new records. The next one removes the former records."""
 
 
 @pytest.mark.parametrize("filling", range(1, EXCHANGE + 2))

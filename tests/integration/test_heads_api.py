@@ -36,7 +36,7 @@ ROWS = [
 
 @pytest.fixture
 def engine() -> SimpleNamespace:
-    """What the records are kept in."""
+    """The record store."""
     return SimpleNamespace(backend="sqlite", staleness=None)
 
 

@@ -50,7 +50,7 @@ async def visited(tmp_path: Path) -> AsyncIterator[tuple[ConnectedHead, Connecte
 
 
 def up(one: ConnectedHead, other: ConnectedHead) -> Callable[[], bool]:
-    """Whether a head says of another that it is up."""
+    """Return whether a head says of another that it is up."""
     return lambda: one.state_of(other) == "up"
 
 
@@ -68,7 +68,7 @@ def beats_of(here: ConnectedHead, other: ConnectedHead) -> int:
 
 
 async def remove(here: ConnectedHead, gone: ConnectedHead) -> None:
-    """What DELETE /head/<uid> does."""
+    """Remove the record of a head."""
     await here.store.commit(Delete(Kind.HEAD, gone.uid))
     await here.membership_cache.load()
 
@@ -289,6 +289,6 @@ async def test_an_unknown_head_warns_once_until_it_is_known(
 
 
 def warnings(lines: list[MutableMapping[str, Any]]) -> list[str]:
-    """What was warned of, but that the machine is busy."""
+    """Return the warnings, except those that a busy machine causes."""
     output = [line["event"] for line in lines if line["log_level"] in ("warning", "error", "critical")]
     return [event for event in output if event != "Periodic work overran its interval"]

@@ -21,7 +21,7 @@ ROOT = Path(__file__).parents[2]
 def logged(
     code: str, *, style: str = "console", level: str = "info", journal: str = "/run/systemd/journal/socket"
 ) -> str:
-    """What a process that sets up logging and runs `code` writes to standard error."""
+    """Return the standard error of a process that sets up logging and runs `code`."""
     script = (
         "import structlog, logging, warnings\nfrom agent.log import Logging, REQUEST_ID\n"
         f"logging_ = Logging({level!r}, {style!r}, {journal!r})\nlog = structlog.get_logger()\n"

@@ -28,7 +28,7 @@ def pages(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 
 def shown(page: Path) -> str:
-    """What man(1) shows, without its line breaks."""
+    """Return the output of man(1) without line breaks."""
     done = subprocess.run(
         ["man", "--no-hyphenation", "-l", str(page)], env=ENVIRONMENT, check=True, capture_output=True, text=True
     )

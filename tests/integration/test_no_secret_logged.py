@@ -37,7 +37,7 @@ def private_key() -> str:
 
 
 def marks(text: str) -> list[str]:
-    """What would betray a secret, even a part of it that was cut off or written on one line."""
+    """Return the parts of a secret that must not appear, even truncated or on one line."""
     lines = [line for line in text.splitlines() if line and not line.startswith("-----")]
     return [line[at : at + 12] for line in lines for at in range(0, max(1, len(line) - 11), 12)]
 

@@ -89,10 +89,10 @@ async def test_a_stop_after_a_failure_is_saved(machine: Machine) -> None:
         machine.systemd.kill(ONE)
         await failed(first)
         await machine.systemd.ended(machine.systemd.stop(ONE))
-        await machine.decides(first, DecisionType.NO_RESTART, "somebody stopped")
+        await machine.decides(first, DecisionType.NO_RESTART, "an operator stopped")
         await wait_for(machine.path.exists)
     async with machine.agent() as second:
-        await machine.decides(second, DecisionType.NO_RESTART, "somebody stopped")
+        await machine.decides(second, DecisionType.NO_RESTART, "an operator stopped")
 
 
 async def test_restarts_of_the_last_hour_are_saved(machine: Machine) -> None:

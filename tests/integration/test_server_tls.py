@@ -39,7 +39,7 @@ def among(here: Head, **changes: object) -> None:
 
 
 def know(here: Head, uid: str, ca: Holder, *, key_sha256: str | None = None) -> None:
-    """What POST /heads or PATCH does: a record with this CA."""
+    """Write a record with this CA."""
     among(here, heads={**here.roster().heads, uid: head(ca.pem, key_sha256=key_sha256)})
 
 
@@ -200,7 +200,7 @@ async def test_old_versions_of_tls_are_refused(here: Head) -> None:
 
 @dataclass
 class Exchange:
-    """What came of one request on one connection."""
+    """The result of one request on one connection."""
 
     status: int
     shown: str

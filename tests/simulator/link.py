@@ -111,7 +111,7 @@ class Link:
             self._retry_after(self._network.retransmission)
 
     def _is_given_up(self) -> bool:
-        """Whether acknowledgements have been missing for longer than TCP_USER_TIMEOUT."""
+        """Return whether acknowledgements have been missing for longer than TCP_USER_TIMEOUT."""
         if not self._return_cuts or self._network.datagrams:
             self._unacknowledged = None
         elif self._unacknowledged is None:
@@ -175,7 +175,7 @@ class Link:
         self.sender.greet(self)
 
     def _is_answered(self) -> bool:
-        """Whether a packet and its answer arrive."""
+        """Return whether a packet and its answer arrive."""
         chance, loss = self._world.random.random, self._network.loss
         way = not self._cuts and not self._return_cuts and self.receiver.powered
         return way and chance() >= loss and chance() >= loss

@@ -40,7 +40,7 @@ class Machine:
         self.verdicts: SharedFailureDetector | None = None
         """None without a shared database."""
         self.can_write = True
-        """Whether the database has a quorum for this head."""
+        """Return whether the database has a quorum for this head."""
         self.clock = SimulatedClock(world, world.random.uniform(0, 1e6))
         self.on_state_change: Callable[[Machine, MonitoredPeer], None] = lambda _machine, _peer: None
         self._live = live
@@ -52,7 +52,7 @@ class Machine:
 
     @property
     def listens(self) -> bool:
-        """Whether its agent has a socket. An agent that hangs has one too."""
+        """Return whether its agent has a socket. An agent that hangs has one too."""
         return self.detector is not None
 
     def start(self) -> None:

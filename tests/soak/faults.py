@@ -1,4 +1,4 @@
-"""What can be done to live heads: chosen from a seed, done for a while, undone."""
+"""Faults of live heads. A seed selects them, and each one is undone after a while."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ class Fault:
     victim: Head
     seconds: float
     deadly: bool
-    """Whether the others may find the victim down. Nobody may ever find down any other head."""
+    """True if the others may report the victim as down. No other head may ever be reported."""
     begin: Callable[[], object]
 
     @property

@@ -158,7 +158,7 @@ class ClusterHead:
         await self.restarted(starts)
 
     async def invitation(self) -> JoinParameters:
-        """What an operator brings to one head that is to join this one's cluster."""
+        """Return the parameters with which one head can join this head's cluster."""
         membership_cache, clock = self.cluster.membership_cache, SystemClock()
         maker = JwtMaker(self.key, lambda: membership_cache.members, clock)
         issued = await maker.make("alice", ["HeadsJoin"], timedelta(hours=1))

@@ -17,7 +17,7 @@ ONE, TWO, THREE = ("1" * 32, "2" * 32, "3" * 32)
 
 
 class Done(NamedTuple):
-    """What a command printed, and its exit status."""
+    """The output and the exit status of a command."""
 
     returncode: int
     stdout: str

@@ -72,7 +72,7 @@ class FailLater(SetReferences):
 
 @dataclass
 class FilesSetup:
-    """A file service over a store. `references` stands for all objects."""
+    """A file service over a store. `references` means all objects."""
 
     store: FileStore
     references: SetReferences = field(default_factory=SetReferences)

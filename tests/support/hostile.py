@@ -223,7 +223,7 @@ def request(method: str, target: str, headers: Sequence[tuple[str, str]] = (), b
 
 
 def faults(sent: bytes, reply: Reply, secrets: Sequence[str]) -> Iterator[str]:
-    """What is wrong with an answer: 500, not JSON, not in the envelope, or telling what is nobody's business."""
+    """Check a response for status 500, invalid JSON, a missing envelope, and internal details."""
     what = f"{sent[:150]!r} -> {reply.status} {reply.body[:200]!r}"
     if reply.status == 500:
         yield f"500: {what}"

@@ -212,5 +212,5 @@ def _facts(name: str, file: _File) -> FileStat:
 
 
 def _is_scanned(filename: str) -> bool:
-    """Whether no part is hidden, or the first hidden part is of a dead transfer."""
+    """Return whether no part is hidden, or the first hidden part is of a dead transfer."""
     return all(map(is_temporary, [part for part in filename.split("/") if part.startswith(".")][:1]))

@@ -1,4 +1,4 @@
-"""What the reference promises, tried from another machine over TLS: by certificate, by address, by token, by nobody."""
+"""The specification, tested from another machine: with a certificate, an address, a token, and anonymously."""
 
 from __future__ import annotations
 
@@ -52,7 +52,7 @@ class Network:
         assert self.head.api("DELETE", f"/head/{PEER}").status == 200
 
     def curl(self, *options: str) -> str:
-        """What curl prints when it fails."""
+        """The output of a failed curl."""
         url = f"https://{self.head.address}:52390/head/services"
         return self.near.run("curl", "-skS", "--max-time", "20", *options, url, check=False).stderr
 

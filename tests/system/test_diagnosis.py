@@ -1,4 +1,4 @@
-"""What cw-headctl status and doctor say of a head on which things are wrong, one after another."""
+"""cw-headctl status and doctor on a head with one fault after another."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ def ill(heads: Heads) -> Iterator[Head]:
 
 
 def found(head: Head, *, answers: bool = True) -> dict[str, dict[str, Any]]:
-    """What the doctor finds that is not well, by check; the worst of each; what keeps a clock right varies."""
+    """Return the worst problem of each check. Time synchronization differs between machines."""
     done = head.run("cw-headctl", "--json", "doctor", check=False)
     assert done.returncode in ((0, 3) if answers else (4,)), done.stdout + done.stderr
     findings = json.loads(done.stdout)["findings"]

@@ -1,4 +1,4 @@
-"""What only this machine's administrator can see of the agent: its unit, its socket, its journal, on a booted head."""
+"""The doctor's local checks on a booted head: the unit, the socket, and the journal."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ def own(heads: Heads) -> Iterator[Head]:
 
 
 def amiss(head: Head, status: int = DEGRADED) -> dict[str, dict[str, str]]:
-    """What the doctor finds that is not well, by check, the worst of each."""
+    """Return the worst problem of each check."""
     done = head.run("cw-headctl", "doctor", "--json", check=False)
     findings = json.loads(done.stdout)["findings"]
     assert done.returncode == status, findings

@@ -1,4 +1,4 @@
-"""What breaks under the agent while it runs: itself killed in the middle, full disks, the bus and the journal away."""
+"""Failures while the agent runs: kill -9, full disks, and a stopped bus or journal."""
 
 from __future__ import annotations
 

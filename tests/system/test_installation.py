@@ -1,4 +1,4 @@
-"""What is installed, and that it starts as a new administrator would have it."""
+"""The installed files, and the first start by a new administrator."""
 
 from __future__ import annotations
 

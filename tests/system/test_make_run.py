@@ -89,14 +89,14 @@ def test_each_printed_command_works_in_a_cluster_of_throw_away_heads() -> None:
 
 
 def _traces(machine: Head) -> dict[str, str]:
-    """What an agent would leave, as it is: users, files, stores."""
+    """Return the users, files and stores that an agent could leave behind."""
     found = {path: machine.path(path).read_text() for path in ("/etc/passwd", "/etc/group")}
     places = [*TRACES, *(str(p) for p in machine.path("/srv").iterdir())]
     return found | {path: machine.run("find", path, check=False).stdout for path in places}
 
 
 def _printed_commands(run: subprocess.Popen[str]) -> list[str]:
-    """What `make run` prints to try, as soon as it has printed all."""
+    """Wait until `make run` has printed its commands, and return them."""
     assert run.stdout is not None
     said = []
     for line in run.stdout:

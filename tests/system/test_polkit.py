@@ -1,4 +1,4 @@
-"""What the agent's user may do to systemd: its services by name and verb, and nothing that leads to root."""
+"""The agent's user may control its services, and can do nothing that leads to root."""
 
 from __future__ import annotations
 

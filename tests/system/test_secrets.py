@@ -22,7 +22,7 @@ PASSWORD = "marked-password-4711"
 
 @dataclass
 class Seen:
-    """What the processes of a head have shown of themselves."""
+    """Everything that the processes of a head have exposed."""
 
     texts: set[bytes] = field(default_factory=set)
     _ended: threading.Event = field(default_factory=threading.Event)
@@ -72,7 +72,7 @@ def _key_line(path: Path) -> bytes:
 
 
 def _content(path: Path) -> bytes:
-    """What is in a file; of one that has gone, nothing."""
+    """Return the content of a file, or nothing if it was removed."""
     try:
         return path.read_bytes()
     except OSError:

@@ -108,7 +108,7 @@ def dated(moment: datetime) -> Backup:
 
 
 def day_by_day(moments: Iterable[datetime], present: Sequence[Backup] = ()) -> list[Backup]:
-    """What is left if a backup is made at each of these moments."""
+    """Return the backups that remain if one is made at each of these moments."""
     backups = list(present)
     for moment in moments:
         backups.append(made := dated(moment))

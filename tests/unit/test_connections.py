@@ -1,4 +1,4 @@
-"""Which connections can close others."""
+"""The connections that can close others."""
 
 from __future__ import annotations
 

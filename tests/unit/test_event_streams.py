@@ -12,7 +12,7 @@ from agent.errors import Unavailable
 
 
 async def sent(*parts: bytes) -> AsyncIterator[bytes]:
-    """What the other head sends."""
+    """The stream of the other head."""
     for part in parts:
         yield part
 

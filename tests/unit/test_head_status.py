@@ -1,4 +1,4 @@
-"""Whether a head may act on the states of others."""
+"""The conditions under which a head may act on the states of others."""
 
 from __future__ import annotations
 

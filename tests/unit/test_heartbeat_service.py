@@ -36,7 +36,7 @@ class CountingPeers(MemoryPeers):
         super().__init__()
         self.connections: dict[str, MemoryConnection] = {}
         self.stray = False
-        """Whether a connection ends with CancelledError."""
+        """True if a connection ends with CancelledError."""
         self.links = 0
 
     @override
@@ -165,7 +165,7 @@ async def test_a_removed_head_sends_no_heartbeats(room: Room) -> None:
 
 
 def output(lines: list[MutableMapping[str, Any]]) -> list[tuple[str, str]]:
-    """What stands in the journal at its usual level, but that work overran: the machine is busy then."""
+    """Return the journal at its usual level, without the overruns that a busy machine causes."""
     lines = [line for line in lines if line["event"] != "Periodic work overran its interval"]
     return [(line["event"], line["head_uid"]) for line in lines if line["log_level"] != "debug"]
 

@@ -78,7 +78,7 @@ def test_a_body_is_described_with_its_fields() -> None:
         raise NotImplementedError
 
     class Shape(msgspec.Struct, forbid_unknown_fields=True):
-        """What goes in."""
+        """A request body."""
 
         services: list[str]
 

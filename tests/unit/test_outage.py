@@ -1,4 +1,4 @@
-"""Which failures of a repeated attempt are logged."""
+"""The logging of repeated failures."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What another head says in a failure, and what of it is taken."""
+"""The error responses of other heads."""
 
 from __future__ import annotations
 

@@ -20,7 +20,7 @@ OWN = ("192.0.2.1", "2001:db8::1")
 
 
 def from_address(who: ClusterMembers, address: str, *, here: str = "192.0.2.1") -> AuthenticatedPeer:
-    """What the rules say of a peer without a certificate at this address."""
+    """Authenticate a peer without a certificate at this address."""
     return authenticate_head(who, ("certificate", "address"), TlsPeer(address, here), OWN, NOW)
 
 

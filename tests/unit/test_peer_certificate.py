@@ -24,7 +24,7 @@ def recognise(
     now: datetime = NOW,
     modes: tuple[str, ...] = ("certificate", "address"),
 ) -> AuthenticatedPeer:
-    """What the rules say of a TCP peer from elsewhere that shows this certificate."""
+    """Authenticate a remote peer with this certificate."""
     read = PeerCertificate.from_der(shown.der) if shown else None
     return authenticate_head(who, modes, TlsPeer("192.0.2.9", "192.0.2.1", read), (), now)
 

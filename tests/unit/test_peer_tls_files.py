@@ -32,7 +32,7 @@ class OneHead:
         return self.files.sign(other.uid, other.ca_pem)
 
     def accepts(self, other: OneHead) -> bool:
-        """Whether what the other one shows leads to this head's CA."""
+        """Return whether the certificates of the other head lead to this head's CA."""
         shown = str(other.state / PEER_CERTIFICATE_FILE)
         command = [
             "openssl",

@@ -35,7 +35,7 @@ def decided(
         (replace(FAILED, load_state="not-found"), {}, "not-found"),
         (replace(FAILED, type="oneshot"), {}, "one-shot"),
         (replace(FAILED, active_state="inactive"), {}, "has not failed"),
-        (replace(FAILED, stop_requested=True), {}, "somebody stopped"),
+        (replace(FAILED, stop_requested=True), {}, "an operator stopped"),
         (FAILED, {"stopped_units": ["clusterware-y.service"]}, "would start clusterware-y too"),
         (FAILED, {"details": PREVENTED}, "RestartPreventExitStatus= names exit status 9"),
         (FAILED, {"details": UnitDetails(conflicts=("clusterware-y.service",))}, "would stop clusterware-y"),

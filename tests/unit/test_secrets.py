@@ -1,4 +1,4 @@
-"""What is secret does not show itself where its holder is printed."""
+"""The repr of an object does not show its secrets."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Whether RHEL's SELinux policy lets the programs that the units start out of systemd's own domain.
+"""RHEL's SELinux policy runs the programs of the units outside systemd's own domain.
 
 A service gets the unconfined domain of services only through a program of the type bin_t. Which type a program has
 follows from its path. The rules are those of fedora-selinux/selinux-policy, in the files named below.

@@ -42,7 +42,7 @@ class MoveRights:
     problem: str | None
     """Why it cannot move any file."""
     only_own_files: bool
-    """Whether it can move only files of its own user, because the directory has the sticky bit."""
+    """True if it can move only files of its own user, because the directory has the sticky bit."""
 
     @classmethod
     def for_directory(cls, directory: int, path: str, group: int) -> MoveRights:

@@ -60,7 +60,7 @@ class InodeAttributes(NamedTuple):
     project: int = 0
     """The quota project."""
     inherits_project: bool = False
-    """Whether a directory accepts only files of its own project."""
+    """True if a directory accepts only files of its own project."""
 
 
 def read_attributes(fd: int) -> InodeAttributes:

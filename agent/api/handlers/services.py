@@ -56,7 +56,7 @@ class ServiceDetails(msgspec.Struct, frozen=True):
     missing: tuple[str, ...]
     """Required units that failed or are not up yet."""
     attempted: bool
-    """Whether systemd has tried to start it since the boot."""
+    """True if systemd has tried to start it since the boot."""
     conditions: tuple[str, ...]
     """Conditions that failed at its last start."""
     stale: bool

@@ -37,7 +37,7 @@ class MetricsSnapshot:
     cluster_view: ClusterView | None
     identity: HeadIdentity | None
     ready: Mapping[str, bool]
-    """Whether each dependency is usable."""
+    """True for each usable dependency."""
     database_size: int | None
     """Bytes on disk."""
     backups: Sequence[Backup] | None

@@ -126,7 +126,7 @@ def replace_file(path: Path, text: str) -> None:
 
 
 def _reload_units() -> None:
-    """Have systemd load the drop-ins. Raises CliError."""
+    """Load the drop-ins into systemd. Raises CliError."""
     if not SYSTEMD_RUNTIME_DIRECTORY.is_dir():
         return
     command = ["systemctl", "--no-ask-password", "daemon-reload"]

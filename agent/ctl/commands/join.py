@@ -30,7 +30,7 @@ def add_arguments(parser: ArgumentParser) -> None:
 
 
 def join(arguments: Namespace) -> CommandResult:
-    """Have this head join a cluster, or end a join that has no answer."""
+    """Join a cluster, or end a join that has no answer."""
     agent = arguments.agent
     if arguments.abort:
         ended = request(agent, "DELETE", "/head/join", doing="end the join").data

@@ -82,7 +82,7 @@ def _form_cluster(arguments: Namespace, run: str) -> None:
     """Move the records of a single head to etcd. Without a terminal, do not ask."""
     doing = "form a cluster"
     lines = [
-        "This head is alone, and keeps its records in SQLite. In a cluster they are in etcd, which the agent runs.",
+        "This head is alone, and keeps its records in SQLite. In a cluster they are in etcd.",
         "A backup is written first. The agent restarts. Services are not affected.",
     ]
     if sys.stdin.isatty():

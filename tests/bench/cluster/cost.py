@@ -1,4 +1,4 @@
-"""What being one of many costs a head: the agent's CPU and memory, one alone and one of fifteen, at rest."""
+"""The CPU and memory of an agent at rest: alone, and as one of fifteen."""
 
 from __future__ import annotations
 

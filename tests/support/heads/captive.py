@@ -1,4 +1,4 @@
-"""What somebody could do who runs code of their own inside the agent; run in its sandbox, prints what worked.
+"""Runs in the agent's sandbox, tries the actions of an attacker, and prints those that worked.
 
 Needs nothing but the standard library. Each attempt is a function; that it raises OSError is the good end.
 """

@@ -17,7 +17,7 @@ def scrape(head: Head) -> Scraped:
 
 
 def is_complete(head: Head) -> bool:
-    """Whether all connections are open, and all members of etcd answer."""
+    """Return whether all connections are open, and all members of etcd answer."""
     metrics = scrape(head)
     return metrics.total("clusterware_head_heartbeat_links") == 4 and metrics.total(f"{MEMBER}healthy") == 3
 

@@ -59,4 +59,4 @@ WantedBy=multi-user.target
 """Unit files by name."""
 
 STARTED = ("clusterware-dhcpd", "clusterware-tftpd", "clusterware-dns", "clusterware-worker@1", "httpd")
-"""What is enabled and runs; the others are installed only."""
+"""These services are enabled and run. The others are only installed."""

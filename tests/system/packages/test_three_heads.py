@@ -44,7 +44,7 @@ def tail(head: Head) -> str:
 
 
 def steps(head: Head, status: int) -> dict[str, str]:
-    """What the doctor names to be done, by the check that asks for it, once it ends so; each command is one."""
+    """Wait for the doctor's exit status. Return its commands by check."""
 
     def examined() -> str:
         done = head.run("cw-headctl", "doctor", "--json", check=False)
@@ -58,12 +58,12 @@ def steps(head: Head, status: int) -> dict[str, str]:
 
 
 def tells(head: Head, what: str) -> Callable[[], bool]:
-    """Whether the status of a head says so."""
+    """Return whether the status of a head has this text."""
     return lambda: what in head.run("cw-headctl", "status", check=False).stdout
 
 
 def screen(head: Head) -> list[str]:
-    """What `cw-headctl status` shows on a terminal of 80 columns."""
+    """Return the output of `cw-headctl status` on a terminal of 80 columns."""
     done: Done = head.run(
         "script", "-qec", "stty cols 80 rows 24; NO_COLOR=1 cw-headctl status", "/dev/null", check=False
     )
@@ -100,7 +100,7 @@ def join(founder: Head, head: Head, more: str = "") -> None:
 
 
 def all_up(head: Head, count: int) -> Callable[[], bool]:
-    """Whether a head finds so many heads, all up."""
+    """Return whether a head finds so many heads, all up."""
     return lambda: [one["state"] for one in head.api("GET", "/heads").data.values()] == ["up"] * count
 
 
