@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import re
 from asyncio.subprocess import PIPE, STDOUT
 from collections.abc import AsyncIterator
 from pathlib import Path
@@ -102,6 +103,7 @@ async def test_thousands_of_requests_find_nothing(document: Path, daemon: Daemon
         "--max-examples=10",
         "--seed=1",
     )
-    await ran(
+    summary = await ran(
         TOOLS / "st", "run", document, "--url", url, "-H", f"Authorization: Bearer {token}", *options, cwd=tmp_path
     )
+    assert int(re.findall(r"(\d+) generated", summary)[-1]) >= 1500, summary

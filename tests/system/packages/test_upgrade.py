@@ -121,7 +121,7 @@ def test_the_backup_before_a_migration_allows_to_go_back(
 
 
 def test_an_upgrade_never_breaks_the_package(boot: Callable[[], Head], current: Path, following: Path) -> None:
-    """The configuration is not valid, then the agent cannot start, then it is disabled."""
+    """The configuration is not valid, then not readable, then the agent cannot start, then it is disabled."""
     head = boot()
     platform(head)
     dpkg(head, current)
@@ -133,6 +133,9 @@ def test_an_upgrade_never_breaks_the_package(boot: Callable[[], Head], current: 
     assert (state(head), answering(head)) == (("ii", NEXT), __version__)
     reason, todo = (line for line in output.splitlines() if line.startswith(NAME))
     assert "[files] rot: is not a key" in reason
+    head.write(CONFIG, valid, 0o600)
+    assert "the old agent keeps running" in dpkg(head, following, "--force-confold").stderr
+    assert answering(head) == __version__
     head.write(CONFIG, valid)
     head.run("sh", "-c", todo.partition("Fix this, then run: ")[2])
     assert answering(head) == NEXT
