@@ -9,7 +9,7 @@ from uuid import uuid4
 import pytest
 
 from tests.support.heads import Head, Heads
-from tests.support.heads.cluster import ETCD, PORT, STATE, Cluster, everywhere
+from tests.support.heads.cluster import ETCD, PORT, STATE, Cluster, everywhere, stop_with_etcd
 from tests.support.heads.head import UNIT, wait_for
 
 pytestmark = pytest.mark.timeout(600)
@@ -128,7 +128,7 @@ class TestThreeHeads:
         """etcd-io/etcd#4012. A new member replaces it, and the damaged data do not stay on the disk."""
         head = cluster.heads[2]
         before = member_directories(head)
-        head.systemctl("stop", UNIT, ETCD)
+        stop_with_etcd(head)
         damage = f"dd if=/dev/urandom of=$(ls {STATE}/etcd.data/member/wal/*.wal) bs=512 seek=1 count=1 conv=notrunc"
         head.run("sh", "-c", damage)
         head.systemctl("start", UNIT)
@@ -140,7 +140,7 @@ class TestThreeHeads:
         """etcd-io/etcd#3068, #4220. The others continue, and the member returns when there is space again."""
         head = cluster.etcd_leader()
         other = cluster.others(head)[0]
-        head.systemctl("stop", UNIT, ETCD)
+        stop_with_etcd(head)
         head.run("sh", "-c", f"rm {STATE}/etcd.data/member/wal/*.tmp; cat /dev/zero > {STATE}/filler", check=False)
         head.systemctl("start", UNIT)
         for number in range(20):

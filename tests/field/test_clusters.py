@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from tests.support.heads import Head, Heads
-from tests.support.heads.cluster import ETCD, PORT, Cluster, ask_etcd, everywhere, failing, says_removed
+from tests.support.heads.cluster import ETCD, PORT, Cluster, ask_etcd, everywhere, failing, says_removed, stop_with_etcd
 from tests.support.heads.head import UNIT, wait_for
 
 pytestmark = pytest.mark.timeout(600)
@@ -86,7 +86,7 @@ def own_record(head: Head) -> dict[str, object]:
 @contextmanager
 def copied_state(head: Head) -> Iterator[bytes]:
     """Stop a head, yield a copy of its state directory, and start it again."""
-    head.systemctl("stop", UNIT, ETCD)
+    stop_with_etcd(head)
     try:
         command = ["tar", "-C", str(head.path(STATE)), "-cf", "-", "."]
         yield subprocess.run(command, stdout=subprocess.PIPE, check=True).stdout
@@ -97,6 +97,10 @@ def copied_state(head: Head) -> Iterator[bytes]:
 def replace_state(head: Head, state: bytes) -> None:
     head.run("sh", "-c", f"rm -rf {STATE}/*")
     subprocess.run(["tar", "-C", str(head.path(STATE)), "-xpf", "-"], input=state, check=True)
+
+
+def has_caught_up(head: Head, revision: int) -> bool:
+    return int(ask_etcd(head, "maintenance/status").get("header", {}).get("revision", 0)) >= revision
 
 
 def test_same_nat_address_and_a_proxy(cluster: Cluster) -> None:
@@ -153,10 +157,12 @@ def test_snapshot_of_a_member_is_restored(cluster: Cluster) -> None:
     cluster.settled()
     for name in range(50):
         assert other.api("POST", "/images", {"name": f"after-{name}"}).status == 201
-    head.systemctl("stop", UNIT, ETCD)
+    revision = int(ask_etcd(other, "maintenance/status")["header"]["revision"])
+    stop_with_etcd(head)
     replace_state(head, state)
     head.systemctl("start", UNIT)
-    cluster.settled(seconds=150)
+    wait_for(lambda: has_caught_up(head, revision), "its member to have all records", 180, pause=1)
+    cluster.settled(seconds=60)
     assert len(head.api("GET", "/images").data) == len(other.api("GET", "/images").data)
 
 
@@ -171,7 +177,7 @@ def test_head_was_off_for_400_days(cluster: Cluster) -> None:
 
 def test_head_is_installed_again_with_its_uid(cluster: Cluster) -> None:
     head, other = cluster.heads[2], cluster.heads[0]
-    head.systemctl("stop", UNIT, ETCD)
+    stop_with_etcd(head)
     head.run("sh", "-c", f"rm -rf {STATE}/*")
     head.systemctl("start", UNIT)
     command = other.run("cw-headctl", "token", "--join").stdout.strip()

@@ -25,7 +25,7 @@ class Fault:
     begin: Callable[[], object]
 
     @property
-    def output(self) -> str:
+    def description(self) -> str:
         """It as a line of the log."""
         return f"{self.name} of {self.victim.name} for {self.seconds:.1f} s"
 

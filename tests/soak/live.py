@@ -70,7 +70,7 @@ def _try(rng: random.Random, until: float, counts: collections.Counter[str]) -> 
                 if time.monotonic() > until:
                     break
                 fault = choose(rng, cluster)
-                print(f"{time.strftime('%H:%M:%S')} {fault.told}", flush=True)
+                print(f"{time.strftime('%H:%M:%S')} {fault.description}", flush=True)
                 counts[fault.name] += 1
                 round_(cluster, fault)
         except (Broken, TimeoutError) as err:
@@ -95,13 +95,15 @@ def round_(cluster: Cluster, fault: Fault) -> None:
         quiet = time.monotonic()
         time.sleep(QUIET)
         if later := seen.said(["suspect", "down", "unknown", "minority"], quiet):
-            raise Broken(f"{fault.told}: {QUIET:.0f} s of quiet after it was mended, and then {later}")
+            raise Broken(f"{fault.description}: {QUIET:.0f} s of quiet after it was mended, and then {later}")
     for head in cluster.heads:
         if lost := missing(head, done):
-            raise Broken(f"{fault.told}: {head.name} lost {len(lost)} records that were promised: {sorted(lost)[:5]}")
+            raise Broken(
+                f"{fault.description}: {head.name} lost {len(lost)} records that were promised: {sorted(lost)[:5]}"
+            )
         present = {path.name for path in head.path(head.store).iterdir()}
         if gone := {_referred(head, number) for number in range(FILES)} - present:
-            raise Broken(f"{fault.told}: {head.name} lost files that are referred to: {sorted(gone)}")
+            raise Broken(f"{fault.description}: {head.name} lost files that are referred to: {sorted(gone)}")
     for one in done:
         remove(one.head, [one])
 
@@ -110,7 +112,7 @@ def _judge(seen: Watched, fault: Fault, begun: float) -> None:
     for change in seen.said(["down"], begun):
         if not fault.deadly or change.subject != fault.victim.uid or change.observer == fault.victim.name:
             raise Broken(
-                f"{fault.told}: {change.observer} found {change.subject} down, {change.at - begun:.1f} s into it"
+                f"{fault.description}: {change.observer} found {change.subject} down, {change.at - begun:.1f} s into it"
             )
 
 

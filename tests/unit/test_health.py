@@ -43,7 +43,7 @@ async def hanging() -> str | None:
 def loops(*, ago: float) -> Loops:
     """One loop that last turned `ago` seconds before now; it may take 30."""
     made = Loops()
-    made.add("files-trash", 5.0, 30.0).record_run(asyncio.get_running_loop().time() - ago)
+    made.add("files-trash", 5.0).record_run(asyncio.get_running_loop().time() - ago)
     return made
 
 

@@ -35,7 +35,7 @@ def add_arguments(parser: ArgumentParser) -> None:
         commands, "remove-backup", remove_backup, "Remove a backup, to free its space", scope="this head"
     )
     removal.add_argument("name", metavar="BACKUP", help="its path or name")
-    removal.add_argument("--force", action="store_true", help="remove it even if no other backup is sound")
+    removal.add_argument("--force", action="store_true", help="remove it even if no other backup is valid")
     summary = "Replace the database by a backup"
     restoration = add_command(commands, "restore", restore, summary, scope="this head", root=True)
     restoration.add_argument("file", metavar="BACKUP", help="the path of a backup, or the name of a listed one")

@@ -142,6 +142,12 @@ def everywhere(heads: Iterable[Head], condition: Callable[[Head], object], what:
         wait_for(partial(condition, head), f"{head.name}: {what}", seconds)
 
 
+def stop_with_etcd(head: Head) -> None:
+    """Stop the agent and its etcd. With its socket, the next heartbeat would start the agent again."""
+    head.stop_agent()
+    head.systemctl("stop", ETCD)
+
+
 def ask_etcd(head: Head, path: str) -> dict[str, Any]:
     """Send a request to the etcd member of a head. Returns an empty dictionary if no member answers."""
     tls = ["--cacert", f"{STATE}/ca.pem", "--cert", f"{STATE}/head.pem"]
