@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import zlib
 from collections.abc import AsyncIterator, Callable, Sequence
 from urllib.parse import urlsplit
 
@@ -199,14 +198,16 @@ class MemberSupervisor:
         self.wake_event.set()
 
     def _update_endpoints(self) -> None:
-        """Ask this head's member first, then the heads with a member, then all others."""
+        """Ask this head's member first, then the heads with a vote, then all others."""
         try:
             heads = self._membership_cache.members.heads
         except Unavailable:
             heads = {}
-        holders = {member.name for member in self.cluster.listed}
-        # Each head has its own order, so that the heads without a member do not all ask the same one.
-        order = sorted(heads, key=lambda uid: (uid not in holders, zlib.crc32(f"{self._uid} {uid}".encode())))
+        voters = sorted(heads.keys() & {member.name for member in self.cluster.listed if not member.learner})
+        rest = sorted(heads.keys() - voters)
+        # Each head without a vote begins at another voter, so that the voters share their requests evenly.
+        first = sum(uid < self._uid for uid in rest) % max(1, len(voters))
+        order = [*voters[first:], *voters[:first], *rest]
         others = [heads[uid] for uid in order if uid != self._uid and heads[uid].url]
         if self._is_removed:  # The others would refuse every request.
             others = []
