@@ -27,7 +27,8 @@ from agent.errors import Unavailable
 
 log = structlog.get_logger()
 
-# asyncio's read buffer of each TLS connection, by default 256 KiB. A TLS record has at most 16 KiB.
+# asyncio's read buffer of each TLS connection, by default 256 KiB. A TLS record has at most 16 KiB. With the
+# default, the allowed connections would need more than the unit's MemoryMax=, and asyncio has no parameter for this.
 SSLProtocol.max_size = 16 * 1024
 
 ADMIN_GROUP = "clusterware-admin"

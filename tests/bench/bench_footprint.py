@@ -40,8 +40,6 @@ uid = benchbenchbenchbenchbenchbench00
 listen = 127.0.0.1:52399
 socket = /run/bench.sock
 drain = 0s
-[database]
-path = /var/lib/bench/agent.db
 [state]
 directory = /var/lib/bench
 """
@@ -99,9 +97,9 @@ def main() -> None:
         before = cpu(head, "bench-agent")
         time.sleep(IDLE)
         idle = (cpu(head, "bench-agent") - before) / IDLE
-    _row("exec to READY, s", took, "1.5")
+    _row("exec to READY, s", took, "1.3")
     _row("resident memory, MiB", memory, "1.25")
-    print(f"idle CPU over {IDLE:.0f} s: {idle:.3%} (goal: under 0.2 %)")
+    print(f"idle CPU over {IDLE:.0f} s: {idle:.3%} (goal: under 0.15 %)")
 
 
 def _row(what: str, values: dict[str, list[float]], goal: str) -> None:

@@ -60,5 +60,5 @@ def cost(heads: Heads) -> Iterator[Row]:
     yield Row(
         f"{MANY} heads at rest: RSS of each agent",
         f"median {statistics.median(sizes):.1f} MiB, max {max(sizes):.1f} MiB (alone {small:.1f} MiB)",
-        "alone + 1 MB",
+        "alone + 2 MiB",
     )
