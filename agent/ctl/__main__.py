@@ -13,12 +13,10 @@ from agent.ctl.result import CliError, ExitStatus
 
 def main(words: list[str]) -> int:
     """Run a command and return its exit status."""
-    if words[:1] == ["complete"]:  # The completion of a shell asks.
+    if "_ARGCOMPLETE" in os.environ:  # A shell asks for completions.
         from agent.ctl.completion import complete
 
-        for word in complete(words[1:]):
-            print(word)
-        return ExitStatus.OK
+        complete()
     try:
         return run_command(parse_arguments(words))
     except CliError as err:

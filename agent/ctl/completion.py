@@ -1,10 +1,13 @@
-"""Completion: the words that a shell offers. packaging/completions has the functions for bash and zsh."""
+"""Completion in bash and zsh. argcomplete offers the commands and options, and the agent has the values."""
 
 from __future__ import annotations
 
-import argparse
-import contextlib
-from collections.abc import Iterable, Mapping, Sequence
+from argparse import Action, ArgumentParser, Namespace
+from collections.abc import Mapping
+
+from argcomplete import autocomplete
+from argcomplete.completers import BaseCompleter
+from typing_extensions import override
 
 from agent.ctl.agent_client import AgentEndpoint, request
 from agent.ctl.head_lookup import find_head
@@ -21,38 +24,21 @@ _LISTS = {
 """The route that lists the values, and their field: by the argument's metavar, or by the command."""
 
 
-def complete(words: Sequence[str]) -> list[str]:
-    """Return what can replace the last word. Nothing if that is the name of a file, or if the agent does not answer."""
-    words = [word for word in words if word != "="] + ([""] if words[-1] == "=" else [])  # bash splits --head=x.
-    *before, current = words
-    parser = build_parser(before)
-    option: argparse.Action | None = None
-    values: dict[str, str] = {}
-    for word in before:
-        if option:
-            values[option.dest] = word
-            option = None
-        elif word.startswith("-"):
-            option = next((one for one in parser._actions if word in one.option_strings and one.nargs != 0), None)
-        else:
-            parser = _subcommands(parser).get(word, parser)
-    found: Iterable[str] = []
-    if option is None and current.startswith("-"):
-        found = [name for action in parser._actions for name in action.option_strings if name.startswith("--")]
-    elif option is None and (subcommands := _subcommands(parser)):
-        found = subcommands
-    elif argument := option or next((action for action in parser._actions if not action.option_strings), None):
-        with contextlib.suppress(CliError):
-            found = argument.choices or _list_values(values, "" if option else parser.prog, str(argument.metavar))
-    current = current.replace("\\", "")  # bash passes the word as it was typed.
-    return [word for word in found if word.startswith(current) and word.isprintable()]
+def complete() -> None:
+    """Answer the shell, and end the process."""
+    autocomplete(build_parser(), always_complete_options=False, default_completer=_ValueCompleter())
 
 
-def _subcommands(parser: argparse.ArgumentParser) -> dict[str, argparse.ArgumentParser]:
-    for action in parser._actions:
-        if isinstance(action, argparse._SubParsersAction):
-            return dict(action.choices)
-    return {}
+class _ValueCompleter(BaseCompleter):
+    """Offers the values that the agent has. Without any, the shell offers the names of files."""
+
+    @override
+    def __call__(self, *, prefix: str, action: Action, parser: ArgumentParser, parsed_args: Namespace) -> list[str]:
+        try:
+            values = _list_values(vars(parsed_args), "" if action.option_strings else parser.prog, str(action.metavar))
+        except CliError:
+            return []
+        return [value for value in values if value.isprintable()]
 
 
 def _list_values(options: Mapping[str, str], command: str, metavar: str) -> list[str]:

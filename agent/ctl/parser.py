@@ -168,7 +168,7 @@ def _formatter(prog: str) -> argparse.HelpFormatter:
 def _make_common_options() -> argparse.ArgumentParser:
     """Make the options of all commands. They have no default, so that they work before and after the command."""
     parser = argparse.ArgumentParser(add_help=False, argument_default=argparse.SUPPRESS)
-    options = parser.add_argument_group("options of every command")
+    options = parser.add_argument_group("common options")
     options.add_argument("--json", action="store_true", help="print data for programs")
     options.add_argument(
         "--head",

@@ -103,7 +103,7 @@ find lib -name '*.so' -exec chmod 755 {} +
 
 %install
 prefix=/usr sysconfdir=/etc python=/usr/bin/python3.12 zshdir=/usr/share/zsh/site-functions libraries=$PWD/lib \
-    packaging/install . %{buildroot}
+    build_python=$PWD/tools/bin/python packaging/install . %{buildroot}
 install -m 644 CHANGELOG.md %{buildroot}/usr/share/doc/%{name}/CHANGELOG.md
 # The sandbox of the unit does not allow to write compiled files.
 PYTHONHASHSEED=0 tools/bin/python -m compileall -q -j 1 --invalidation-mode unchecked-hash \

@@ -3,15 +3,14 @@
 from __future__ import annotations
 
 import os
-import shlex
 import subprocess
 import sys
 from collections.abc import Iterator
 from pathlib import Path
 
+import argcomplete
 import pytest
 
-from agent.ctl.completion import complete
 from tests.support.ctl import ONE, ROOT, THREE, THREE_HEADS, TWO, heads_answer, service
 from tests.support.scripted_agent import Answers, Script, ok, scripted
 
@@ -22,19 +21,25 @@ ANSWERS: Answers = {
     "GET /head/files/trash": ok([{"filename": name} for name in ("a b.iso", "boot.img", HOSTILE)]),
     "GET /database/backups": ok([{"name": "20261124T000000.000000Z.db"}]),
 }
-BASH = r"""
-source "$1"; shift
-COMP_WORDS=("$@"); COMP_CWORD=$(($# - 1)); COMPREPLY=()
-_cw_headctl
-printf '%s\n' "${COMPREPLY[@]}"
-"""
-ZSH = r"""
-script=$1; shift
-compadd() { print -rl -- "${(@P)2}" }
-_files() { print -rl -- *(N) }
-_cw() { local -a words; words=("$@"); integer CURRENT=$#; source $script }
-_cw "$@"
-"""
+SHELLS = {
+    "bash": r"""source "$0"; COMP_LINE=$1 COMP_POINT=${#1}; _python_argcomplete cw-headctl
+        printf '%s\n' "${COMPREPLY[@]}" """,
+    "zsh": r"""_describe() { print -rl -- "${(@)${(@P)2}%%:*}" }; compdef() {}; source "$0"
+        BUFFER=$1 CURSOR=${#1} words=(cw-headctl); _python_argcomplete""",
+}
+"""Programs that load the script $0, and print the completions of the line $1."""
+
+
+def complete(socket: Path, line: str, shell: str = "bash") -> set[str]:
+    """Return the words that a shell offers after `cw-headctl LINE`."""
+    script, command = socket.with_name("completion"), socket.with_name("cw-headctl")
+    script.write_text(argcomplete.shellcode(["cw-headctl"]))
+    command.write_text(f"#!/bin/sh\nexec {sys.executable} -m agent.ctl\n")
+    command.chmod(0o755)
+    environment = {**os.environ, "PATH": f"{socket.parent}:{os.environ['PATH']}", "PYTHONPATH": str(ROOT)}
+    argv = [shell, "-c", SHELLS[shell], str(script), f"cw-headctl --socket {socket} {line}"]
+    output = subprocess.check_output(argv, cwd=socket.parent, env=environment, text=True, timeout=30)
+    return {word.strip() for word in output.splitlines() if word}
 
 
 @pytest.fixture
@@ -54,7 +59,7 @@ def agent(tmp_path: Path) -> Iterator[Script]:
         ("services restart chronyd clu", {"clusterware-dns"}),
         ("heads evict rack", {"rack-a", "rack-b", "rack-c"}),
         ("services --head ", {ONE, TWO, THREE, "rack-a", "rack-b", "rack-c"}),
-        ("services --head = rack-b", {"rack-b"}),
+        ("services --head=rack-b", {"rack-b"}),
         ("logs --peer ", {ONE, TWO, THREE}),
         ("database remove-backup ", {"20261124T000000.000000Z.db"}),
         ("files accept-empty r", {"repos"}),
@@ -63,42 +68,21 @@ def agent(tmp_path: Path) -> Iterator[Script]:
     ],
 )
 def test_the_words_that_can_follow_are_offered(agent: Script, words: str, offered: set[str]) -> None:
-    assert set(complete(["--socket", str(agent.socket), *words.split(" ")])) == offered
+    assert complete(agent.socket, words) == offered
 
 
-def test_values_come_from_the_given_head(agent: Script) -> None:
-    complete(["--socket", str(agent.socket), "--head", "rack-b", "services", "stop", ""])
+@pytest.mark.parametrize("line", ["--head rack-b services stop ", "services stop --head rack-b "])
+def test_values_come_from_the_given_head(agent: Script, line: str) -> None:
+    complete(agent.socket, line)
     assert agent.requests[-1].head == TWO
 
 
 def test_without_an_agent_only_values_are_missing(tmp_path: Path) -> None:
-    socket = str(tmp_path / "none")
-    assert complete(["--socket", socket, "services", "start", ""]) == []
-    assert complete(["--socket", socket, "token", ""]) == ["make", "ls", "revoke"]
+    assert complete(tmp_path / "none", "services start ") == set()
+    assert complete(tmp_path / "none", "token ") == {"make", "ls", "revoke"}
 
 
-@pytest.mark.parametrize(
-    ("shell", "program", "script"), [("bash", BASH, "cw-headctl.bash"), ("zsh", ZSH, "_cw-headctl")]
-)
-def test_shells_quote_names_and_never_run_them(
-    tmp_path: Path, agent: Script, shell: str, program: str, script: str
-) -> None:
-    command = tmp_path / "cw-headctl"
-    python = shlex.join([sys.executable, "-m", "agent.ctl"])
-    command.write_text(f'#!/bin/sh\ncd {ROOT}; word=$1; shift; exec {python} $word --socket {agent.socket} "$@"\n')
-    command.chmod(0o755)
-    words = ("cw-headctl", "files", "restore", "")
-    option = "--norc" if shell == "bash" else "-f"
-    done = subprocess.run(
-        [shell, option, "-c", program, shell, str(ROOT / "packaging/completions" / script), *words],
-        cwd=tmp_path,
-        env={**os.environ, "PATH": f"{tmp_path}:{os.environ['PATH']}"},
-        capture_output=True,
-        text=True,
-        timeout=30,
-        check=False,
-    )
-    names = ["a b.iso", "boot.img", HOSTILE]
-    quoted = ["a\\ b.iso", "boot.img", "\\$\\(touch\\ pwned\\).iso"]
-    assert (done.stdout.splitlines(), done.stderr) == (quoted if shell == "bash" else names, "")
-    assert not (tmp_path / "pwned").exists()
+@pytest.mark.parametrize("shell", SHELLS)
+def test_shells_quote_names_and_never_run_them(agent: Script, shell: str) -> None:
+    assert complete(agent.socket, "files restore ", shell) == {r"a\ b.iso", "boot.img", r"\$\(touch\ pwned\).iso"}
+    assert not agent.socket.with_name("pwned").exists()
