@@ -114,7 +114,7 @@ def test_a_certificate_of_an_unknown_ca_is_told_and_causes_no_restart(head: Head
 
 
 def test_a_service_that_starts_slowly_is_not_restarted_for_ever(head: Head) -> None:
-    """systemd calls a MetricType=simple service active before it listens. It has `start_period` to answer."""
+    """systemd calls a Type=simple service active before it listens. It has `start_period` to answer."""
     head.systemctl("restart", "clusterware-slow")
     pid = head.show("clusterware-slow", "MainPID")
     answers = ("python3", "-c", "import urllib.request as r; r.urlopen('http://localhost:8004/')")

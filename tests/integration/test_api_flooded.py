@@ -178,7 +178,8 @@ async def test_bodies_of_clients_with_tokens_are_limited(agent: Agent) -> None:
             plain = socket.create_connection(("127.0.0.1", agent.port), 20, ("127.0.4.4", 0))
             sockets.append(tls := shaken(plain))
             tls.sendall(beginning)
-        refusal = taken_apart(b"".join(iter(lambda: tls.recv(65536), b"")))
+        (last,) = select.select(sockets, [], [], 20)[0]  # The requests can arrive in another order.
+        refusal = taken_apart(b"".join(iter(lambda: last.recv(65536), b"")))
         assert (refusal.status, json.loads(refusal.body)["code"]) == (503, "crowded")
         created = await exchange(agent.socket, request("POST", "/images", (), b'{"name": "by an operator"}'))
         assert created.status == 201

@@ -78,7 +78,7 @@ async def test_snapshot_has_many_pages(one_etcd: Etcd, client: EtcdClient, root:
         ("record", b"mine"),
         ("record", b'{"body":5}'),
         ("record", b'{"body":{"description":"\xff"}}'),
-        ("record", b'{"body":{"a":' + 5000 * b"[" + 5000 * b"]" + b"}}"),
+        pytest.param("record", b'{"body":{"a":' + 50_000 * b"[" + 50_000 * b"]" + b"}}", id="too deep"),
         ("name", b"\xff"),
     ],
 )

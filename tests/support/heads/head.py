@@ -81,6 +81,8 @@ class Head:
         """Boot, and wait until systemd has started everything."""
         for group in self._groups:
             group.mkdir(exist_ok=True)
+        # systemd-nspawn 257 leaves this mount behind if it is killed, and then refuses to start.
+        self._outside("sh", "-c", 'umount --quiet "$0"; rm -rf "$0"', f"/run/systemd/nspawn/unix-export/{self.name}")
         # In the background of a shell that ends at once, so that the keeper is the parent of the container.
         script = 'for g in $GROUPS_; do echo $$ > "$g/cgroup.procs"; done; "$@" &'
         nspawn = ["systemd-nspawn", "--quiet", f"--directory={self._inner_root}", "--boot", f"--machine={self.name}"]
