@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import re
 import subprocess
 from pathlib import Path
@@ -70,8 +71,12 @@ def _redact_line(line: str) -> str:
 
 def _read_journal() -> str:
     """Return the lines of the agent and its etcd, the newest first."""
+    # journalctl 257 would send its exit status to systemd in the agent's name.
+    environment = {name: value for name, value in os.environ.items() if name != "NOTIFY_SOCKET"}
     try:
-        with subprocess.Popen(_JOURNALCTL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT) as process:
+        with subprocess.Popen(
+            _JOURNALCTL, env=environment, stdout=subprocess.PIPE, stderr=subprocess.STDOUT
+        ) as process:
             assert process.stdout is not None
             text = process.stdout.read(_MAX_JOURNAL_BYTES)
             process.kill()
