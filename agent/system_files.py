@@ -199,14 +199,21 @@ def _render_etcd_drop_in(config: Config) -> str:
     lines = [f"# {_HEADER}"]
     has_other_directory = directory != StateConfig().directory
     if has_other_directory:
-        lines += ["[Unit]", "ConditionPathExists="]
-        conditions = ("", "etcd.yaml"), ("|", "etcd.data/member/snap/db"), ("|", "etcd.begins")
-        lines += [f"ConditionPathExists={mark}{_escape_specifiers(directory / path)}" for mark, path in conditions]
+        lines += [
+            "[Unit]",
+            "ConditionPathExists=",
+            f"ConditionPathExists={_escape_specifiers(directory / 'etcd.yaml')}",
+        ]
     lines.append("[Service]")
+    settings, data, new_member = (
+        _quote_word(str(directory / name)).replace("$", "$$")
+        for name in ("etcd.yaml", "etcd.data/member/snap/db", "etcd.begins")
+    )
+    if has_other_directory:
+        lines += ["ExecCondition=", f"ExecCondition=/usr/bin/test -e {data} -o -e {new_member}"]
     if has_other_directory and not directory.is_relative_to(StateConfig().directory):
         lines.append(f"ReadWritePaths={_quote_word(f'-{directory}')}")
     if has_other_directory or binary != EtcdConfig().binary:
-        settings = _quote_word(str(directory / "etcd.yaml")).replace("$", "$$")
         lines += ["ExecStart=", f"ExecStart={_quote_word(str(binary))} --config-file {settings}"]
     return "\n".join(lines) + "\n"
 

@@ -165,8 +165,8 @@ def test_systemd_starts_no_member_whose_data_are_gone(fresh: Callable[..., Head]
     head.run("sh", "-c", f"rm -r {STATE}/current/etcd/*")
     head.signal(signal.SIGKILL, ETCD)
 
-    wait_for(lambda: head.show(ETCD, "ActiveState") == "inactive", "systemd to give up on it")
-    assert head.show(ETCD, "ConditionResult") == "no"
+    wait_for(lambda: "exec-condition" in head.journal(ETCD), "systemd to skip its restart")
+    assert head.show(ETCD, "ActiveState") == "inactive"
     head.systemctl("start", UNIT)
     assert head.api("GET", "/readyz").status == 503
     assert list(head.path(f"{STATE}/current/etcd").iterdir()) == []
