@@ -15,6 +15,7 @@ from aiohttp.abc import AbstractResolver, ResolveResult
 from typing_extensions import override
 
 from agent import __version__
+from agent.adapters.tls.site_trust import client_context
 from agent.config import CheckConfig
 from agent.services.check_state import ProbeResult
 
@@ -70,7 +71,7 @@ class HealthProbe:
     async def _tls_context(self, ca: Path | None) -> ssl.SSLContext:
         """Return a TLS context that trusts a CA, or the system's CAs. Raises OSError, also as ssl.SSLError."""
         if ca not in self._tls_contexts:
-            self._tls_contexts[ca] = await asyncio.to_thread(ssl.create_default_context, cafile=str(ca) if ca else None)
+            self._tls_contexts[ca] = await asyncio.to_thread(client_context, ca)
         return self._tls_contexts[ca]
 
 

@@ -22,6 +22,7 @@ import jwt
 import msgspec
 from yarl import URL
 
+from agent.adapters.tls.site_trust import client_context
 from agent.config import LiveConfig
 from agent.database.record_schema import is_uid
 from agent.diagnosis.finding import format_duration
@@ -33,14 +34,6 @@ TIMEOUT = 30.0
 """Seconds for all answers together."""
 MAX_PAGE_SIZE = 32 * 2**20
 """Bytes. 10,000 images take about 7 MiB."""
-_SYSTEM_CAS = (
-    Path("/etc/ssl/certs/ca-certificates.crt"),
-    Path("/etc/pki/ca-trust/extracted/pem/tls-ca-bundle.pem"),
-)
-"""The CAs that the system trusts, on Debian and on RHEL.
-
-The client loads them by name because `agent.__main__` turns OpenSSL's default store off.
-"""
 _MORE_PAGES_FIELD = re.compile("next|more|cursor|truncated", re.IGNORECASE)
 _PAGE_COUNT_FIELD = re.compile("pages|page_?count", re.IGNORECASE)
 _TOTAL_FIELD = re.compile("[Tt]otal|Count|(?<![a-z])count")
@@ -198,14 +191,13 @@ def _failure_reason(text: bytes) -> str:
 
 def _tls_context(ca: Path | None) -> ssl.SSLContext:
     """Return a TLS context that trusts `ca`, or the system's CAs. Raises Unavailable."""
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    for file in (ca,) if ca else filter(Path.exists, _SYSTEM_CAS):
-        try:
-            context.load_verify_locations(file)
-        except OSError as err:
-            why = "it has no certificate in PEM format" if isinstance(err, ssl.SSLError) else err.strerror
-            raise Unavailable(f"cannot read the platform's CA: {file}: {why}. Run: openssl x509 -in {file}") from err
-    return context
+    try:
+        return client_context(ca)
+    except OSError as err:
+        why = "it has no certificate in PEM format" if isinstance(err, ssl.SSLError) else err.strerror
+        if ca is None:
+            raise Unavailable(f"cannot read the system's CAs: {why}. Set [files] platform_ca") from err
+        raise Unavailable(f"cannot read the platform's CA: {ca}: {why}. Run: openssl x509 -in {ca}") from err
 
 
 def _read_token(path: Path) -> str:

@@ -58,7 +58,9 @@ def head(heads: Heads) -> Iterator[Head]:
     one = heads.boot("checked")
     one.write("/srv/server.py", SERVER)
     one.write("/srv/server.pem", "")
-    certificate(authority("a company's CA"), names=["localhost"]).write(one.path("/srv/server.pem"))
+    ca = authority("a company's CA")
+    one.write("/srv/ca.pem", ca.pem)
+    certificate(ca, names=["localhost"]).write(one.path("/srv/server.pem"))
     for name, (port, _) in SERVICES.items():
         one.write(f"/etc/systemd/system/clusterware-{name}.service", SERVICE.format(kind=name, port=port))
     one.systemctl("daemon-reload")
@@ -111,6 +113,13 @@ def test_a_certificate_of_an_unknown_ca_is_told_and_causes_no_restart(head: Head
     assert "its certificate is not valid here: unable to get local issuer certificate" in found["detail"]
     assert "correct [check clusterware-tls]" in found["todo"]
     assert head.show("clusterware-tls", "MainPID") == pid
+
+
+def test_a_ca_that_the_system_trusts_is_accepted(head: Head) -> None:
+    """The daemon had no CAs of the system, so every https check without `ca` failed."""
+    failed(head, "tls")
+    head.run("sh", "-c", "cat /srv/ca.pem >> /etc/ssl/certs/ca-certificates.crt")
+    wait_for(lambda: finding(head, "tls") is None, "the check to pass", 60)
 
 
 def test_a_service_that_starts_slowly_is_not_restarted_for_ever(head: Head) -> None:

@@ -1,0 +1,18 @@
+"""TLS for connections to the site's servers: the platform's API, and services with a health check."""
+
+from __future__ import annotations
+
+import ssl
+from pathlib import Path
+
+_SYSTEM_CAS = (Path("/etc/ssl/certs/ca-certificates.crt"), Path("/etc/pki/ca-trust/extracted/pem/tls-ca-bundle.pem"))
+"""The CAs of Debian and of RHEL. They are loaded by name because `agent.__main__` turns OpenSSL's default store off."""
+
+
+def client_context(ca: Path | None) -> ssl.SSLContext:
+    """Return a context that trusts `ca`, or the system's CAs. Raises OSError, also as ssl.SSLError. Blocks."""
+    # Since Python 3.13, ssl.create_default_context refuses a CA from a plain `openssl req -x509`, which curl accepts.
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    for file in (ca,) if ca else filter(Path.exists, _SYSTEM_CAS):
+        context.load_verify_locations(file)
+    return context
