@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import random
+import shutil
 
 import msgspec
 import pytest
@@ -15,7 +16,7 @@ from agent.adapters.sqlite.archive import ArchivedRecord
 from agent.errors import Unavailable
 from agent.model import Kind, Record
 from agent.ports import Delete, Put
-from tests.support.etcd import Etcd, client, one_etcd, open_store, root
+from tests.support.etcd import Etcd, client, etcd, one_etcd, open_store, root
 from tests.support.etcd_relay import relaying
 from tests.support.waiting import wait_for
 
@@ -118,3 +119,20 @@ async def test_references_of_unknown_kinds_count(one_etcd: Etcd, client: EtcdCli
         await client.txn([], [delete_op(key)])
         await store.commit(Put(Kind.REPO, A, {}))
         assert await store.list_references() == set()
+
+
+async def test_an_etcd_that_was_reset_to_an_older_state_is_read_again(root: str) -> None:
+    with etcd(heartbeat=20, election=200) as cluster:
+        (member,) = cluster.members
+        async with open_store(cluster, root) as store:
+            for number in range(5):
+                await store.commit(Put(Kind.IMAGE, A, {"number": number}))
+            newest = store.revision
+            member.kill()
+            shutil.rmtree(member.directory / member.name)
+            cluster.start()
+
+            await wait_for(lambda: 0 < store.revision < newest and store.staleness is None)
+
+            await store.commit(Put(Kind.IMAGE, B, {}))
+            assert [record.uid for record in await store.list_records(Kind.IMAGE)] == [B]

@@ -15,11 +15,17 @@ from agent.adapters.clock import SystemClock
 from agent.adapters.etcd.cache import Cache
 from agent.adapters.etcd.cache_watcher import CacheWatcher
 from agent.adapters.etcd.disk_copy import DiskCopy
-from agent.adapters.etcd.etcd_client import EtcdClient
-from agent.adapters.etcd.key_layout import KeyLayout
+from agent.adapters.etcd.etcd_client import CALL_TIMEOUT, EtcdClient
+from agent.adapters.etcd.etcd_store import EtcdStore
+from agent.adapters.etcd.key_layout import KeyLayout, RecordKey
 from agent.adapters.etcd.quorum_check import QuorumCheck
+from agent.adapters.sqlite import archive
 from agent.adapters.sqlite.archive import ArchivedRecord
+from agent.model import Kind, Record
+from tests.support.etcd import etcd
 from tests.support.waiting import wait_for
+
+UID = "a" * 32
 
 
 class SlowCache(Cache):
@@ -62,6 +68,28 @@ async def test_nothing_writes_the_file_after_a_cancelled_close(tmp_path: Path) -
     with pytest.raises(asyncio.CancelledError):
         await closing
     assert [path.name for path in tmp_path.iterdir()] == ["copy.db"]
+
+
+async def test_damaged_records_do_not_replace_the_copy(tmp_path: Path) -> None:
+    cache, _, copy = _disk_copy(tmp_path)
+    cache.may_continue.set()
+    cache.damaged_keys.add(RecordKey(Kind.IMAGE, UID))
+    await copy.close()
+    assert not (tmp_path / "copy.db").exists()
+
+
+async def test_a_member_that_is_behind_does_not_replace_the_copy(tmp_path: Path) -> None:
+    """Without a quorum, a member answers with the records that it has."""
+    copy = tmp_path / "copy.db"
+    archive.write(copy, [ArchivedRecord(Record(Kind.IMAGE, UID, 100, {}))], 100)
+    with etcd(2) as cluster:
+        cluster.members[1].kill()
+        client = cluster.client(cluster.urls[:1])
+        async with EtcdStore.open(client, UID, SystemClock(), copy, wait=CALL_TIMEOUT + 3) as store:
+            found = await store.get(Kind.IMAGE, UID)
+        await client.close()
+    assert found is not None
+    assert len(archive.read(copy).rows) == 1
 
 
 def _disk_copy(directory: Path) -> tuple[SlowCache, QuorumCheck, DiskCopy]:

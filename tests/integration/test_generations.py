@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Set
-from contextlib import nullcontext
+from contextlib import nullcontext, suppress
 from pathlib import Path
+from typing import Any
 
 import pytest
+from typing_extensions import override
 
 from agent.adapters.clock import SystemClock
 from agent.adapters.etcd.endpoints import Endpoints
@@ -70,20 +72,23 @@ async def test_restore_of_objects_keeps_the_present_heads(one_etcd: Etcd, root: 
             assert {record.uid: record.body for record in await store.list_records(Kind.IMAGE)} == images
 
 
-async def test_restore_is_refused_if_an_object_changes_meanwhile(one_etcd: Etcd, root: str, tmp_path: Path) -> None:
+@pytest.mark.parametrize("change", [Put(Kind.IMAGE, A, {}), Delete(Kind.HEAD, A)], ids=["new image", "eviction"])
+async def test_restore_is_refused_if_a_record_changes_meanwhile(
+    one_etcd: Etcd, root: str, tmp_path: Path, change: Put | Delete
+) -> None:
     async with open_store(one_etcd, root) as store, open_store(one_etcd, root, owner=B) as other:
-        await store.commit(Put(Kind.CLUSTER, "cluster", {"id": "ours"}))
+        await store.commit(Put(Kind.CLUSTER, "cluster", {"id": "ours"}), Put(Kind.HEAD, A, {}))
         await store.backup(tmp_path / "backup.db")
         loop = asyncio.get_running_loop()
 
         def releasing(before: Set[str] | None, after: Set[str]) -> list[Put]:
-            asyncio.run_coroutine_threadsafe(other.commit(Put(Kind.IMAGE, A, {})), loop).result()
+            asyncio.run_coroutine_threadsafe(other.commit(change), loop).result()
             return []
 
         with pytest.raises(Conflict) as refused:
             await store.restore(tmp_path / "backup.db", OBJECT_KINDS, releasing)
         assert refused.value.code == "overtaken"
-        assert [record.uid for record in await store.list_records(Kind.IMAGE)] == [A]
+        assert (await other.get(change.kind, A) is not None) == isinstance(change, Put)
     assert list(tmp_path.glob("*.before-restore-*")) == []
 
 
@@ -157,3 +162,28 @@ async def test_only_one_of_two_concurrent_restores_succeeds(one_etcd: Etcd, clie
     assert [type(outcome) for outcome in outcomes] in ([int, Conflict], [Conflict, int])
     async with open_store(one_etcd, root) as store:
         assert len(await store.list_records(Kind.IMAGE)) == (1000 if isinstance(outcomes[0], int) else 10)
+
+
+@pytest.mark.parametrize("step", range(1, 9))
+async def test_a_restore_between_two_steps_of_another_loses_nothing(
+    one_etcd: Etcd, client: EtcdClient, root: str, step: int
+) -> None:
+    rows = [ArchivedRecord(Record(Kind.IMAGE, A, 1, {}))]
+
+    class Overtaken(EtcdClient):
+        calls = 0
+
+        @override
+        async def call(self, *args: Any, **kwargs: Any) -> Any:
+            self.calls += 1
+            if self.calls == step:
+                await replace_all_records(client, KeyLayout(root), rows)
+            return await super().call(*args, **kwargs)
+
+    slow = Overtaken(one_etcd.urls, lambda _url: None, SystemClock())
+    with suppress(Conflict):
+        await replace_all_records(slow, KeyLayout(root), rows)
+    await slow.close()
+    assert slow.calls >= step
+    async with open_store(one_etcd, root) as store:
+        assert await store.get(Kind.IMAGE, A) is not None

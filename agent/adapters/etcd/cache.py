@@ -54,6 +54,8 @@ class Cache:
         self.generation_info = GenerationInfo()
         self.generation_info_revision = 0
         """etcd's revision of the key `current`."""
+        self.newest_store_revision = 0
+        """The store's revision of the present records, also if they came from the copy on disk."""
         self.has_data = False
         """Records were read, from etcd or from the copy on disk."""
         self.objects_size = 0
@@ -160,7 +162,7 @@ class Cache:
         self, generation_info: GenerationInfo, info_revision: int, changes: Iterable[KeyChange], revision: int
     ) -> None:
         """Replace everything with the keys at `revision`."""
-        if generation_info != self.generation_info:
+        if generation_info != self.generation_info or not self.revision:
             self._delete_all_except(set())
         self.generation_info, self.generation_info_revision = generation_info, info_revision
         present = set()
@@ -175,6 +177,7 @@ class Cache:
     def load_archive(self, archive: Archive) -> None:
         """Load the copy from the disk. It is used until etcd answers."""
         self.generation_info = GenerationInfo(generation="")  # No generation in etcd has this name.
+        self.newest_store_revision = archive.revision
         for row in archive.rows:
             record = row.record
             value = encode_record(record.body, record.name, row.references)
@@ -211,6 +214,7 @@ class Cache:
 
     def _set_revision(self, revision: int) -> None:
         self.revision = revision
+        self.newest_store_revision = self.store_revision
         for waiter, wanted in self._waiters.items():
             if wanted <= revision and not waiter.done():
                 waiter.set_result(None)

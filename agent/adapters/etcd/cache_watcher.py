@@ -63,7 +63,7 @@ class CacheWatcher:
             except NoQuorum:
                 if not self._can_resume:
                     with contextlib.suppress(AgentError):
-                        # A member has this on its disk. It may be old, but not older than this head's copy.
+                        # A member has this on its disk. It may be newer than this head's copy.
                         await self._load_snapshot(serializable=True)
                 await asyncio.sleep(RETRY_DELAY)
             except RetryElsewhere:
@@ -79,9 +79,16 @@ class CacheWatcher:
         if self._watch_timeout is not None and not self._watch_timeout.expired():
             self._watch_timeout.reschedule(0.0)
 
+    def reload(self) -> None:
+        """Read all keys again, because the revisions in the cache are not those of this etcd."""
+        self._can_resume, self._cache.revision = False, 0
+        self.switch_member()
+
     async def _load_snapshot(self, **options: Any) -> None:
         """Read all keys at one revision into the cache."""
         info, info_revision, revision = await read_generation_info(self._client, self._layout, **options)
+        if options.get("serializable") and revision + info.base < self._cache.newest_store_revision:
+            return
         begin, end = self._layout.generation_range(info.generation)
         changes = [
             KeyChange(key, kv.value, kv.mod_revision)

@@ -100,7 +100,7 @@ class Committer:
     def _read_response(self, response: TxnResponse, commit_id: bytes) -> tuple[int, bool]:
         if response.succeeded:
             return response.header.revision, True
-        self._refused_revision = response.header.revision
+        self._refused_revision, self._commit_revision = response.header.revision, 0
         for kv in response.responses[0].response_range.kvs:
             self._commit_revision = kv.mod_revision
             if kv.value == commit_id:

@@ -67,7 +67,7 @@ class DiskCopy:
     async def write(self) -> None:
         """Write the copy if records have changed, and set its modification time. Logs a failure."""
         path, revision = self._path, self._cache.revision
-        if path is None or not revision:
+        if path is None or not revision or self._cache.damaged_keys:
             return
         rows = self._cache.rows() if revision != self._written_revision else None
         store_revision = self._cache.store_revision

@@ -94,7 +94,8 @@ class EtcdMaintenance:
         if len(statuses) < len(members) and not await self._is_full():  # A full etcd accepts no writes anyway.
             raise Conflict("a member of the database does not answer: without another one there may be no quorum")
         await self._client.call_member(url, "maintenance/defragment", {}, EtcdResponse, seconds=CLEAN_TIMEOUT)
-        return max(0, statuses[member.id].size - (await self._client.status(url)).size)
+        before = statuses[member.id].size if member.id in statuses else 0
+        return max(0, before - (await self._client.status(url)).size)
 
     async def _is_full(self) -> bool:
         return any(alarm.alarm == _NOSPACE for alarm in await self._client.alarms())

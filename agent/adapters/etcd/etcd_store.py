@@ -26,7 +26,6 @@ from agent.adapters.etcd.quorum_check import QuorumCheck
 from agent.adapters.sqlite import archive
 from agent.adapters.sqlite import database_file as sqlite_file
 from agent.adapters.sqlite.archive import ArchivedRecord, archive_put
-from agent.database.cluster_records import CLUSTER_KINDS
 from agent.errors import AgentError, Conflict, Unavailable
 from agent.loops import Loops, run_forever
 from agent.model import Kind, Record
@@ -218,8 +217,7 @@ class EtcdStore:
     ) -> Path:
         """Replace the records of these kinds with those of a backup, for all heads at the same moment.
 
-        Raises Conflict if other records change meanwhile that the result depends on: those of the cluster and, with
-        `releasing`, the objects. Returns the file with the former records.
+        Raises Conflict if any record changes meanwhile. Returns the file with the former records.
         """
         async with self.gate.write():
             return await self._restore(source, kinds, releasing)
@@ -233,13 +231,10 @@ class EtcdStore:
         await self._quorum_check.confirm()
         await asyncio.to_thread(archive.write, aside, self._cache.rows(), self._cache.store_revision)
         rows, since = self._cache.merge_rows(wanted.rows, kinds), self._cache.revision
-        depends = {kind for kind in CLUSTER_KINDS if kind not in kinds}
         if releasing is not None:
-            depends |= {*kinds, Kind.RELEASE}
             before = None if self._cache.damaged_keys else await self._cache.references(kinds)
             rows += await asyncio.to_thread(_release_rows, releasing, before, wanted.rows, kinds)
-        generation = self._cache.generation_info.generation
-        unless = [compare_range_unchanged(*self._layout.records_range(generation, kind), since) for kind in depends]
+        unless = [compare_range_unchanged(*self._layout.commits_range, since)]  # A deletion also writes there.
         try:
             revision = await replace_all_records(self._client, self._layout, rows, unless=unless)
         except Conflict:  # Nothing has changed.

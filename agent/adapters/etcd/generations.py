@@ -42,10 +42,10 @@ async def replace_all_records(
     """
     restore_id = secrets.token_hex(8)
     clearing, filling = f"{restore_id} clears".encode(), f"{restore_id} fills".encode()
-    former, info_revision, _ = await read_generation_info(client, layout)
-    current = GenerationInfo(restore_id, former.base if base is None else base)
     # From now on no other restore can finish, and no late write of an earlier restore can succeed.
     await client.txn([], [put_op(layout.restore_key, clearing)])
+    former, info_revision, _ = await read_generation_info(client, layout)
+    current = GenerationInfo(restore_id, former.base if base is None else base)
     drops = [delete_op(*part) for part in layout.other_generations(former.generation)]
     await _write_if_marker(client, layout, clearing, drops)
     await _write_if_marker(client, layout, clearing, [put_op(layout.restore_key, filling)], becomes=filling)
@@ -71,8 +71,9 @@ async def replace_all_records(
         raise refusal
     try:
         await client.txn(
-            [compare_mod_revision(layout.generation_info_key, revision)],
-            [delete_op(*part) for part in layout.other_generations(restore_id)],
+            # A later restore may have begun, or even finished.
+            [compare_mod_revision(layout.generation_info_key, revision), compare_mod_revision(layout.restore_key, 0)],
+            [delete_op(*part) for part in layout.other_generations(found.generation)],
         )
     except AgentError as err:
         log.warning("Former records not removed from etcd", reason=err.reason)

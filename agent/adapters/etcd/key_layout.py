@@ -74,10 +74,6 @@ class KeyLayout:
         """Return the range of a generation."""
         return _prefix_range(self._generation_prefix(name))
 
-    def records_range(self, name: str, kind: str) -> tuple[bytes, bytes]:
-        """Return the range of the records of one kind in a generation."""
-        return _prefix_range(self._generation_prefix(name) + f"record/{kind}/".encode())
-
     def other_generations(self, name: str) -> tuple[tuple[bytes, bytes], tuple[bytes, bytes]]:
         """Return the two ranges before and after a generation."""
         (begin, end), (first, last) = _prefix_range(self._generations_prefix), self.generation_range(name)

@@ -112,7 +112,9 @@ class MemberChanger:
         decide = partial(next_member_change, heads, members, up, down, stalled=self._stalled)
         change = decide(connected=True)
         promoted = change.member if change is not None and change.action == MemberAction.PROMOTE else None
-        waited = self._time_learner(next((one for one in members if one.id == promoted or not one.started), None))
+        awaited = next((one for one in members if one.id == promoted or not one.started), None)
+        # While a voter is down, no other learner would do better.
+        waited = self._time_learner(awaited if not any(one.head_uid in down for one in members) else None)
         if promoted is None:
             return change
         owners = {member.head_uid for member in members} & set(self._membership_cache.members.heads)

@@ -79,10 +79,13 @@ class QuorumCheck:
 
     async def confirm(self) -> None:
         """Wait until the cache has all commits from before this call. Raises Unavailable."""
-        asked_at = self._clock.monotonic()
+        asked_at, known = self._clock.monotonic(), self._cache.revision
         begin, end = self._layout.commits_range
         newest_commit = range_request(begin, end, limit=1, sort_order="DESCEND", sort_target="MOD", keys_only=True)
         found = await self._client.call("kv/range", newest_commit, RangeResponse, deadline=CONFIRM_TIMEOUT)
+        if found.header.revision < known:  # The site has restored its etcd from a snapshot.
+            self._is_behind = True
+            self._watcher.reload()
         await self.wait_for_revision(max((kv.mod_revision for kv in found.kvs), default=1))
         self._confirmed_at, self._is_behind = asked_at, False
 
