@@ -21,8 +21,10 @@ from typing_extensions import override
 _URL_ORIGIN = re.compile(r"(?<![A-Za-z0-9+.-])[A-Za-z][A-Za-z0-9+.-]*://[^/\s?#\"']*")
 """The scheme and the host of a URL (RFC 3986, section 3). What follows is a path. A match starts only at the
 start of a word. Otherwise the time would grow with the square of the word's length."""
-_SEPARATORS = re.compile(r"""[\s"'`=:,;?&#|<>()\[\]{}\\@\u2018-\u201f«»]+""")
+_SEPARATORS = re.compile(r"""[\s"'`=:,;?&#|<>()\[\]{}\\@]+""")
 """The characters between names in a text, such as a kernel command line, a URL's query or a script."""
+_POSSIBLE_SEPARATORS = re.compile(r"[+\u2018-\u201f«»]")
+"""The space in a URL's query, and typographic quotes. They can also be part of a name."""
 _VARIABLE = re.compile(r"\$(?:\{[^{}\s]*\}|\([^()]*\)|\w+)")
 """A variable of yum, iPXE or a shell, such as `$releasever`. It can have any value."""
 _MAX_DECODINGS = 4
@@ -67,6 +69,7 @@ def extract_names(text: str, *, is_file: bool = False) -> set[str]:
             names.add(_normalize_path(text) + DIRECTORY_SUFFIX)  # It may be a directory, such as an unpacked ISO.
     for _ in range(_MAX_DECODINGS):
         words = _SEPARATORS.split(_URL_ORIGIN.sub(" ", _VARIABLE.sub("*", text)))
+        words += [unquote(word) for word in words if "%" in word]  # A directory may have a space in its name.
         names.update(_normalize_path(word) for written in words for word in (written, written.rstrip(".!")))
         if not is_file:  # `initrd=images/x.img` is relative to the root of some server.
             names.update(_normalize_path("/" + word) for word in words if "/" in word and word[0] not in "/.")
@@ -77,9 +80,9 @@ def extract_names(text: str, *, is_file: bool = False) -> set[str]:
 
 
 def _decode(text: str) -> str:
-    """Undo one encoding: that of URLs, or else the plus signs of a query and the backslashes of Windows."""
+    """Undo one encoding: that of URLs, or else `_POSSIBLE_SEPARATORS` and the backslashes of Windows."""
     decoded = unquote(text, errors="surrogateescape")
-    return decoded if decoded != text else text.replace("+", " ").replace("\\", "/")
+    return decoded if decoded != text else _POSSIBLE_SEPARATORS.sub(" ", text).replace("\\", "/")
 
 
 def possible_paths(filename: str) -> list[str]:

@@ -26,7 +26,8 @@ from agent.database.file_references import ReferenceMatcher
         ({"filename": "./a//b/"}, ["a/b"]),
         ({"filename": "../store/a"}, ["/store/a"]),
         ({"cmdline": "root=live:http://head1/storage/live.squashfs"}, ["/storage/live.squashfs", "live", "root"]),
-        ({"urls": ["file:///srv/store/rocky%209.iso"]}, ["/srv/store/rocky", "/srv/store/rocky%209.iso", "9.iso"]),
+        ({"urls": ["file:///srv/store/rocky%209.iso"]},
+         ["/srv/store/rocky", "/srv/store/rocky 9.iso", "/srv/store/rocky%209.iso", "9.iso"]),
     ],
 )  # fmt: skip
 def test_names_in_an_object(body: dict[str, Any], expected: list[str]) -> None:
@@ -70,6 +71,8 @@ def test_names_never_contain_the_separators_of_the_database(text: str) -> None:
         ({"script": r"wimboot \\head1\store\winpe\boot.wim"}, "winpe/boot.wim"),
         ({"description": "needs “rescue.iso” too"}, "rescue.iso"),
         ({"urls": ["http://h/get?file=my+image.iso"]}, "my image.iso"),
+        ({"urls": ["http://h/repos/Bob%E2%80%99s"]}, "repos/Bob\u2019s/x.rpm"),
+        ({"urls": ["http://h/repos/my%20repo"]}, "repos/my repo/x.rpm"),
         ({"urls": ["http://h/vmlinuz-6.1+rt"]}, "vmlinuz-6.1+rt"),
     ],
 )
