@@ -111,7 +111,7 @@ async def open_cluster_services(
         log.error("Database cannot be used", reason=err.reason, todo=todo)
     if database.etcd is not None:
         try:
-            await _check_not_cloned(certificate, membership_cache, clock)
+            await _check_not_cloned(certificate, membership_cache, detector.run_id, clock)
         except Conflict:
             await database.etcd_unit.stop()  # It has the member id of the original.
             raise
@@ -154,17 +154,17 @@ async def open_cluster_services(
 
 
 async def _check_not_cloned(
-    certificate: CertificateService, membership_cache: MembershipCache, clock: SystemClock
+    certificate: CertificateService, membership_cache: MembershipCache, run_id: str, clock: SystemClock
 ) -> None:
     with contextlib.suppress(Unavailable):
         if own := membership_cache.members.heads.get(membership_cache.self_uid):
-            await check_not_cloned(certificate.identity(), own, clock)
+            await check_not_cloned(certificate.identity(), own, run_id, clock)
 
 
 async def restart_if_cloned(cluster: ClusterServices, clock: SystemClock, restart: Callable[[], None]) -> None:
     """Repeat the check of the start, which a copy passes if its network comes up late. Raises Unavailable."""
     try:
-        await _check_not_cloned(cluster.certificate, cluster.membership_cache, clock)
+        await _check_not_cloned(cluster.certificate, cluster.membership_cache, cluster.detector.run_id, clock)
     except Conflict as err:
         restart()
         raise Unavailable(err.reason, code=err.code) from err

@@ -274,13 +274,13 @@ class MembershipManager:
         Raises Conflict (`not-etcd`, `has-quorum`, `adopted`) or Unavailable.
         """
         self._checks.check_recovery()
-        if self.joining_url is None:
-            await self._abort_change()  # A leave would wait for the quorum for ever.
-        self._check_idle()
+        if self.joining_url is not None:
+            self._check_idle()
         with self._backups.exclusive("go on alone"):
             backup, others = await self._backups.write(), self._checks.other_heads()
             directory = await asyncio.to_thread(self._directories.create, Membership())
             count = await self._copy_records(directory, uuid4().hex, lost=others)
+            await self._abort_change()  # A leave would wait for the quorum for ever.
             await asyncio.to_thread(self._directories.switch, directory)
         log.warning(
             "Database recovered: this head goes on alone, in a new cluster",
@@ -321,14 +321,17 @@ class MembershipManager:
 
     async def _run_in_background(self, work: Coroutine[Any, Any, T], steps: StepLog) -> T:
         """Finish a change, even if the client disconnects."""
-        self._steps, self._task = steps, asyncio.create_task(work)
-        self._task.add_done_callback(self._on_done)
+        task = asyncio.create_task(work)
+        task.add_done_callback(self._on_done)
+        self._steps, self._task = steps, task
+        await asyncio.wait([task])
+        if task.cancelled():
+            raise Conflict("another command has aborted this change", code="aborted")
         try:
-            result: T = await asyncio.shield(self._task)
+            return task.result()
         except AgentError as err:
             log.error("Change of membership failed", reason=err.reason)
             raise
-        return result
 
     def _on_done(self, task: asyncio.Task[Any]) -> None:
         if not task.cancelled() and task.exception() is not None:

@@ -115,13 +115,6 @@ def test_a_certificate_of_an_unknown_ca_is_told_and_causes_no_restart(head: Head
     assert head.show("clusterware-tls", "MainPID") == pid
 
 
-def test_a_ca_that_the_system_trusts_is_accepted(head: Head) -> None:
-    """The daemon had no CAs of the system, so every https check without `ca` failed."""
-    failed(head, "tls")
-    head.run("sh", "-c", "cat /srv/ca.pem >> /etc/ssl/certs/ca-certificates.crt")
-    wait_for(lambda: finding(head, "tls") is None, "the check to pass", 60)
-
-
 def test_a_service_that_starts_slowly_is_not_restarted_for_ever(head: Head) -> None:
     """systemd calls a Type=simple service active before it listens. It has `start_period` to answer."""
     head.systemctl("restart", "clusterware-slow")
@@ -162,3 +155,10 @@ def test_a_check_is_removed_with_a_reload(head: Head) -> None:
     head.write(CONFIG, config.replace(section("closed", SERVICES["closed"][1]), ""))
     head.systemctl("reload", UNIT)
     assert finding(head, "closed") is None
+
+
+def test_a_ca_that_the_system_trusts_is_accepted(head: Head) -> None:
+    """The daemon had no CAs of the system, so every https check without `ca` failed."""
+    failed(head, "tls")
+    head.run("sh", "-c", "cat /srv/ca.pem >> /etc/ssl/certs/ca-certificates.crt")
+    wait_for(lambda: finding(head, "tls") is None, "the check to pass", 60)

@@ -17,7 +17,7 @@ _TIMEOUT = 3.0
 """Seconds."""
 
 
-async def check_not_cloned(identity: HeadIdentity, record: Head, clock: Clock) -> None:
+async def check_not_cloned(identity: HeadIdentity, record: Head, run_id: str, clock: Clock) -> None:
     """Raise Conflict if another machine answers as this head, at the address in this head's record.
 
     The other agent logs the request.
@@ -31,11 +31,13 @@ async def check_not_cloned(identity: HeadIdentity, record: Head, clock: Clock) -
     path = f"/head/peerurl?uid={identity.uid}"
     async with client_session(context, _TIMEOUT) as client:
         try:
-            await send_request(
+            answer = await send_request(
                 client, "the original", url, "GET", path, None, timeout=_TIMEOUT, headers={}, largest=65536
             )
         except Unavailable:
             return
+    if isinstance(answer.data, dict) and answer.data.get("run") == run_id:
+        return  # A former name of this machine still leads to this agent.
     raise Conflict(
         f"another machine runs as head {identity.uid}, at {url}. This machine, at {identity.address}, seems to be a "
         "copy of it. To use the copy as a new head, run `rm -r /var/lib/clusterware-head-agent/*`, set another [head] "
