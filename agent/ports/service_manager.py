@@ -183,6 +183,10 @@ class ServiceManager(UnitManager, Protocol):
         """The primary names of those selected units that systemd can load."""
         ...
 
+    async def wait_until_current(self) -> None:
+        """Wait a short time until the units that systemd has just loaded or reloaded are reported."""
+        ...
+
     async def read_details(self, unit: str) -> UnitDetails:
         """Read the details of a unit."""
         ...

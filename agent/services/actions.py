@@ -135,6 +135,7 @@ class ActionRunner:
         self, action: ServiceAction, unit: str, timeout: float
     ) -> tuple[ActionStatus, str | None]:
         """Enable or disable a unit. The new state of its unit file decides whether that succeeded."""
+        await self._manager.wait_until_current()  # `systemctl daemon-reload` is often the previous command.
         known = self._find(unit)  # None for an instance that does not run
         if known is not None and (why := _CANNOT_ENABLE_REASONS.get(known.file_state)):
             return ActionStatus.UNSUPPORTED, f"cannot {action} it: {why}"

@@ -194,10 +194,14 @@ class SystemdUnitManager:
                 result = await self._job_results.wait(path)
         except TimeoutError as err:
             raise TimedOut(f"{doing} did not end within {timeout:g} s. systemd continues it") from err
+        await self.wait_until_current()
+        return self._infer_job_result(verb, unit) if result == UNKNOWN_RESULT else result
+
+    async def wait_until_current(self) -> None:
+        """See ServiceManager."""
         with suppress(TimeoutError):
             async with asyncio.timeout(REFRESH_TIMEOUT):
                 await self._up_to_date.wait()
-        return self._infer_job_result(verb, unit) if result == UNKNOWN_RESULT else result
 
     async def _call_manager(self, doing: str, method: str, signature: str, *arguments: Any, timeout: float) -> Any:
         return await self._query(
@@ -221,8 +225,7 @@ class SystemdUnitManager:
 
     def _infer_job_result(self, verb: JobType, unit: str) -> str:
         """Infer the result of a job from the state of its unit. Its signal was lost."""
-        known = self._units.get(unit)
-        is_down = known is None or known.active_state in ("inactive", "failed")
+        is_down = unit not in self._units or self._units[unit].active_state in ("inactive", "failed")
         return "done" if is_down == (verb is JobType.STOP) else "failed"
 
     async def _track_units(self, bus: BusConnection) -> bool:
@@ -333,8 +336,7 @@ class SystemdUnitManager:
             return (path, name, result) if is_followed(name) or is_helper_unit(name) else None
 
         def decode_owner(_path: str, arguments: Any) -> str:
-            owner: str = arguments.unpack()[2]
-            return owner
+            return str(arguments.unpack()[2])
 
         def on_manager_signal(
             member: str, decode: Callable[[str, Any], T | None], on_event: Callable[[T], None]
