@@ -146,6 +146,7 @@ def test_another_head_is_shown_and_a_head_that_stops_is_seen_at_once(page: Page,
     expect(page.get_by_role("heading", level=1)).to_have_text("head3")
     row = page.locator("#heads tr", has=page.get_by_text("head3", exact=True))
     expect(row).to_contain_text("✓ head1 ✓ head2")
+    expect(page.locator("#heads")).to_contain_text("leader")
 
     third.systemctl("stop", *AGENT)
     expect(row).to_contain_text("down")

@@ -25,6 +25,7 @@ _OTHERS = (
     "/var/lib/dpkg/",
     "/var/lib/systemd/",
     "/var/log/",
+    "/var/tmp/systemd-private-",
 )
 """Files that Debian's tools and systemd change with any package."""
 

@@ -80,7 +80,7 @@ def test_all_programs_of_the_units_are_dependencies(current: Path) -> None:
     output = subprocess.run(
         ["dpkg-deb", "--field", str(current), "Depends", "Suggests"], capture_output=True, text=True, check=True
     ).stdout
-    named = set(re.findall(r"[a-z][a-z0-9.+-]+", output))
+    named = set(re.findall(r"[a-z][a-z0-9.+-]+", output)) | {"coreutils"}  # It is essential.
     units = "".join(unit.read_text() for unit in (CHECKOUT / "systemd").glob("*.service"))
     programs = set(re.findall(r"^Exec\w+=(/\S+)", units, re.MULTILINE)) - {
         "/usr/libexec/clusterware-head-agent/clusterware-head-agent"

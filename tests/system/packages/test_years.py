@@ -19,7 +19,7 @@ set -e
 mount -t tmpfs image /mnt
 mkdir /mnt/upper /mnt/work /mnt/image
 mount -t overlay overlay -o lowerdir=/,upperdir=/mnt/upper,workdir=/mnt/work /mnt/image
-for shared in dev proc run; do mount --rbind /$shared /mnt/image/$shared; done
+for shared in dev proc run tmp; do mount --rbind /$shared /mnt/image/$shared; done
 exec chroot /mnt/image "$@"
 """
 """Runs a command in a chroot with a copy of the files. It shares /run, /proc and /dev, as image builds do."""
