@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass
 from pathlib import Path
 
 from cryptography.exceptions import UnsupportedAlgorithm
@@ -15,6 +14,7 @@ from cryptography.hazmat.primitives.serialization import (
     load_ssh_private_key,
     load_ssh_public_key,
 )
+from msgspec import Struct
 
 from agent.config import AuthConfig
 from agent.errors import Unavailable
@@ -34,16 +34,14 @@ class UnusableKey(Exception):
     """A key that cannot sign or verify tokens. The text is the end of a sentence that begins with "the key"."""
 
 
-@dataclass(frozen=True, slots=True)
-class VerificationKey:
+class VerificationKey(Struct, frozen=True):
     """A public key and its JWT algorithm (RFC 7518, RFC 8037)."""
 
     key: PublicKey
     algorithm: str
 
 
-@dataclass(frozen=True, slots=True)
-class SigningKey:
+class SigningKey(Struct, frozen=True):
     """A private key, its JWT algorithm, and its public key in the format of `ssh_public`."""
 
     key: PrivateKey

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass
 from pathlib import Path
+
+from msgspec import Struct
 
 from agent.api.event_streams import EventStreams
 from agent.api.heartbeat_connections import HeartbeatConnections
@@ -32,8 +33,7 @@ from agent.ports import Dependency, LocalEtcdMember, PeerClient, RecordStore
 from agent.services.supervisor import Supervisor
 
 
-@dataclass(frozen=True, slots=True)
-class AppContext:
+class AppContext(Struct, frozen=True):
     """The objects that handlers use."""
 
     live: LiveConfig

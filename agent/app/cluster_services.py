@@ -6,10 +6,10 @@ import contextlib
 import os
 from collections.abc import Callable
 from contextlib import AsyncExitStack
-from dataclasses import dataclass
 from pathlib import Path
 
 import structlog
+from msgspec import Struct
 
 from agent.adapters.clock import SystemClock
 from agent.adapters.etcd.etcd_store import EtcdStore
@@ -44,8 +44,7 @@ from agent.ports import UnitManager
 log = structlog.get_logger()
 
 
-@dataclass(frozen=True, slots=True)
-class ClusterServices:
+class ClusterServices(Struct, frozen=True):
     """The services for the cluster, built by `open_cluster_services`."""
 
     database: DatabaseManager

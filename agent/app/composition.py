@@ -6,9 +6,10 @@ import contextlib
 import os
 from collections.abc import Awaitable, Callable
 from contextlib import AsyncExitStack
-from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
+
+from msgspec import Struct
 
 from agent.adapters.addresses import own_addresses
 from agent.adapters.clock import SystemClock
@@ -72,8 +73,7 @@ FIRST_BACKUP_DELAY = 60.0
 """Seconds after the start. A machine that boots is busy, and its clock may not be synchronized yet."""
 
 
-@dataclass(frozen=True, slots=True)
-class AgentComponents:
+class AgentComponents(Struct, frozen=True):
     """The objects that the daemon serves, reloads, and stops."""
 
     api: ApiApplication

@@ -6,8 +6,9 @@ import asyncio
 import contextlib
 import os
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
-from dataclasses import dataclass
 from pathlib import Path
+
+from msgspec import Struct
 
 from agent import __version__, system_files
 from agent.adapters.disk import Disk
@@ -55,8 +56,7 @@ _STATE_DISK_TODO = "free space on the disk of the state directory: it has the da
 _CONFIG_TODO = "fix this, then `systemctl reload clusterware-head-agent`"
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class DoctorChecks:
+class DoctorChecks(Struct, frozen=True, kw_only=True):
     """One method for each check."""
 
     live: LiveConfig

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
 from datetime import datetime
 from email.utils import parsedate_to_datetime
+
+from msgspec import Struct
 
 from agent.app.cluster_services import ClusterServices
 from agent.config import LiveConfig
@@ -28,8 +29,7 @@ PEER_TIMEOUT = 1.5
 """Seconds. A whole check has 2 s."""
 
 
-@dataclass(frozen=True, slots=True)
-class PeerChecks:
+class PeerChecks(Struct, frozen=True):
     """One public method for each check."""
 
     live: LiveConfig

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
 from datetime import datetime
 from enum import StrEnum
 
 import msgspec
+from msgspec import Struct
 
 from agent.database.backup_directory import Backup, backup_name, select_surplus
 from agent.database.file_referrers import FileReferrer
@@ -31,8 +31,7 @@ FILE_KINDS = frozenset((CleanKind.UPLOAD, CleanKind.TRASH))
 """Files outside the database. They are removed first, because the new backup may need their space."""
 
 
-@dataclass(frozen=True, slots=True)
-class PlanInput:
+class PlanInput(Struct, frozen=True):
     """The state that a plan is made from."""
 
     now: datetime

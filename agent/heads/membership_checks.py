@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from msgspec import Struct
 
 from agent.errors import Conflict, Unavailable
 from agent.heads.head_database import HeadDatabase
@@ -17,8 +17,7 @@ from agent.model import OBJECT_KINDS
 from agent.ports import RecordStore
 
 
-@dataclass(frozen=True, slots=True)
-class MembershipChecks:
+class MembershipChecks(Struct, frozen=True):
     """No method changes anything. `site_etcd`: the configuration names an etcd that the site runs."""
 
     current: Membership

@@ -9,9 +9,10 @@ from __future__ import annotations
 import ipaddress
 import re
 from collections.abc import Collection, Sequence
-from dataclasses import dataclass
 from datetime import datetime
 from typing import Protocol
+
+from msgspec import Struct
 
 from agent.errors import Forbidden
 from agent.heads.cluster_members import ClusterMembers
@@ -23,8 +24,7 @@ HEAD_URN = "urn:clusterware:head:"
 _UID = re.compile(UID_PATTERN)
 
 
-@dataclass(frozen=True, slots=True)
-class ValidityPeriod:
+class ValidityPeriod(Struct, frozen=True):
     """A period in which a certificate and its CA are both valid."""
 
     begins: datetime
@@ -53,8 +53,7 @@ class HeadCertificate(Protocol):
         ...
 
 
-@dataclass(frozen=True, slots=True)
-class TlsPeer:
+class TlsPeer(Struct, frozen=True):
     """The other end of a TCP connection. No field comes from an HTTP header."""
 
     address: str
@@ -65,8 +64,7 @@ class TlsPeer:
     """TLS accepted a certificate that this agent cannot parse."""
 
 
-@dataclass(frozen=True, slots=True)
-class AuthenticatedPeer:
+class AuthenticatedPeer(Struct, frozen=True):
     """An authenticated head. This is valid until the members, the configuration or the period changes."""
 
     uid: str

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Sequence, Set
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Protocol
+
+from msgspec import Struct
 
 from agent.model import Kind, Record
 
@@ -13,8 +14,7 @@ ABSENT = 0
 """As an expected revision: the record must not exist yet."""
 
 
-@dataclass(frozen=True, slots=True)
-class Put:
+class Put(Struct, frozen=True):
     """Write a record. `expect` is the revision that it must have, ABSENT to create it, or None for any."""
 
     kind: Kind
@@ -26,8 +26,7 @@ class Put:
     """The names of files in this record (`find_record_references`). No name contains a NUL or `//`."""
 
 
-@dataclass(frozen=True, slots=True)
-class Delete:
+class Delete(Struct, frozen=True):
     """Delete a record. `expect` is the revision that it must have, or None for any."""
 
     kind: Kind

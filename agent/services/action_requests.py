@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass
 from enum import StrEnum
 from typing import Any
+
+from msgspec import Struct
 
 from agent.errors import FieldError, InvalidValue
 from agent.services.unit_status import OWN_UNIT, full_name, short_name
@@ -32,8 +33,7 @@ OWN_ACTIONS = frozenset({ServiceAction.RESTART, ServiceAction.RELOAD})
 """The actions that are allowed on the agent's own unit. After others, no agent would be there to undo them."""
 
 
-@dataclass(frozen=True, slots=True)
-class ActionRequest:
+class ActionRequest(Struct, frozen=True):
     """Actions to run one after the other on each unit."""
 
     actions: tuple[ServiceAction, ...]

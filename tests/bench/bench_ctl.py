@@ -16,7 +16,7 @@ from pathlib import Path
 from tests.support.ctl import ONE, ROOT, THREE_HEADS, service
 from tests.support.scripted_agent import Answers, ok, scripted
 
-ROUNDS = 20
+ROUNDS = 60
 GOAL = 1.3
 PYTHON = ("/usr/bin/python3", "-I")
 BASELINE = """\

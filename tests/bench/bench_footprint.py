@@ -11,7 +11,7 @@ import time
 
 from tests.support.heads import Head, Heads
 
-ROUNDS = 7
+ROUNDS = 15
 IDLE = 30.0
 """Seconds over which idle CPU is measured."""
 

@@ -6,9 +6,10 @@ import contextlib
 import ipaddress
 import json
 from collections.abc import Mapping
-from dataclasses import dataclass
 from pathlib import Path
 from urllib.parse import urlsplit
+
+from msgspec import Struct
 
 from agent.adapters.tls.peer_tls_files import (
     CA_FILE,
@@ -41,8 +42,7 @@ MAX_REQUEST_BYTES = 8 * 2**20
 """A commit may have several records, and the body of each may have 1 MiB (`api.max_body`)."""
 
 
-@dataclass(frozen=True, slots=True)
-class LocalMember:
+class LocalMember(Struct, frozen=True):
     """This head's etcd member."""
 
     uid: str

@@ -9,7 +9,8 @@ import grp
 import os
 import shlex
 import stat
-from dataclasses import dataclass
+
+from msgspec import Struct
 
 from agent.adapters.filestore.syscalls import InodeAttributes, read_attributes
 
@@ -34,8 +35,7 @@ def attribute_problem(attributes: InodeAttributes, path: str) -> str | None:
     return None
 
 
-@dataclass(frozen=True, slots=True)
-class MoveRights:
+class MoveRights(Struct, frozen=True):
     """The right of this process to move files out of a directory."""
 
     path: str

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import ipaddress
 from collections.abc import Iterable
-from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 
 from cryptography import x509
@@ -16,6 +15,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.asymmetric.types import CertificatePublicKeyTypes
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
+from msgspec import Struct
 
 from agent.heads.peer_authentication import HEAD_URN
 
@@ -26,8 +26,7 @@ NOT_BEFORE_MARGIN = timedelta(days=30)
 """notBefore is this far in the past, so that heads with a slow clock accept the certificate."""
 
 
-@dataclass(frozen=True, slots=True)
-class CertificateAndKey:
+class CertificateAndKey(Struct, frozen=True):
     """A certificate with its private key."""
 
     certificate: x509.Certificate
@@ -44,8 +43,7 @@ class CertificateAndKey:
         return self.certificate.public_bytes(Encoding.PEM).decode("ascii")
 
 
-@dataclass(frozen=True, slots=True)
-class CertificateSubject:
+class CertificateSubject(Struct, frozen=True):
     """The head of a certificate: its uid, DNS names and IP addresses."""
 
     uid: str

@@ -5,7 +5,6 @@ from __future__ import annotations
 import contextlib
 import ipaddress
 from collections.abc import Callable
-from dataclasses import dataclass
 from datetime import datetime, timedelta
 from pathlib import Path
 
@@ -13,6 +12,7 @@ import structlog
 from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding
+from msgspec import Struct
 
 from agent.adapters.tls.certificate_authority import (
     CertificateAndKey,
@@ -36,8 +36,7 @@ RENEW_BEFORE = timedelta(days=30)
 _REACHED_ADDRESS_FILE = "address"
 
 
-@dataclass(frozen=True, slots=True)
-class HeadAddresses:
+class HeadAddresses(Struct, frozen=True):
     """This head's DNS names, its IP addresses (the best first), and the addresses of its listeners."""
 
     dns_names: tuple[str, ...]

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from dataclasses import dataclass
 from importlib import import_module
 from time import monotonic
 from typing import TypeVar
+
+from msgspec import Struct
 
 from agent.api.app_context import AppContext
 from agent.api.handlers.health import check_dependencies
@@ -26,8 +27,7 @@ READ_TIMEOUT = 1.0
 """Seconds to wait for a disk or another process. After that, its metrics are missing from the answer."""
 
 
-@dataclass(frozen=True, slots=True)
-class MetricsSnapshot:
+class MetricsSnapshot(Struct, frozen=True):
     """The state of the agent at one moment. A field is None if it could not be read."""
 
     ctx: AppContext

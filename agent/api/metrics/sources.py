@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from dataclasses import dataclass
+
+from msgspec import Struct
 
 from agent.heads.heartbeat_service import HeartbeatService
 from agent.histogram import Histogram
@@ -11,8 +12,7 @@ from agent.ports import EtcdMemberStatus
 from agent.services.health_checker import HealthChecker
 
 
-@dataclass(frozen=True, slots=True)
-class MetricSources:
+class MetricSources(Struct, frozen=True):
     """The sources of metrics that the AppContext does not have for other reasons."""
 
     heartbeat: HeartbeatService
