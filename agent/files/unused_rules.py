@@ -58,7 +58,7 @@ def keep_reason(file: FileStat, now: int, min_age: float, keep: Sequence[str] = 
     if age < 0:
         return "was changed in the future: the clock was set back. If the clock is right now, touch the file"
     if age < min_age:
-        return f"is only {age:.0f} s old: files.min_age is {min_age:g} s"
+        return f"is only {int(age)} s old: files.min_age is {min_age:g} s"
     return None
 
 

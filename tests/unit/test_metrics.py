@@ -5,9 +5,9 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import re
-from dataclasses import replace
 
 import pytest
+from msgspec.structs import replace
 
 from agent.adapters.commit_gate import CommitGate
 from agent.api.metrics.collector import collect

@@ -182,7 +182,7 @@ def _remove_files(head: Head) -> None:
     assert "To do: systemctl reload" in types(head, INSTALL, "cw-headctl config apply")
     said(head, f"systemctl reload {UNIT}")
     assert said(head, "cw-headctl config apply") == "Nothing to write: the configuration is applied.\n"
-    wait_for(lambda: "old.iso" in said(head, "cw-headctl files unused"), "the file to be old enough")
+    wait_for(lambda: "is only" not in said(head, "cw-headctl files unused"), "the file to be old enough")
     assert "kept" not in said(head, "cw-headctl files unused")
     assert "add --yes" in said(head, "cw-headctl files rm", status=USAGE)
     assert "files restore FILE" in said(head, "cw-headctl files rm --yes")
