@@ -7,17 +7,18 @@ import time
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
+from agent.app.composition import FIRST_BACKUP_DELAY
 from tests.bench.cluster.cases import Row
 from tests.support.heads import Head, Heads
 from tests.support.heads.cluster import Cluster
 
 MANY = 15
-WINDOW = 20.0
+WINDOW = 60.0
 """Seconds over which CPU is measured."""
 
 
 def cpu(head: Head) -> float:
-    """CPU seconds that the agent's threads have used so far, to the nanosecond (proc(5)): ticks tell what they meet."""
+    """Return the CPU seconds of the agent's threads, from schedstat (proc(5)). Clock ticks are too coarse."""
     (pid,) = head.processes()
     threads = Path(f"/proc/{pid}/task").iterdir()
     return sum(int((thread / "schedstat").read_text().split()[0]) for thread in threads) / 1e9
@@ -39,17 +40,16 @@ def at_rest(heads: Sequence[Head]) -> tuple[list[float], list[float]]:
 
 
 def cost(heads: Heads) -> Iterator[Row]:
-    """One head alone, then fifteen that know each other; all on this machine."""
-    machines = heads.boot_all(*(f"c{number:02}" for number in range(1, MANY + 1)))
+    """Measure a single head and a cluster of fifteen at the same time, after each head has made its first backup."""
+    machines = heads.boot_all(*(f"c{number:02}" for number in range(MANY + 1)))
     try:
-        cluster = Cluster(heads)
-        cluster.start(machines[:1])
-        time.sleep(5)
-        (alone,), (small,) = at_rest(machines[:1])
-        cluster.add(machines[1:])
+        single, cluster = Cluster(heads), Cluster(heads)
+        single.start(machines[:1])
+        cluster.start(machines[1:])
         cluster.settled(seconds=120)
-        time.sleep(10)
-        shares, sizes = at_rest(machines)
+        assert single.well(machines[0])
+        time.sleep(FIRST_BACKUP_DELAY + 5)
+        (alone, *shares), (small, *sizes) = at_rest(machines)
     finally:
         heads.shut_down_all(machines)
     yield Row(
