@@ -6,11 +6,12 @@ import asyncio
 import contextlib
 import socket
 from collections.abc import Callable, Collection
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from weakref import WeakKeyDictionary
 
 import structlog
 from aiohttp import web
+from msgspec.structs import replace
 
 from agent.api.listener import peer_uid
 from agent.api.request_context import Caller

@@ -28,8 +28,7 @@ MAX_CONCURRENT_BODY_BYTES = 64 * 2**20
 """Bytes of all bodies that clients with tokens may send at the same time."""
 
 
-@dataclass(frozen=True, slots=True)
-class Caller:
+class Caller(msgspec.Struct, frozen=True):
     """The client of a request, as far as it is authenticated."""
 
     local: bool

@@ -13,7 +13,7 @@ from agent.heads.cluster_members import ClusterMembers
 from agent.heads.identity import HeadIdentity
 
 PROXY_PATH = "/api/v1/database/etcd"
-"""The path at which another head's agent forwards requests to its member (`agent.api.handlers.etcd_proxy`)."""
+"""The path at which another head's agent forwards requests to its member (`agent.api.handlers.peers`)."""
 
 
 class HeadsTlsProvider:

@@ -28,7 +28,7 @@ from agent.adapters.tls.peer_tls_files import PeerTlsFiles
 from agent.config import Config
 from agent.errors import AgentError, Unavailable
 from agent.heads.head_status import ClusterView
-from agent.heads.identity import HeadIdentity
+from agent.heads.identity import HeadIdentity, https_url
 from agent.heads.membership_cache import REMOVED_MESSAGE, MembershipCache
 from agent.heads.membership_directories import Membership, MembershipDirectory
 from agent.model import Head
@@ -104,8 +104,7 @@ class MemberSupervisor:
     @property
     def peer_url(self) -> str | None:
         """The URL of this head's member for the other members. None without a member."""
-        member = self._running_member()
-        return member.peer_url if member else None
+        return self._possible_peer_url() if self._membership.member else None
 
     @property
     def accepted_by(self) -> Sequence[str]:
@@ -356,16 +355,13 @@ class MemberSupervisor:
         directory = self._directory.path / "etcd" / (name or self._membership.member)
         return make_local_member(self._config, self._identity(), directory)
 
-    def _running_member(self) -> LocalMember | None:
-        """Return this head's member. None if it has none, or if this head has no address."""
-        with contextlib.suppress(Unavailable):
-            return self._local_member() if self._membership.member else None
-        return None
-
     @property
     def _client_url(self) -> str | None:
-        member = self._running_member()
-        return member.client_url if member else None
+        """The URL of this head's member. None if it has none, or if this head has no address."""
+        with contextlib.suppress(Unavailable):
+            if self._membership.member and (address := self._identity().address):
+                return https_url(address, self._config.etcd.client_port)
+        return None
 
     def _possible_peer_url(self) -> str | None:
         with contextlib.suppress(Unavailable):
