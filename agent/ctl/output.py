@@ -127,6 +127,20 @@ def confirm(arguments: Namespace, action: str, plan: CommandResult, word: str = 
         raise CliError("nothing was changed")
 
 
+def check_plan_not_grown(action: str, shown: Sequence[Any], current: Sequence[Any], *keys: str) -> None:
+    """Raise CliError if `current` has items that were not shown. An operator can take hours to confirm a plan.
+
+    The fields `keys` identify an item. The first one is its name.
+    """
+    before, after = ({tuple(item[key] for key in keys) for item in items} for items in (shown, current))
+    if added := after - before:
+        more = f" and {len(added) - 1} more" if len(added) > 1 else ""
+        raise CliError(
+            f"cannot {action}: this would now also remove {min(added)[0]}{more}. Nothing was changed. "
+            "Run the command again"
+        )
+
+
 def format_bytes(size: float) -> str:
     """Format a number of bytes, such as 1.5 GiB."""
     for unit in ("B", "KiB", "MiB", "GiB"):

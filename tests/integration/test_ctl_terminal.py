@@ -12,7 +12,7 @@ import pytest
 
 from agent.ctl.result import ExitStatus
 from tests.support.ctl import ROOT, files, service
-from tests.support.scripted_agent import Answers, Envelope, Request, ok, scripted
+from tests.support.scripted_agent import Answers, Envelope, Request, ok, restarting, scripted
 from tests.support.terminal import at_terminal
 
 SERVICES: Answers = {"GET /head/services": ok([service("chronyd", "down", description="d" * 300)])}
@@ -94,3 +94,33 @@ def test_a_command_works_without_a_standard_stream(tmp_path: Path, closed: str) 
     with scripted(tmp_path, {"GET /head/services": ok([service("x")])}) as agent:
         command = f"{sys.executable} -m agent.ctl --socket {agent.socket} services {closed}"
         assert subprocess.run(["sh", "-c", command], cwd=ROOT, capture_output=True, check=False).returncode == 0
+
+
+@pytest.mark.parametrize("has_grown", [True, False])
+@pytest.mark.parametrize(
+    ("command", "listing", "removal", "word"),
+    [
+        ("files rm", "DELETE /head/files/unused?dry_run=1", "DELETE /head/files/unused", "y"),
+        ("files empty-trash", "GET /head/files/trash", "DELETE /head/files/trash", "empty"),
+        ("heads evict --down", "DELETE /heads/down?dry_run=1", "DELETE /heads/down", "y"),
+    ],
+)
+def test_only_what_the_operator_saw_is_removed(
+    tmp_path: Path, command: str, listing: str, removal: str, word: str, *, has_grown: bool
+) -> None:
+    fields = {"size": 1} | dict.fromkeys(("kind", "modified", "reason", "slot", "removed", "description"), "-")
+    names = ["shown"]
+
+    def answer(_request: Request) -> Envelope:
+        status, body = files([{**fields, "filename": name, "uid": name} for name in names])
+        return status, {**body, "kept": []}
+
+    answers: Answers = {listing: answer, removal: answer, "GET /head/peerurl": restarting()}
+    with scripted(tmp_path, answers) as agent, at_terminal(agent.socket, *command.split()) as session:
+        session.expect("o on")
+        if has_grown:
+            names.append("later")
+        session.type(f"{word}\n")
+        assert session.wait() == (ExitStatus.FAILED if has_grown else ExitStatus.OK)
+    assert (removal in agent.routes) is not has_grown
+    assert ("would now also remove later" in session.output) is has_grown

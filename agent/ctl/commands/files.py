@@ -6,7 +6,7 @@ from argparse import ArgumentParser, Namespace
 from urllib.parse import quote
 
 from agent.ctl.agent_client import ApiResponse, request
-from agent.ctl.output import confirm, format_bytes, format_count
+from agent.ctl.output import check_plan_not_grown, confirm, format_bytes, format_count
 from agent.ctl.parser import add_command, add_subcommands
 from agent.ctl.progress import show_progress
 from agent.ctl.result import CliError, CommandResult, degraded_if
@@ -73,6 +73,8 @@ def remove(arguments: Namespace) -> CommandResult:
         if arguments.dry_run:
             return plan
         confirm(arguments, doing, plan)
+        if not arguments.yes:
+            check_plan_not_grown(doing, reply.data, _request_removal(arguments, doing, "?dry_run=1").data, "filename")
         reply = _request_removal(arguments, doing, "?force=1" if arguments.force else "")
     kept = reply.meta["kept"]
     lines = [f"Removed {file['filename']}, {format_bytes(file['size'])}" for file in _largest_first(reply.data)]
@@ -168,6 +170,8 @@ def empty_trash(arguments: Namespace) -> CommandResult:
     if arguments.dry_run:
         return plan
     confirm(arguments, "empty the trash", plan, word="empty")
+    if not arguments.yes:
+        check_plan_not_grown("empty the trash", files, list_trash(arguments).data, "filename", "slot")
     query = "?force=1" if arguments.force else ""
     reply = request(arguments.agent, "DELETE", f"/head/files/trash{query}", doing="empty the trash")
     lines = [f"Removed for good: {_format_sum(reply.data)}."]

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from agent.ctl.agent_client import ApiResponse, get_cluster_info, request, wait_for_restart
-from agent.ctl.output import confirm, format_count
+from agent.ctl.output import check_plan_not_grown, confirm, format_count
 from agent.ctl.parser import add_command, add_config_option, add_subcommands, set_command
 from agent.ctl.result import CliError, CommandResult, degraded_if
 
@@ -146,7 +146,8 @@ def evict(arguments: Namespace) -> CommandResult:
 
 def _evict_down(arguments: Namespace) -> CommandResult:
     agent, doing = arguments.agent, "remove the heads that are down"
-    reply = request(agent, "DELETE", f"/heads/down?dry_run=1{'&force=1' if arguments.force else ''}", doing=doing)
+    dry_run = f"/heads/down?dry_run=1{'&force=1' if arguments.force else ''}"
+    reply = request(agent, "DELETE", dry_run, doing=doing)
     if reply.data:
         kept = reply.envelope["kept"]
         lines = [f"Kept {head['uid']}: {head['reason']}" for head in kept]
@@ -158,6 +159,8 @@ def _evict_down(arguments: Namespace) -> CommandResult:
         if arguments.dry_run:
             return plan
         confirm(arguments, doing, plan)
+        if not arguments.yes:
+            check_plan_not_grown(doing, reply.data, request(agent, "DELETE", dry_run, doing=doing).data, "uid")
         run = get_cluster_info(agent, doing)["run"]
         reply = request(agent, "DELETE", f"/heads/down{'?force=1' if arguments.force else ''}", doing=doing)
         if reply.meta.get("alone"):
