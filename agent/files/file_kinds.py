@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import struct
 from collections.abc import Callable
 
@@ -9,6 +10,8 @@ ReadAt = Callable[[int, int], bytes]
 """Takes an offset and a length, and returns at most so many bytes."""
 
 OTHER_KIND = "other"
+BACKING_KINDS = ("qcow2", "disk image")
+"""The kinds of files on which a qcow2 image can be based."""
 
 _MAGIC = (
     (0, b"hsqs", "squashfs"),
@@ -42,6 +45,7 @@ _MAGIC = (
 """Offset, bytes and kind. The bytes are in the first `_HEAD_SIZE` bytes of the file."""
 _HEAD_SIZE = 4096
 _ISO_DESCRIPTOR_OFFSET = 16 * 2048
+_QCOW2_MAX_HEADER, _QCOW2_MAX_PATH = 2**21, 1023
 _ET_EXEC, _ET_DYN, _PT_LOAD = 2, 3, 1
 _KERNEL_SPACE = 1 << 63
 """The start of the upper half of a 64-bit address space, in which kernels run."""
@@ -60,6 +64,14 @@ def detect_kind(read: ReadAt) -> str:
     if _is_unified_kernel_image(head) or _is_vmlinux(head):
         return "kernel"
     return "disk image" if _has_partition(head) else OTHER_KIND
+
+
+def backing_file(read: ReadAt) -> str | None:
+    """Return the path of the backing file if this is a qcow2 image that has one (QEMU's docs/interop/qcow2)."""
+    magic, _version, offset, length = struct.unpack(">4sIQI", read(0, 20).ljust(20, b"\0"))
+    if magic != b"QFI\xfb" or not 0 < offset < _QCOW2_MAX_HEADER or length > _QCOW2_MAX_PATH:
+        return None
+    return os.fsdecode(read(offset, length).partition(b"\0")[0]) or None
 
 
 def _is_unified_kernel_image(head: bytes) -> bool:

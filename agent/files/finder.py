@@ -15,6 +15,7 @@ import structlog
 from agent.config import LiveConfig
 from agent.database.file_references import ReferenceMatcher
 from agent.errors import Unavailable
+from agent.files.file_kinds import BACKING_KINDS
 from agent.files.references import References
 from agent.files.unused_rules import effective_min_age, hard_link_reason, keep_reason, unused_reason
 from agent.model import FileInspection, FileStat, KeptFile, Progress, StoredFile, rfc3339
@@ -146,7 +147,7 @@ class UnusedFileFinder:
         await self.classify(unreferenced, result)
 
     async def classify(self, filenames: Sequence[str], result: SearchResult) -> None:
-        """Add each unreferenced file to the unused or the kept files. These are rules 2 to 5 of `unused_rules`."""
+        """Add each unreferenced file to the unused or the kept files. These are rules 2 to 6 of `unused_rules`."""
         now, config = await self._store.filesystem_time(), self._live.config.files
         min_age = effective_min_age(config.min_age, has_reliable_leases=self._store.has_reliable_leases)
         released = await self._references.recently_released()
@@ -174,11 +175,16 @@ class UnusedFileFinder:
                 else:
                     candidates.append((file, inspection))
 
-        names = Counter(file.inode for file, _ in candidates)
+        bases = [file.filename for file, inspection in candidates if inspection.kind in BACKING_KINDS]
+        overlays = await self._store.find_overlays(bases)
+        names = Counter(file.inode for file, _ in candidates if file.filename not in overlays)
         if any(file.link_count > 1 for file, _ in candidates):
             names.update(file.inode for file in await self._store.list_trash())
         counted = set[int]()
         for file, inspection in candidates:
+            if overlay := overlays.get(file.filename):
+                keep(file, f"is the backing file of {escape_non_utf8(overlay)}")
+                continue
             if reason := hard_link_reason(file, names[file.inode]):
                 keep(file, reason)
                 continue

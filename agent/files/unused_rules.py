@@ -8,7 +8,8 @@ Why was a file not removed? `cw-headctl files unused` shows the reason. It is th
 3. It matches a pattern of `files.keep`, it is on another file system, the agent's user may not move it, or it is
    younger than `files.min_age`. See `keep_reason`.
 4. A process has it open, or the agent cannot read it. See `adapters/filestore/leases.py`.
-5. It has another name (a hard link) that is not unused. See `hard_link_reason`.
+5. It is the backing file of a qcow2 image in the store. See `adapters/filestore/scanner.py`.
+6. It has another name (a hard link) that is not unused. See `hard_link_reason`.
 
 If the agent cannot read all objects, no file is unused. `finder.py` applies the rules.
 """

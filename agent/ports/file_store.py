@@ -72,6 +72,10 @@ class FileStore(Protocol):
         """
         ...
 
+    async def find_overlays(self, bases: Sequence[str]) -> dict[str, str]:
+        """Return a readable qcow2 image of the store for each of `bases` that is the backing file of one."""
+        ...
+
     async def symlink_targets(self) -> dict[str, str]:
         """Return the symbolic links of the last scan, each with the path in the store to which it leads now.
 

@@ -259,3 +259,23 @@ def test_a_store_that_is_not_mounted_is_a_finding(linked: Head) -> None:
     linked.systemctl("restart", "clusterware-head-agent")
     wait_for(lambda: "mounted" in linked.run("cw-headctl", "status", check=False).stdout, "the finding")
     assert linked.run("cw-headctl", "files", "missing", check=False).returncode == 3
+
+
+def test_the_backing_files_of_a_qcow2_image_stay(store: Head) -> None:
+    """NixOS/nixops#261. Only the header of an image names its backing file, which can have a backing file too."""
+    write(store, "vm/other/notes")
+    store.run(
+        "sh",
+        "-ec",
+        f"cd {place(store, 'vm')}; /sbin/mkfs.ext4 -q base.raw 2M; cp base.raw other/base.raw; "
+        "qemu-img create -q -f qcow2 -F raw -b base.raw middle; "
+        "qemu-img create -q -f qcow2 -F qcow2 -u -b /mnt/path/on/the/nodes/middle top 2M",
+    )
+    create(store, "/images", {"name": "vm", "content": {"filename": "vm/top"}})
+    write(store, "vm/last")
+    becomes_unused(store, "vm/last")
+    assert "vm/other/base.raw" in unused(store)
+    assert remove(store, "vm/base.raw", "vm/middle") == {
+        "vm/base.raw": "is the backing file of vm/middle",
+        "vm/middle": "is the backing file of vm/top",
+    }

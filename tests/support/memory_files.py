@@ -107,6 +107,10 @@ class MemoryFiles:
                 unreferenced.append(filename)
         return ScanResult(unreferenced, sum(map(_is_scanned, self.files)), list(self.skipped))
 
+    async def find_overlays(self, bases: Sequence[str]) -> dict[str, str]:
+        """This store has no qcow2 images."""
+        return {}
+
     async def symlink_targets(self) -> dict[str, str]:
         """As they are now."""
         return dict(self.symlinks)

@@ -25,7 +25,7 @@ from agent.adapters.filestore.leases import (
     open_with_lease,
 )
 from agent.adapters.filestore.permission_problems import MoveRights, read_problem, shell_quote, store_group
-from agent.adapters.filestore.scanner import Scanner, resolve_symlinks
+from agent.adapters.filestore.scanner import Scanner, find_overlays, resolve_symlinks
 from agent.adapters.filestore.store_root import REMOVED_ERRORS, StoreRoot
 from agent.adapters.filestore.syscalls import BTRFS, shared_bytes, sync_filesystem
 from agent.adapters.filestore.trash_directory import DISK_FULL_ERRORS, TRASH_NAME, TrashDirectory, path_in_trash
@@ -111,6 +111,10 @@ class LocalFileStore:
         """Resolve the symbolic links of the last scan."""
         links = self._symlinks
         return await self._run_in_thread(lambda store: resolve_symlinks(store.path, links)) if links else {}
+
+    async def find_overlays(self, bases: Sequence[str]) -> dict[str, str]:
+        """Search the store for qcow2 images that are based on these files."""
+        return await self._run_in_thread(lambda store: find_overlays(store, bases)) if bases else {}
 
     async def stat_files(self, filenames: Sequence[str]) -> list[FileStat]:
         """Return the status of the files that exist. A directory that the agent cannot enter has no files."""

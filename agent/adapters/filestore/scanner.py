@@ -11,9 +11,11 @@ import errno
 import os
 from collections.abc import Sequence, Set
 from contextlib import suppress
+from pathlib import Path
 
 from agent.adapters.filestore.permission_problems import read_problem
 from agent.adapters.filestore.store_root import REMOVED_ERRORS, StoreRoot
+from agent.files.file_kinds import backing_file
 from agent.files.unused_rules import is_temporary
 from agent.model import KeptFile
 from agent.ports import ScanResult
@@ -97,6 +99,32 @@ def resolve_symlinks(root: str, links: Sequence[str]) -> dict[str, str]:
     targets = {link: _path_in_store(os.path.realpath(f"{root}/{link}"), root, status) for link in links}
     # The target of an endless link is itself.
     return {link: target for link, target in targets.items() if target is not None and target != link}
+
+
+def find_overlays(store: StoreRoot, bases: Sequence[str]) -> dict[str, str]:
+    """Return a qcow2 image for each of `bases` that is the backing file of one. Reads the header of every file."""
+    overlays: dict[str, str] = {}
+    for filename in Scanner(frozenset()).run(store).unreferenced:
+        if (backing := _read_backing_file(store, filename)) is None:
+            continue
+        path = os.path.realpath(Path(store.full_path(filename)).parent / backing)
+        target = _path_in_store(path, store.path, os.fstat(store.fd))
+        for base in bases:
+            # A path outside the store may be the path at which the nodes mount the store.
+            if base != filename and (base == target if target is not None else Path(base).name == Path(path).name):
+                overlays[base] = filename
+    return overlays
+
+
+def _read_backing_file(store: StoreRoot, filename: str) -> str | None:
+    with suppress(OSError):
+        directory, name = store.open_parent(filename)
+        fd = os.open(name, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK, dir_fd=directory)
+        try:
+            return backing_file(lambda offset, length: os.pread(fd, length, offset))
+        finally:
+            os.close(fd)
+    return None
 
 
 def _path_in_store(path: str, root: str, root_status: os.stat_result) -> str | None:
