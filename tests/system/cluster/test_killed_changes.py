@@ -1,4 +1,4 @@
-"""The agent is killed while its head leaves or joins a cluster. It finishes the change after its restart."""
+"""The agent is killed during a change of the cluster. Afterwards there is the old state or the new one."""
 
 from __future__ import annotations
 
@@ -44,3 +44,34 @@ def test_the_others_finish_the_eviction_of_a_killed_agent(three: Cluster) -> Non
     everywhere([leader, other], lambda head: not head.path(f"{STATE}/etcd.needs-restart").exists(), "restarts", 90)
     wait_for(lambda: leader.api("POST", "/repos", {"name": "evicted"}).status in (201, 409), "a write", 3 * SLACK)
     three.rejoin(evicted)
+
+
+def test_a_killed_recovery_leaves_the_old_or_the_new_state(three: Cluster) -> None:
+    head, *others = three.heads
+    image = head.api("POST", "/images", {"name": "recovered"}).data
+    copy = head.path(f"{STATE}/current/records.db")
+    wait_for(lambda: image.encode() in copy.read_bytes(), "the copy on the disk", 3 * SLACK)
+    for other in others:
+        three.run.power_off(other)
+    wait_for(lambda: "X-Stale" in head.api("GET", "/heads").headers, "the quorum to be lost", 2 * SLACK)
+    memberships = head.path(f"{STATE}/memberships")
+    before = set(memberships.iterdir())
+    command = head.argv("cw-headctl", "database", "recover", "--yes")
+    with subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as process:
+        while set(memberships.iterdir()) <= before:  # No pause: the recovery takes milliseconds.
+            assert process.poll() is None
+        head.signal(signal.SIGKILL, UNIT)
+
+    everywhere([head], lambda head: head.api("GET", f"/image/{image}").status == 200, "to answer", 3 * SLACK)
+    listed = set(head.api("GET", "/heads").data)
+    assert listed in ({head.uid}, {one.uid for one in three.heads})
+    if len(listed) > 1:
+        head.run("cw-headctl", "database", "recover", "--yes")
+    assert head.api("PATCH", f"/image/{image}", {"description": "alone"}).status == 200
+
+    for other in others:
+        three.run.power_on(other)
+    everywhere(others, lambda other: "X-Stale" not in other.api("GET", "/heads").headers, "a quorum", 3 * SLACK)
+    others[0].run("cw-headctl", "heads", "evict", head.uid, "--yes")
+    everywhere(others, lambda other: not other.path(f"{STATE}/etcd.needs-restart").exists(), "restarts", 90)
+    three.rejoin(head)
