@@ -101,9 +101,8 @@ async def open_cluster_services(
             clock,
         )
     try:
-        await (
-            membership_cache.load()
-        )  # In a cluster, this reads the copy on the disk: etcd needs the addresses of the heads.
+        # In a cluster, this reads the copy on the disk: etcd needs the addresses of the heads.
+        await membership_cache.load()
     except Unavailable as err:
         damaged = err.code == DatabaseDamaged.default_code
         todo = "see `cw-headctl database restore`" if damaged else "fix this; the agent tries again by itself"

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Any, NamedTuple
+from typing import NamedTuple, TypedDict
 
 from agent.errors import Unavailable
 from agent.heads.head_status import ClusterView, HeadState, HeadStatus
@@ -14,11 +14,28 @@ TWO_HEADS_MESSAGE = (
 )
 
 
+class DownHead(TypedDict):
+    """A head that is down. Times are RFC 3339 UTC."""
+
+    uid: str
+    description: str
+    state: HeadState
+    last_seen: str | None
+    down_since: str | None
+
+
+class KeptHead(TypedDict):
+    """A head that was not removed."""
+
+    uid: str
+    reason: str
+
+
 class EvictionResult(NamedTuple):
     """The heads that were removed, and those that were kept, with the reason."""
 
-    removed: list[dict[str, Any]]
-    kept: list[dict[str, Any]]
+    removed: list[DownHead]
+    kept: list[KeptHead]
 
 
 def check_quorum(staleness: float | None) -> None:

@@ -5,14 +5,13 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from datetime import timedelta
-from typing import Any
 
 from agent.config import LiveConfig
 from agent.database import RecordCollection, build_put, retry_on_stale_revision
 from agent.database.record_schema import Body, Guard, allow_change, json_roundtrip
 from agent.errors import Conflict, NotFound, TimedOut
 from agent.heads import audit_log
-from agent.heads.eviction import TWO_HEADS_MESSAGE, EvictionResult, check_quorum, reason_to_keep
+from agent.heads.eviction import TWO_HEADS_MESSAGE, DownHead, EvictionResult, check_quorum, reason_to_keep
 from agent.heads.head_record import HEADS, record_warnings
 from agent.heads.head_status import (
     ClusterView,
@@ -212,7 +211,7 @@ class HeadService:
     async def _has_member(self, uid: str) -> bool:
         return self._has_etcd_member is not None and await self._has_etcd_member(uid)
 
-    def list_down(self) -> list[dict[str, Any]]:
+    def list_down(self) -> list[DownHead]:
         """Return the other heads that are down, without witnesses."""
         heads = self._membership_cache.members.heads
         return [

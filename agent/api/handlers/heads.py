@@ -12,6 +12,7 @@ from agent.api.router import Route, RouteAccess
 from agent.config.values import duration
 from agent.database.record_schema import Guard, allow_change
 from agent.errors import Conflict, Forbidden
+from agent.heads.eviction import DownHead, KeptHead
 from agent.heads.head_record import HEADS, HeadNew, check_identity_unchanged
 from agent.heads.head_status import ClusterView, HeadState, QuorumState
 from agent.model import Record
@@ -45,23 +46,6 @@ class EvictionMeta(ClusterViewMeta):
 
     dry_run: bool
     alone: bool
-
-
-class DownHead(TypedDict):
-    """A head that is down. Times are RFC 3339 UTC."""
-
-    uid: str
-    description: str
-    state: HeadState
-    last_seen: str | None
-    down_since: str | None
-
-
-class KeptHead(TypedDict):
-    """A head that was not removed."""
-
-    uid: str
-    reason: str
 
 
 class MaintenanceRequest(Struct, forbid_unknown_fields=True):
