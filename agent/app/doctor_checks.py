@@ -50,7 +50,7 @@ from agent.services.supervisor import Supervisor
 from agent.services.unit_status import full_name, to_service
 
 _STORE_DISK_TODO = (
-    "`cw-headctl files rm` moves unused files into the trash, `cw-headctl files empty-trash` deletes them for good"
+    "`cw-headctl files rm` moves unused files into the trash, `cw-headctl files empty-trash` deletes them permanently"
 )
 _STATE_DISK_TODO = "free space on the disk of the state directory: it has the database and the backups"
 _CONFIG_TODO = "fix this, then `systemctl reload clusterware-head-agent`"

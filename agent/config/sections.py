@@ -246,9 +246,7 @@ class HeadsConfig:
         restart=True,
     )
 
-    evict_after: float = key(
-        600.0, duration(0), "DELETE /heads/down keeps a head that was stopped in order for this time."
-    )
+    evict_after: float = key(600.0, duration(0), "DELETE /heads/down keeps a head for this time after a clean stop.")
 
 
 @dataclass(frozen=True, slots=True)

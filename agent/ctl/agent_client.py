@@ -30,7 +30,7 @@ _HINTS = {
     "internal": DOCTOR_HINT,
     "no-quorum": DOCTOR_HINT,
     "no-record": DOCTOR_HINT,
-    "suspicious": " To see the files, add --dry-run. To remove them all the same, add --force",
+    "suspicious": " To see the files, add --dry-run. To remove them anyway, add --force",
     "systemd-away": DOCTOR_HINT,
     "unavailable": DOCTOR_HINT,
 }

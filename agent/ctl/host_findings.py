@@ -183,6 +183,6 @@ def check_configuration(error: str | None, pending: Sequence[str], path: str) ->
         detail = re.sub(r"^:(\d+)", r"line \1", error.removeprefix(path)).removeprefix(": ")
         return [make_finding("failed", "configuration", path, detail, "fix this, then `cw-headctl setup`")]
     if pending:
-        todo = "`cw-headctl config apply`, and what it then says"
+        todo = "`cw-headctl config apply`, then the command that it prints"
         return [make_finding("warning", "configuration", path, "; ".join(pending), todo)]
     return [make_finding("ok", "configuration", path, "valid and applied")]

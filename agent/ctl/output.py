@@ -121,7 +121,7 @@ def confirm(arguments: Namespace, action: str, plan: CommandResult, word: str = 
             f"cannot {action}: there is no terminal to confirm it. To confirm it in advance, add --yes",
             ExitStatus.USAGE,
         )
-    print(f"Type {word} to go on: " if word else "Go on? [y/N] ", end="", file=sys.stderr, flush=True)
+    print(f"Type {word} to continue: " if word else "Continue? [y/N] ", end="", file=sys.stderr, flush=True)
     answer = sys.stdin.readline().strip()
     if answer != word if word else answer.lower() not in ("y", "yes"):
         raise CliError("nothing was changed")

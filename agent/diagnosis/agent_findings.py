@@ -14,7 +14,7 @@ _NEXT_STEPS = {
     "restore a backup",
     "database member": f"see `journalctl -u {ETCD_UNIT}`",
     "files": "run `cw-headctl config check` there: it says what the directory of the file store needs",
-    "cluster": "to join again, run `cw-headctl token --join` on another head; to go on alone, run `cw-headctl leave`",
+    "cluster": "to rejoin, run `cw-headctl token --join` on another head; to continue alone, run `cw-headctl leave`",
 }
 
 

@@ -40,7 +40,7 @@ class LeftoverCleaner:
         ]
 
     async def remove_leftover(self, leftover: Leftover) -> int:
-        """Check a leftover again, then remove it: an upload into the trash, trash for good."""
+        """Check a leftover again, then remove it: an upload into the trash, trash permanently."""
         if leftover.kind == UPLOAD:
             return await self._remove_upload(leftover.target)
         for file in await self._files.trash.find_expired():

@@ -82,7 +82,7 @@ def _check_name(name: str) -> str:
     if not name.isprintable() or name != name.strip() or "/" in name:
         raise ValueError("must be printable, without / and without spaces at its ends")
     if is_uid(name) or name in (".", ".."):
-        raise ValueError("must not look like a uid, nor be . or .., which no path can end in")
+        raise ValueError("must not look like a uid, and must not be . or ..")
     return name
 
 
@@ -101,7 +101,7 @@ def _check_uid(value: str) -> str:
 def _check_not_frozen(before: Body, after: Body | None) -> None:
     """Raise Conflict if the object is frozen and the change does more than unfreeze it."""
     if before.get("frozen") and after != {**before, "frozen": False} and after != _without_frozen(before):
-        raise Conflict('this object is frozen: set "frozen" to false first, and nothing else with it', code="frozen")
+        raise Conflict('this object is frozen: set "frozen" to false first, in a separate request', code="frozen")
 
 
 def _without_frozen(body: Body) -> Body:

@@ -1,4 +1,4 @@
-"""Decides when files leave the trash for good, and whether the clock is reliable enough for that."""
+"""Decides when files leave the trash permanently, and whether the clock is reliable enough for that."""
 
 from __future__ import annotations
 

@@ -39,12 +39,12 @@ class HeadFields(Struct):
     ] = None
     addresses: Annotated[
         tuple[str, ...],
-        Meta(max_length=64, description="IP addresses; by them a head without ca_pem is recognised"),
+        Meta(max_length=64, description="IP addresses, which identify a head without ca_pem"),
     ] = ()
     key_sha256: Annotated[
         str | None, Meta(description="SHA-256, in hex, of the SubjectPublicKeyInfo of this head's certificate")
     ] = None
-    url: Annotated[str | None, Meta(description="Where this head's agent answers")] = None
+    url: Annotated[str | None, Meta(description="The URL of this head's agent")] = None
 
 
 class HeadNew(HeadFields, kw_only=True):
@@ -56,9 +56,9 @@ class HeadNew(HeadFields, kw_only=True):
 class HeadManagedFields(Struct):
     """The fields that only the agents write."""
 
-    joined: Annotated[str | None, Meta(description="When the head came into the cluster")] = None
+    joined: Annotated[str | None, Meta(description="When the head joined the cluster")] = None
     version: Annotated[str | None, Meta(description="The version of its agent")] = None
-    peer_url: Annotated[str | None, Meta(description="Where its etcd talks to that of other heads")] = None
+    peer_url: Annotated[str | None, Meta(description="The peer URL of its etcd member")] = None
     maintenance: Annotated[str | None, Meta(description="Until when the head is in maintenance")] = None
 
 

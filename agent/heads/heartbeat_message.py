@@ -69,7 +69,7 @@ def decode(frame: bytes | str) -> HeartbeatMessage:
         if core.protocol <= PROTOCOL:
             return _decoder.decode(frame)
     except (msgspec.MsgspecError, RecursionError) as err:
-        raise BadRequest(f"this is no heartbeat: {str(err)[:200]}") from err
+        raise BadRequest(f"invalid heartbeat: {str(err)[:200]}") from err
     return HeartbeatMessage(
         core.head,
         core.boot,

@@ -58,7 +58,7 @@ class MembershipChecks(Struct, frozen=True):
             more = f" and {len(others) - 1} more" if len(others) > 1 else ""
             raise Conflict(
                 f"cannot join: this head is in a cluster with {others[0]}{more}. Leave that cluster first. Run: "
-                "cw-headctl leave. If it has lost its quorum for good, add --force to the join instead",
+                "cw-headctl leave. If it has lost its quorum permanently, add --force to the join instead",
                 code="joined-elsewhere",
             )
 

@@ -98,7 +98,7 @@ class MembershipManager:
         if directory is None:
             return
         attempt, steps = (await asyncio.to_thread(directory.read)).join, StepLog()
-        log.warning("Change of membership was interrupted: going on with it", joining=attempt is not None)
+        log.warning("Change of membership was interrupted: the agent continues it", joining=attempt is not None)
         if attempt is not None:
             self.joining_url = next(iter(attempt.heads.values())).url
         work = self._finish_join(directory, attempt, steps) if attempt else self._finish_leave(directory, steps)
@@ -276,14 +276,14 @@ class MembershipManager:
         self._checks.check_recovery()
         if self.joining_url is not None:
             self._check_idle()
-        with self._backups.exclusive("go on alone"):
+        with self._backups.exclusive("continue alone"):
             backup, others = await self._backups.write(), self._checks.other_heads()
             directory = await asyncio.to_thread(self._directories.create, Membership())
             count = await self._copy_records(directory, uuid4().hex, lost=others)
             await self._abort_change()  # A leave would wait for the quorum for ever.
             await asyncio.to_thread(self._directories.switch, directory)
         log.warning(
-            "Database recovered: this head goes on alone, in a new cluster",
+            "Database recovered: this head continues alone, in a new cluster",
             records=count,
             backup=backup.name,
             others=others,

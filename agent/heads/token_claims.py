@@ -90,9 +90,7 @@ def issuer_key(issuer: object, members: ClusterMembers) -> str:
     head = members.heads.get(issuer)
     if head is not None:
         return head.ssh_public
-    raise Unauthorized(
-        f"the token was issued by {issuer}, which is no head of this cluster, or not any more: get a new one"
-    )
+    raise Unauthorized(f"the token was issued by {issuer}, which is not a head of this cluster: get a new one")
 
 
 def read_claims(payload: Mapping[str, Any], cluster: str) -> Claims:

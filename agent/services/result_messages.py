@@ -31,7 +31,7 @@ def describe_job_failure(
         look = f"Run: journalctl -n 50 {units}"
         return f"{_join_names(details.missing_requirements) or 'a unit'}, which it requires, did not start. {look}"
     if job_result == "assert":
-        return f"an assertion does not hold: {', '.join(details.conditions) or 'systemd does not say which'}. {look}"
+        return f"an assertion failed: {', '.join(details.conditions) or 'systemd does not say which'}. {look}"
     if job_result in _JOB_RESULTS:
         return f"{_JOB_RESULTS[job_result]}. {look}"
     if action is ServiceAction.RELOAD:
@@ -43,7 +43,7 @@ def describe_job_failure(
 
 def describe_unmet_conditions(details: UnitDetails) -> str:
     """Explain why systemd did not start a service although the job succeeded."""
-    return f"a condition does not hold, so it was not started: {', '.join(details.conditions) or 'see its unit file'}"
+    return f"a condition is not met, so it was not started: {', '.join(details.conditions) or 'see its unit file'}"
 
 
 def describe_stop(before: UnitDetails, exit_description: str) -> str | None:

@@ -251,7 +251,7 @@ def test_closed_port_is_named(cluster: Cluster) -> None:
 
 
 def test_all_heads_leave_at_once(cluster: Cluster) -> None:
-    """Each goes on alone. The last one keeps the database until the others have left."""
+    """Each continues alone. The last one keeps the database until the others have left."""
     cluster.heads[0].api("POST", "/images", {"name": "everywhere"})
     with ThreadPoolExecutor(3) as pool:
         list(pool.map(lambda head: head.run("cw-headctl", "leave", "--yes", timeout=120), cluster.heads))

@@ -100,7 +100,7 @@ async def test_commit_that_fills_etcd_succeeds(store: EtcdStore, relay: Relay) -
 
 async def test_full_etcd_refuses_a_commit(store: EtcdStore, relay: Relay) -> None:
     relay.closed = True
-    with pytest.raises(Unavailable, match=r"quota and takes no more writes: clean the database$") as refused:
+    with pytest.raises(Unavailable, match=r"quota and refuses writes: clean the database$") as refused:
         await store.commit(Put(Kind.IMAGE, A, {}))
     assert refused.value.code == "no-space"
 

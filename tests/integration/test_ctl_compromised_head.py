@@ -72,7 +72,7 @@ def test_tokens_are_revoked_and_suspicious_heads_are_named(tmp_path: Path, ini: 
 def test_root_confirms_each_suspicious_head(tmp_path: Path, ini: Path) -> None:
     words = ("heads", "evict", BAD, "--compromised", "--config", str(ini))
     with scripted(tmp_path, answers()) as agent, at_terminal(agent.socket, *words) as session:
-        session.expect("Go on?")
+        session.expect("Continue?")
         session.type("y\n")
         session.expect(f"Head {NEW}")
         session.expect("Did you")

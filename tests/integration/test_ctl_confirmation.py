@@ -41,13 +41,13 @@ ANSWERS: Answers = {
     ("command", "plan", "route"),
     [
         ("files rm", "1 file, 3.0 MiB would go to the trash", "DELETE /head/files/unused"),
-        ("files empty-trash", "1 file, 2.0 KiB would be removed for good", "DELETE /head/files/trash"),
+        ("files empty-trash", "1 file, 2.0 KiB would be removed permanently", "DELETE /head/files/trash"),
         ("database clean", "1 action, 512 B, in this order", "POST /database/clean"),
-        ("database remove-backup b.db", "2.0 KiB, for good", "DELETE /database/backups/b.db"),
+        ("database remove-backup b.db", "2.0 KiB, permanently", "DELETE /database/backups/b.db"),
         ("database restore b.db", "2.0 KiB, replaces all images", "POST /database/restore"),
         ("database restore /backups/b.db", "2.0 KiB, replaces all images", "POST /database/restore"),
         ("database restore FILE", "15 B, replaces all images", "PUT /database/restore/saved.json"),
-        (f"heads evict {ONE}", "1 head leaves the cluster for good", f"DELETE /head/{ONE}"),
+        (f"heads evict {ONE}", "1 head leaves the cluster permanently", f"DELETE /head/{ONE}"),
         ("leave", "leaves its cluster of 3", "POST /database/leave"),
     ],
 )
@@ -77,7 +77,7 @@ def test_off_a_terminal_a_change_needs_yes(tmp_path: Path, command: str, plan: s
 )
 def test_at_a_terminal_a_change_needs_an_answer(tmp_path: Path, command: str, answer: str, status: int) -> None:
     with scripted(tmp_path, ANSWERS) as agent, at_terminal(agent.socket, *command.split()) as session:
-        session.expect("Type empty to go on: " if "empty" in command else "Go on? [y/N] ")
+        session.expect("Type empty to continue: " if "empty" in command else "Continue? [y/N] ")
         session.type(f"{answer}\n")
         assert session.wait() == status
     assert ("nothing was changed" in session.output) == (status != ExitStatus.OK)

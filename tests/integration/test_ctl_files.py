@@ -87,7 +87,7 @@ def test_the_trash_is_emptied_and_kept_files_are_named(tmp_path: Path) -> None:
         done = ctl(agent.socket, "files", "empty-trash", "--yes")
         forced = ctl(agent.socket, "files", "empty-trash", "--yes", "--force")
     assert "Not removed: y.iso: an object refers to it" in done.stdout
-    assert forced.stdout == "Removed for good: 1 file, 2.0 KiB.\n"
+    assert forced.stdout == "Deleted permanently: 1 file, 2.0 KiB.\n"
 
 
 def test_an_empty_kind_of_the_platform_is_confirmed(tmp_path: Path) -> None:

@@ -57,7 +57,7 @@ def test_the_join_command_quotes_url_and_token(tmp_path: Path) -> None:
 def test_the_first_join_command_forms_a_cluster(tmp_path: Path) -> None:
     with scripted(tmp_path, token_answers("sqlite")) as agent:
         with at_terminal(agent.socket, "token", "--join") as session:
-            session.expect("Go on? [y/N] ")
+            session.expect("Continue? [y/N] ")
             session.type("n\n")
             assert session.wait() == ExitStatus.FAILED
         assert "POST /database/migrate" not in agent.routes

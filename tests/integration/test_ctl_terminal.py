@@ -117,7 +117,7 @@ def test_only_what_the_operator_saw_is_removed(
 
     answers: Answers = {listing: answer, removal: answer, "GET /head/peerurl": restarting()}
     with scripted(tmp_path, answers) as agent, at_terminal(agent.socket, *command.split()) as session:
-        session.expect("o on")
+        session.expect("ontinue")
         if has_grown:
             names.append("later")
         session.type(f"{word}\n")

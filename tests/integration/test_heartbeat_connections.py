@@ -129,7 +129,7 @@ async def test_invalid_heartbeats_are_logged_once(visited: tuple[ConnectedHead, 
             await ended(link)
 
     def closed() -> list[str]:
-        return [line["log_level"] for line in lines if "no heartbeat" in str(line.get("reason"))]
+        return [line["log_level"] for line in lines if "invalid heartbeat" in str(line.get("reason"))]
 
     with log_lines() as lines:
         while "warning" not in closed():
@@ -249,7 +249,7 @@ async def test_a_closed_connection_is_opened_again(heads: list[ConnectedHead]) -
     first, _, third = heads
     async with third.peers.open_heartbeat(first.uid) as connection, asyncio.timeout(5):
         first.links._connections[third.uid].abort()
-        assert "the connection broke off" in (await connection.wait_closed()).reason
+        assert "the connection was interrupted" in (await connection.wait_closed()).reason
         await connection.send(b"late")
     count = beats_of(first, third)
     await wait_for(lambda: beats_of(first, third) > count)

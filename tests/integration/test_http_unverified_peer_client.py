@@ -53,7 +53,7 @@ async def test_requests_after_a_probe_trust_the_servers_ca(
 @pytest.mark.parametrize(
     ("answer", "reason"),
     [
-        (http_answer(b"<html>"), "no head agent: its answer is not JSON"),
+        (http_answer(b"<html>"), "not a head agent: its answer is not JSON"),
         (http_answer(b'{"data":{"uid":"u"}}'), "lacks the uid, the cluster or the CA"),
         (http_answer(b'{"data":"' + b"x" * (2**20) + b'"}'), "larger than"),
         (b"220 mail.example ESMTP\r\n", "cannot be reached"),

@@ -49,7 +49,7 @@ def choose(rng: random.Random, cluster: Cluster) -> Fault:
         ("freeze", long, victim.freeze),
         ("stop of the agent in its tracks", long, lambda: victim.signal(signal.SIGSTOP)),
         ("kill -9 of the agent", brief, lambda: victim.signal(signal.SIGKILL)),
-        ("kill -9 of the agent for good", long, victim.kill_for_good),
+        ("kill -9 of the agent permanently", long, victim.kill_for_good),
         ("clean stop", long, victim.stop_agent),
         ("restart of the agent", brief, lambda: victim.systemctl("restart", UNIT)),
         ("cut cable", long, lambda: network.cut(victim.name)),

@@ -160,7 +160,7 @@ class MemoryFiles:
         return [self._restore(file) for file in files]
 
     async def purge(self, files: Sequence[TrashedFile]) -> list[str | None]:
-        """Remove each for good."""
+        """Remove each permanently."""
         self._available()
         return [self._purge(file) for file in files]
 

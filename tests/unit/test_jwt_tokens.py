@@ -91,7 +91,7 @@ def test_tokens_of_other_heads_are_valid() -> None:
         ("(iss)", {"iss": None}),
         ("(iss)", {"iss": 5}),
         ("(iss)", {"iss": "short"}),
-        ("no head of this cluster", {"iss": UNKNOWN_UID}),
+        ("not a head of this cluster", {"iss": UNKNOWN_UID}),
         ("not that of the head that it names", {"iss": OTHER}),
     ],
 )
@@ -196,7 +196,7 @@ def test_tokens_of_a_removed_head_are_refused() -> None:
     token = signed(payload(iss=OTHER), OTHER_ED.key, "EdDSA")
     verifier = JwtVerifier()
     assert verifier.verify(token, WHO, NOW).issuer == OTHER
-    with pytest.raises(Unauthorized, match="no head of this cluster, or not any more"):
+    with pytest.raises(Unauthorized, match="not a head of this cluster"):
         verifier.verify(token, members(evicted={OTHER: WHO.heads[OTHER]}), NOW)
     assert verifier.verify(token, WHO, NOW).issuer == OTHER
 

@@ -157,5 +157,5 @@ async def split_lines(chunks: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
                     yield line
                 begun = [following]
     except (OSError, aiohttp.ClientError) as err:
-        raise RetryElsewhere(f"the watch broke off: {err}", sent=False) from err
+        raise RetryElsewhere(f"the watch was interrupted: {err}", sent=False) from err
     raise RetryElsewhere("the watch ended", sent=False)

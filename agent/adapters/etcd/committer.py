@@ -125,5 +125,5 @@ class Committer:
 
 def _outcome_unknown(refusal: AgentError) -> AgentError:
     """Return the same error, with the remark that the change may have been made."""
-    reason = f"{refusal.reason}. It is not known whether the change was made: read the record again then"
+    reason = f"{refusal.reason}. It is not known whether the change was made: read the record to check"
     return type(refusal)(reason, code=refusal.code)

@@ -91,7 +91,7 @@ def error_from_response(status: int, body: bytes) -> AgentError:
     if "compacted" in message:
         return Compacted(f"etcd no longer has that revision: {short}")
     if "space exceeded" in message:
-        return NoSpace("etcd has reached its quota and takes no more writes: clean the database")
+        return NoSpace("etcd has reached its quota and refuses writes: clean the database")
     if "too large" in message or "larger than max" in message:
         return ContentTooLarge("the request is too large for etcd")
     if code == 0 and status == 404:

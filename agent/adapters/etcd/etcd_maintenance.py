@@ -92,7 +92,7 @@ class EtcdMaintenance:
             raise NotFound(f"the database has no member {name}")
         statuses = await self._client.statuses(members)
         if len(statuses) < len(members) and not await self._is_full():  # A full etcd accepts no writes anyway.
-            raise Conflict("a member of the database does not answer: without another one there may be no quorum")
+            raise Conflict("a member of the database does not answer: the loss of another one may cost the quorum")
         await self._client.call_member(url, "maintenance/defragment", {}, EtcdResponse, seconds=CLEAN_TIMEOUT)
         before = statuses[member.id].size if member.id in statuses else 0
         return max(0, before - (await self._client.status(url)).size)
@@ -116,5 +116,5 @@ def describe_alarm(alarm: Alarm, names: dict[int, str]) -> str:
     """Return an alarm for people, with what to do."""
     name = names.get(alarm.member, f"{alarm.member:x}")
     if alarm.alarm == _NOSPACE:
-        return f"etcd has reached its quota at member {name} and takes no more writes. Run: cw-headctl database clean"
+        return f"etcd has reached its quota at member {name} and refuses writes. Run: cw-headctl database clean"
     return f"etcd has raised the alarm {alarm.alarm} for member {name}: replace that member (leave and join again)"

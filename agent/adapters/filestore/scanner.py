@@ -69,7 +69,7 @@ class Scanner:
                 elif not entry.is_dir(follow_symlinks=False) or filename == _LOST_AND_FOUND:
                     continue
                 elif filename in store.mounts:
-                    self._skipped.append(KeptFile(filename, "is another file system, which the agent leaves alone"))
+                    self._skipped.append(KeptFile(filename, "is another file system, which the agent does not scan"))
                 else:
                     subdirectories.append(filename)
         # Most directories of a large store have only referenced files, and need no further system call.

@@ -131,7 +131,7 @@ class TrashDirectory(OpenDirectory):
         self._remove_empty_parents(path)
 
     def delete(self, slot: str, filename: str) -> None:
-        """Delete a file for good."""
+        """Delete a file permanently."""
         path = path_in_trash(slot, filename)
         directory, name = self.open_parent(path)
         os.unlink(name, dir_fd=directory)

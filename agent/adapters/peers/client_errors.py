@@ -26,11 +26,11 @@ def describe_error(err: BaseException) -> str:
             reason = getattr(err.certificate_error, "verify_message", "") or str(err.certificate_error)
             return f"its certificate is not issued by the expected CA: {reason}"
         case _ if alert == "protocol version":
-            return "what answers there does not speak TLS 1.3"
+            return "the server does not speak TLS 1.3"
         case _ if alert:
             return f"it refuses this head's certificate ({alert})"
         case aiohttp.ClientConnectorSSLError() | ssl.SSLError():
-            return "what answers there does not speak TLS as a head agent does"
+            return "the server does not speak TLS as a head agent does"
         case aiohttp.ClientConnectorError() if err.errno == errno.ECONNREFUSED:
             return "the connection is refused: nothing listens there"
         case aiohttp.ClientConnectorError() if err.errno == errno.ETIMEDOUT:
@@ -40,7 +40,7 @@ def describe_error(err: BaseException) -> str:
         case TimeoutError():
             return "it did not answer in time"
         case aiohttp.ServerDisconnectedError() | ConnectionError():
-            return "the connection broke off"
+            return "the connection was interrupted"
         case aiohttp.ClientOSError():
             return err.strerror or "the connection broke"
         case _:

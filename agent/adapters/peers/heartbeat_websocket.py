@@ -173,4 +173,4 @@ async def _refusal_error(client: aiohttp.ClientSession, uid: str, url: str, stat
         return Forbidden(
             f"head {uid} refuses this head: {answer.reason}", code=answer.code or "unreachable", data=answer.data
         )
-    return Unavailable(f"head {uid} takes no heartbeats: {answer.reason}", code="unreachable")
+    return Unavailable(f"head {uid} refuses heartbeats: {answer.reason}", code="unreachable")

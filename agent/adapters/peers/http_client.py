@@ -125,7 +125,7 @@ async def _read_response(response: aiohttp.ClientResponse, url: str, largest: in
         text = await _read_body(response, largest)
         return PeerResponse(response.status, _decode_envelope(text), dict(response.headers))
     except _NotAnAgent as err:
-        raise Unavailable(f"what answers at {url} is no head agent: {err}", code="unreachable") from err
+        raise Unavailable(f"the server at {url} is not a head agent: {err}", code="unreachable") from err
 
 
 async def _read_chunks(response: aiohttp.ClientResponse, name: str) -> AsyncIterator[bytes]:

@@ -46,7 +46,7 @@ class HttpUnverifiedPeerClient(UnverifiedPeerClient):
         data = answer.data
         if answer.status == 200 and not (isinstance(data, dict) and {"uid", "cluster", "ca_pem"} <= data.keys()):
             raise Unavailable(
-                f"what answers at {url} is no head agent: its answer lacks the uid, the cluster or the CA",
+                f"the server at {url} is not a head agent: its answer lacks the uid, the cluster or the CA",
                 code="unreachable",
             )
         return answer, _parse_date(answer.headers.get("Date"))

@@ -66,7 +66,7 @@ def remove_backup(arguments: Namespace) -> CommandResult:
     backup = _find_backup(arguments.agent, arguments.name)
     if backup is None:
         raise CliError(f"cannot {doing}: there is no such backup. To list them: cw-headctl database backups")
-    line = f"Removes the backup of {backup['made']}, {format_bytes(backup['bytes'])}, for good."
+    line = f"Removes the backup of {backup['made']}, {format_bytes(backup['bytes'])}, permanently."
     confirm(arguments, doing, CommandResult(backup, lines=[line]))
     query = "?force=1" if arguments.force else ""
     data = request(arguments.agent, "DELETE", f"/database/backups/{quote(backup['name'])}{query}", doing=doing).data
@@ -185,7 +185,7 @@ def _has_quorum(agent: AgentEndpoint) -> bool:
 
 
 def recover(arguments: Namespace) -> CommandResult:
-    """Continue with this head alone, after etcd has lost its quorum for good."""
+    """Continue with this head alone, after etcd has lost its quorum permanently."""
     agent, doing = arguments.agent, "recover"
     info = get_cluster_info(agent, doing)
     if info["store"] != "etcd":
@@ -205,5 +205,5 @@ def recover(arguments: Namespace) -> CommandResult:
         f"This head continues alone with {data['records']} records. Make new tokens: cw-headctl token",
         f"The backup is {data['backup']['name']}.",
     ]
-    lines += [f"Left behind: {uid}. To have it join again, run here: cw-headctl token --join" for uid in data["others"]]
+    lines += [f"Left behind: {uid}. To add it again, run here: cw-headctl token --join" for uid in data["others"]]
     return CommandResult(data, lines=lines)

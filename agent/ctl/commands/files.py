@@ -31,7 +31,9 @@ def add_arguments(parser: ArgumentParser) -> None:
     removal = add_command(commands, "rm", remove, summary, changes=True)
     removal.add_argument("filename", metavar="FILE", nargs="*", help="a name as `cw-headctl files unused` lists it")
     removal.add_argument("--dry-run", action="store_true", help="only show what would be removed")
-    removal.add_argument("--force", action="store_true", help="remove also so many files that it looks like a mistake")
+    removal.add_argument(
+        "--force", action="store_true", help="remove the files even if their number looks like a mistake"
+    )
     references = add_command(commands, "references", list_references, "List which objects refer to which files")
     references.add_argument("filename", metavar="FILE", nargs="?", help="only this file")
     summary = "List files that objects refer to and that are not in the store; status 3 if there are some"
@@ -44,7 +46,7 @@ def add_arguments(parser: ArgumentParser) -> None:
     summary = "Restore removed files; status 3 if some were not restored"
     restoration = add_command(commands, "restore", restore, summary, changes=True)
     restoration.add_argument("filename", metavar="FILE", nargs="+", help="a name as `cw-headctl files trash` lists it")
-    summary = "Delete everything in the trash for good, to free the space now"
+    summary = "Delete everything in the trash permanently, to free the space now"
     emptying = add_command(commands, "empty-trash", empty_trash, summary, scope="this head", changes=True)
     emptying.add_argument("--dry-run", action="store_true", help="only show what would be deleted")
     emptying.add_argument("--force", action="store_true", help="do not check whether an object refers to the files")
@@ -161,11 +163,11 @@ def restore(arguments: Namespace) -> CommandResult:
 
 
 def empty_trash(arguments: Namespace) -> CommandResult:
-    """Delete everything in the trash for good."""
+    """Delete everything in the trash permanently."""
     files = request(arguments.agent, "GET", "/head/files/trash", doing="list the trash").data
     if not files:
         return CommandResult({"removed": []}, lines=["The trash is empty."])
-    lines = [f"{_format_sum(files)} would be removed for good. They cannot be restored."]
+    lines = [f"{_format_sum(files)} would be removed permanently. They cannot be restored."]
     plan = CommandResult({"removed": files}, _TRASH_COLUMNS, _trash_rows(files), lines)
     if arguments.dry_run:
         return plan
@@ -174,7 +176,7 @@ def empty_trash(arguments: Namespace) -> CommandResult:
         check_plan_not_grown("empty the trash", files, list_trash(arguments).data, "filename", "slot")
     query = "?force=1" if arguments.force else ""
     reply = request(arguments.agent, "DELETE", f"/head/files/trash{query}", doing="empty the trash")
-    lines = [f"Removed for good: {_format_sum(reply.data)}."]
+    lines = [f"Deleted permanently: {_format_sum(reply.data)}."]
     lines += [f"Not removed: {file['filename']}: {file['reason']}" for file in reply.envelope["kept"]]
     return CommandResult({"removed": reply.data}, lines=lines)
 

@@ -60,7 +60,7 @@ def list_heads(arguments: Namespace) -> CommandResult:
     elif reply.meta.get("standing") == "minority":
         lines.append(_NO_MAJORITY)
     if reply.stale_seconds is not None:
-        lines.append(f"The list is {reply.stale_seconds:.0f} s old: the database has no quorum, and takes no changes.")
+        lines.append(f"The list is {reply.stale_seconds:.0f} s old: the database has no quorum, and refuses changes.")
     return CommandResult(
         reply.data,
         ("uid", "state", "description", "heard by", "last seen", "since", "url"),
@@ -127,7 +127,7 @@ def evict(arguments: Namespace) -> CommandResult:
         uid, head = arguments.uid, {"uid": arguments.uid, "description": "", "state": "not in the cluster any more"}
     name = head["description"] or "without a description"
     lines = [
-        f"1 head leaves the cluster for good: {uid}, {name}, {head['state']}.",
+        f"1 head leaves the cluster permanently: {uid}, {name}, {head['state']}.",
         "Its certificate and its tokens are refused from then on.",
     ]
     if arguments.compromised:
@@ -151,9 +151,9 @@ def _evict_down(arguments: Namespace) -> CommandResult:
     if reply.data:
         kept = reply.envelope["kept"]
         lines = [f"Kept {head['uid']}: {head['reason']}" for head in kept]
-        lines.append(f"{format_count(len(reply.data), 'head')} would be removed for good.")
+        lines.append(f"{format_count(len(reply.data), 'head')} would be removed permanently.")
         if arguments.force:
-            lines.append("If this head cannot write to the database, it goes on alone. Keep the other head off.")
+            lines.append("If this head cannot write to the database, it continues alone. Keep the other head off.")
         rows = [(head["uid"], head.get("last_seen"), head["description"]) for head in reply.data]
         plan = CommandResult({"removed": reply.data, "kept": kept}, ("uid", "last seen", "description"), rows, lines)
         if arguments.dry_run:

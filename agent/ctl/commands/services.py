@@ -212,7 +212,7 @@ def _describe_service(details: dict[str, Any]) -> Iterator[str]:
 
 def _not_started_reason(details: dict[str, Any]) -> str | None:
     if details["conditions"]:
-        return f"a condition does not hold: {', '.join(details['conditions'])}"
+        return f"a condition is not met: {', '.join(details['conditions'])}"
     if details["service"]["should_run"] and details["service"]["status"] == "down" and not details["attempted"]:
         return "systemd has not tried it since the boot. To see why: journalctl -b _PID=1"
     return None

@@ -26,7 +26,7 @@ def add_arguments(parser: ArgumentParser) -> None:
         command.add_argument("--lifespan", metavar="TIME", help="how long it is valid, such as 30min, 12h or 7d")
         command.add_argument("--permissions", metavar="A,B", help="for example HeadsRead,ImagesWrite")
         command.add_argument(
-            "--join", action="store_true", help="print a command that has another head join, with a token for 1h"
+            "--join", action="store_true", help="print the join command for another head, with a token for 1h"
         )
         command.add_argument("--subject", metavar="NAME", help="the user's name in audit lines (default: root)")
     add_command(commands, "ls", list_tokens, "List the tokens that have not expired", scope="this head")
@@ -54,7 +54,7 @@ def make_token(arguments: Namespace) -> CommandResult:
 
 def _make_join_command(arguments: Namespace) -> CommandResult:
     """Print the command that has another head join this one's cluster. A single head forms one first."""
-    agent, doing = arguments.agent, "make the command that has a head join"
+    agent, doing = arguments.agent, "make the join command"
     info = get_cluster_info(agent, doing)
     if info["store"] != "etcd":
         _form_cluster(arguments, info["run"])

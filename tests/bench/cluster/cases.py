@@ -45,7 +45,7 @@ def power_off(cluster: Cluster, rounds: int) -> Iterator[Row]:
 
 def killed_for_good(cluster: Cluster, rounds: int) -> Iterator[Row]:
     """An agent killed -9 and kept from restarting, each head in turn."""
-    yield from _deaths(cluster, rounds, "agent killed -9 for good", Head.kill_for_good, Head.revive)
+    yield from _deaths(cluster, rounds, "agent killed -9 permanently", Head.kill_for_good, Head.revive)
 
 
 def _deaths(
