@@ -68,9 +68,9 @@ Suggests:       etcd
 
 %description
 It supervises the services of the head through systemd, detects heads that are
-down, removes unused files from the file store, keeps the records of the cluster
-in SQLite or etcd, and serves an HTTP API. cw-headctl is the command for
-operators.
+down, removes unused files from the file store, keeps the records of the
+cluster in SQLite or etcd, and serves an HTTP API. cw-headctl is the command
+for operators.
 
 %package cockpit
 Summary:        Page for Cockpit that shows the heads of a ClusterWare-style cluster
@@ -135,7 +135,7 @@ if [ $1 -eq 1 ]; then
     systemctl --no-reload preset %{name}.socket %{name}.service || :
 fi
 if %{name} --check-config > /dev/null; then
-    # %posttrans restarts the service.
+    # %%posttrans restarts the service.
     cw-headctl config apply | sed -n -e '/^To do: systemctl re\(start\|load\) %{name}.service$/d' -e '/^To do: /p' >&2 || :
 else
     echo "%{name}: to configure and start it: cw-headctl setup" >&2
