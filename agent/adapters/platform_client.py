@@ -34,8 +34,8 @@ TIMEOUT = 30.0
 """Seconds for all answers together."""
 MAX_PAGE_SIZE = 32 * 2**20
 """Bytes. 10,000 images take about 7 MiB."""
-_MORE_PAGES_FIELD = re.compile("next|more|cursor|truncated", re.IGNORECASE)
-_PAGE_COUNT_FIELD = re.compile("pages|page_?count", re.IGNORECASE)
+_MORE_PAGES_FIELD = re.compile("next|more|cursor|truncated|partial|incomplete|error", re.IGNORECASE)
+_PAGE_COUNT_FIELD = re.compile("pages|page_?count|last_?page", re.IGNORECASE)
 _TOTAL_FIELD = re.compile("[Tt]otal|Count|(?<![a-z])count")
 
 _Fields = list[tuple[str, Any]]
@@ -129,8 +129,7 @@ async def _read_collection(session: aiohttp.ClientSession, url: URL) -> Objects:
             fields.append(("next", str(header["url"])))
         link = next((value for name, value in fields if name == "next" and value and isinstance(value, str)), None)
         if link is None:
-            total = response.headers.get("X-Total-Count", "")
-            fields.append(("X-Total-Count", int(total) if total.isdecimal() else None))
+            fields.append(("X-Total-Count", response.headers.get("X-Total-Count")))
             _check_complete(fields, len(objects), pages)
             return objects
         url = url.join(URL(link))
@@ -160,8 +159,10 @@ def _parse_page(text: bytes) -> tuple[Objects, _Fields]:
     for uid in objects:
         if not is_uid(uid):
             raise ValueError(f"{uid[:40]!r} is not a UID")
-    parts = (envelope, envelope.get("meta"), envelope.get("links"))
-    return objects, [field for part in parts if isinstance(part, dict) for field in part.items()]
+    fields = list(envelope.items())
+    for _, value in fields:  # The list grows by the fields of nested objects.
+        fields += value.items() if isinstance(value, dict) else ()
+    return objects, fields
 
 
 def _refuse_repeated_names(fields: _Fields) -> None:
@@ -174,7 +175,7 @@ def _check_complete(fields: Iterable[tuple[str, Any]], objects: int, pages: int)
     """Raise ValueError if a field says that there are more than these numbers of objects and pages."""
     for name, value in fields:
         arrived = pages if _PAGE_COUNT_FIELD.search(name) else objects if _TOTAL_FIELD.search(name) else None
-        if arrived is not None and isinstance(value, int) and value > arrived:
+        if arrived is not None and str(value).isdecimal() and int(value) > arrived:
             raise ValueError(f"the answer is not complete: `{name}` is {value}, but {arrived} arrived")
         if _MORE_PAGES_FIELD.search(name) and value:
             raise ValueError(f"the answer is not complete: `{name}` is set, but there is no link to another page")

@@ -136,11 +136,15 @@ async def build_agent(
     for opened in (file_store, state_disk):
         stack.callback(opened.close)
     platform_client = PlatformClient(live, clock)
-    platform = PlatformObjects(platform_client.fetch_objects, JsonStateFile(state / STATE_FILE), live, clock)
+    platform = PlatformObjects(
+        platform_client.fetch_objects, file_store.filter_existing, JsonStateFile(state / STATE_FILE), live, clock
+    )
     references = References(
-        [RecordObjects(store, live, clock), platform],
+        [RecordObjects(store, live, clock, units.clock_is_synchronized), platform],
         lambda: references_unknown_reason(live.config),
         file_store.symlink_targets,
+        live,
+        clock,
     )
     peer_status = PeerStatus(membership_cache, heads, peers)
     lock = MaintenanceLock(store, config.head.uid, clock, peer_status.is_gone)

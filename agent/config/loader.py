@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import os
 import re
 from collections.abc import Mapping
@@ -71,7 +72,18 @@ def load(path: Path, environ: Mapping[str, str] | None = None, text: str | None 
     _check_heartbeat(config, path)
     # GET /head/peerurl is public, so it must not have a password.
     peer_url = _CREDENTIALS.sub("//", base.get("etcd.peer_url", ""))
-    return replace(config, peer_url=peer_url, store_from_platform=is_platform and config.files.root == platform_root)
+    return replace(
+        config, peer_url=peer_url, store_from_platform=is_platform and _overlap(config.files.root, platform_root)
+    )
+
+
+def _overlap(first: Path, second: Path) -> bool:
+    """Return whether one directory is the other or contains it, also through a link or a second mount."""
+    with contextlib.suppress(OSError):
+        if first.samefile(second):
+            return True
+    first, second = Path(os.path.realpath(first)), Path(os.path.realpath(second))
+    return first.is_relative_to(second) or second.is_relative_to(first)
 
 
 def reload(live: LiveConfig, path: Path, environ: Mapping[str, str] | None = None) -> tuple[list[str], list[str]]:

@@ -181,7 +181,8 @@ class DatabaseCleaner:
         """Return the leftovers in the file store, and the dangling references. Works without the file store."""
         objects = {kind: await self._store.list_records(kind) for kind in OBJECT_KINDS}
         findings = list(find_missing_images(objects[Kind.BOOTCONFIG], objects[Kind.IMAGE]))
-        referrers = [referrer for records in objects.values() for referrer in iter_filename_fields(records)]
+        root = self._live.config.files.root
+        referrers = [referrer for records in objects.values() for referrer in iter_filename_fields(records, root)]
         try:
             leftovers = await self._file_cleaner.list_leftovers()
             missing = await self._file_cleaner.find_missing(sorted({referrer.filename for referrer in referrers}))

@@ -13,8 +13,9 @@ import unicodedata
 from collections.abc import Collection, Iterable, Iterator
 from fnmatch import translate
 from functools import cached_property
+from itertools import combinations
 from typing import Any
-from urllib.parse import unquote
+from urllib.parse import quote, unquote
 
 from typing_extensions import override
 
@@ -27,6 +28,8 @@ _POSSIBLE_SEPARATORS = re.compile(r"[+\u2018-\u201f«»]")
 """The space in a URL's query, and typographic quotes. They can also be part of a name."""
 _VARIABLE = re.compile(r"\$(?:\{[^{}\s]*\}|\([^()]*\)|\w+)")
 """A variable of yum, iPXE or a shell, such as `$releasever`. It can have any value."""
+_DIRECTORY_OPTION = re.compile(r"(?:dir|path)=([\w.-]+)")
+"""An option of a kernel command line whose value is a directory, such as `rd.live.dir=rocky9`."""
 _MAX_DECODINGS = 4
 """A URL in the query of another URL is encoded twice. Plus signs are decoded last."""
 _UID = re.compile(r"[a-z0-9]{32}")
@@ -54,6 +57,8 @@ def iter_texts(body: dict[str, Any]) -> Iterator[tuple[str, str, bool]]:
             for key, item in value.items():
                 if key not in skipped:
                     pending.append((f"{field}.{key}" if field else str(key), item, key == "filename"))
+                if "." in key or _UID.fullmatch(key):  # Files may be listed by their names.
+                    yield field, key, False
         elif isinstance(value, list):
             pending += [(f"{field}[{number}]", item, is_file) for number, item in enumerate(value)]
         elif isinstance(value, str) and value:
@@ -62,7 +67,7 @@ def iter_texts(body: dict[str, Any]) -> Iterator[tuple[str, str, bool]]:
 
 def extract_names(text: str, *, is_file: bool = False) -> set[str]:
     """Return the names in a text, percent-encoded or not. With `is_file`, the whole text is a name, too."""
-    names: set[str] = set()
+    names = {directory + DIRECTORY_SUFFIX for directory in _DIRECTORY_OPTION.findall(text)}
     if is_file:
         names.add(_normalize_path(text))
         if not _UID.fullmatch(text):
@@ -145,9 +150,15 @@ class ReferenceMatcher:
         """Return whether a name means the file with this path, relative to the store's root."""
         return isinstance(filename, str) and (filename in self.names or self._matches(filename))
 
+    def names_file(self, path: str) -> bool:
+        """Return whether a name is this path or ends with it. Directories and patterns do not count."""
+        return path in self.names or path in self._path_suffixes
+
     def _matches(self, filename: str) -> bool:
         plain = _normalize_path(filename)
         if self._matches_path(plain):
+            return True
+        if not _is_text(plain) and self._matches_path(quote(plain, errors="surrogateescape")):
             return True
         # In text, a name with a space or a comma was cut into pieces.
         pieces = [piece for piece in _SEPARATORS.split(plain) if piece.strip("/.")]
@@ -156,16 +167,16 @@ class ReferenceMatcher:
     def _matches_path(self, path: str) -> bool:
         """Return whether a name is the path, ends with it, or is the path of a directory that contains the file.
 
-        If the root of a web server is in the store, the path in a URL is the end of the file's path.
+        If the root of a web server is in the store, the path in a URL can begin at any part of the file's path.
         """
-        if path in self.names or path in self._path_suffixes:
+        if self.names_file(path):
             return True
         parts = path.split("/")
         for end in range(1, len(parts)):
             directory = "/".join(parts[:end])
             if directory in self._path_suffixes or directory + DIRECTORY_SUFFIX in self.names:
                 return True
-        if any("/" + "/".join(parts[start:]) in self.names for start in range(len(parts))):
+        if any("/" + "/".join(parts[start:end]) in self.names for start, end in combinations(range(len(parts) + 1), 2)):
             return True
         return self._pattern is not None and self._pattern.match(path) is not None
 
@@ -179,10 +190,12 @@ class ReferenceMatcher:
     @cached_property
     def _pattern(self) -> re.Pattern[str] | None:
         """Matches the names that contain variables, and the files below them."""
-        ends = {
-            end for name in self.names.paths_and_patterns if _is_pattern(name) for end in (name, *_suffixes_of(name))
-        }
-        texts = [translate(end)[:-2] for end in sorted(ends) if end.strip("*/.")]
+        patterns = [name for name in self.names.paths_and_patterns if _is_pattern(name)]
+        ends = {end for name in patterns for end in _suffixes_of(name)}
+        ends.update(f"*{name}" for name in patterns if name.startswith("/"))  # The web server's root is in the store.
+        # `$releasever-$basearch` is a directory. As the name of a file, it would match nearly everything.
+        ends = {end if any(map(str.isalnum, end)) else f"{end}/*" for end in ends if end.strip("*/.")}
+        texts = [translate(end)[:-2] for end in sorted(ends)]
         return re.compile(f"(?:{'|'.join(texts)})(?:/|\\Z)") if texts else None
 
 

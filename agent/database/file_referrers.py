@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable, Iterator, Sequence
+from pathlib import Path
+from urllib.parse import unquote
 
 from msgspec import Struct
 
@@ -20,12 +23,15 @@ class FileReferrer(Struct, frozen=True):
     field: str
 
 
-def iter_filename_fields(records: Iterable[Record]) -> Iterator[FileReferrer]:
-    """Yield every field `filename`, at any depth, known or not."""
+def iter_filename_fields(records: Iterable[Record], root: Path) -> Iterator[FileReferrer]:
+    """Yield every field `filename`, at any depth, known or not, and every `file:` URL below the store's `root`."""
+    store_url = re.compile(rf"file://{re.escape(str(root))}/([^\s$*?#]+)")
     for record in records:
         for field, text, is_file in iter_texts(record.body):
             if is_file:
                 yield FileReferrer(text, record.kind, record.uid, record.name, field)
+            elif match := store_url.fullmatch(text):
+                yield FileReferrer(unquote(match[1]), record.kind, record.uid, record.name, field)
 
 
 def find_referrers(paths: Sequence[str], records: Iterable[Record]) -> Iterator[FileReferrer]:

@@ -9,6 +9,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable, Iterator, Sequence, Set
 from datetime import datetime, timedelta
+from math import inf
 from typing import Annotated, Any, TypeVar
 from uuid import uuid4
 
@@ -108,18 +109,26 @@ def expiry_time(release: ReleasedNames, now: datetime, files: FilesConfig) -> da
 
     If a release is dated after `now`, a clock was ahead. It counts as written now.
     """
-    period = files.min_age if release.why == "change" else files.trash_ttl
-    return min(release.at, now) + timedelta(seconds=period)
+    return min(release.at, now) + timedelta(seconds=_period(release, files))
 
 
-def is_expired(release: ReleasedNames, now: datetime, files: FilesConfig) -> bool:
-    """Return whether the names do not count as references any more."""
-    return expiry_time(release, now, files) <= now
+def is_expired(release: ReleasedNames, now: datetime, files: FilesConfig, steady_for: float = inf) -> bool:
+    """Return whether the names do not count as references any more.
+
+    If the clock may be wrong, `steady_for` is the seconds that it has run without a jump. No more time is certain.
+    """
+    return expiry_time(release, now, files) <= now and steady_for >= _period(release, files)
+
+
+def _period(release: ReleasedNames, files: FilesConfig) -> float:
+    return files.min_age if release.why == "change" else files.trash_ttl
 
 
 def retention_reason(release: ReleasedNames, now: datetime, files: FilesConfig) -> str:
     """Return why a file with one of the names is still needed."""
     until = rfc3339(expiry_time(release, now, files))
+    if is_expired(release, now, files):
+        until = "the clock is known to be right"
     if release.why == "change":
         return f"{release.kind} {release.name or release.uid} referred to it. It is kept until {until} (files.min_age)"
     return (
@@ -128,8 +137,8 @@ def retention_reason(release: ReleasedNames, now: datetime, files: FilesConfig) 
     )
 
 
-async def delete_expired(store: RecordStore, now: datetime, files: FilesConfig) -> None:
-    """Delete expired releases. Call this only if the clock is right.
+async def delete_expired(store: RecordStore, now: datetime, files: FilesConfig, steady_for: float = inf) -> None:
+    """Delete expired releases. `steady_for` as for `is_expired`.
 
     A time after `now` is corrected. Otherwise a clock that was ahead would keep the names for too long.
     Without a quorum nothing changes. Raises Unavailable if the database cannot be read.
@@ -139,9 +148,9 @@ async def delete_expired(store: RecordStore, now: datetime, files: FilesConfig) 
     changes: list[Change] = []
     for record in await store.list_records(Kind.RELEASE):
         release = _read(record)
-        if is_expired(release, now, files):
+        if is_expired(release, now, files, steady_for):
             changes.append(Delete(Kind.RELEASE, record.uid, record.revision))
-        elif release.at > now:
+        elif release.at > now and steady_for >= _period(release, files):
             corrected = replace(release, at=now)
             changes.append(_put(corrected, record.uid, record.revision))
     for batch in split_into_commits(changes):

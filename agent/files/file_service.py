@@ -86,7 +86,7 @@ class FileService:
         self._has_warned = False
         self.finder = UnusedFileFinder(store, references, live, clock)
         self.removed = FileTotals()
-        self.missing = MissingFiles(store, references, ask_other_heads, lambda: self.totals.skipped)
+        self.missing = MissingFiles(store, references, ask_other_heads, live.config.files.root)
         self.trash = TrashService(store, references, lock, live, clock, is_clock_synchronized)
 
     @property
@@ -222,7 +222,9 @@ class FileService:
         referenced = await self._references.filter_referenced(others)
         for name in sorted(others):
             reason = "is not in the store, or is not a regular file"
-            if name in referenced:
+            if name.startswith("/"):
+                reason = "is an absolute path. Use the name that `cw-headctl files unused` shows"
+            elif name in referenced:
                 reason = f"an object refers to it. See: cw-headctl files references {quote(name)}"
             kept.append(KeptFile(name, reason))
         return replace(search, unused=unused, kept=kept)

@@ -152,6 +152,7 @@ class UnusedFileFinder:
         min_age = effective_min_age(config.min_age, has_reliable_leases=self._store.has_reliable_leases)
         released = await self._references.recently_released()
         was_referenced = await self._references.filter_matching(filenames, ReferenceMatcher(released))
+        patterns = await self._references.match_keep(filenames)
 
         def keep(file: FileStat, reason: str) -> None:
             result.kept.append(KeptFile(escape_non_utf8(file.filename), reason, file.allocated))
@@ -165,7 +166,9 @@ class UnusedFileFinder:
                     continue
                 if file.filename in was_referenced:
                     keep(file, released.get(file.filename, "an object referred to it a short time ago"))
-                elif reason := keep_reason(file, now, min_age, config.keep):
+                elif file.filename in patterns:
+                    keep(file, f"matches `{patterns[file.filename]}` of files.keep")
+                elif reason := keep_reason(file, now, min_age):
                     keep(file, reason)
                 else:
                     closed.append(file)

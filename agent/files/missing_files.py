@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Sequence
+from pathlib import Path
 
 from agent.database.file_references import possible_paths
 from agent.database.file_referrers import FileReferrer, iter_filename_fields
 from agent.files.finder import batches
 from agent.files.references import References
-from agent.model import KeptFile
 from agent.ports import FileStore
 
 AskOtherHeads = Callable[[], Awaitable[Sequence[Collection[str]]]]
@@ -17,19 +17,19 @@ AskOtherHeads = Callable[[], Awaitable[Sequence[Collection[str]]]]
 
 
 class MissingFiles:
-    """The missing files at the last `refresh`. `skipped` returns the directories that the last scan could not read."""
+    """The missing files at the last `refresh`. `root` is the directory of the store."""
 
     def __init__(
         self,
         store: FileStore,
         references: References,
         ask_other_heads: AskOtherHeads,
-        skipped: Callable[[], Sequence[KeptFile]],
+        root: Path,
     ) -> None:
         self._store = store
         self._references = references
         self._ask_other_heads = ask_other_heads
-        self._skipped_directories = skipped
+        self._root = root
         self._on_other_heads: set[str] = set()
         """Files that are missing here, and that another head has."""
         self.referenced_count = 0
@@ -50,10 +50,9 @@ class MissingFiles:
     async def refresh(self) -> None:
         """Search again. If it raises Unavailable, the last result stays."""
         objects = await self._references.objects()
-        uses = await asyncio.to_thread(lambda: list(iter_filename_fields(objects)))
+        uses = await asyncio.to_thread(lambda: list(iter_filename_fields(objects, self._root)))
         filenames = {use.filename for use in uses}
-        unreadable = tuple(f"{directory.filename}/" for directory in self._skipped_directories())
-        missing = {name for name in await self.find(filenames) if not name.startswith(unreadable)}
+        missing = await self.find(filenames)
         self.referenced_count = len(filenames)
         self.uses = [use for use in uses if use.filename in missing]
 
@@ -65,21 +64,8 @@ class MissingFiles:
 
     async def find(self, filenames: Collection[str]) -> set[str]:
         """Return the values of `filename` fields that no path of the store matches. Raises Unavailable."""
-        links = await self._store.symlink_targets()
-        paths = {
-            filename: {_resolve_directory_link(path, links) for path in possible_paths(filename)}
-            for filename in filenames
-        }
+        paths = {filename: possible_paths(filename) for filename in filenames}
         existing: set[str] = set()
         for batch in batches(sorted(set[str]().union(*paths.values()))):
-            existing.update(file.filename for file in await self._store.stat_files(batch))
+            existing |= await self._store.filter_existing(batch)
         return {filename for filename, candidates in paths.items() if existing.isdisjoint(candidates)}
-
-
-def _resolve_directory_link(path: str, links: Mapping[str, str]) -> str:
-    """Replace the symbolic link to a directory at the beginning of a path."""
-    parts = path.split("/")
-    for end in range(1, len(parts)):
-        if (target := links.get("/".join(parts[:end]))) is not None:
-            return "/".join((target, *parts[end:])).lstrip("/")  # The target "" is the store itself.
-    return path

@@ -18,7 +18,7 @@ from typing_extensions import override
 
 from agent.config import Config, LiveConfig
 from agent.config.values import duration
-from agent.database.file_references import find_references, iter_texts
+from agent.database.file_references import find_references, iter_texts, possible_paths
 from agent.errors import Conflict, Unavailable
 from agent.model import Kind, Record
 from agent.ports import Clock, ObjectSource
@@ -42,14 +42,14 @@ class ReferenceSummary(NamedTuple):
     names: frozenset[str]
     """All names in all objects (`find_references`)."""
     empty_kinds: Mapping[Kind, int]
-    """The kinds in which no object has a `filename`, each with the number of its objects."""
+    """The kinds in which no object refers to a file, each with the number of its objects."""
 
 
 class PlatformState(Struct, frozen=True):
     """The state that the agent keeps between two answers, also when it restarts."""
 
     names: frozenset[str] = frozenset()
-    """All names in the last complete answer."""
+    """All names in the last complete answer, and in refused answers since."""
     released: dict[str, float] = {}
     """Names that are in no object any more, each with the time of the first answer without it.
 
@@ -82,6 +82,11 @@ def summarize_references(objects: ObjectsByKind) -> ReferenceSummary:
     return ReferenceSummary(frozenset(names), empty_kinds)
 
 
+def _paths_in_urls(objects: Objects) -> list[str]:
+    names = {name for body in objects.values() for name in find_references(body) if name.startswith("/")}
+    return [path for name in names for path in possible_paths(name)]
+
+
 def unconfirmed_empty_kinds(answer: ReferenceSummary, state: PlatformState, url: str) -> list[Kind]:
     """Return the kinds that are empty without a confirmation."""
     return [kind for kind in answer.empty_kinds if state.accepted.get(kind) != url]
@@ -92,7 +97,7 @@ def update_state(state: PlatformState, answer: ReferenceSummary, url: str, now: 
     accepted = {kind: at for kind, at in state.accepted.items() if kind in answer.empty_kinds and at == url}
     state = replace(state, accepted=accepted)
     if unconfirmed_empty_kinds(answer, state, url):
-        return state
+        return replace(state, names=state.names | answer.names)
     released = {**state.released, **dict.fromkeys(state.names - answer.names, now)}
     released = {
         name: since
@@ -113,11 +118,13 @@ class PlatformObjects(ObjectSource):
     def __init__(
         self,
         fetch: Callable[[], Awaitable[ObjectsByKind]],
+        filter_existing: Callable[[Sequence[str]], Awaitable[Set[str]]],
         state_file: PersistentState,
         live: LiveConfig,
         clock: Clock,
     ) -> None:
         self._fetch = fetch
+        self._filter_existing = filter_existing
         self._state_file = state_file
         self._live = live
         self._clock = clock
@@ -152,7 +159,7 @@ class PlatformObjects(ObjectSource):
         The confirmation ends when an object of this kind refers to a file again.
         """
         async with self._lock:
-            answer = await asyncio.to_thread(summarize_references, await self._fetch())
+            answer = await self._summarize(await self._fetch())
             if kind not in answer.empty_kinds:
                 name = COLLECTION_NAMES[kind]
                 raise Conflict(f"cannot accept that there are no {name}: the platform has {name} that refer to files")
@@ -175,13 +182,23 @@ class PlatformObjects(ObjectSource):
         files = self._live.config.files
         before = await self._load_state()
         objects = await self._fetch()
-        answer = await asyncio.to_thread(summarize_references, objects)
+        answer = await self._summarize(objects)
         after = update_state(before, answer, files.platform_url, self._clock.monotonic(), files.min_age)
         if after != before or not self._is_state_saved:
             await self._save_state(after)
         if kinds := unconfirmed_empty_kinds(answer, after, files.platform_url):
             raise Unavailable(_empty_kinds_message(kinds, answer.empty_kinds))
         return objects, answer.names
+
+    async def _summarize(self, objects: ObjectsByKind) -> ReferenceSummary:
+        """Collect the names. A kind without any `filename` is not empty if one of its URLs leads into the store."""
+        summary = await asyncio.to_thread(summarize_references, objects)
+        empty_kinds = dict(summary.empty_kinds)
+        for kind in summary.empty_kinds:
+            paths = await asyncio.to_thread(_paths_in_urls, objects[kind])
+            if paths and await self._filter_existing(paths):
+                del empty_kinds[kind]
+        return ReferenceSummary(summary.names, empty_kinds)
 
     async def _load_state(self) -> PlatformState:
         if self._state is None:

@@ -5,13 +5,15 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence, Set
 from itertools import islice
+from math import inf
 
 from agent.config import LiveConfig
 from agent.database import released_names
-from agent.database.file_references import ReferenceMatcher
+from agent.database.file_references import ReferenceMatcher, possible_paths
 from agent.database.file_referrers import FileReferrer, find_referrers, iter_filename_fields
 from agent.errors import Unavailable
-from agent.files.trash_expiry import ClockJumpDetector
+from agent.files.trash_expiry import STEADY_TIME, ClockJumpDetector
+from agent.files.unused_rules import is_rsync_leftover, keep_pattern
 from agent.model import OBJECT_KINDS, Record, rfc3339
 from agent.ports import Clock, ObjectSource, RecordStore
 
@@ -29,10 +31,13 @@ _MAX_PATHS = 50
 class RecordObjects:
     """`ObjectSource` over the agent's own records."""
 
-    def __init__(self, store: RecordStore, live: LiveConfig, clock: Clock) -> None:
+    def __init__(
+        self, store: RecordStore, live: LiveConfig, clock: Clock, is_clock_synchronized: Callable[[], Awaitable[bool]]
+    ) -> None:
         self._store = store
         self._live = live
         self._clock = clock
+        self._is_clock_synchronized = is_clock_synchronized
         self._clock_jumps = ClockJumpDetector()
 
     async def list_references(self) -> Set[str]:
@@ -45,10 +50,15 @@ class RecordObjects:
         Raises Unavailable if a backup replaced a database whose names could not be read.
         """
         now, files = self._clock.now(), self._live.config.files
-        if self._clock_jumps.is_steady(now.timestamp(), self._clock.monotonic()):
-            await released_names.delete_expired(self._store, now, files)
+        steady_for = self._clock_jumps.steady_for(now.timestamp(), self._clock.monotonic())
+        releases = await released_names.list_releases(self._store)
+        if releases and steady_for >= STEADY_TIME and await self._is_clock_synchronized():
+            steady_for = inf
+        await released_names.delete_expired(self._store, now, files, steady_for)
         names: dict[str, str] = {}
-        for release in await released_names.list_releases(self._store):
+        for release in releases:
+            if released_names.is_expired(release, now, files, steady_for):
+                continue
             if release.everything:
                 until = rfc3339(released_names.expiry_time(release, now, files))
                 raise Unavailable(
@@ -56,8 +66,7 @@ class RecordObjects:
                     "restored, and the newer objects of the damaged database could not be read",
                     code=REFERENCES_UNKNOWN,
                 )
-            if not released_names.is_expired(release, now, files):
-                names |= dict.fromkeys(release.names, released_names.retention_reason(release, now, files))
+            names |= dict.fromkeys(release.names, released_names.retention_reason(release, now, files))
         return names
 
     async def list_objects(self) -> list[Record]:
@@ -77,10 +86,16 @@ class References:
         sources: Sequence[ObjectSource],
         unknown_reason: Callable[[], str | None],
         read_links: Callable[[], Awaitable[Mapping[str, str]]],
+        live: LiveConfig,
+        clock: Clock,
     ) -> None:
         self._sources = sources
         self._unknown_reason = unknown_reason
         self._read_links = read_links
+        self._live = live
+        self._clock = clock
+        self._links: dict[tuple[str, str], float] = {}
+        """Each link and its target, with the monotonic time at which the link was found changed, or else infinity."""
 
     async def names(self) -> ReferenceMatcher:
         """Read the names in all objects."""
@@ -101,16 +116,30 @@ class References:
         if not names.names:
             return set()
         links = await self._links_by_target()
+
+        def is_meant(filename: str) -> bool:
+            if is_rsync_leftover(filename):  # It is no part of the repository in whose directory it is.
+                return any(map(names.names_file, _paths_of(filename, links)))
+            return any(path in names for path in _paths_of(filename, links))
+
+        return await asyncio.to_thread(lambda: set(filter(is_meant, filenames)))
+
+    async def match_keep(self, filenames: Collection[str]) -> dict[str, str]:
+        """Return the files that `files.keep` protects, also through a link, each with the pattern."""
+        if not (keep := self._live.config.files.keep):
+            return {}
+        links = await self._links_by_target()
         return await asyncio.to_thread(
-            lambda: {filename for filename in filenames if any(path in names for path in _paths_of(filename, links))}
+            lambda: {name: pattern for name in filenames if (pattern := keep_pattern(_paths_of(name, links), keep))}
         )
 
     async def uses(self, filename: str = "") -> list[FileReferrer]:
         """Return the fields that refer to this file, or without `filename` all fields that name a file."""
         objects = await self.objects()
         if not filename:
-            return await asyncio.to_thread(lambda: list(iter_filename_fields(objects)))
-        paths = _paths_of(filename, await self._links_by_target())
+            return await asyncio.to_thread(lambda: list(iter_filename_fields(objects, self._live.config.files.root)))
+        links = await self._links_by_target()
+        paths = [path for name in reversed(possible_paths(filename)) for path in _paths_of(name, links)]
         return await asyncio.to_thread(lambda: list(find_referrers(paths, objects)))
 
     async def recently_released(self) -> dict[str, str]:
@@ -131,8 +160,13 @@ class References:
             raise Unavailable(reason, code=REFERENCES_UNKNOWN)
 
     async def _links_by_target(self) -> dict[str, list[str]]:
+        """Return the links. A former target counts for `files.min_age`, because nodes may still boot from it."""
+        present = dict.fromkeys((await self._read_links()).items(), inf)
+        now, min_age = self._clock.monotonic(), self._live.config.files.min_age
+        former = {pair: min(since, now) for pair, since in self._links.items()}
+        self._links = {pair: since for pair, since in former.items() if now - since < min_age} | present
         links: dict[str, list[str]] = {}
-        for link, target in (await self._read_links()).items():
+        for link, target in self._links:
             links.setdefault(target, []).append(link)
         return links
 

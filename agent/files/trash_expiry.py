@@ -38,8 +38,12 @@ class ClockJumpDetector:
 
     def is_steady(self, wall: float, monotonic: float) -> bool:
         """Return whether the wall clock has run for an hour without a jump. Both times are seconds."""
+        return self.steady_for(wall, monotonic) >= STEADY_TIME
+
+    def steady_for(self, wall: float, monotonic: float) -> float:
+        """Return the seconds since the last jump was noticed, or since the first call."""
         offset = wall - monotonic
         if self._offset is None or abs(offset - self._offset) > MAX_CLOCK_DRIFT:
             self._steady_since = monotonic
         self._offset = offset
-        return monotonic - self._steady_since >= STEADY_TIME
+        return monotonic - self._steady_since

@@ -6,7 +6,7 @@ Why was a file not removed? `cw-headctl files unused` shows the reason. It is th
    are not in the output. `cw-headctl files references FILE` shows the objects. See `references.py`.
 2. An object referred to it less than `files.min_age` ago, or before a backup was restored. See `released_names.py`.
 3. It matches a pattern of `files.keep`, it is on another file system, the agent's user may not move it, or it is
-   younger than `files.min_age`. See `keep_reason`.
+   younger than `files.min_age`. See `keep_pattern` and `keep_reason`.
 4. A process has it open, or the agent cannot read it. See `adapters/filestore/leases.py`.
 5. It is the backing file of a qcow2 image in the store. See `adapters/filestore/scanner.py`.
 6. It has another name (a hard link) that is not unused. See `hard_link_reason`.
@@ -36,20 +36,23 @@ _TEMPORARY_FILE = re.compile(
     r")",
     re.DOTALL,
 )
+_RSYNC_FILE = re.compile(r"\..+\.(?=.+[A-Z])(?=.*[a-z])[A-Za-z0-9]{6}")
+"""Only suffixes that a person would not choose: `Xa81Qz`, but not `sha256`, `Backup` or `README`."""
 _TEMPORARY_DIRECTORIES = (".rsync-partial", ".~tmp~")
 """The directories in which `rsync --partial-dir` (by its usual name) and `--delay-updates` keep unfinished files."""
 
 
-def keep_reason(file: FileStat, now: int, min_age: float, keep: Sequence[str] = ()) -> str | None:
+def keep_pattern(paths: Sequence[str], keep: Sequence[str]) -> str | None:
+    """Return the pattern of `files.keep` that matches one of a file's paths, its name, or a directory above it."""
+    return next((one for one in keep for path in paths if fnmatchcase(f"/{path}/", f"*/{one.strip('/')}/*")), None)
+
+
+def keep_reason(file: FileStat, now: int, min_age: float) -> str | None:
     """Return why an unreferenced file is kept, or None. Does not check whether a process has it open.
 
-    `now` is nanoseconds by the file system's clock, `min_age` seconds, `keep` the patterns of `files.keep`. The age is
-    that of the younger time: a copy may keep an old mtime, and a rename or a restore changes only the ctime.
+    `now` is nanoseconds by the file system's clock, `min_age` seconds. The age is that of the younger time: a copy
+    may keep an old mtime, and a rename or a restore changes only the ctime.
     """
-    name = file.filename.rpartition("/")[2]
-    for pattern in keep:
-        if fnmatchcase(file.filename, pattern) or fnmatchcase(name, pattern):
-            return f"matches `{pattern}` of files.keep"
     if file.on_other_filesystem:
         return "is on another file system than the store, where the agent cannot see whether it is in use"
     if file.blocked_reason:
@@ -103,6 +106,12 @@ def unused_reason(filename: str) -> str:
 def is_temporary(name: str) -> bool:
     """Return whether a hidden file or directory has a name that programs use for an unfinished transfer."""
     return name in _TEMPORARY_DIRECTORIES or _TEMPORARY_FILE.fullmatch(name) is not None
+
+
+def is_rsync_leftover(filename: str) -> bool:
+    """Return whether a path is certainly that of an unfinished transfer by rsync."""
+    *directories, name = filename.split("/")
+    return any(one in _TEMPORARY_DIRECTORIES for one in directories) or _RSYNC_FILE.fullmatch(name) is not None
 
 
 def is_partial_upload(filename: str) -> bool:

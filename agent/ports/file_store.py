@@ -72,6 +72,10 @@ class FileStore(Protocol):
         """
         ...
 
+    async def filter_existing(self, paths: Sequence[str]) -> set[str]:
+        """Return the paths that lead to a file or a directory, also through links, or that the agent may not check."""
+        ...
+
     async def find_overlays(self, bases: Sequence[str]) -> dict[str, str]:
         """Return a readable qcow2 image of the store for each of `bases` that is the backing file of one."""
         ...

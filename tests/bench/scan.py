@@ -71,7 +71,8 @@ def baseline(root: Path) -> float:
 def finder(database: SqliteStore, store: LocalFileStore) -> UnusedFileFinder:
     """Build the finder that GET /head/files/unused uses."""
     live, clock = LiveConfig(Config(files=FilesConfig(min_age=0.0))), SystemClock()
-    references = References([RecordObjects(database, live, clock)], lambda: None, store.symlink_targets)
+    objects = RecordObjects(database, live, clock, lambda: asyncio.sleep(0, result=True))
+    references = References([objects], lambda: None, store.symlink_targets, live, clock)
     return UnusedFileFinder(store, references, live, clock)
 
 

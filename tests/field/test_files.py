@@ -122,6 +122,11 @@ def test_files_of_objects_that_an_old_backup_does_not_know_are_kept(store: Head)
     assert "newer/image.squashfs" in remove(store, "newer/image.squashfs")
     assert "newer/image.squashfs" not in unused(store)
 
+    store.set_clock("+8d")  # The clock is ahead at boot.
+    reasons = kept(store)
+    store.set_clock("")
+    assert "clock" in reasons["newer/image.squashfs"]
+
 
 def test_a_file_that_the_agent_cannot_move_is_not_listed_as_unused(store: Head) -> None:
     """After `umask 022; mkdir old; cp a.iso old/` as root, the reason has the directory and the command."""
@@ -171,13 +176,16 @@ def test_the_size_is_what_the_disk_gets_back(store: Head) -> None:
 
 def test_files_to_keep_are_never_removed(store: Head) -> None:
     """The last good image, which no record names any more."""
-    write(store, "rescue-7.iso", "keep/compute-2026-1.squashfs", "keep/other.iso")
+    write(
+        store, "rescue-7.iso", "keep/compute-2026-1.squashfs", "keep/rescue/vmlinuz", "keep/9.4.iso", "keep/other.iso"
+    )
+    store.run("ln", "-s", "9.4.iso", place(store, "keep/rescue.iso"))
     config = f"[files]\nroot = {store.store}\nmin_age = 1s\nkeep = rescue*, compute-2026*\n"
     store.write("/etc/clusterware-head-agent/head-agent.ini", config)
     store.systemctl("reload", "clusterware-head-agent")
     becomes_unused(store, "keep/other.iso")
     assert not unused(store).keys() & {"rescue-7.iso", "keep/compute-2026-1.squashfs"}
-    assert "files.keep" in kept(store)["rescue-7.iso"]
+    assert all("files.keep" in kept(store)[name] for name in ("rescue-7.iso", "keep/rescue/vmlinuz", "keep/9.4.iso"))
 
 
 def test_a_file_behind_a_linked_directory_is_referenced(store: Head) -> None:
@@ -279,3 +287,48 @@ def test_the_backing_files_of_a_qcow2_image_stay(store: Head) -> None:
         "vm/base.raw": "is the backing file of vm/middle",
         "vm/middle": "is the backing file of vm/top",
     }
+
+
+def test_the_former_target_of_a_link_is_kept_for_min_age(store: Head) -> None:
+    """The object does not change when `ln -sfn` switches the image. Nodes may still read the old file."""
+    write(store, "relink/v1", "relink/v2")
+    store.run("ln", "-s", "v1", place(store, "relink/current"))
+    create(store, "/images", {"name": "relink", "content": {"filename": "relink/current"}})
+    becomes_unused(store, "relink/v2")
+    store.run("ln", "-sfn", "v2", place(store, "relink/current"))
+    assert "relink/v1" not in unused(store)
+    becomes_unused(store, "relink/v1")
+
+
+def test_a_link_counts_in_a_directory_that_cannot_be_listed(store: Head) -> None:
+    """A web server needs only the right to enter the directory."""
+    write(store, "pool/v1", "pool/v2")
+    store.run("mkdir", "-m", "711", place(store, "prod"))
+    store.run("ln", "-s", "../pool/v1", place(store, "prod/current"))
+    create(store, "/repos", {"name": "prod", "urls": ["http://head1/storage/prod/current"]})
+    becomes_unused(store, "pool/v2")
+    listed = unused(store)
+    store.run("chmod", "775", place(store, "prod"))
+    assert "pool/v1" not in listed
+
+
+def test_a_dead_rsync_leaves_a_file_in_a_mirror(store: Head) -> None:
+    """The repository refers to the whole directory. Other hidden files there stay."""
+    write(store, "mirror/a.rpm", "mirror/.a.rpm.sha256", "mirror/.htaccess.Backup", "mirror/.big.iso.Xa81Qz")
+    create(store, "/repos", {"name": "mirror", "urls": ["http://head1/storage/mirror/"]})
+    becomes_unused(store, "mirror/.big.iso.Xa81Qz")
+    assert [name for name in unused(store) if name.startswith("mirror/")] == ["mirror/.big.iso.Xa81Qz"]
+    assert remove(store, "mirror/.big.iso.Xa81Qz") == {}
+    assert "urls[0]" in store.run("cw-headctl", "files", "references", place(store, "mirror/a.rpm")).stdout
+
+
+def test_a_file_is_missing_if_a_node_cannot_get_it(store: Head) -> None:
+    """A link may lead to nothing, or to another disk. The doctor does not wait for the next scan."""
+    store.write("/srv/big/a.iso", "x")
+    store.run("sh", "-c", f"cd {store.store}; ln -s /srv/big 0-isos; ln -s gone 0-dangling")
+    for number, filename in enumerate(("0-isos/a.iso", "0-dangling")):
+        create(store, "/images", {"name": f"missing{number}", "content": {"filename": filename}})
+    create(store, "/repos", {"name": "missing", "urls": [f"file://{store.store}/0-absent%201.iso"]})
+    assert "0-dangling" in store.run("cw-headctl", "doctor", check=False).stdout
+    missing = {use["filename"] for use in store.api("GET", "/head/files/missing").data}
+    assert {name for name in missing if name.startswith("0-")} == {"0-dangling", "0-absent 1.iso"}

@@ -83,6 +83,13 @@ def test_without_a_source_nothing_is_listed_and_both_ways_out_are_named(platform
     assert "platform_url" in platform.run("cw-headctl", "doctor", check=False).stdout
 
 
+def test_the_platforms_store_has_a_second_path(platform: Head) -> None:
+    """The store has moved to a larger disk, and one of the two configurations names a link."""
+    platform.run("ln", "-s", platform.store, "/srv/moved")
+    configure(platform, "[files]\nroot = /srv/moved\n")
+    assert platform.api("GET", UNUSED).body["code"] == "references-unknown"
+
+
 def test_the_platforms_objects_keep_their_files(platform: Head, server: subprocess.Popen[bytes], objects: Path) -> None:
     """A missing token, an unreachable platform and an empty kind fail closed, each with the command that helps."""
     configure(platform, SETTINGS)
@@ -91,6 +98,11 @@ def test_the_platforms_objects_keep_their_files(platform: Head, server: subproce
     platform.run("chgrp", "clusterware-agent", TOKEN)
     becomes_unused(platform, "old0")
     assert set(unused(platform)) == {"old0"}
+
+    (objects / "repos.json").write_text(json.dumps({"1" * 32: {"urls": ["http://head1/storage/iso0"]}}))
+    assert set(unused(platform)) == {"old0"}
+    (objects / "repos.json").write_text(json.dumps({"1" * 32: {"urls": ["http://mirror/rocky/9"]}}))
+    assert platform.api("GET", UNUSED).status == 503
 
     write_objects(objects, repos=[])
     reason = platform.api("DELETE", UNUSED).body["reason"]

@@ -20,6 +20,7 @@ from agent.files.platform_objects import STATE_FILE, PlatformObjects
 from agent.model import Kind
 from tests.support.clock import StillClock
 from tests.support.etcd import server_certificate
+from tests.support.memory_files import MemoryFiles
 from tests.support.pki import authority
 from tests.support.platform_server import Respond, application, serving, success, tls
 
@@ -73,7 +74,13 @@ class Platform:
         )
         live = LiveConfig(Config(files=files, state=StateConfig(directory=self.directory)))
         state_file = JsonStateFile(self.directory / STATE_FILE)
-        return PlatformObjects(PlatformClient(live, self.clock, time_limit).fetch_objects, state_file, live, self.clock)
+        return PlatformObjects(
+            PlatformClient(live, self.clock, time_limit).fetch_objects,
+            MemoryFiles().filter_existing,
+            state_file,
+            live,
+            self.clock,
+        )
 
 
 @pytest.fixture
@@ -196,6 +203,10 @@ async def same_page(request: web.Request) -> web.StreamResponse:
         (answering(success(image(1), meta={"pages": 2, "total": 1})), "`pages` is 2, but 1 arrived"),
         (answering(success(image(1) | image(2), total_pages=2)), "`total_pages` is 2, but 1 arrived"),
         (answering(success(image(1), has_more=True)), "`has_more` is set, but there is no link"),
+        (answering(success(image(1), meta={"pagination": {"total": "2"}})), "`total` is 2, but 1 arrived"),
+        (answering(success(image(1), meta={"last_page": 2})), "`last_page` is 2, but 1 arrived"),
+        (answering(success(image(1), _links={"next": {"href": "2"}})), "`next` is set"),
+        (answering(success(image(1), errors=["timeout"])), "`errors` is set"),
         (answering(web.HTTPForbidden()), "HTTP status 403"),
         (broken_off, "the connection broke before the answer was complete"),
         (broken_second_page, "HTTP status 500 (Database is locked)"),

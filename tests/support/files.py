@@ -92,7 +92,9 @@ class FilesSetup:
 
     def __post_init__(self) -> None:
         self.lock = MaintenanceLock(self.records, self.uid, self.clock, self.gone.__contains__)
-        self.all_references = References([self.references], lambda: self.refusal, self.store.symlink_targets)
+        self.all_references = References(
+            [self.references], lambda: self.refusal, self.store.symlink_targets, self.live, self.clock
+        )
         self.service = FileService(
             self.store,
             self.all_references,

@@ -107,6 +107,16 @@ class MemoryFiles:
                 unreferenced.append(filename)
         return ScanResult(unreferenced, sum(map(_is_scanned, self.files)), list(self.skipped))
 
+    async def filter_existing(self, paths: Sequence[str]) -> set[str]:
+        """Follow a link at the beginning of each path."""
+        self._available()
+        split = {path: path.partition("/") for path in paths}
+        return {
+            path
+            for path, (first, slash, rest) in split.items()
+            if (self.symlinks.get(first, first) + slash + rest).lstrip("/") in self.files
+        }
+
     async def find_overlays(self, bases: Sequence[str]) -> dict[str, str]:
         """This store has no qcow2 images."""
         return {}

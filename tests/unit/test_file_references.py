@@ -74,7 +74,18 @@ def test_names_never_contain_the_separators_of_the_database(text: str) -> None:
         ({"urls": ["http://h/repos/Bob%E2%80%99s"]}, "repos/Bob\u2019s/x.rpm"),
         ({"urls": ["http://h/repos/my%20repo"]}, "repos/my repo/x.rpm"),
         ({"urls": ["http://h/vmlinuz-6.1+rt"]}, "vmlinuz-6.1+rt"),
+        ({"urls": ["http://h/rocky9/os/"]}, "www/rocky9/os/repodata/repomd.xml"),
+        ({"urls": ["http://h/$releasever-$basearch/"]}, "9-x86_64/a.rpm"),
+        ({"script": "initrd http://h/n-${arch}.img"}, "www/n-x86_64.img"),
+        ({"cmdline": "rd.live.dir=rocky9"}, "rocky9/squashfs.img"),
+        ({"urls": ["http://h/s/caf%E9.iso"]}, "caf\udce9.iso"),
+        ({"files": {"a.img": {"size": 1}}}, "a.img"),
     ],
 )
 def test_a_file_is_referenced_in_doubt(body: dict[str, Any], filename: str) -> None:
     assert filename in ReferenceMatcher(set(find_references(body)))
+
+
+def test_the_url_of_another_mirror_does_not_keep_all_files_with_a_hyphen() -> None:
+    names = find_references({"urls": ["https://repo.example.com/el/$releasever-$basearch/"]})
+    assert "old-1.iso" not in ReferenceMatcher(names)

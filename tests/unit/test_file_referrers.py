@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from pathlib import Path
+
 from agent.database.clean_plan import find_missing_files, find_missing_images
 from agent.database.file_referrers import iter_filename_fields
 from agent.model import Kind, Record
@@ -32,7 +34,7 @@ def test_each_reference_to_a_missing_file_is_a_finding() -> None:
         Record(Kind.BOOTCONFIG, uid, 1, {"kernel": {"filename": "vmlinuz"}, "initramfs": {"filename": "here"}})
         for uid in (A, B)
     ]
-    findings = list(find_missing_files(list(iter_filename_fields(records)), {"vmlinuz"}))
+    findings = list(find_missing_files(list(iter_filename_fields(records, Path("/store"))), {"vmlinuz"}))
     assert [(f.kind, f.uid, f.field, f.target) for f in findings] == [
         ("bootconfig", A, "kernel.filename", "vmlinuz"),
         ("bootconfig", B, "kernel.filename", "vmlinuz"),

@@ -21,6 +21,7 @@ from agent.files.platform_objects import (
 )
 from agent.model import Kind
 from tests.support.clock import StillClock
+from tests.support.memory_files import MemoryFiles
 
 
 def answer(*names: str) -> ReferenceSummary:
@@ -96,7 +97,7 @@ async def fetch() -> ObjectsByKind:
 
 def source(state_file: FullDisk) -> PlatformObjects:
     live = LiveConfig(Config(files=FilesConfig(platform_url="https://head1/api/v1", platform_token=Path("/none"))))
-    return PlatformObjects(fetch, state_file, live, StillClock())
+    return PlatformObjects(fetch, MemoryFiles().filter_existing, state_file, live, StillClock())
 
 
 @pytest.mark.parametrize("error", [errno.ENOSPC, errno.EDQUOT])
@@ -113,3 +114,8 @@ async def test_files_can_be_removed_while_the_disk_is_full(error: int) -> None:
 async def test_if_the_state_cannot_be_saved_no_file_is_unused() -> None:
     with pytest.raises(Unavailable, match="cannot save which files"):
         await source(FullDisk(errno.EROFS)).list_references()
+
+
+def test_a_name_in_a_refused_answer_is_released_later() -> None:
+    state = update_state(PlatformState(), ReferenceSummary(frozenset({"old"}), {Kind.REPO: 0}), "url", 1.0, 60.0)
+    assert update_state(state, ReferenceSummary(frozenset({"new"}), {}), "url", 2.0, 60.0).released == {"old": 2.0}

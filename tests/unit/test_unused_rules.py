@@ -11,6 +11,7 @@ from agent.files.unused_rules import (
     effective_min_age,
     hard_link_reason,
     is_temporary,
+    keep_pattern,
     keep_reason,
     safety_refusal,
     unused_reason,
@@ -40,10 +41,9 @@ def test_an_mtime_in_the_future_does_not_keep_a_file() -> None:
 
 
 def test_patterns_mounts_and_missing_rights_keep_a_file() -> None:
-    facts = replace(OLD, filename="old/rescue-7.iso")
-    assert "`rescue*` of files.keep" in (keep_reason(facts, NOW, HOUR, ["x", "rescue*"]) or "")
-    assert "`old/*` of files.keep" in (keep_reason(facts, NOW, HOUR, ["old/*"]) or "")
-    assert keep_reason(facts, NOW, HOUR, ["rescue"]) is None
+    for pattern in ("rescue*", "old/*", "old", "old/"):
+        assert keep_pattern(["old/rescue-7.iso"], ["x", pattern]) == pattern
+    assert keep_pattern(["old/rescue-7.iso"], ["rescue"]) is None
     assert "another file system" in (keep_reason(replace(OLD, on_other_filesystem=True), NOW, HOUR) or "")
     assert keep_reason(replace(OLD, blocked_reason="chmod g+w"), NOW, HOUR) == "chmod g+w"
 

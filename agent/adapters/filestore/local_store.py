@@ -112,6 +112,10 @@ class LocalFileStore:
         links = self._symlinks
         return await self._run_in_thread(lambda store: resolve_symlinks(store.path, links)) if links else {}
 
+    async def filter_existing(self, paths: Sequence[str]) -> set[str]:
+        """Return the paths that exist, or that the agent may not check."""
+        return await self._run_in_thread(lambda store: set(filter(store.may_exist, paths)))
+
     async def find_overlays(self, bases: Sequence[str]) -> dict[str, str]:
         """Search the store for qcow2 images that are based on these files."""
         return await self._run_in_thread(lambda store: find_overlays(store, bases)) if bases else {}

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import errno
 import os
+import re
 from collections.abc import Sequence, Set
 from contextlib import suppress
 from pathlib import Path
@@ -28,12 +29,13 @@ class Scanner:
     """One scan, which runs in a thread. Set `cancelled` to end it early."""
 
     def __init__(self, referenced_names: Set[str]) -> None:
+        self._names = referenced_names
         self._is_referenced = referenced_names.__contains__  # For a subclass of set, this is faster than `in`.
         self._unreferenced: list[str] = []
         self._referenced_count = 0
         self._skipped: list[KeptFile] = []
         self.symlinks: list[str] = []
-        """All symbolic links in the store."""
+        """All symbolic links in the store, and the referenced paths in skipped directories, which may be links."""
         self.cancelled = False
 
     def run(self, store: StoreRoot) -> ScanResult:
@@ -46,6 +48,9 @@ class Scanner:
             except OSError as err:
                 if err.errno not in REMOVED_ERRORS:
                     self._skipped.append(KeptFile(directory, _skip_reason(store, directory, err)))
+        if self._skipped:
+            below = re.compile(f"(?<![^/])(?:{'|'.join(re.escape(one.filename) for one in self._skipped)})/.+")
+            self.symlinks += [match[0] for match in map(below.search, self._names) if match]
         return ScanResult(self._unreferenced, self._referenced_count + len(self._unreferenced), self._skipped)
 
     def _scan_directory(self, store: StoreRoot, directory: str) -> list[str]:

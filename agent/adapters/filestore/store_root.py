@@ -80,6 +80,14 @@ class StoreRoot(OpenDirectory):
         """Return the absolute path of a file in the store."""
         return f"{self.path}/{filename}" if filename else self.path
 
+    def may_exist(self, path: str) -> bool:
+        """Return False if the path certainly leads to nothing. Follows links."""
+        try:
+            os.stat(check_path(path), dir_fd=self.fd)
+        except OSError as err:
+            return err.errno not in (*REMOVED_ERRORS, errno.ENAMETOOLONG)
+        return True
+
     def stat_file(self, filename: str) -> FileStat:
         """Return the status of a file, directory or link. Raises OSError."""
         fd, name = self.open_parent(check_path(filename))

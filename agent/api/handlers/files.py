@@ -7,6 +7,7 @@ from typing import Any, Literal, NotRequired, TypedDict
 
 from msgspec import Struct
 
+from agent.api.forwarding import OPERATOR_HEADER
 from agent.api.request_context import RequestContext, Result
 from agent.api.router import Route, RouteAccess
 from agent.database.file_referrers import FileReferrer
@@ -138,6 +139,8 @@ async def list_missing(request: RequestContext) -> Result:
     """List the files that objects name and that are not in this head's store."""
     missing = request.ctx.files.missing
     await missing.refresh()
+    if request.caller.local or OPERATOR_HEADER in request.http.headers:  # Other agents call this route to compare.
+        await missing.compare_with_other_heads()
     meta = {
         "referenced": missing.referenced_count,
         "missing": len(missing.on_this_head),

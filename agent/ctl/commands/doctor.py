@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from argparse import ArgumentParser, Namespace
 from collections.abc import Sequence
+from contextlib import suppress
 from typing import Any
 
 from agent.ctl.agent_client import DOCTOR_HINT, AgentEndpoint, request
@@ -14,6 +15,8 @@ from agent.ctl.result import CliError, CommandResult, ExitStatus
 
 DOCTOR_TIMEOUT = 15.0
 """Seconds for the agent's checks. They end within two."""
+_SCAN_TIMEOUT = 3.0
+"""Seconds. The result of a longer scan is in the next report."""
 
 
 def add_arguments(parser: ArgumentParser) -> None:
@@ -30,6 +33,9 @@ def run_doctor(arguments: Namespace) -> CommandResult:
     agent = arguments.agent
     report: dict[str, Any] = {}
     problem_status = ExitStatus.DEGRADED
+    with suppress(CliError):  # The findings about files are those of the last scan, also if it failed.
+        for path in ("/head/files/unused", "/head/files/missing"):
+            request(agent, "GET", path, doing="scan the file store", timeout=_SCAN_TIMEOUT)
     try:
         report = get_doctor_report(agent, "examine the head")
         findings = report["findings"]

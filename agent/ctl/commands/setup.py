@@ -6,7 +6,6 @@ import shlex
 import subprocess
 import sys
 from argparse import ArgumentParser, Namespace
-from contextlib import suppress
 from pathlib import Path
 from uuid import uuid4
 
@@ -15,7 +14,6 @@ from agent.config import Config, ConfigError, load
 from agent.config.editor import set_key
 from agent.config.loader import UidMissing
 from agent.config.sections import keys, template
-from agent.ctl.agent_client import request
 from agent.ctl.commands import config as config_command
 from agent.ctl.commands.doctor import run_doctor, summarize
 from agent.ctl.findings import format_findings
@@ -71,9 +69,6 @@ def setup(arguments: Namespace) -> CommandResult:
     for command in commands:
         _run_command(*shlex.split(command))
         done.append(f"Ran {command}")
-    if text != before:
-        with suppress(CliError):  # The doctor reports the last search, which had the old configuration.
-            request(arguments.agent, "GET", "/head/files/unused", doing="search the file store")
     checked = run_doctor(arguments)
     findings = checked.data["findings"]
     problems = [finding for finding in findings if finding["level"] != "ok"]
