@@ -21,14 +21,14 @@ _JOURNALCTL = (
     ),
 )
 
-_SECRET_NAME = "(?:passw(?:or)?d|passphrase|secret|token|credential|key)"
+_SECRET_NAME = "(?:pass(?:wd|word|phrase)?|pwd|secret|token|credential|key)"
 _SECRET_VALUE = r"""(?:"(?:\\.|[^"\\])*"|'(?:\\.|[^'\\])*'|[^\s,;&"']+)"""
 _PRIVATE_KEY = (
     r"(-----BEGIN [A-Z0-9 ]*PRIVATE KEY-----)"
     r"(?:(?s:.{,9999}?)(?=-----END [A-Z0-9 ]*PRIVATE KEY-----)|(?:(?:\s|\\[nr])*[A-Za-z0-9+/=]{16,})*)"
 )
 """A private key, whole or cut off."""
-_SECRET_HINT = "(?i)pass|secret|token|credential|key|bearer|authorization|cookie|eyJ|@"
+_SECRET_HINT = "(?i)[?&]|pwd|pass|secret|token|credential|key|bearer|authorization|cookie|eyJ|@"
 """Every line with a secret matches this. It is faster than `_SECRETS`."""
 _SECRETS = (
     # The headers Authorization and Cookie, to the end of the line, and a token after "Bearer".
@@ -38,8 +38,10 @@ _SECRETS = (
     r"()\beyJ[\w.=-]{8,}",
     # The user and the password in a URL.
     r"""(\b[a-z][a-z0-9+.-]*://)[^\s"'<>]*(?=@)""",
+    # Every value in the query of a URL.
+    r"""([?&][\w.-]+=)[^\s&"']+""",
     # A line of a configuration file, to its end. The path of a file is no secret.
-    rf"(^\s*[\w.-]*{_SECRET_NAME}\s*[:=]\s*)(?!/)\S.*",
+    rf"(^[\s#;]*[\w.-]*{_SECRET_NAME}\s*[:=]\s*)(?!/)\S.*",
     # Anywhere else: password=..., "api_key": "..." and --token ...
     rf"""({_SECRET_NAME}["']?\s*[:=]\s*)(?!/){_SECRET_VALUE}""",
     rf"(--[\w-]*{_SECRET_NAME}\s+)(?!/){_SECRET_VALUE}",

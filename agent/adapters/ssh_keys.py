@@ -17,6 +17,7 @@ from cryptography.hazmat.primitives.serialization import (
 from msgspec import Struct
 
 from agent.config import AuthConfig
+from agent.config.loader import ABSENT_CREDENTIAL
 from agent.errors import Unavailable
 from agent.heads.key_checks import check_ssh_public
 
@@ -99,7 +100,10 @@ def has_ssh_key_changed(auth: AuthConfig, environ: Mapping[str, str]) -> bool:
     The agent can only read the public key, in the file with the suffix .pub. False if it cannot read that file.
     """
     try:
-        used = load_signing_key(signing_key_path(auth, environ)).ssh_public
+        path = signing_key_path(auth, environ)
+        if path.read_bytes().startswith(ABSENT_CREDENTIAL.encode()):
+            return auth.ssh_key.exists()
+        used = load_signing_key(path).ssh_public
         if not auth.ssh_key.exists():
             return True
         return auth.ssh_key.with_name(f"{auth.ssh_key.name}.pub").read_text("ascii").split()[:2] != used.split()[:2]

@@ -16,6 +16,8 @@ from agent.config.values import PATH, SERVICE_NAME, UID, ValueType
 _KEY = re.compile(r"\s*([^#;\[\s=:][^=:]*?)\s*[=:]\s*(.*?)\s*")
 CONFIG_PATH = Path("/etc/clusterware-head-agent/head-agent.ini")
 """The configuration file of the service and the commands. If it is missing, every key has its default."""
+UID_FILE = "uid"
+"""In the state directory. With it, a head keeps its uid if the configuration is lost."""
 ABSENT_CREDENTIAL = "# absent:"
 """The start of the text that the unit sets for a missing credential file (SetCredential=)."""
 SECTION_HEADER = re.compile(r"\s*\[([^\]]+)\]\s*(?:[#;].*)?")
@@ -55,6 +57,8 @@ def load(path: Path, environ: Mapping[str, str] | None = None, text: str | None 
     base = base or {}
     if not config.head.uid:
         uid = base.get(config.head.base_ini_uid_key, "")
+        if not uid and text is None and not path.exists():
+            uid, is_platform = saved_uid(config.state.directory), True  # The default store is the platform's.
         if not uid:
             raise UidMissing(
                 f"{path}: [head] uid: is not set, and {origin} has no {config.head.base_ini_uid_key}. "
@@ -75,6 +79,15 @@ def load(path: Path, environ: Mapping[str, str] | None = None, text: str | None 
     return replace(
         config, peer_url=peer_url, store_from_platform=is_platform and _overlap(config.files.root, platform_root)
     )
+
+
+def saved_uid(state: Path) -> str:
+    """Return the uid with which the agent last ran in this state directory, or an empty text."""
+    try:  # The caller may be root, and the directory belongs to the agent.
+        with open(os.open(state / UID_FILE, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK), "rb") as file:
+            return UID.parse(os.read(file.fileno(), 64).decode().strip())
+    except (OSError, ValueError):
+        return ""
 
 
 def _overlap(first: Path, second: Path) -> bool:
@@ -123,6 +136,8 @@ def _parse_file(path: Path, text: str) -> ParsedFile:
         specs = keys(section.partition(" ")[0])
         if name not in specs:
             raise ConfigError(f"{where}: [{section}] {name}: is not a key; must be one of {', '.join(specs)}")
+        if re.search(r"\s[#;]", raw):
+            raise ConfigError(f"{where}: [{section}] {name}: is followed by a comment; must be alone on its line")
         value = _parse_value(specs[name].metadata["kind"], raw, where, f"[{section}] {name}")
         found[section][name] = (where, value)
     return found

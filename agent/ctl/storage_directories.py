@@ -11,12 +11,12 @@ import stat
 from pathlib import Path
 
 from agent.config import Config, StateConfig
+from agent.config.loader import saved_uid
+from agent.config.read_permission import closed_parent, sandbox_problem
 from agent.system_files import AGENT_USER
 
 _STORE_MODE = 0o2775
 """The group can write, and new files belong to the group."""
-_SANDBOXED_PATHS = tuple(map(Path, ("/boot", "/home", "/root", "/run/user", "/tmp", "/var/tmp")))
-"""The sandbox of the agent's unit hides these."""
 _MAX_SYMLINKS = 40
 """The most symbolic links in a path, as in Linux."""
 
@@ -37,8 +37,11 @@ def create_directories(config: Config) -> list[str]:
         os.chown(root, 0, group.gr_gid)
         root.chmod(_STORE_MODE)
         done.append(f"Gave {root}, which is empty, to root and the group {AGENT_USER}")
-    state = config.state.directory
+    state, default = config.state.directory, StateConfig().directory
     if not os.path.lexists(state):
+        if saved_uid(default) == config.head.uid:
+            todo = f"Stop the agent and its etcd, then run: cp -a {default} {shlex.quote(str(state))}"
+            raise OSError(errno.ENOENT, f"this head's keys and records are not there. {todo}", str(state))
         _create_directory(state, 0o700, user.pw_uid, user.pw_gid)
         done.append(f"Made {state}, for the agent alone")
     return done
@@ -58,6 +61,8 @@ def _find_state_problems(config: Config) -> list[str]:
             f"rm {state} && mkdir {state} && echo {shlex.quote(entry)} >> /etc/fstab && mount {state}"
         ]
     state, user = config.state.directory, _user_uid(AGENT_USER)
+    if (uid := saved_uid(state)) not in ("", config.head.uid):
+        return [f"the uid has changed to {config.head.uid}, but a head must keep its uid. Set [head] uid = {uid}"]
     for directory, names, files in os.walk(state):
         here = Path(directory)
         # The file store may be below. root keeps lost+found of a disk.
@@ -80,8 +85,8 @@ def _owner_uid(path: Path) -> int | None:
 
 def _find_store_problems(config: Config) -> list[str]:
     root = config.files.root
-    if hidden := next((path for path in _SANDBOXED_PATHS if root.is_relative_to(path)), None):
-        return [f"{root} is below {hidden}, which the agent's sandbox hides. Change [files] root"]
+    if problem := sandbox_problem(root):
+        return [f"{problem}. Change [files] root"]
     try:
         status = root.stat()
     except OSError as err:
@@ -89,7 +94,10 @@ def _find_store_problems(config: Config) -> list[str]:
     place = shlex.quote(str(root))
     if not stat.S_ISDIR(status.st_mode):
         return [f"the file store {root} is not a directory. Change [files] root"]
-    if status.st_uid == _user_uid(AGENT_USER):
+    user = _user_uid(AGENT_USER)
+    if user and os.geteuid() == 0 and (closed := closed_parent(root, pwd.getpwuid(user), status.st_gid)):
+        return [f"the agent cannot reach {root}: chmod o+x {shlex.quote(str(closed))}"]
+    if status.st_uid == user:
         return []
     if status.st_gid == 0:
         return [f"the agent may not remove files of {root}: chgrp {AGENT_USER} {place} && chmod g+rwxs {place}"]

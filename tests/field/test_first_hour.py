@@ -164,3 +164,61 @@ def test_a_scraper_reaches_a_head_by_each_of_its_names(head: Head) -> None:
         head.write("/etc/resolv.conf", resolver)
         head.write(CONFIG, config)
         head.systemctl("restart", UNIT)
+
+
+def test_a_head_keeps_its_uid_when_the_configuration_is_lost(head: Head) -> None:
+    """`setup` invented another uid, which the head's certificate and its cluster did not know."""
+    before, uid = head.path(CONFIG).read_text(), head.api("GET", "/head/peerurl").data["uid"]
+    try:
+        head.write(CONFIG, before.replace(uid, "f" * 32))
+        assert f"Set [head] uid = {uid}" in head.run("cw-headctl", "config", "check", check=False).stdout
+        head.path(CONFIG).unlink()
+        head.systemctl("restart", UNIT)
+        assert head.api("GET", "/head/peerurl").data["uid"] == uid
+        assert head.api("GET", "/head/files/unused").body["code"] == "references-unknown"
+        assert "all well" in head.run("cw-headctl", "setup", "--store", head.store).stdout
+        assert uid in head.path(CONFIG).read_text()
+    finally:
+        head.write(CONFIG, before)
+
+
+def test_a_lost_database_is_not_replaced_by_an_empty_one(head: Head) -> None:
+    """Otherwise all files look unused, and backups of the empty database replace the good ones."""
+    image = head.api("POST", "/images", {"name": "lost"}).data
+    backup = head.run("cw-headctl", "database", "backup").stdout.strip()
+    head.run("sh", "-c", f"systemctl stop {UNIT}; rm /var/lib/clusterware-head-agent/current/records.db*")
+    try:
+        assert "its file is missing" in head.run("cw-headctl", "setup").stdout
+        head.run("cw-headctl", "database", "restore", "--yes", backup)
+        assert head.api("GET", f"/image/{image}").status == 200
+    finally:
+        forget(head)
+
+
+@pytest.mark.parametrize(
+    ("change", "output"),
+    [
+        (f"mv {CONFIG} /home/head.ini; ln -s /home/head.ini {CONFIG}", "sandbox hides"),
+        (f"mkdir -m 700 /data; sed -i 's|^root = .*|root = /data/images|' {CONFIG}", "chmod o+x /data"),
+        (f"sed -i 's|^root = .*|&  # big disk|' {CONFIG}", "a comment"),
+        (f"sed -i '/^.state.$/a directory = /srv/state' {CONFIG}", "cp -a /var/lib/clusterware-head-agent /srv/state"),
+        (f"sed -i '/^.api.$/a socket = /run/cw.sock' {CONFIG}", "all well"),
+    ],
+    ids=["link into /home", "closed directory", "comment", "state directory", "socket"],
+)
+def test_setup_explains_or_applies_an_unusual_configuration(head: Head, change: str, output: str) -> None:
+    """Each of these was reported as well although it was not, or with advice that did not help."""
+    before = head.path(CONFIG).read_text()
+    head.run("sh", "-ec", change)
+    done = head.run("cw-headctl", "setup", check=False)
+    head.run("rm", CONFIG)
+    head.write(CONFIG, before)
+    assert output in done.stdout + done.stderr
+    assert "all well" in head.run("cw-headctl", "setup").stdout
+
+
+def test_ssh_host_keys_are_made_after_the_start(head: Head) -> None:
+    """The agent gets the key only at its start."""
+    head.run("sh", "-ec", f"rm /etc/ssh/ssh_host_ed25519_key*; {RESTART}; ssh-keygen -A")
+    assert "changed since the agent started" in head.run("cw-headctl", "doctor", check=False).stdout
+    head.systemctl("restart", UNIT)

@@ -41,6 +41,8 @@ def prepare_database(path: Path, backups: Path, *, exclusive: bool = False) -> N
         if not os.path.lexists(path):
             if companion_path(path, "-wal").exists():
                 raise DatabaseDamaged("cannot use the database: its file is missing, but its write-ahead log exists")
+            if any(backups.glob("*.db")):
+                raise DatabaseDamaged("cannot use the database: its file is missing, but backups of it exist")
             archive.write(path, [], 0, "create")
             log.info("Database created", file=str(path))
         status = path.stat()

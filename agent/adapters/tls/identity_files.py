@@ -24,6 +24,7 @@ from agent.adapters.tls.certificate_authority import (
 from agent.adapters.tls.key_files import damaged_file_error, read_key_file
 from agent.adapters.tls.peer_certificate import alternative_names, can_issue, fingerprint, is_issued_by, key_sha256
 from agent.adapters.tls.peer_tls_files import CA_FILE, CA_KEY_FILE, CLIENT_CA_FILE, HEAD_CERTIFICATE_FILE
+from agent.config.loader import UID_FILE, saved_uid
 from agent.durable_files import write_atomically
 from agent.errors import Unavailable
 from agent.heads.identity import INTERNAL_DOMAIN, HeadIdentity, agent_url, select_address
@@ -76,6 +77,9 @@ class IdentityFiles:
             self._check_owner(head.certificate)
             if reason := _reissue_reason(head.certificate, ca, subject, now):
                 head = self._issue(ca, head.key, subject, now, reason)
+        if saved_uid(self._directory) != self._uid:
+            with contextlib.suppress(Unavailable):  # The disk is full.
+                write_atomically(self._directory / UID_FILE, f"{self._uid}\n".encode())
         return HeadIdentity(
             uid=self._uid,
             ca_pem=ca.certificate_pem,
@@ -119,7 +123,8 @@ class IdentityFiles:
             raise Unavailable(
                 f"{self._head_file} is the certificate of {owner}, and this head is {self._uid}. "
                 "If this machine is a copy of that head, remove all files in the state directory. If the uid of this "
-                f"head was changed, remove {self._head_file.name}"
+                f"head was changed, change it back. A head that is in no cluster can remove {self._head_file.name} "
+                "instead"
             )
 
     def _issue(

@@ -32,7 +32,7 @@ def add_arguments(parser: ArgumentParser) -> None:
 def write_report(arguments: Namespace) -> CommandResult:
     """Write the archive, readable only for its owner. Degraded if files of a head are missing."""
     path = os.path.abspath(arguments.file or time.strftime("clusterware-report-%Y%m%dT%H%M%SZ.tar.gz", time.gmtime()))
-    directory, rows = os.path.basename(path).partition(".")[0], []
+    directory, rows = os.path.basename(path).partition(".")[0] or "report", []
     try:
         descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
         try:

@@ -10,9 +10,9 @@ from pathlib import Path
 from uuid import uuid4
 
 from agent import system_files
-from agent.config import Config, ConfigError, load
+from agent.config import Config, ConfigError, StateConfig, load
 from agent.config.editor import set_key
-from agent.config.loader import UidMissing
+from agent.config.loader import UidMissing, saved_uid
 from agent.config.sections import keys, template
 from agent.ctl.commands import config as config_command
 from agent.ctl.commands.doctor import run_doctor, summarize
@@ -38,7 +38,9 @@ _QUESTIONS = {
 def add_arguments(parser: ArgumentParser) -> None:
     """Add the options."""
     set_command(parser, setup, scope="this head", root=True)
-    parser.add_argument("--uid", metavar="UID", help="this head's uid (default: the platform's, else a new one)")
+    parser.add_argument(
+        "--uid", metavar="UID", help="this head's uid (default: the platform's, the former, or a new one)"
+    )
     parser.add_argument("--store", metavar="DIRECTORY", help="the directory for images, kernels and ISOs")
     parser.add_argument("--services", metavar="PATTERNS", help="services to supervise, such as 'clusterware*, httpd'")
     parser.add_argument("--platform-url", metavar="URL", help="the platform's REST API, which knows the needed files")
@@ -67,8 +69,8 @@ def setup(arguments: Namespace) -> CommandResult:
         _run_command("systemctl", "daemon-reload")  # Resets the start limit of the socket.
         commands = [system_files.restart_command(units)]
     for command in commands:
-        _run_command(*shlex.split(command))
-        done.append(f"Ran {command}")
+        if _run_command(*shlex.split(command)):
+            done.append(f"Ran {command}")
     checked = run_doctor(arguments)
     findings = checked.data["findings"]
     problems = [finding for finding in findings if finding["level"] != "ok"]
@@ -86,7 +88,7 @@ def _edit_config(arguments: Namespace, path: Path, text: str) -> str:
     try:
         config, unknown = _parse_config(path, text), []
     except UidMissing:
-        given["uid"] = given["uid"] or uuid4().hex
+        given["uid"] = given["uid"] or saved_uid(StateConfig().directory) or uuid4().hex
         config, unknown = _parse_config(path, set_key(text, "head", "uid", given["uid"])), ["store", "services"]
     if config.needs_platform_url and not given["store"]:
         unknown.append("platform_url")
@@ -140,8 +142,9 @@ def _prompt(question: str, default: str) -> str | None:
     return sys.stdin.readline().strip() or None
 
 
-def _run_command(*command: str) -> None:
-    """Run a command. The doctor finds the effects of a failure."""
+def _run_command(*command: str) -> bool:
+    """Run a command, and return whether it succeeded. The doctor finds the effects of a failure."""
     done = subprocess.run(command, capture_output=True, text=True, check=False)
     if done.returncode:
-        eprint(f"`{shlex.join(command)}` failed: {done.stderr.strip()}")
+        eprint(f"`{shlex.join(command)}` failed: {' '.join(done.stderr.split())}")
+    return not done.returncode

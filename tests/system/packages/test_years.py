@@ -139,6 +139,18 @@ def test_an_upgrade_keeps_masked_units(head: Head, current: Path) -> None:
     assert answering(head) == __version__
 
 
+def test_an_upgrade_keeps_units_disabled_that_setup_had_enabled(bare: Heads, current: Path) -> None:
+    head = bare.boot("disabled")
+    dpkg(head, current)
+    head.run("cw-headctl", "setup")
+    head.systemctl("disable", "--now", SOCKET_UNIT, UNIT)
+
+    dpkg(head, current)
+
+    assert head.systemctl("is-enabled", SOCKET_UNIT, UNIT, check=False).split() == ["disabled"] * 2
+    bare.shut_down(head)
+
+
 def test_the_user_of_the_agent_can_get_another_number(head: Head) -> None:
     uid = head.api("POST", "/images", {"name": "another"}).data
     head.systemctl("stop", SOCKET_UNIT, UNIT)
@@ -153,11 +165,13 @@ def test_the_user_of_the_agent_can_get_another_number(head: Head) -> None:
 def test_a_purge_after_a_removal_keeps_keys_and_records(head: Head, current: Path) -> None:
     """The last test: it removes the package."""
     uid = head.api("POST", "/images", {"name": "purged"}).data
+    key = head.write(f"/etc/{NAME}/site.key", "secret", 0o600)
     head.run("dpkg", "--remove", NAME)
 
     output = head.run("dpkg", "--purge", NAME).stderr  # as `apt purge '~c'` does
 
     assert f"kept the keys, the records and their backups. To delete them: rm -r {STATE}" in output
+    assert key.exists()
     dpkg(head, current)
     assert head.api("GET", f"/image/{uid}").status == 200
 
