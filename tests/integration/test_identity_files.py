@@ -172,7 +172,7 @@ def test_start_completes_files_after_a_crash(tmp_path: Path) -> None:
     (tmp_path / ".head.pem.new").write_text("half a ke")
     second = opened(tmp_path)
     assert second.ca_pem == first.ca_pem
-    assert sorted(p.name for p in tmp_path.iterdir()) == ["ca.key", "ca.pem", "client-ca.pem", "head.pem"]
+    assert sorted(p.name for p in tmp_path.iterdir()) == ["ca.key", "ca.pem", "client-ca.pem", "head.pem", "uid"]
 
 
 def test_readable_private_key_gets_mode_0600(tmp_path: Path) -> None:

@@ -20,7 +20,7 @@ def test_fields_filename_are_found_at_any_depth() -> None:
         "filenames": ["not one"],
         "odd": {"filename": 7},
     }
-    uses = iter_filename_fields([Record(Kind.IMAGE, A, 1, body)])
+    uses = iter_filename_fields([Record(Kind.IMAGE, A, 1, body)], Path("/store"))
     assert {(use.field, use.filename) for use in uses} == {
         ("content.filename", "rocky.img"),
         ("extra[0].filename", "one"),

@@ -96,6 +96,8 @@ def test_the_sockets_are_the_configured_ones() -> None:
         "ListenStream=1",
         "ListenStream=10.0.0.1:2",
         "ListenStream=/run/x.sock",
+        "Symlinks=/run/clusterware-head-agent.sock",
+        "RemoveOnStop=yes",
     ]
 
 
