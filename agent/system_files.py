@@ -190,7 +190,7 @@ def _render_socket_drop_in(config: Config) -> str:
     if not is_dual_stack:
         lines.append("BindIPv6Only=ipv6-only")
     lines.append(f"ListenStream={_escape_specifiers(config.api.socket)}")
-    if config.api.socket != (default := Config().api.socket):
+    if config.api.socket.parent.resolve() / config.api.socket.name != (default := Config().api.socket):
         # cw-headctl connects to the default path. systemd replaces an old socket there only with RemoveOnStop=.
         lines += [f"Symlinks={default}", "RemoveOnStop=yes"]
     return "\n".join(lines) + "\n"

@@ -34,9 +34,9 @@ TIMEOUT = 30.0
 """Seconds for all answers together."""
 MAX_PAGE_SIZE = 32 * 2**20
 """Bytes. 10,000 images take about 7 MiB."""
-_MORE_PAGES_FIELD = re.compile("next|more|cursor|truncated|partial|incomplete|error", re.IGNORECASE)
+_MORE_PAGES_FIELD = re.compile("next|more|cursor|truncated|partial|incomplete|^errors?$", re.IGNORECASE)
 _PAGE_COUNT_FIELD = re.compile("pages|page_?count|last_?page", re.IGNORECASE)
-_TOTAL_FIELD = re.compile("[Tt]otal|Count|(?<![a-z])count")
+_TOTAL_FIELD = re.compile("(?:[Tt]otal|Count|(?<![a-z])count)(?!_?(?i:ms|time|seconds|bytes))")
 
 _Fields = list[tuple[str, Any]]
 """The names and values of the fields beside `data`. Several parts of an answer can have a field of the same name."""

@@ -137,7 +137,7 @@ async def build_agent(
         stack.callback(opened.close)
     platform_client = PlatformClient(live, clock)
     platform = PlatformObjects(
-        platform_client.fetch_objects, file_store.filter_existing, JsonStateFile(state / STATE_FILE), live, clock
+        platform_client.fetch_objects, file_store.stat_files, JsonStateFile(state / STATE_FILE), live, clock
     )
     references = References(
         [RecordObjects(store, live, clock, units.clock_is_synchronized), platform],

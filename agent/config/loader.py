@@ -106,6 +106,8 @@ def reload(live: LiveConfig, path: Path, environ: Mapping[str, str] | None = Non
     """
     fresh = load(path, environ)
     changed, later = changed_keys(live.config, fresh)
+    if changed and not path.exists():  # The store of the lost file would stay in use, but without `files.keep`.
+        raise ConfigError(f"{path}: does not exist. Put it back, or restart the agent to use the defaults")
     for key in later:
         section, _, name = key.partition(".")
         kept = {name: getattr(getattr(live.config, section), name)}

@@ -25,12 +25,12 @@ class FileReferrer(Struct, frozen=True):
 
 def iter_filename_fields(records: Iterable[Record], root: Path) -> Iterator[FileReferrer]:
     """Yield every field `filename`, at any depth, known or not, and every `file:` URL below the store's `root`."""
-    store_url = re.compile(rf"file://{re.escape(str(root))}/([^\s$*?#]+)")
+    store_url = re.compile(rf"file://{re.escape(str(root))}/(\w[^\s$*?#]*)")
     for record in records:
         for field, text, is_file in iter_texts(record.body):
             if is_file:
                 yield FileReferrer(text, record.kind, record.uid, record.name, field)
-            elif match := store_url.fullmatch(text):
+            elif (match := store_url.fullmatch(text)) and "\N{REPLACEMENT CHARACTER}" not in unquote(match[1]):
                 yield FileReferrer(unquote(match[1]), record.kind, record.uid, record.name, field)
 
 

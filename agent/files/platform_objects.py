@@ -20,7 +20,7 @@ from agent.config import Config, LiveConfig
 from agent.config.values import duration
 from agent.database.file_references import find_references, iter_texts, possible_paths
 from agent.errors import Conflict, Unavailable
-from agent.model import Kind, Record
+from agent.model import FileStat, Kind, Record
 from agent.ports import Clock, ObjectSource
 from agent.ports.persistent_state import PersistentState
 
@@ -118,13 +118,13 @@ class PlatformObjects(ObjectSource):
     def __init__(
         self,
         fetch: Callable[[], Awaitable[ObjectsByKind]],
-        filter_existing: Callable[[Sequence[str]], Awaitable[Set[str]]],
+        stat_files: Callable[[Sequence[str]], Awaitable[Sequence[FileStat]]],
         state_file: PersistentState,
         live: LiveConfig,
         clock: Clock,
     ) -> None:
         self._fetch = fetch
-        self._filter_existing = filter_existing
+        self._stat_files = stat_files
         self._state_file = state_file
         self._live = live
         self._clock = clock
@@ -191,12 +191,12 @@ class PlatformObjects(ObjectSource):
         return objects, answer.names
 
     async def _summarize(self, objects: ObjectsByKind) -> ReferenceSummary:
-        """Collect the names. A kind without any `filename` is not empty if one of its URLs leads into the store."""
+        """Collect the names. A kind without any `filename` is not empty if a URL names a file of the store."""
         summary = await asyncio.to_thread(summarize_references, objects)
         empty_kinds = dict(summary.empty_kinds)
         for kind in summary.empty_kinds:
             paths = await asyncio.to_thread(_paths_in_urls, objects[kind])
-            if paths and await self._filter_existing(paths):
+            if paths and any(file.is_regular for file in await self._stat_files(paths)):
                 del empty_kinds[kind]
         return ReferenceSummary(summary.names, empty_kinds)
 

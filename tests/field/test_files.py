@@ -287,6 +287,10 @@ def test_the_backing_files_of_a_qcow2_image_stay(store: Head) -> None:
         "vm/base.raw": "is the backing file of vm/middle",
         "vm/middle": "is the backing file of vm/top",
     }
+    store.api("DELETE", "/image/vm")
+    becomes_unused(store, "vm/top")
+    assert remove(store, "vm/top") == {}
+    assert ".trash" in kept(store)["vm/middle"], "the image can still be restored"
 
 
 def test_the_former_target_of_a_link_is_kept_for_min_age(store: Head) -> None:

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 import pytest
 
 from tests.support.heads import Head, Heads
-from tests.support.heads.head import CONFIG, UNIT
+from tests.support.heads.head import CONFIG, UNIT, wait_for
 
 RESTART = f"systemctl restart {UNIT}"
 
@@ -172,7 +172,11 @@ def test_a_head_keeps_its_uid_when_the_configuration_is_lost(head: Head) -> None
     try:
         head.write(CONFIG, before.replace(uid, "f" * 32))
         assert f"Set [head] uid = {uid}" in head.run("cw-headctl", "config", "check", check=False).stdout
+        head.write(CONFIG, before.replace("[files]\n", "[files]\nkeep = rescue*\n"))
+        head.run("cw-headctl", "setup")
         head.path(CONFIG).unlink()
+        head.systemctl("reload", UNIT, check=False)
+        wait_for(lambda: "Put it back" in head.journal(), "the reload to be refused")
         head.systemctl("restart", UNIT)
         assert head.api("GET", "/head/peerurl").data["uid"] == uid
         assert head.api("GET", "/head/files/unused").body["code"] == "references-unknown"

@@ -101,7 +101,8 @@ def test_the_platforms_objects_keep_their_files(platform: Head, server: subproce
 
     (objects / "repos.json").write_text(json.dumps({"1" * 32: {"urls": ["http://head1/storage/iso0"]}}))
     assert set(unused(platform)) == {"old0"}
-    (objects / "repos.json").write_text(json.dumps({"1" * 32: {"urls": ["http://mirror/rocky/9"]}}))
+    platform.run("mkdir", f"{platform.store}/images")
+    (objects / "repos.json").write_text(json.dumps({"1" * 32: {"urls": ["http://mirror/pub/images"]}}))
     assert platform.api("GET", UNUSED).status == 503
 
     write_objects(objects, repos=[])

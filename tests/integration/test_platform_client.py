@@ -76,7 +76,7 @@ class Platform:
         state_file = JsonStateFile(self.directory / STATE_FILE)
         return PlatformObjects(
             PlatformClient(live, self.clock, time_limit).fetch_objects,
-            MemoryFiles().filter_existing,
+            MemoryFiles().stat_files,
             state_file,
             live,
             self.clock,

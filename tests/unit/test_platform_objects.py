@@ -97,7 +97,7 @@ async def fetch() -> ObjectsByKind:
 
 def source(state_file: FullDisk) -> PlatformObjects:
     live = LiveConfig(Config(files=FilesConfig(platform_url="https://head1/api/v1", platform_token=Path("/none"))))
-    return PlatformObjects(fetch, MemoryFiles().filter_existing, state_file, live, StillClock())
+    return PlatformObjects(fetch, MemoryFiles().stat_files, state_file, live, StillClock())
 
 
 @pytest.mark.parametrize("error", [errno.ENOSPC, errno.EDQUOT])

@@ -117,8 +117,11 @@ class LocalFileStore:
         return await self._run_in_thread(lambda store: set(filter(store.may_exist, paths)))
 
     async def find_overlays(self, bases: Sequence[str]) -> dict[str, str]:
-        """Search the store for qcow2 images that are based on these files."""
-        return await self._run_in_thread(lambda store: find_overlays(store, bases)) if bases else {}
+        """Search the store and its trash for qcow2 images that are based on these files."""
+        if not bases:
+            return {}
+        trash = await self.list_trash()
+        return await self._run_in_thread(lambda store: find_overlays(store, bases, trash))
 
     async def stat_files(self, filenames: Sequence[str]) -> list[FileStat]:
         """Return the status of the files that exist. A directory that the agent cannot enter has no files."""

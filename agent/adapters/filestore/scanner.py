@@ -16,9 +16,10 @@ from pathlib import Path
 
 from agent.adapters.filestore.permission_problems import read_problem
 from agent.adapters.filestore.store_root import REMOVED_ERRORS, StoreRoot
+from agent.adapters.filestore.trash_directory import TRASH_NAME, path_in_trash
 from agent.files.file_kinds import backing_file
 from agent.files.unused_rules import is_temporary
-from agent.model import KeptFile
+from agent.model import KeptFile, TrashedFile
 from agent.ports import ScanResult
 
 _LOST_AND_FOUND = "lost+found"
@@ -106,18 +107,20 @@ def resolve_symlinks(root: str, links: Sequence[str]) -> dict[str, str]:
     return {link: target for link, target in targets.items() if target is not None and target != link}
 
 
-def find_overlays(store: StoreRoot, bases: Sequence[str]) -> dict[str, str]:
+def find_overlays(store: StoreRoot, bases: Sequence[str], trash: Sequence[TrashedFile]) -> dict[str, str]:
     """Return a qcow2 image for each of `bases` that is the backing file of one. Reads the header of every file."""
     overlays: dict[str, str] = {}
-    for filename in Scanner(frozenset()).run(store).unreferenced:
-        if (backing := _read_backing_file(store, filename)) is None:
+    places = {f"{TRASH_NAME}/{path_in_trash(file.slot, file.filename)}": file.filename for file in trash}
+    for place in (*places, *Scanner(frozenset()).run(store).unreferenced):
+        filename = places.get(place, place)
+        if (backing := _read_backing_file(store, place)) is None:
             continue
         path = os.path.realpath(Path(store.full_path(filename)).parent / backing)
         target = _path_in_store(path, store.path, os.fstat(store.fd))
         for base in bases:
             # A path outside the store may be the path at which the nodes mount the store.
             if base != filename and (base == target if target is not None else Path(base).name == Path(path).name):
-                overlays[base] = filename
+                overlays[base] = place
     return overlays
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from argparse import ArgumentParser, Namespace
 from collections.abc import Sequence
-from contextlib import suppress
+from functools import partial
 from typing import Any
 
 from agent.ctl.agent_client import DOCTOR_HINT, AgentEndpoint, request
@@ -33,9 +33,7 @@ def run_doctor(arguments: Namespace) -> CommandResult:
     agent = arguments.agent
     report: dict[str, Any] = {}
     problem_status = ExitStatus.DEGRADED
-    with suppress(CliError):  # The findings about files are those of the last scan, also if it failed.
-        for path in ("/head/files/unused", "/head/files/missing"):
-            request(agent, "GET", path, doing="scan the file store", timeout=_SCAN_TIMEOUT)
+    is_scanned = _scan_store(agent)
     try:
         report = get_doctor_report(agent, "examine the head")
         findings = report["findings"]
@@ -57,7 +55,22 @@ def run_doctor(arguments: Namespace) -> CommandResult:
     level = next((finding["level"] for finding in problems if not finding["ignored"]), "ok")
     data = {"uid": report.get("uid"), "answers": bool(report), "level": level, "findings": findings}
     lines = [*format_findings(problems if arguments.all_heads else findings), summarize(findings)]
+    if report and not is_scanned:
+        lines.insert(-1, "The scan of the file store has not ended. For its result, run: cw-headctl files unused")
     return CommandResult(data, lines=lines, exit_status=ExitStatus.OK if level == "ok" else problem_status)
+
+
+def _scan_store(agent: AgentEndpoint) -> bool:
+    """Scan the store, because the findings about files are those of the last scan. Returns whether it has ended."""
+    get = partial(request, agent, "GET", doing="scan the file store", timeout=_SCAN_TIMEOUT)
+    try:
+        if get("/head/files/progress").data:
+            return False
+        get("/head/files/unused")
+        get("/head/files/missing")
+    except CliError as err:
+        return bool(err.http_status)
+    return True
 
 
 def get_doctor_report(agent: AgentEndpoint, doing: str) -> dict[str, Any]:
