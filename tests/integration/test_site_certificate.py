@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import ssl
+import subprocess
 from collections.abc import AsyncIterator
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
@@ -128,3 +129,11 @@ async def test_invalid_site_certificate_is_not_used_and_logged_once(site: Site, 
     write(site.directory, "site.example.org", now)
     assert await site.shown(client()) == ["site.example.org"]
     assert site.certificate.problem is None
+
+
+async def test_the_site_certificate_may_have_an_rsa_key(site: Site) -> None:
+    command = "openssl req -x509 -newkey rsa:2048 -nodes -keyout site.key -out site.pem -subj /CN=a"
+    arguments = [*command.split(), "-addext", "subjectAltName=DNS:rsa.example.org"]
+    await asyncio.to_thread(subprocess.run, arguments, cwd=site.directory, check=True, capture_output=True)
+    site.configure()
+    assert await site.shown(client()) == ["rsa.example.org"]

@@ -105,9 +105,8 @@ class ServerTls:
             return self._head_context
         if self._site_context is None or (self._site_context[0], self._site_context[2]) != (files, self._head_context):
             try:
-                context = server_context(*self._context_inputs)
-                load_site_certificate(context, files)
-            except (AgentError, OSError):
+                context = server_context(*self._context_inputs, site=files)
+            except AgentError:
                 return self._head_context  # A file has just changed. The next handshake loads it again.
             self._site_context = files, context, self._head_context
         return self._site_context[1]
@@ -135,9 +134,12 @@ class _ServerHandshake(ssl.SSLObject):
             raise ssl.SSLWantReadError from err
 
 
-def server_context(identity: HeadIdentity, ca_pems: Iterable[str]) -> ssl.SSLContext:
-    """Build a context with this head's certificate. Clients may present a certificate of its CA or of `ca_pems`.
+def server_context(
+    identity: HeadIdentity, ca_pems: Iterable[str], site: SiteCertificateFiles | None = None
+) -> ssl.SSLContext:
+    """Build a context with the site's certificate, or else with this head's.
 
+    Clients may present a certificate of this head's CA or of `ca_pems`.
     Raises Unavailable if the certificate cannot be loaded.
     """
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
@@ -151,9 +153,14 @@ def server_context(identity: HeadIdentity, ca_pems: Iterable[str]) -> ssl.SSLCon
     # the rules check again for each request.
     context.num_tickets = 0
     try:
-        context.load_cert_chain(identity.certificate_path)
+        if site is not None:  # Never both: OpenSSL keeps one certificate for each type of key, and then chooses.
+            load_site_certificate(context, site)
+        else:
+            context.load_cert_chain(identity.certificate_path)
     except (OSError, ssl.SSLError) as err:
-        raise Unavailable(f"cannot load {identity.certificate_path}: {err.strerror or err}") from err
+        raise Unavailable(
+            f"cannot load {site.certificate if site else identity.certificate_path}: {err.strerror or err}"
+        ) from err
     for der in _distinct_cas((identity.ca_pem, *ca_pems)):
         try:
             context.load_verify_locations(cadata=der)

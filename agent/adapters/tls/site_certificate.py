@@ -87,4 +87,4 @@ def load_site_certificate(context: ssl.SSLContext, files: SiteCertificateFiles) 
 
 def _file_stamp(path: Path) -> _FileStamp:
     status = path.stat()
-    return status.st_ino, status.st_mtime_ns, status.st_size
+    return status.st_ino, status.st_ctime_ns, status.st_size  # chmod and chgrp change only the ctime.
