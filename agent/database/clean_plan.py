@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
-from datetime import datetime
+from datetime import datetime, timedelta
 from enum import StrEnum
 
 import msgspec
@@ -77,6 +77,8 @@ def obsolete_reason(record: Record, heads: Collection[str], self_uid: str, now: 
     """Return why a token or a verdict is not needed any more, or None."""
     if record.kind is Kind.TOKEN:
         expires = record.body.get("expires")
+        if record.body.get("revoked"):  # If the clock is ahead, the token would be valid again without its record.
+            now -= timedelta(days=365)
         return "the token has expired" if isinstance(expires, str) and expires < rfc3339(now) else None
     return None if record.uid in (self_uid, *heads) else "its head is not in the cluster any more"
 

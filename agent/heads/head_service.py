@@ -22,6 +22,7 @@ from agent.heads.head_status import (
     with_maintenance,
 )
 from agent.heads.membership_cache import MembershipCache
+from agent.heads.token_store import TokenStore
 from agent.heads.voters import removal_refusal
 from agent.model import Kind, Record, rfc3339
 from agent.ports import ABSENT, Clock, Delete, EtcdMemberStatus, RecordStore
@@ -55,6 +56,7 @@ class HeadService:
         self._live = live
         self._get_etcd_members = get_etcd_members
         self._has_etcd_member = has_etcd_member
+        self._tokens = TokenStore(store, membership_cache, clock)
         self._records = RecordCollection(store, HEADS, audit_log.log_changed)
 
     @property
@@ -169,6 +171,7 @@ class HeadService:
                 raise Conflict(f"cannot remove the head {uid}: {why}", code="quorum")
             if only_down and (reason := self._reason_to_keep(uid, self.observed_view())):
                 raise Conflict(reason)
+            await self._tokens.revoke_issued_by(uid)
             if record.body.get("peer_url") or await self._has_member(uid):
                 return record, await self._remove_with_etcd_member(record, expect)
             await self._store.commit(Delete(Kind.HEAD, uid, record.revision))
@@ -237,11 +240,7 @@ class HeadService:
         view, result = self.observed_view(), EvictionResult([], [])
         down = {row["uid"]: row for row in self.list_down()}
         for uid, status in view.statuses.items():
-            if (
-                uid == self.self_uid
-                or status.state is HeadState.UP
-                or self._membership_cache.members.heads[uid].witness
-            ):
+            if uid == self.self_uid or status.state is HeadState.UP:
                 continue
             reason = self._reason_to_keep(uid, view)
             if reason is not None:
@@ -263,6 +262,8 @@ class HeadService:
     def _reason_to_keep(self, uid: str, view: ClusterView) -> str | None:
         if until := self.maintenance_end(uid):
             return f"it is in maintenance until {until}"
+        if (head := self._membership_cache.members.heads.get(uid)) is not None and head.witness:
+            return f"it is a witness. If it will not return, run: cw-headctl heads evict {uid}"
         config = self._live.config
         return reason_to_keep(uid, view, evict_after=config.heads.evict_after, suspect=config.heartbeat.suspect)
 

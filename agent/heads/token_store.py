@@ -12,6 +12,9 @@ from agent.heads.token_claims import Claims
 from agent.model import Kind, rfc3339
 from agent.ports import ABSENT, Clock, Delete, Put, RecordStore
 
+KEPT_RECORDS = 100
+"""The records that stay after their tokens have expired, because the clock may be ahead. Revoked ones stay too."""
+
 
 class TokenRecord(Struct, frozen=True, omit_defaults=True):
     """The record of a token. `expires` is RFC 3339 UTC."""
@@ -35,16 +38,14 @@ class TokenStore:
         self._clock = clock
 
     async def add(self, claims: Claims) -> None:
-        """Add the record of a new token, and delete those of expired tokens."""
+        """Add the record of a new token, and delete surplus records of expired tokens."""
         record = TokenRecord(claims.subject, tuple(sorted(claims.permissions)), claims.issuer, rfc3339(claims.expires))
         now = rfc3339(self._clock.now())
 
         async def attempt() -> None:
-            expired = [
-                Delete(old.kind, old.uid, old.revision)
-                for old in await self._store.list_records(Kind.TOKEN)
-                if old.body.get("expires", "") < now
-            ]
+            records = [old for old in await self._store.list_records(Kind.TOKEN) if not old.body.get("revoked")]
+            surplus = sorted(records, key=lambda old: old.body.get("expires", ""))[:-KEPT_RECORDS]
+            expired = [Delete(old.kind, old.uid, old.revision) for old in surplus if old.body.get("expires", "") < now]
             try:
                 token = Put(Kind.TOKEN, claims.token_id or "", msgspec.to_builtins(record), expect=ABSENT)
                 await self._store.commit(token, *expired[:20])
@@ -59,6 +60,12 @@ class TokenStore:
         records = await self._store.list_records(Kind.TOKEN)
         tokens = {record.uid: msgspec.convert(record.body, TokenRecord) for record in records}
         return {token_id: token for token_id, token in tokens.items() if token.expires >= now}
+
+    async def revoke_issued_by(self, uid: str) -> None:
+        """Revoke the tokens of a head. Otherwise they would be valid again if a removed head joined again."""
+        for token_id, token in (await self.all()).items():
+            if token.issuer == uid and not token.revoked:
+                await self.revoke(token_id)
 
     async def revoke(self, token_id: str) -> TokenRecord:
         """Revoke a token on all heads. Raises NotFound."""

@@ -9,7 +9,7 @@ import pytest
 from agent.errors import NotFound
 from agent.heads.membership_cache import MembershipCache
 from agent.heads.token_claims import Claims
-from agent.heads.token_store import TokenRecord, TokenStore
+from agent.heads.token_store import KEPT_RECORDS, TokenRecord, TokenStore
 from tests.support.clock import StillClock
 from tests.support.cluster_members import ME
 from tests.support.memory_store import MemoryStore
@@ -39,13 +39,17 @@ async def test_tokens_are_listed_until_they_expire() -> None:
     assert list(await room.tokens.all()) == ["long"]
 
 
-async def test_adding_a_token_deletes_expired_ones() -> None:
+async def test_a_clock_that_is_ahead_deletes_only_surplus_records() -> None:
     room = Room()
-    await room.add("old", 1)
-    room.clock.move(61)
+    await room.add("revoked", 1)
+    await room.tokens.revoke("revoked")
+    await room.add("oldest", 1)
+    for number in range(KEPT_RECORDS):
+        await room.add(str(number), 2)
+    room.clock.move(3600)
     await room.add("new", 1)
-    room.clock.set_back(61)
-    assert list(await room.tokens.all()) == ["new"]
+    room.clock.set_back(3600)
+    assert set(await room.tokens.all()) == {"revoked", "new", *map(str, range(KEPT_RECORDS))}
 
 
 async def test_a_revoked_token_stays_in_the_list() -> None:
