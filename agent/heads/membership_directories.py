@@ -106,7 +106,11 @@ class MembershipDirectory:
         try:
             return msgspec.json.decode(path.read_bytes(), type=Membership)
         except msgspec.MsgspecError as err:
-            raise Unavailable(f"{path} is damaged: {str(err)[:100]}") from err
+            raise Unavailable(
+                f"{path} is damaged: {str(err)[:100]}. If you have no copy of it, run `cd {self.path.parents[1]} && "
+                f"mv {_DIRECTORIES} {_DIRECTORIES}.damaged && rm -f {CURRENT} {NEXT} {FORMER}`. Then start the agent, "
+                "restore a backup, and join the cluster again"
+            ) from err
 
     def write(self, membership: Membership) -> None:
         """Replace `membership.json`."""
@@ -132,6 +136,13 @@ class MembershipDirectories:
         The first start creates the directory, and moves the records of version 0.1 there.
         """
         if self.is_first_start:
+            if found := list(self._state.glob(f"{_DIRECTORIES}/*/records.db")):
+                newest = max(found, key=lambda path: path.stat().st_mtime).parent.relative_to(self._state)
+                link = self._state / CURRENT
+                raise Unavailable(
+                    f"{link} is missing or is not a symbolic link. To use the newest records, move it away if it "
+                    f"exists, and run `ln -s -T {newest} {link} && chown -h --reference={self._state} {link}`"
+                )
             self._replace_link(CURRENT, self.create(Membership()))
         if (pending := self.pending()) is not None and pending.read().is_complete:
             self.switch(pending)

@@ -226,3 +226,23 @@ def test_ssh_host_keys_are_made_after_the_start(head: Head) -> None:
     head.run("sh", "-ec", f"rm /etc/ssh/ssh_host_ed25519_key*; {RESTART}; ssh-keygen -A")
     assert "changed since the agent started" in head.run("cw-headctl", "doctor", check=False).stdout
     head.systemctl("restart", UNIT)
+
+
+@pytest.mark.parametrize("damage", ["rm current", ": > current/membership.json"])
+def test_a_damaged_state_directory_loses_no_record(head: Head, damage: str) -> None:
+    """A copy without symbolic links looked like a first start, and the agent deleted the records."""
+    image = head.api("POST", "/images", {"name": "linked"}).data
+    backup = head.run("cw-headctl", "database", "backup").stdout.strip()
+    head.run("sh", "-ec", f"systemctl stop {UNIT}; cd /var/lib/clusterware-head-agent; {damage}")
+    try:
+        head.systemctl("start", UNIT, check=False)
+        head.systemctl("stop", UNIT)
+        pattern = r"`((?:ln -s|cd) [^`]*)`"
+        head.run("sh", "-ec", wait_for(lambda: re.findall(pattern, head.journal()), "the advice")[-1])
+        head.systemctl("start", UNIT)
+        if "membership.json" in damage:
+            head.run("cw-headctl", "database", "restore", "--yes", backup)
+        assert head.api("GET", f"/image/{image}").status == 200
+        assert "another user" not in head.run("cw-headctl", "config", "check", check=False).stdout
+    finally:
+        forget(head)
