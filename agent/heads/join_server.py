@@ -104,7 +104,8 @@ class JoinServer:
         if existing is not None:
             if existing.body.get("evicted"):
                 raise Conflict("this head is being removed: try again in a few seconds", code="removing")
-            if existing.body.get("key_sha256") == request.key_sha256:
+            has_ca = request.ca_pem.strip() in (existing.body.get("ca_pem") or "")
+            if has_ca and existing.body.get("key_sha256") == request.key_sha256:
                 return None
             raise Conflict(
                 f"the cluster already has a head with the uid {request.uid} and another key. If this is the same head "

@@ -150,6 +150,22 @@ class TestThreeHeads:
         head.run("rm", f"{STATE}/filler")
         recovers(cluster, 150)
 
+    def test_head_loses_the_key_of_its_ca(self, cluster: Cluster) -> None:
+        """Found by a review. The head gets a vote again with its new CA. Its former tokens stay invalid."""
+        other, head = cluster.heads[:2]
+        cluster.token(head)
+        stop_with_etcd(head)
+        head.run("rm", f"{STATE}/ca.key")
+        head.systemctl("start", UNIT)
+        refused = head.run("cw-headctl", "join", *cluster.invitation(other), "--force", check=False)
+        assert f"cw-headctl heads evict {head.uid}" in refused.stderr
+        other.run("cw-headctl", "heads", "evict", head.uid, "--yes")
+        everywhere(cluster.others(head), lambda one: not one.path(f"{STATE}/etcd.needs-restart").exists(), "etcd", 90)
+        cluster.rejoin(head)
+        recovers(cluster)
+        tokens = other.api("GET", "/tokens").data.values()
+        assert {token.get("revoked") for token in tokens if token["issuer"] == head.uid} == {True}
+
     def test_new_machine_gets_the_address_of_a_dead_head(self, cluster: Cluster) -> None:
         """etcd-io/etcd#1868: "Peer address has existed". The join names the head that must be evicted first."""
         first, _, head = cluster.heads
@@ -221,3 +237,24 @@ class TestTwoHeads:
             cluster.add([blocked, good])
             wait_for(lambda: cluster.voters() == 3, "a third vote", 150, pause=1)
         recovers(cluster, 180)
+
+
+def test_power_fails_just_after_a_join_and_just_after_a_write(heads: Heads) -> None:
+    """Found by a review. A head starts from its copy of the records, which was up to ten seconds old."""
+    cluster = Cluster(heads)
+    first, second = booted = heads.boot_all("early1", "early2", state_size="600M")
+    cluster.start(booted)
+    wait_for(lambda: cluster.voters() == 2, "two voters", 60)
+    for switch in (heads.power_off, heads.power_on):
+        for head in booted:
+            switch(head)
+    recovers(cluster)
+
+    image = first.api("POST", "/images", {"name": "last"}).data
+    wait_for(lambda: image.encode() in first.path(f"{STATE}/current/records.db").read_bytes(), "the copy", 60)
+    heads.shut_down(second)
+    heads.power_off(first)
+    heads.power_on(first)
+    first.run("cw-headctl", "database", "recover", "--yes")
+    assert first.api("GET", f"/image/{image}").status == 200
+    heads.shut_down(first)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import os
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
@@ -16,15 +17,15 @@ from agent.adapters.sqlite import archive
 from agent.adapters.sqlite.archive import ArchivedRecord
 from agent.database import find_record_references
 from agent.errors import AgentError
-from agent.model import Record
+from agent.model import Kind, Record
 from agent.ports import Clock
 
 log = structlog.get_logger()
 
-MIN_INTERVAL = 10.0
-"""Seconds between two copies."""
-INTERVAL_FACTOR = 100
-"""The interval is at least this many times as long as the last write took."""
+IDLE_INTERVAL = 10.0
+"""Seconds between two updates of the file's time while no record changes."""
+PAUSE_FACTOR = 20
+"""The pause after a write is this many times as long as the write took."""
 
 
 class DiskCopy:
@@ -38,6 +39,7 @@ class DiskCopy:
         self._clock = clock
         self._written_revision = 0
         self._has_failed = False
+        self._changed, self._heads_changed = asyncio.Event(), asyncio.Event()
         self._executor = ThreadPoolExecutor(1, "database copy")
         """One thread: a write ends before the next one begins, even if the task that waited for it is cancelled."""
 
@@ -55,14 +57,25 @@ class DiskCopy:
         age = max(0.0, self._clock.now().timestamp() - written_at)
         self._quorum_check.copy_confirmed_at = self._clock.monotonic() - age
 
+    def on_change(self, kinds: frozenset[Kind]) -> None:
+        """Write the copy soon. A new head is written at once: after a power failure, the quorum may need it."""
+        self._changed.set()
+        if Kind.HEAD in kinds:
+            self._heads_changed.set()
+
     async def run(self) -> None:
-        """Write the copy again and again, from the first confirmation on."""
+        """Write the copy after each change, from the first confirmation on."""
         await self._quorum_check.first_confirmation.wait()
         while True:
             began = self._clock.monotonic()
+            self._changed.clear()
+            self._heads_changed.clear()
             await self.write()
             took = self._clock.monotonic() - began
-            await asyncio.sleep(max(MIN_INTERVAL, INTERVAL_FACTOR * took))
+            for event, seconds in ((self._heads_changed, PAUSE_FACTOR * took), (self._changed, IDLE_INTERVAL)):
+                with contextlib.suppress(TimeoutError):
+                    async with asyncio.timeout(seconds):
+                        await event.wait()
 
     async def write(self) -> None:
         """Write the copy if records have changed, and set its modification time. Logs a failure."""

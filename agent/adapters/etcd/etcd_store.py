@@ -59,6 +59,7 @@ class EtcdStore:
         self._quorum_check = QuorumCheck(client, layout, self._cache, self._watcher, clock, self._notify)
         self._committer = Committer(client, layout, self._cache, self._quorum_check, clock, owner)
         self._disk_copy = DiskCopy(copy, self._cache, self._quorum_check, clock)
+        self.on_change(self._disk_copy.on_change)
         self._maintenance = EtcdMaintenance(client, layout)
 
     @classmethod

@@ -49,6 +49,10 @@ SHUTDOWN_TIMEOUT = 12.0
 """Seconds that the shutdown of the machine may wait until this head's member is removed."""
 VERSION_INTERVAL = 60.0
 """Seconds between two reads of the cluster's version."""
+_NO_DATA = (
+    "this head's member of the database has no data. The other heads replace it if they have a quorum. "
+    "If they cannot get one, run on one of them: cw-headctl database recover"
+)
 
 
 class MemberSupervisor:
@@ -225,6 +229,8 @@ class MemberSupervisor:
                 self._unresponsive_since = None  # No member answers without a quorum, so this one is not lost.
             raise
         await self._check_removed()
+        if self.problem == _NO_DATA:
+            self.problem = None
         return listed
 
     async def _check_removed(self) -> None:
@@ -309,6 +315,8 @@ class MemberSupervisor:
     async def _run_existing_member(self) -> None:
         if self._membership.member and self._local_member().has_data:
             await self._run_member(self._local_member(), await self.cluster.status(self._client_url))
+        elif self._membership.member:
+            self.problem = _NO_DATA
 
     async def _run_member(self, member: LocalMember, status: StatusResponse | None) -> None:
         """Keep a member with data running with the right configuration. It answers when there is a quorum."""

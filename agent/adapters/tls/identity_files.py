@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import ipaddress
+import shutil
 from collections.abc import Callable
 from datetime import datetime, timedelta
 from pathlib import Path
@@ -23,7 +24,13 @@ from agent.adapters.tls.certificate_authority import (
 )
 from agent.adapters.tls.key_files import damaged_file_error, read_key_file
 from agent.adapters.tls.peer_certificate import alternative_names, can_issue, fingerprint, is_issued_by, key_sha256
-from agent.adapters.tls.peer_tls_files import CA_FILE, CA_KEY_FILE, CLIENT_CA_FILE, HEAD_CERTIFICATE_FILE
+from agent.adapters.tls.peer_tls_files import (
+    CA_FILE,
+    CA_KEY_FILE,
+    CLIENT_CA_FILE,
+    HEAD_CERTIFICATE_FILE,
+    SIGNATURES_DIRECTORY,
+)
 from agent.config.loader import UID_FILE, saved_uid
 from agent.durable_files import write_atomically
 from agent.errors import Unavailable
@@ -106,6 +113,7 @@ class IdentityFiles:
         ca = read_key_file(self._directory / CA_KEY_FILE)
         if ca is None:
             ca = make_ca(self._uid)
+            shutil.rmtree(self._directory / SIGNATURES_DIRECTORY, ignore_errors=True)  # A lost CA made them.
             write_atomically(self._directory / CA_KEY_FILE, ca.pem())
             log.info("Head CA created", file=str(self._directory / CA_KEY_FILE))
         elif not can_issue(ca.certificate):

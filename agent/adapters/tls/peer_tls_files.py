@@ -29,7 +29,7 @@ CLIENT_CA_FILE = "client-ca.pem"
 """This head's CA with path length 0, for etcd's client port. No signature of another head's CA leads to it."""
 RESTART_FILE = "etcd.needs-restart"
 """Exists from a revocation until etcd stops, because etcd keeps connections that were opened before."""
-_SIGNATURES_DIRECTORY = "issued"
+SIGNATURES_DIRECTORY = "issued"
 
 
 class PeerTlsFiles:
@@ -78,7 +78,7 @@ class PeerTlsFiles:
     def _write_crl(self, heads: Mapping[str, str]) -> None:
         """Revoke the signatures of all CAs but these."""
         trusted = {self._signature_path(uid, ca_pem) for uid, ca_pem in heads.items()}
-        paths = sorted(set((self._state_directory / _SIGNATURES_DIRECTORY).glob("*.pem")) - trusted)
+        paths = sorted(set((self._state_directory / SIGNATURES_DIRECTORY).glob("*.pem")) - trusted)
         revoked = [x509.load_pem_x509_certificate(path.read_bytes()) for path in paths]
         file, former = self._state_directory / CRL_FILE, set[int]()
         with contextlib.suppress(FileNotFoundError, ValueError):
@@ -95,7 +95,7 @@ class PeerTlsFiles:
 
     def _signature_path(self, uid: str, ca_pem: str) -> Path:
         digest = hashlib.sha256(_select_head_ca(uid, ca_pem).public_bytes(Encoding.DER)).hexdigest()[:16]
-        return self._state_directory / _SIGNATURES_DIRECTORY / f"{uid}.{digest}.pem"
+        return self._state_directory / SIGNATURES_DIRECTORY / f"{uid}.{digest}.pem"
 
 
 def _select_head_ca(uid: str, ca_pem: str) -> x509.Certificate:

@@ -196,6 +196,7 @@ def recover(arguments: Namespace) -> CommandResult:
         raise CliError(f"cannot {doing}: {reason}")
     lines = [
         "This head continues alone, with its copy of the records. What only the other heads know is lost.",
+        "If this head has lost power, its copy may lack the changes of the last seconds before that.",
         "First make sure that the other heads are off, and stay off. Otherwise both sides accept changes.",
     ]
     confirm(arguments, doing, CommandResult(None, lines=lines), word="recover")
