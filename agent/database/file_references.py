@@ -28,7 +28,7 @@ _POSSIBLE_SEPARATORS = re.compile(r"[+\u2018-\u201f«»]")
 """The space in a URL's query, and typographic quotes. They can also be part of a name."""
 _VARIABLE = re.compile(r"\$(?:\{[^{}\s]*\}|\([^()]*\)|\w+)")
 """A variable of yum, iPXE or a shell, such as `$releasever`. It can have any value."""
-_YUM_DIRECTORY = re.compile(r"\$(?:releasever|basearch)/?(?!\S)")
+_YUM_DIRECTORY = re.compile(r"\$\{?releasever\}?-\$\{?basearch\}?/?(?!\S)")
 """The end of the URL of a repository. As the name of a file, `$releasever-$basearch` would match too much."""
 _DIRECTORY_OPTION = re.compile(r"(?:dir|path)=([\w.-]+)")
 """An option of a kernel command line whose value is a directory, such as `rd.live.dir=rocky9`."""
@@ -75,7 +75,7 @@ def extract_names(text: str, *, is_file: bool = False) -> set[str]:
         if not _UID.fullmatch(text):
             names.add(_normalize_path(text) + DIRECTORY_SUFFIX)  # It may be a directory, such as an unpacked ISO.
     for _ in range(_MAX_DECODINGS):
-        words = _SEPARATORS.split(_URL_ORIGIN.sub(" ", _VARIABLE.sub("*", _YUM_DIRECTORY.sub("*/*", text))))
+        words = _SEPARATORS.split(_URL_ORIGIN.sub(" ", _VARIABLE.sub("*", _YUM_DIRECTORY.sub("*-*/*", text))))
         words += [unquote(word) for word in words if "%" in word]  # A directory may have a space in its name.
         names.update(_normalize_path(word) for written in words for word in (written, written.rstrip(".!")))
         if not is_file:  # `initrd=images/x.img` is relative to the root of some server.
@@ -179,8 +179,7 @@ class ReferenceMatcher:
             if directory in self._path_suffixes or directory + DIRECTORY_SUFFIX in self.names:
                 return True
         for start, end in combinations(range(len(parts) + 1), 2):
-            is_one_deep_directory = 1 < start == end - 1 < len(parts) - 1  # `/boot` does not mean old/el7/boot.
-            if not is_one_deep_directory and "/" + "/".join(parts[start:end]) in self.names:
+            if "/" + "/".join(parts[start:end]) in self.names:
                 return True
         return self._pattern is not None and self._pattern.match(path) is not None
 
@@ -196,8 +195,8 @@ class ReferenceMatcher:
         """Matches the names that contain variables, and the files below them."""
         patterns = [name for name in self.names.paths_and_patterns if _is_pattern(name)]
         ends = {end for name in patterns for end in _suffixes_of(name)}
-        # The root of the web server may be in the store. But a directory such as `/images/*` is in every ISO.
-        ends.update(f"*{name}" for name in patterns if name[0] == "/" and not re.fullmatch(r"/[^/]*/\*", name))
+        # The root of the web server may be in the store.
+        ends.update(f"*{name}" for name in patterns if name[0] == "/")
         texts = [translate(end)[:-2] for end in sorted(ends) if end.strip("*/.")]
         return re.compile(f"(?:{'|'.join(texts)})(?:/|\\Z)") if texts else None
 

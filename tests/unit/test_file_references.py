@@ -78,6 +78,9 @@ def test_names_never_contain_the_separators_of_the_database(text: str) -> None:
         ({"urls": ["http://h/$releasever-$basearch/"]}, "9-x86_64/a.rpm"),
         ({"script": "initrd http://h/n-${arch}.img"}, "www/n-x86_64.img"),
         ({"cmdline": "root=live:http://h/storage/${role}-${arch}"}, "compute-x86_64"),
+        ({"keys": ["http://h/keys/KEY-$releasever"]}, "keys/KEY-9"),
+        ({"urls": ["http://h/rocky9/"]}, "www/html/rocky9/Packages/a.rpm"),
+        ({"urls": ["http://h/kernels/${kernel}"]}, "www/kernels/vmlinuz"),
         ({"cmdline": "rd.live.dir=rocky9"}, "rocky9/squashfs.img"),
         ({"urls": ["http://h/s/caf%E9.iso"]}, "caf\udce9.iso"),
         ({"files": {"a.img": {"size": 1}}}, "a.img"),
@@ -92,8 +95,6 @@ def test_a_file_is_referenced_in_doubt(body: dict[str, Any], filename: str) -> N
     [
         ("https://repo.example.com/el/$releasever-$basearch/", "old-1.iso"),
         ("https://repo.example.com/rhel-$releasever-$basearch", "rhel-8.6-x86_64-dvd.iso"),
-        ("mount=/boot", "old/el7/boot/vmlinuz"),
-        ("http://other/images/${name}", "old/el8/images/install.img"),
     ],
 )
 def test_a_similar_path_elsewhere_keeps_no_file(text: str, filename: str) -> None:
