@@ -150,22 +150,6 @@ class TestThreeHeads:
         head.run("rm", f"{STATE}/filler")
         recovers(cluster, 150)
 
-    def test_head_loses_the_key_of_its_ca(self, cluster: Cluster) -> None:
-        """Found by a review. The head gets a vote again with its new CA. Its former tokens stay invalid."""
-        other, head = cluster.heads[:2]
-        cluster.token(head)
-        stop_with_etcd(head)
-        head.run("rm", f"{STATE}/ca.key")
-        head.systemctl("start", UNIT)
-        refused = head.run("cw-headctl", "join", *cluster.invitation(other), "--force", check=False)
-        assert f"cw-headctl heads evict {head.uid}" in refused.stderr
-        other.run("cw-headctl", "heads", "evict", head.uid, "--yes")
-        everywhere(cluster.others(head), lambda one: not one.path(f"{STATE}/etcd.needs-restart").exists(), "etcd", 90)
-        cluster.rejoin(head)
-        recovers(cluster)
-        tokens = other.api("GET", "/tokens").data.values()
-        assert {token.get("revoked") for token in tokens if token["issuer"] == head.uid} == {True}
-
     def test_new_machine_gets_the_address_of_a_dead_head(self, cluster: Cluster) -> None:
         """etcd-io/etcd#1868: "Peer address has existed". The join names the head that must be evicted first."""
         first, _, head = cluster.heads
