@@ -52,11 +52,13 @@ def main(argv: list[str] | None = None) -> int:
     # the start and some megabytes.
     os.environ["SSL_CERT_FILE"] = os.environ["SSL_CERT_DIR"] = os.devnull
     gc.disable()  # The imports create many objects that stay. To collect garbage meanwhile takes a fifth of the start.
+    from agent.adapters.peers.event_loop import EventLoop
     from agent.app.daemon import run
 
     gc.freeze()
     gc.enable()
-    status = asyncio.run(run(arguments.config, LiveConfig(config)))
+    with asyncio.Runner(loop_factory=EventLoop) as runner:
+        status = runner.run(run(arguments.config, LiveConfig(config)))
     if status in (0, os.EX_TEMPFAIL):
         startup.clear_start_history()
     return status

@@ -117,8 +117,7 @@ class Authorizer:
         if sock.family == socket.AF_UNIX:
             return _ConnectionIdentity(Caller(local=True, address="local", uid=peer_uid(sock)))
         address = transport.get_extra_info("peername")[0]
-        tls = transport.get_extra_info("ssl_object")
-        der = tls.getpeercert(binary_form=True) if tls is not None else None
+        der = transport.get_extra_info("peer_certificate")
         certificate = self._read_certificate(der) if der is not None else None
         peer = TlsPeer(
             address=address,

@@ -17,8 +17,6 @@ KEEPALIVE_TIMEOUT = 75.0
 """Seconds after which an idle connection is closed."""
 MAX_BYTES_AHEAD = 32 * 1024
 """Bytes that a client may send ahead of the request in progress, or for the header of one request."""
-MAX_UNREAD_BYTES = 64 * 1024
-"""Bytes of responses that a client may leave unread before it counts as slow."""
 
 ProtocolErrorHandler = Callable[[web.BaseRequest, int, BaseException | None], web.StreamResponse]
 
@@ -33,11 +31,12 @@ class HttpConnection(web.RequestHandler):
         "_limiter",
         "_limits",
         "_slow_limiter",
-        "handshake_socket",
+        "accepted_socket",
         "idle_since",
         "is_answering",
         "on_lost",
         "origin",
+        "tls_transport",
     )
 
     def __init__(
@@ -65,8 +64,10 @@ class HttpConnection(web.RequestHandler):
         """The event loop's time of the last response, or of the connection's start."""
         self.origin = ""
         """The address, IPv6 network or user that the connection counts for."""
-        self.handshake_socket: socket.socket | None = None
-        """The socket during the handshake."""
+        self.accepted_socket: socket.socket | None = None
+        """For an abort before there is a transport."""
+        self.tls_transport: asyncio.Transport | None = None
+        """Unlike `transport`, this is also set during the handshake, and while the connection closes."""
         self.on_lost: Callable[[], None] | None = None
         """Called when the client disconnects during a stream."""
 
@@ -100,16 +101,12 @@ class HttpConnection(web.RequestHandler):
                 limiter.release(self)
 
     def abort(self) -> None:
-        """Close the connection at once.
-
-        A transport that is closing must not be aborted (Python 3.11.2). During the handshake only the socket is shut
-        down: after an abort, asyncio would keep it in the event loop.
-        """
-        if self.transport is not None and not self.transport.is_closing():
-            self.transport.abort()
-        elif self.handshake_socket is not None:
+        """Close the connection at once."""
+        if (transport := self.tls_transport or self.transport) is not None:
+            transport.abort()
+        elif self.accepted_socket is not None:
             with contextlib.suppress(OSError):
-                self.handshake_socket.shutdown(socket.SHUT_RDWR)
+                self.accepted_socket.shutdown(socket.SHUT_RDWR)
 
     def begin_request(self, request: web.BaseRequest) -> None:
         """Begin a request. aiohttp calls this before it reads more from the client."""
@@ -123,13 +120,9 @@ class HttpConnection(web.RequestHandler):
 
     @override
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """Limit the buffers. By default, TLS buffers 750 KB in each direction."""
+        """Begin to wait for a request."""
         super().connection_made(transport)
         self.idle_since = asyncio.get_running_loop().time()
-        if isinstance(transport, asyncio.Transport):
-            transport.set_write_buffer_limits(MAX_UNREAD_BYTES)
-            if hasattr(transport, "set_read_buffer_limits"):
-                transport.set_read_buffer_limits(MAX_BYTES_AHEAD)
 
     @override
     def data_received(self, data: bytes) -> None:
@@ -165,6 +158,7 @@ class HttpConnection(web.RequestHandler):
         """Stop counting the connection."""
         self.release()
         super().connection_lost(exc)
+        self._body_ended = lambda: True  # The body refers to this object, so both would wait for the garbage collector.
         if self.on_lost is not None:
             self.on_lost()
 

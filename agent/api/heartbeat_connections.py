@@ -53,9 +53,8 @@ class _IncomingConnection:
             return
 
     def abort(self) -> None:
-        """Close the connection at once. A transport that is closing must not be aborted (Python 3.11.2)."""
-        if not self._transport.is_closing():
-            self._transport.abort()
+        """Close the connection at once."""
+        self._transport.abort()
 
 
 class HeartbeatConnections:

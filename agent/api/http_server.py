@@ -8,7 +8,6 @@ import grp
 import os
 import socket
 import ssl
-from asyncio.sslproto import SSLProtocol
 from collections.abc import AsyncIterator, Callable, Collection, Sequence
 from pathlib import Path
 from typing import Any
@@ -26,10 +25,6 @@ from agent.config import Config
 from agent.errors import Unavailable
 
 log = structlog.get_logger()
-
-# asyncio's read buffer of each TLS connection, by default 256 KiB. A TLS record has at most 16 KiB. With the
-# default, the allowed connections would need more than the unit's MemoryMax=, and asyncio has no parameter for this.
-SSLProtocol.max_size = 16 * 1024
 
 ADMIN_GROUP = "clusterware-admin"
 BACKLOG = 4096

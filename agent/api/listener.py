@@ -12,15 +12,12 @@ from collections.abc import Callable
 import structlog
 
 from agent.api.connections import HttpConnection
+from agent.tls_transport import TlsTransport
 
 log = structlog.get_logger()
 
 ACCEPT_BATCH = 16
 """Connections that are accepted in one step of the event loop, so that a flood does not delay responses."""
-HANDSHAKE_TIMEOUT = 10.0
-"""Seconds that TLS may take to begin."""
-SHUTDOWN_TIMEOUT = 2.0
-"""Seconds that TLS may take to end."""
 ACCEPT_PAUSE = 1.0
 """Seconds without accepting after the system has no file descriptor or memory left."""
 
@@ -78,7 +75,7 @@ class Listener:
             connection = self._make_connection()
             if connection.acquire(_connection_origin(sock, address), local=self._tls is None):
                 sock.settimeout(0)
-                connection.handshake_socket = sock
+                connection.accepted_socket = sock
                 task = self._loop.create_task(self._handshake(sock, connection))
                 self._handshaking[task] = connection
                 task.add_done_callback(self._handshaking.pop)
@@ -87,21 +84,15 @@ class Listener:
 
     async def _handshake(self, sock: socket.socket, connection: HttpConnection) -> None:
         """Do the TLS handshake. A client that disconnects or is too slow is logged only at debug level."""
-        limits = (HANDSHAKE_TIMEOUT, SHUTDOWN_TIMEOUT) if self._tls is not None else (None, None)
         try:
-            await self._loop.connect_accepted_socket(
-                lambda: connection,
-                sock,
-                ssl=self._tls,
-                ssl_handshake_timeout=limits[0],
-                ssl_shutdown_timeout=limits[1],
-            )
+            if self._tls is None:
+                await self._loop.connect_accepted_socket(lambda: connection, sock)
+            else:
+                connection.tls_transport = TlsTransport(sock, self._tls, connection)
+                await connection.tls_transport.handshake()
         except OSError as err:
             log.debug("Handshake failed", reason=str(err))
-            connection.release()
-            err.__traceback__ = None  # Its frames keep the connection in memory until the next garbage collection.
-        finally:
-            connection.handshake_socket = None
+            connection.connection_lost(None)
 
 
 def _connection_origin(sock: socket.socket, address: object) -> str:

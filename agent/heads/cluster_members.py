@@ -22,3 +22,8 @@ class ClusterMembers:
     """Increases with every change. A cached authentication is valid for one revision."""
     revoked: frozenset[str] = frozenset()
     """The ids of revoked tokens."""
+
+    @property
+    def ca_pems(self) -> frozenset[str]:
+        """The `ca_pem` of all heads."""
+        return frozenset(head.ca_pem for head in self.heads.values() if head.ca_pem)

@@ -156,7 +156,7 @@ class HeartbeatService:
                 opened_at = self._clock.monotonic()
                 error = await self._send_until_closed(uid, connection, outage)
         except AgentError as err:
-            error = err
+            error = Unavailable(err.reason, code=err.code)  # The traceback would keep the whole connection in memory.
         return error, self._clock.monotonic() - opened_at if opened_at is not None else 0.0
 
     async def _send_until_closed(self, uid: str, connection: HeartbeatConnection, outage: Outage) -> AgentError:

@@ -8,9 +8,14 @@ import os
 import socket
 import stat
 
+import pytest
+
+from agent.adapters.clock import SystemClock
 from agent.adapters.peers.heartbeat_websocket import SYN_TIMEOUT, open_heartbeat_websocket
-from agent.adapters.peers.ssl_contexts import unverified_context
+from agent.adapters.peers.ssl_contexts import pinned_ca_context, unverified_context
+from agent.errors import Unavailable
 from tests.support.connected_heads import TIMEOUT
+from tests.support.pki import authority
 from tests.support.waiting import wait_for
 
 TCP_AGAIN = 1.0
@@ -36,6 +41,19 @@ async def test_a_lost_first_packet_causes_a_new_attempt() -> None:
         assert port not in lost
         task.cancel()
         await asyncio.gather(task, return_exceptions=True)
+
+
+async def test_a_slow_handshake_is_not_a_lost_packet() -> None:
+    """A busy head accepts the connection, and answers late. New attempts would only make it busier."""
+    with socket.create_server(("127.0.0.1", 0)) as busy:
+        busy.settimeout(0)
+        context = pinned_ca_context(authority().pem, SystemClock().now)
+        with pytest.raises(Unavailable):
+            async with open_heartbeat_websocket(context, "far", f"https://127.0.0.1:{busy.getsockname()[1]}", TIMEOUT):
+                pass
+        busy.accept()[0].close()
+        with pytest.raises(BlockingIOError):
+            busy.accept()
 
 
 def knocking() -> set[int]:

@@ -27,7 +27,7 @@ async def check_not_cloned(identity: HeadIdentity, record: Head, run_id: str, cl
         url = https_url(record.addresses[0], urlsplit(url).port or 443) if record.addresses else None
     if url is None or urlsplit(url).hostname in own_addresses():
         return
-    context = await asyncio.to_thread(member_context, identity, identity.uid, record, clock.now, lambda _shown: None)
+    context = await asyncio.to_thread(member_context, identity, identity.uid, record, clock.now)
     path = f"/head/peerurl?uid={identity.uid}"
     async with client_session(context, _TIMEOUT) as client:
         try:

@@ -97,7 +97,7 @@ async def _connect(
     context: ssl.SSLContext, uid: str, url: str, ack_timeout: float
 ) -> AsyncIterator[aiohttp.ClientWebSocketResponse]:
     retry = _ConnectRetry()
-    async with client_session(context, ack_timeout, retry.watch_socket) as client:
+    async with client_session(context, ack_timeout, uid, retry.watch_socket) as client:
         try:
             websocket = await retry.connect(
                 lambda: client.ws_connect(
@@ -152,16 +152,16 @@ class _ConnectRetry:
 
     def _check_socket(self, sock: socket.socket) -> None:
         is_last = self._sockets and self._sockets[-1] is sock
-        if is_last and self._timeout is not None and not any(_is_answered(other) for other in self._sockets):
+        if is_last and self._timeout is not None and any(_awaits_answer(other) for other in self._sockets):
             self._is_syn_lost = True
             self._timeout.reschedule(asyncio.get_running_loop().time())
 
 
-def _is_answered(sock: socket.socket) -> bool:
+def _awaits_answer(sock: socket.socket) -> bool:
     try:
-        return sock.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, 1)[0] != _SYN_SENT
+        return sock.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, 1)[0] == _SYN_SENT
     except OSError:
-        return False  # It is closed: the connection was refused, or there is no route.
+        return False  # The attempt has failed, or TLS has taken over the socket.
 
 
 async def _refusal_error(client: aiohttp.ClientSession, uid: str, url: str, status: int) -> Forbidden | Unavailable:

@@ -13,6 +13,7 @@ import aiohttp
 import msgspec
 
 from agent.adapters.peers.client_errors import CLIENT_ERRORS, describe_error
+from agent.adapters.peers.ssl_contexts import server_name
 from agent.errors import Unavailable
 from agent.log import REQUEST_ID
 from agent.ports import MAX_RESPONSE_BYTES, PeerResponse
@@ -34,9 +35,12 @@ _MAX_VALUES = 2_000_000
 
 
 def client_session(
-    context: ssl.SSLContext, ack_timeout: float, on_socket: Callable[[socket.socket], None] = lambda _sock: None
+    context: ssl.SSLContext,
+    ack_timeout: float,
+    uid: str = "any",
+    on_socket: Callable[[socket.socket], None] = lambda _sock: None,
 ) -> aiohttp.ClientSession:
-    """Return a client for one agent. `on_socket` is called with each socket before it connects.
+    """Return a client for the agent of head `uid`. `on_socket` is called with each socket before it connects.
 
     A connection breaks if the other kernel does not acknowledge data for `ack_timeout` seconds.
     """
@@ -49,7 +53,12 @@ def client_session(
         on_socket(sock)
         return sock
 
+    async def name_server(request: aiohttp.ClientRequest, send: aiohttp.ClientHandlerType) -> aiohttp.ClientResponse:
+        request.server_hostname = server_name(uid)
+        return await send(request)
+
     return aiohttp.ClientSession(
+        middlewares=(name_server,),
         connector=aiohttp.TCPConnector(
             ssl=context, limit=0, socket_factory=make_socket, happy_eyeballs_delay=HAPPY_EYEBALLS_DELAY
         ),

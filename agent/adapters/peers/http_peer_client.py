@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import ssl
 from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import asynccontextmanager
@@ -13,12 +12,14 @@ from typing_extensions import override
 
 from agent.adapters.peers.heartbeat_websocket import HeartbeatWebSocket, open_heartbeat_websocket
 from agent.adapters.peers.http_client import client_session, open_stream, send_request
-from agent.adapters.peers.ssl_contexts import member_context
-from agent.adapters.tls.peer_certificate import PeerCertificate
+from agent.adapters.peers.ssl_contexts import cluster_context
+from agent.adapters.tls.context_cache import ContextCache
+from agent.adapters.tls.peer_certificate import PeerCertificate, parse_cas
 from agent.config import LiveConfig
 from agent.errors import NotFound, Unavailable
 from agent.heads.cluster_members import ClusterMembers
 from agent.heads.identity import HeadIdentity
+from agent.heads.peer_authentication import NotAuthenticated, authenticate_server
 from agent.model import Head
 from agent.ports import CREDENTIALS_CHANGED, MAX_RESPONSE_BYTES, Clock, PeerClient, PeerResponse
 
@@ -53,6 +54,7 @@ class HttpPeerClient(PeerClient):
         self._get_members = get_members
         self._get_identity = get_identity
         self._clock = clock
+        self._context = ContextCache[HeadIdentity](lambda identity: cluster_context(identity, self._check_certificate))
         self._websockets: dict[str, HeartbeatWebSocket] = {}
         self._certificate_ends: dict[str, datetime] = {}
 
@@ -69,8 +71,8 @@ class HttpPeerClient(PeerClient):
         largest: int = MAX_RESPONSE_BYTES,
     ) -> PeerResponse:
         """Send a request to another head. Raises Unavailable (`unreachable`) or NotFound."""
-        target = await self._target(uid)
-        async with client_session(target.context, self._ack_timeout) as client:
+        target = self._target(uid)
+        async with client_session(target.context, self._ack_timeout, uid) as client:
             return await send_request(
                 client,
                 f"head {uid}",
@@ -89,7 +91,7 @@ class HttpPeerClient(PeerClient):
         self, uid: str, path: str, headers: Mapping[str, str]
     ) -> AsyncIterator[PeerResponse | AsyncIterator[bytes]]:
         """Open a stream of another head. Raises Unavailable or NotFound."""
-        target = await self._target(uid)
+        target = self._target(uid)
 
         async def check_credentials(chunks: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
             async for chunk in chunks:
@@ -98,7 +100,7 @@ class HttpPeerClient(PeerClient):
                 yield chunk
 
         async with (
-            client_session(target.context, self._ack_timeout) as client,
+            client_session(target.context, self._ack_timeout, uid) as client,
             open_stream(client, f"head {uid}", target.url, path, headers) as answer,
         ):
             yield answer if isinstance(answer, PeerResponse) else check_credentials(answer)
@@ -107,7 +109,7 @@ class HttpPeerClient(PeerClient):
     @asynccontextmanager
     async def open_heartbeat(self, uid: str) -> AsyncIterator[HeartbeatWebSocket]:
         """Open a heartbeat WebSocket. Raises Unavailable, NotFound, and Forbidden if the other head refuses."""
-        target = await self._target(uid)
+        target = self._target(uid)
         async with open_heartbeat_websocket(
             target.context, uid, target.url, self._ack_timeout, lambda: self._is_current(target)
         ) as websocket:
@@ -139,7 +141,7 @@ class HttpPeerClient(PeerClient):
         except Unavailable:
             return True
 
-    async def _target(self, uid: str) -> _Target:
+    def _target(self, uid: str) -> _Target:
         """Return what a connection to another head needs. Raises NotFound or Unavailable."""
         members = self._get_members()
         record = members.heads.get(uid)
@@ -148,15 +150,20 @@ class HttpPeerClient(PeerClient):
             raise NotFound(f"no other head of this cluster has the uid {uid[:40]!r}")
         if not record.url:
             raise Unavailable(f"head {uid} cannot be reached: its record has no url", code="unreachable")
-        if not record.ca_pem:
+        if not parse_cas(record.ca_pem or ""):
             raise Unavailable(
-                f"head {uid} cannot be reached: its record has no ca_pem, so its certificate cannot be verified",
+                f"head {uid} cannot be reached: its record has no ca_pem, or no CA certificate in it",
                 code="unreachable",
             )
-
-        def on_authenticated(certificate: PeerCertificate) -> None:
-            self._certificate_ends[uid] = certificate.expires_at
-
         identity = self._get_identity()
-        context = await asyncio.to_thread(member_context, identity, uid, record, self._clock.now, on_authenticated)
-        return _Target(uid, record.url, record, identity, context)
+        return _Target(uid, record.url, record, identity, self._context.get(identity, members.ca_pems))
+
+    def _check_certificate(self, certificate: PeerCertificate | None, uid: str) -> None:
+        """Raise NotAuthenticated unless the certificate is that of this head. TLS accepts that of any head."""
+        try:
+            record = self._get_members().heads[uid]
+        except (KeyError, Unavailable):
+            raise NotAuthenticated(f"the record of head {uid} is gone") from None
+        authenticate_server(certificate, uid, record, self._clock.now())
+        if certificate is not None:
+            self._certificate_ends[uid] = certificate.expires_at

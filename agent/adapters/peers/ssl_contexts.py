@@ -9,21 +9,19 @@ from __future__ import annotations
 import ssl
 from collections.abc import Callable
 from datetime import datetime
+from typing import NoReturn
 
-from cryptography.hazmat.primitives.serialization import Encoding
 from typing_extensions import override
 
-from agent.adapters.tls.peer_certificate import PeerCertificate, parse_cas
+from agent.adapters.tls.context_cache import trust_cas
+from agent.adapters.tls.peer_certificate import PeerCertificate
 from agent.errors import Unavailable
 from agent.heads.identity import INTERNAL_DOMAIN, HeadIdentity
 from agent.heads.peer_authentication import NotAuthenticated, authenticate_server
 from agent.model import Head
 
-CertificateCheck = Callable[[PeerCertificate | None], object]
-"""Checks the certificate of a server (None if it cannot be parsed). Raises NotAuthenticated."""
-
-_NO_CHECK_TIME = 0x200000
-"""X509_V_FLAG_NO_CHECK_TIME of OpenSSL's x509_vfy.h: `CertificateCheck` checks the dates, with better messages."""
+CertificateCheck = Callable[[PeerCertificate | None, str], object]
+"""Checks the certificate of a server (None if it cannot be parsed), given the expected uid. Raises NotAuthenticated."""
 
 
 class WrongCertificate(ssl.SSLCertVerificationError):
@@ -38,57 +36,46 @@ class VerifyingContext(ssl.SSLContext):
     """A context whose handshakes fail if `check_certificate` refuses the certificate of the server."""
 
     check_certificate: CertificateCheck
-    head_uid: str | None = None
-    """The uid of the expected head, if it is known."""
+    server_name: str | None = None
+    """The TLS server name of all connections. None if each connection has its own."""
 
     @override
-    def wrap_bio(
-        self,
-        incoming: ssl.MemoryBIO,
-        outgoing: ssl.MemoryBIO,
-        server_side: bool = False,  # the signature is the standard library's
-        server_hostname: str | bytes | None = None,
-        session: ssl.SSLSession | None = None,
-    ) -> ssl.SSLObject:
-        """See ssl.SSLContext."""
-        # With the host name of the URL, the server would present the site's certificate.
-        return super().wrap_bio(incoming, outgoing, server_side, f"{self.head_uid or 'any'}.{INTERNAL_DOMAIN}", session)
+    def wrap_bio(self, *args: object, **options: object) -> NoReturn:
+        """Refuse asyncio's TLS, which would not call `check_certificate`."""
+        raise RuntimeError("connections to heads need agent.adapters.peers.event_loop.EventLoop")
 
 
-class _VerifyingSslObject(ssl.SSLObject):
+class _VerifyingSocket(ssl.SSLSocket):
     @override
-    def do_handshake(self) -> None:
+    def do_handshake(self, block: bool = False) -> None:
         """Raise SSLError, or WrongCertificate before any request is sent."""
-        super().do_handshake()
+        super().do_handshake(block)
         context, der = self.context, self.getpeercert(binary_form=True)
         assert isinstance(context, VerifyingContext)
+        uid = (self.server_hostname or "").removesuffix(f".{INTERNAL_DOMAIN}")
         try:
-            context.check_certificate(PeerCertificate.from_der(der) if der is not None else None)
+            context.check_certificate(PeerCertificate.from_der(der) if der is not None else None, uid)
         except NotAuthenticated as err:
             raise WrongCertificate(str(err)) from err
 
 
-def member_context(
-    identity: HeadIdentity,
-    uid: str,
-    record: Head,
-    now: Callable[[], datetime],
-    on_authenticated: Callable[[PeerCertificate], None] = lambda _certificate: None,
-) -> VerifyingContext:
-    """Return a context for connections to the head with this record. It presents this head's certificate.
+def server_name(uid: str) -> str:
+    """Return the TLS server name of a head. With any other name, it may present the site's certificate."""
+    return f"{uid}.{INTERNAL_DOMAIN}"
 
-    `on_authenticated` is called with the certificate of the server. Raises Unavailable if the record has no valid CA,
-    or this head's certificate cannot be loaded. Reads the disk.
-    """
 
-    def check(certificate: PeerCertificate | None) -> None:
-        authenticate_server(certificate, uid, record, now())
-        if certificate is not None:
-            on_authenticated(certificate)
-
-    context = _make_context(record.ca_pem or "", check)
-    context.head_uid = uid
+def cluster_context(identity: HeadIdentity, check: CertificateCheck) -> VerifyingContext:
+    """Return a context that presents this head's certificate, and trusts no CA yet. Raises Unavailable."""
+    context = _make_context(check)
     _load_certificate(context, identity)
+    return context
+
+
+def member_context(identity: HeadIdentity, uid: str, record: Head, now: Callable[[], datetime]) -> VerifyingContext:
+    """Return a context for connections to the head with this record. Raises Unavailable. Reads the disk."""
+    context = cluster_context(identity, lambda certificate, _uid: authenticate_server(certificate, uid, record, now()))
+    context.server_name = server_name(uid)
+    trust_cas(context, record.ca_pem or "")
     return context
 
 
@@ -107,17 +94,18 @@ def _load_certificate(context: ssl.SSLContext, identity: HeadIdentity) -> None:
 
 
 def pinned_ca_context(ca_pem: str, now: Callable[[], datetime], head: str | None = None) -> VerifyingContext:
-    """Return a context that trusts only certificates that this CA issued directly. Raises Unavailable without a CA."""
+    """Return a context that trusts only certificates that this CA issued directly."""
 
-    def check(certificate: PeerCertificate | None) -> None:
+    def check(certificate: PeerCertificate | None, _uid: str) -> None:
         periods = certificate.validity_periods(ca_pem) if certificate is not None else ()
         if not periods:
             raise NotAuthenticated("it is not issued directly by the CA whose hash was given")
         if not any(period.contains(now()) for period in periods):
             raise NotAuthenticated("it, or the CA that issued it, has expired or is not valid yet (compare the clocks)")
 
-    context = _make_context(ca_pem, check)
-    context.head_uid = head
+    context = _make_context(check)
+    context.server_name = server_name(head or "any")
+    trust_cas(context, ca_pem)
     return context
 
 
@@ -129,22 +117,11 @@ def unverified_context() -> ssl.SSLContext:
     return context
 
 
-def _make_context(ca_pem: str, check: CertificateCheck) -> VerifyingContext:
+def _make_context(check: CertificateCheck) -> VerifyingContext:
     context = VerifyingContext(ssl.PROTOCOL_TLS_CLIENT)
     _configure(context)
-    # OpenSSL checks that one of these CAs signed the certificate. `check` does the rest.
-    context.verify_flags |= ssl.VerifyFlags.VERIFY_X509_PARTIAL_CHAIN | _NO_CHECK_TIME
-    count = 0
-    for authority in parse_cas(ca_pem):
-        try:
-            context.load_verify_locations(cadata=authority.public_bytes(Encoding.DER))
-            count += 1
-        except ssl.SSLError:
-            continue
-    if not count:
-        raise Unavailable("there is no CA certificate to check its certificate against", code="unreachable")
     context.check_certificate = check
-    context.sslobject_class = _VerifyingSslObject
+    context.sslsocket_class = _VerifyingSocket
     return context
 
 

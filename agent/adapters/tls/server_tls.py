@@ -8,14 +8,13 @@ from __future__ import annotations
 
 import contextlib
 import ssl
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
 from time import monotonic
 
 import structlog
-from cryptography.hazmat.primitives.serialization import Encoding
 from typing_extensions import override
 
-from agent.adapters.tls.peer_certificate import parse_cas
+from agent.adapters.tls.context_cache import ContextCache, trust_cas
 from agent.adapters.tls.site_certificate import SiteCertificate, SiteCertificateFiles, load_site_certificate
 from agent.errors import AgentError, Unavailable
 from agent.heads.cluster_members import ClusterMembers
@@ -24,8 +23,6 @@ from agent.heads.outage import Outage
 
 log = structlog.get_logger()
 
-_NO_CHECK_TIME = 0x200000
-"""X509_V_FLAG_NO_CHECK_TIME of OpenSSL's x509_vfy.h, which Python does not name."""
 _REFUSAL_LOG_DELAY = 30.0
 """Seconds. While a head joins, it and the cluster refuse each other for a few seconds, which is normal."""
 _REFUSAL_PAUSE = 600.0
@@ -45,38 +42,33 @@ class ServerTls:
         self._site_certificate = site
         self._members = members
         self._identity = identity
-        self._context_inputs: tuple[HeadIdentity, frozenset[str]] = (identity(), frozenset())
-        self._site_context: tuple[SiteCertificateFiles, ssl.SSLContext, ssl.SSLContext] | None = None
-        """The site's files, their context, and the value of `_head_context` when that context was built."""
-        self._head_context = server_context(*self._context_inputs)
-        self.listener_context = server_context(*self._context_inputs)
+        self._head_contexts = ContextCache[HeadIdentity](_server_context)
+        self._site_contexts = ContextCache[SiteCertificateFiles](_server_context)
+        self._context_inputs = identity(), frozenset([identity().ca_pem])
+        self._head_context = self._head_contexts.get(*self._context_inputs)
+        self.listener_context = _server_context(identity())
         """The context for the listeners. `_select_context` replaces it in each handshake."""
+        trust_cas(self.listener_context, identity().ca_pem)  # A connection keeps the flags that this sets.
         self.listener_context.sni_callback = self._select_context
-        self.listener_context.sslobject_class = self._handshake_class()
+        self.listener_context.sslsocket_class = _reporting_socket_class(self._log_refusal)
         self._refusals, self._last_refusal = Outage(0.0), float("-inf")
         self.refresh()
 
     def refresh(self) -> None:
-        """Build a new context if the CAs or this head's certificate changed. Keeps the old one if this fails.
+        """Update the context if the CAs or this head's certificate changed. Keeps the old one if this fails.
 
         Each handshake calls this too. An earlier call only saves it some milliseconds.
         """
         identity, (_, ca_pems) = self._identity(), self._context_inputs
         with contextlib.suppress(Unavailable):
-            ca_pems = frozenset(head.ca_pem for head in self._members().heads.values() if head.ca_pem)
+            ca_pems = self._members().ca_pems | {identity.ca_pem}
         if (identity, ca_pems) == self._context_inputs:
             return
         self._context_inputs = (identity, ca_pems)
         try:
-            self._head_context = server_context(identity, ca_pems)
+            self._head_context = self._head_contexts.get(identity, ca_pems)
         except AgentError as err:
             log.warning("TLS keeps its former certificates: the new ones cannot be loaded", reason=err.reason)
-
-    def _handshake_class(self) -> type[_ServerHandshake]:
-        class Handshake(_ServerHandshake):
-            on_refused = staticmethod(self._log_refusal)
-
-        return Handshake
 
     def _log_refusal(self, reason: str) -> None:
         now = monotonic()
@@ -92,7 +84,9 @@ class ServerTls:
         else:
             log.debug("Certificate of a client refused", reason=reason)
 
-    def _select_context(self, connection: ssl.SSLObject, name: str | None, _context: ssl.SSLContext) -> None:
+    def _select_context(
+        self, connection: ssl.SSLSocket | ssl.SSLObject, name: str | None, _context: ssl.SSLContext
+    ) -> None:
         """Set the context of a handshake. OpenSSL calls this even if the client sends no server name."""
         self.refresh()
         is_head = name is not None and name.endswith(f".{INTERNAL_DOMAIN}")
@@ -103,72 +97,42 @@ class ServerTls:
         files = self._site_certificate.files() if self._site_certificate is not None else None
         if files is None:
             return self._head_context
-        if self._site_context is None or (self._site_context[0], self._site_context[2]) != (files, self._head_context):
-            try:
-                context = server_context(*self._context_inputs, site=files)
-            except AgentError:
-                return self._head_context  # A file has just changed. The next handshake loads it again.
-            self._site_context = files, context, self._head_context
-        return self._site_context[1]
-
-
-class _ServerHandshake(ssl.SSLObject):
-    """A handshake that sends the TLS alert if the client's certificate is refused.
-
-    asyncio alone closes the connection before it sends the alert.
-    """
-
-    on_refused: Callable[[str], None]
-    _failure: ssl.SSLError | None = None
-
-    @override
-    def do_handshake(self) -> None:
-        """Raise SSLError. For an untrusted certificate, the first call writes the alert, and the second one raises."""
-        if self._failure is not None:
-            raise self._failure
         try:
-            super().do_handshake()
-        except ssl.SSLCertVerificationError as err:
-            self.on_refused(err.verify_message)
-            self._failure = err
-            raise ssl.SSLWantReadError from err
+            return self._site_contexts.get(files, self._context_inputs[1])
+        except AgentError:
+            return self._head_context  # A file has just changed. The next handshake loads it again.
 
 
-def server_context(
-    identity: HeadIdentity, ca_pems: Iterable[str], site: SiteCertificateFiles | None = None
-) -> ssl.SSLContext:
-    """Build a context with the site's certificate, or else with this head's.
+def _reporting_socket_class(on_refused: Callable[[str], None]) -> type[ssl.SSLSocket]:
+    """Return a class of sockets that report why a client's certificate was refused."""
 
-    Clients may present a certificate of this head's CA or of `ca_pems`.
-    Raises Unavailable if the certificate cannot be loaded.
-    """
+    class ReportingSocket(ssl.SSLSocket):
+        @override
+        def do_handshake(self, block: bool = False) -> None:
+            try:
+                super().do_handshake(block)
+            except ssl.SSLCertVerificationError as err:
+                on_refused(err.verify_message)
+                raise
+
+    return ReportingSocket
+
+
+def _server_context(certificate: HeadIdentity | SiteCertificateFiles) -> ssl.SSLContext:
+    """Build a context with this head's certificate, or with the site's. Raises Unavailable if it cannot be loaded."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.minimum_version = ssl.TLSVersion.TLSv1_2
     context.verify_mode = ssl.CERT_OPTIONAL
-    # Each CA of a record is trusted, also if it is not self-signed. The rules for each request check the direct issuer
-    # and the dates. They can tell the caller that its clock or certificate is wrong.
-    context.verify_flags |= ssl.VerifyFlags.VERIFY_X509_PARTIAL_CHAIN | _NO_CHECK_TIME
     context.options |= ssl.OP_NO_RENEGOTIATION
     # TLS 1.3 then resumes no sessions. A resumed session of TLS 1.2 has the certificate of the first handshake, which
     # the rules check again for each request.
     context.num_tickets = 0
+    path = certificate.certificate_path if isinstance(certificate, HeadIdentity) else certificate.certificate
     try:
-        if site is not None:  # Never both: OpenSSL keeps one certificate for each type of key, and then chooses.
-            load_site_certificate(context, site)
+        if isinstance(certificate, HeadIdentity):
+            context.load_cert_chain(path)
         else:
-            context.load_cert_chain(identity.certificate_path)
-    except (OSError, ssl.SSLError) as err:
-        raise Unavailable(
-            f"cannot load {site.certificate if site else identity.certificate_path}: {err.strerror or err}"
-        ) from err
-    for der in _distinct_cas((identity.ca_pem, *ca_pems)):
-        try:
-            context.load_verify_locations(cadata=der)
-        except ssl.SSLError as err:
-            log.warning("CA of a record is not trusted: OpenSSL refuses it", reason=str(err))
+            load_site_certificate(context, certificate)
+    except OSError as err:
+        raise Unavailable(f"cannot load {path}: {err.strerror or err}") from err
     return context
-
-
-def _distinct_cas(ca_pems: Iterable[str]) -> Iterable[bytes]:
-    certificates = (certificate for pem in dict.fromkeys(ca_pems) for certificate in parse_cas(pem))
-    return dict.fromkeys(certificate.public_bytes(Encoding.DER) for certificate in certificates)
