@@ -29,23 +29,12 @@ _RECORD_SIZE = 16 * 1024
 class TlsTransport(asyncio.Transport):
     """One TLS connection. The extra info `peer_certificate` is the other end's certificate in DER, or None."""
 
-    def __init__(
-        self, sock: socket.socket, context: ssl.SSLContext, protocol: asyncio.Protocol, server_name: str | None = None
-    ) -> None:
-        """Take over a connected socket. With `server_name` this is the client. Raises OSError.
-
-        The caller must await `handshake`.
-        """
-        with sock:  # Closes it after an error. `wrap_socket` moves its file descriptor to a new object.
-            self._info: dict[str, Any] = {"peername": sock.getpeername(), "sockname": sock.getsockname()}
-            sock.settimeout(0)
-            sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            self._socket = context.wrap_socket(
-                sock, server_side=server_name is None, server_hostname=server_name, do_handshake_on_connect=False
-            )
-        self._info.update(socket=self._socket, sslcontext=context)
-        super().__init__(self._info)
-        self._fd = self._socket.fileno()
+    def __init__(self, sock: ssl.SSLSocket, protocol: asyncio.Protocol, info: dict[str, Any]) -> None:
+        """Use `wrap` or `detach`."""
+        super().__init__(info)
+        self._info = info
+        self._socket = sock
+        self._fd = sock.fileno()
         self._protocol: asyncio.Protocol | None = protocol
         """None after the connection has ended."""
         self._loop = asyncio.get_running_loop()
@@ -54,8 +43,23 @@ class TlsTransport(asyncio.Transport):
         self._error: Exception | None = None
         self._handshake_ended = self._loop.create_future()
         self._timer = self._loop.call_later(HANDSHAKE_TIMEOUT, self._fail, TimeoutError("no TLS handshake in time"))
-        wait = self._loop.add_reader if server_name is None else self._loop.add_writer
-        wait(self._fd, self._continue_handshake)
+
+    @classmethod
+    def wrap(
+        cls, sock: socket.socket, context: ssl.SSLContext, protocol: asyncio.Protocol, server_name: str | None = None
+    ) -> TlsTransport:
+        """Take over a connected socket, and begin TLS. With `server_name` this is the client. Raises OSError."""
+        with sock:  # Closes it after an error. `wrap_socket` moves its file descriptor to a new object.
+            info = {"peername": sock.getpeername(), "sockname": sock.getsockname(), "sslcontext": context}
+            sock.settimeout(0)
+            sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            info["socket"] = tls_socket = context.wrap_socket(
+                sock, server_side=server_name is None, server_hostname=server_name, do_handshake_on_connect=False
+            )
+        transport, loop = cls(tls_socket, protocol, info), asyncio.get_running_loop()
+        wait = loop.add_reader if server_name is None else loop.add_writer
+        wait(transport._fd, transport._continue_handshake)
+        return transport
 
     async def handshake(self) -> None:
         """Wait until the protocol is connected. Raises OSError, and then the socket is closed."""
@@ -66,6 +70,20 @@ class TlsTransport(asyncio.Transport):
             raise
         if not self._is_connected:
             raise self._take_error() or ConnectionAbortedError()
+
+    def detach(self, protocol: asyncio.Protocol) -> TlsTransport:
+        """Move the connection to a new transport for this protocol, after an HTTP upgrade. Raises ConnectionError.
+
+        For the former protocol the connection is lost, so it releases its memory.
+        """
+        if self._protocol is None or self._is_closing or self._unsent:
+            raise ConnectionResetError
+        self._stop_waiting()
+        self._loop.call_soon(self._protocol.connection_lost, None)
+        self._protocol, self._is_closing = None, True
+        transport = TlsTransport(self._socket, protocol, self._info)
+        transport._connect_protocol()
+        return transport
 
     @override
     def write(self, data: bytes | bytearray | memoryview) -> None:
@@ -147,12 +165,15 @@ class TlsTransport(asyncio.Transport):
             self._error = err
             self.close()
         else:
-            if self._protocol is not None and not self._handshake_ended.cancelled():
-                self._timer.cancel()
-                self._is_connected = True
-                self._handshake_ended.set_result(None)
-                self.resume_reading()
-                self._protocol.connection_made(self)
+            self._connect_protocol()
+
+    def _connect_protocol(self) -> None:
+        if self._protocol is not None and not self._handshake_ended.cancelled():
+            self._timer.cancel()
+            self._is_connected = True
+            self._handshake_ended.set_result(None)
+            self.resume_reading()
+            self._protocol.connection_made(self)
 
     def _receive(self) -> None:
         assert self._protocol is not None

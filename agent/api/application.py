@@ -6,7 +6,6 @@ import asyncio
 import re
 import secrets
 from collections.abc import Sequence
-from functools import partial
 from itertools import count
 
 import structlog
@@ -99,7 +98,7 @@ class ApiApplication:
         route = entry.route = find_route(request.match_info, self._routes)
         if route.is_write:
             _check_cross_site(request)
-        authorize = partial(self._authorizer.authorize, route, request)
+        authorize = self._authorizer.bind(route, request)
         caller = authorize()
         await self._request_logger.set_caller(entry, caller)
         if (caller.head_uid or caller.claims) and isinstance(request.protocol, HttpConnection):

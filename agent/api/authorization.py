@@ -5,8 +5,9 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import socket
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass
+from functools import partial
 from weakref import WeakKeyDictionary
 
 import structlog
@@ -73,22 +74,28 @@ class Authorizer:
         self._clock = clock
         self._connections: WeakKeyDictionary[asyncio.BaseTransport, _ConnectionIdentity] = WeakKeyDictionary()
 
-    def authorize(self, route: Route, request: web.BaseRequest) -> Caller:
-        """Return the caller. Raises Unauthorized, Forbidden or Unavailable. Never blocks."""
+    def bind(self, route: Route, request: web.BaseRequest) -> Callable[[], Caller]:
+        """Return a function that authorizes the request, and returns the caller. Long connections call it again.
+
+        That function raises Unauthorized, Forbidden or Unavailable, and never blocks. It does not keep the request.
+        """
         connection = self._connection_identity(request)
         if connection is None:
             raise Forbidden("the connection is closed", code="closed")
+        return partial(self._authorize, route, request.headers.getall("Authorization", []), connection)
+
+    def _authorize(self, route: Route, credentials: Sequence[str], connection: _ConnectionIdentity) -> Caller:
         if connection.peer is None:
             return _authorize_unix_socket(route, connection.caller)
         match route.access:
             case RouteAccess.PUBLIC:
                 return connection.caller
             case RouteAccess.TOKEN:
-                return self._authorize_token(route, request, connection)
+                return self._authorize_token(route, credentials, connection)
             case RouteAccess.KNOWN_HEAD:
-                return self._authorize_known_head(route, request, connection, connection.peer)
+                return self._authorize_known_head(route, credentials, connection, connection.peer)
             case RouteAccess.OTHER_HEAD:
-                caller = self._authorize_known_head(route, request, connection, connection.peer)
+                caller = self._authorize_known_head(route, credentials, connection, connection.peer)
                 if caller.authenticated_by != "certificate":  # Every user of that head has its address.
                     raise Forbidden("this route needs the certificate of another head", code="not-a-known-head")
                 return caller
@@ -136,13 +143,13 @@ class Authorizer:
                     "Another machine runs as this head", address=normalize_address(peer.address), todo=_COPIED_HEAD_TODO
                 )
 
-    def _authorize_token(self, route: Route, request: web.BaseRequest, connection: _ConnectionIdentity) -> Caller:
-        claims = self._tokens.verify(_bearer_token(request), self._members(), self._clock.now())
+    def _authorize_token(self, route: Route, credentials: Sequence[str], connection: _ConnectionIdentity) -> Caller:
+        claims = self._tokens.verify(_bearer_token(credentials), self._members(), self._clock.now())
         check_permission(claims, route.permission)
         return replace(connection.caller, claims=claims)
 
     def _authorize_known_head(
-        self, route: Route, request: web.BaseRequest, connection: _ConnectionIdentity, peer: TlsPeer
+        self, route: Route, credentials: Sequence[str], connection: _ConnectionIdentity, peer: TlsPeer
     ) -> Caller:
         members, addresses, now = self._members(), self._live.config.access.addresses, self._clock.now()
         modes = ("certificate",) if addresses == "none" else ("certificate", "address")
@@ -157,7 +164,7 @@ class Authorizer:
             try:
                 head = authenticate_head(members, modes, peer, self._own_addresses(), now)
             except Forbidden as err:
-                if "Authorization" in request.headers:
+                if credentials:
                     raise Forbidden(f"{err.reason} (a token does not open it)", code=err.code, data=err.data) from err
                 raise
             connection.authenticated_peer = head
@@ -175,8 +182,7 @@ def _authorize_unix_socket(route: Route, caller: Caller) -> Caller:
     return caller
 
 
-def _bearer_token(request: web.BaseRequest) -> str:
-    values = request.headers.getall("Authorization", [])
+def _bearer_token(values: Sequence[str]) -> str:
     if not values:
         raise Unauthorized("this route needs a token. Run cw-headctl token, and send: Authorization: Bearer <token>")
     scheme, _, token = values[0].partition(" ")

@@ -111,8 +111,7 @@ class HttpConnection(web.RequestHandler):
     def begin_request(self, request: web.BaseRequest) -> None:
         """Begin a request. aiohttp calls this before it reads more from the client."""
         self.is_answering, self._bytes_ahead = True, 0
-        # aiohttp itself bounds the frames of a WebSocket.
-        self._body_ended = (lambda: False) if "Upgrade" in request.headers else request.content.is_eof
+        self._body_ended = request.content.is_eof
 
     def end_request(self) -> None:
         """End a request: its response is ready."""

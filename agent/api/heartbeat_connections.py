@@ -1,30 +1,32 @@
-"""WebSockets on which other heads send their heartbeats."""
+"""Connections on which other heads send their heartbeats."""
 
 from __future__ import annotations
 
 import asyncio
+import contextlib
 from collections.abc import Callable
+from http import HTTPStatus
 from time import monotonic
 
 import structlog
 from aiohttp import web
+from typing_extensions import override
 
 from agent.config import LiveConfig
-from agent.errors import AgentError, BadRequest, Forbidden, InvalidValue, Unavailable
+from agent.errors import AgentError, BadRequest, Forbidden, InvalidValue, TimedOut, Unavailable
 from agent.heads.cluster_members import ClusterMembers
-from agent.heads.heartbeat_message import PROTOCOL, HeartbeatMessage, decode
+from agent.heads.heartbeat_message import PROTOCOL, UPGRADE_HEADERS, HeartbeatMessage, decode
 from agent.heads.outage import Outage
 from agent.heads.peer_authentication import normalize_address
 from agent.log import run_outside_request
+from agent.tls_transport import TlsTransport
 
 log = structlog.get_logger()
 
-HEARTBEAT_PATH = "/head/heartbeat"
-MAX_FRAME_BYTES = 64 * 1024
-"""Bytes of the largest frame. In a cluster of 15 heads, a heartbeat has a few hundred bytes."""
+MAX_LINE_BYTES = 64 * 1024
+"""Bytes of the longest line. In a cluster of 15 heads, a heartbeat has a few hundred bytes."""
 IDLE_TIMEOUTS = 3
-"""A connection without heartbeats is closed after this many heartbeat timeouts."""
-_CLOSE_TIMEOUT = 0.5
+"""A connection without heartbeats is closed after this many heartbeat timeouts, at most twice as many."""
 _RETRY_WINDOW = 10.0
 """Seconds within which a refused head connects again."""
 _INVALID_HEARTBEATS = "invalid heartbeats"
@@ -35,26 +37,68 @@ AuthorizeHead = Callable[[], str | None]
 """Authorizes the other head again and returns its uid. Raises Forbidden, Unavailable."""
 
 
-class _IncomingConnection:
-    """The connection of one head."""
+class _Receiver(asyncio.Protocol):
+    """The connection of one head. `on_closed` gets the error if this end closed it for one."""
 
-    def __init__(self, head_uid: str, transport: asyncio.Transport, authorize: AuthorizeHead) -> None:
+    def __init__(
+        self,
+        head_uid: str,
+        upgraded: TlsTransport,
+        authorize: AuthorizeHead,
+        idle_timeout: float,
+        on_heartbeat: Callable[[HeartbeatMessage], None],
+        on_closed: Callable[[_Receiver, AgentError | None], None],
+    ) -> None:
         self.head_uid = head_uid
-        self.local_address = normalize_address(transport.get_extra_info("sockname")[0])
-        self._transport = transport
+        self.local_address = normalize_address(upgraded.get_extra_info("sockname")[0])
         self._authorize = authorize
+        self._idle_timeout = idle_timeout
+        self._on_heartbeat = on_heartbeat
+        self._on_closed = on_closed
+        self._partial_line = b""
+        self._transport = upgraded.detach(self)
+        self._is_idle = True
+        self._idle_timer = asyncio.get_running_loop().call_later(idle_timeout, self._check_idle)
+
+    @override
+    def data_received(self, data: bytes) -> None:
+        *lines, self._partial_line = (self._partial_line + data).split(b"\n")
+        try:
+            if len(self._partial_line) > MAX_LINE_BYTES:
+                raise BadRequest(f"invalid heartbeat: it has more than {MAX_LINE_BYTES} bytes")
+            for heartbeat in map(decode, lines):
+                if heartbeat.head != self.head_uid:
+                    raise BadRequest(
+                        f"it sent a heartbeat of head {heartbeat.head[:32] if heartbeat.head.isalnum() else '?'}"
+                    )
+                self.recheck()
+                self._is_idle = False
+                self._on_heartbeat(heartbeat)
+        except AgentError as err:
+            self.close(err)
+
+    @override
+    def connection_lost(self, exc: Exception | None) -> None:
+        self.close()
 
     def recheck(self) -> None:
         """Raise Forbidden if the head was removed. While the database is unavailable, the connection stays."""
-        try:
+        with contextlib.suppress(Unavailable):
             if self._authorize() != self.head_uid:
                 raise Forbidden("the connection belongs to another head now")
-        except Unavailable:
-            return
 
-    def abort(self) -> None:
+    def close(self, error: AgentError | None = None) -> None:
         """Close the connection at once."""
+        self._idle_timer.cancel()
         self._transport.abort()
+        self._on_closed(self, error)
+
+    def _check_idle(self) -> None:
+        if self._is_idle:
+            self.close(TimedOut("no heartbeat arrived"))
+        else:
+            self._is_idle = True
+            self._idle_timer = asyncio.get_running_loop().call_later(self._idle_timeout, self._check_idle)
 
 
 class HeartbeatConnections:
@@ -63,7 +107,7 @@ class HeartbeatConnections:
     def __init__(self, live: LiveConfig, on_heartbeat: Callable[[HeartbeatMessage], None]) -> None:
         self._live = live
         self._on_heartbeat = on_heartbeat
-        self._connections: dict[str, _IncomingConnection] = {}
+        self._connections: dict[str, _Receiver] = {}
         self._refusals: dict[str, tuple[Outage, float]] = {}
         """The refusals of each address, and the time of the latest. The latest is at the end."""
         self._newer_protocol_runs: dict[str, str] = {}
@@ -77,45 +121,27 @@ class HeartbeatConnections:
         """Return whether another head sends its heartbeats to this address of this head."""
         return any(connection.local_address == address for connection in self._connections.values())
 
-    async def serve(self, request: web.BaseRequest, authorize: AuthorizeHead) -> web.StreamResponse:
-        """Receive heartbeats until the connection ends. Raises InvalidValue, BadRequest, Unavailable."""
+    async def accept(self, request: web.BaseRequest, authorize: AuthorizeHead) -> web.StreamResponse:
+        """Upgrade the connection, and take it from aiohttp. Raises InvalidValue, BadRequest, Unavailable."""
         if self._closed:
             raise Unavailable("this agent is stopping", code="stopping")
         head_uid = authorize()
         if head_uid is None:
             raise InvalidValue("only another head with its certificate can send heartbeats")
-        websocket = web.WebSocketResponse(
-            compress=False,
-            max_msg_size=MAX_FRAME_BYTES,
-            receive_timeout=IDLE_TIMEOUTS * self._live.config.heartbeat.timeout,
-            timeout=_CLOSE_TIMEOUT,
-        )
-        if request.transport is None or not websocket.can_prepare(request):
-            raise BadRequest("this path needs a WebSocket: send Upgrade: websocket", code="not-a-websocket")
+        transport, upgrade = request.transport, UPGRADE_HEADERS["Upgrade"]
+        if not isinstance(transport, TlsTransport) or request.headers.get("Upgrade") != upgrade:
+            raise BadRequest(f"this path needs the header Upgrade: {upgrade}", code="no-upgrade")
+        response = web.StreamResponse(status=HTTPStatus.SWITCHING_PROTOCOLS, headers=UPGRADE_HEADERS)
+        idle_timeout = IDLE_TIMEOUTS * self._live.config.heartbeat.timeout
         try:
-            await websocket.prepare(request)
+            await response.prepare(request)
+            connection = _Receiver(head_uid, transport, authorize, idle_timeout, self._receive, self._on_closed)
         except ConnectionError as err:
             raise Unavailable("the other head disconnected") from err
-        connection = _IncomingConnection(head_uid, request.transport, authorize)
-        if (previous := self._connections.pop(head_uid, None)) is not None:
-            previous.abort()
+        if (previous := self._connections.get(head_uid)) is not None:
+            previous.close()
         self._connections[head_uid] = connection
-        try:
-            await self._receive(websocket, connection)
-        except TimeoutError:
-            log.debug("Heartbeat link closed", peer=head_uid, reason="no heartbeat arrived")
-        except Forbidden as err:
-            log.debug("Heartbeat link closed", peer=head_uid, reason=err.reason)
-        except AgentError as err:
-            if self.should_log_refusal(head_uid, _INVALID_HEARTBEATS):
-                log.warning("Head sends invalid heartbeats", peer=head_uid, reason=err.reason)
-            else:
-                log.debug("Heartbeat link closed", peer=head_uid, reason=err.reason)
-        finally:
-            if self._connections.get(head_uid) is connection:
-                del self._connections[head_uid]
-            connection.abort()
-        return websocket
+        return response
 
     def recheck(self, _members: ClusterMembers) -> None:
         """Close the connections of removed heads. Called when the members have changed."""
@@ -123,8 +149,7 @@ class HeartbeatConnections:
             try:
                 connection.recheck()
             except Forbidden as err:
-                log.debug("Heartbeat link closed", peer=connection.head_uid, reason=err.reason)
-                connection.abort()
+                connection.close(err)
 
     def should_log_refusal(self, address: str | None, reason: str) -> bool:
         """Return whether a refusal deserves a warning. Heads that join or restart are refused for a short time.
@@ -144,25 +169,25 @@ class HeartbeatConnections:
         """Close all connections, and refuse new ones."""
         self._closed = True
         for connection in list(self._connections.values()):
-            connection.abort()
+            connection.close()
 
-    async def _receive(self, websocket: web.WebSocketResponse, connection: _IncomingConnection) -> None:
-        while True:
-            message = await websocket.receive()
-            if message.type not in (web.WSMsgType.BINARY, web.WSMsgType.TEXT):
-                return
-            heartbeat = decode(message.data)
-            if heartbeat.head != connection.head_uid:
-                raise BadRequest(
-                    f"it sent a heartbeat of head {heartbeat.head[:32] if heartbeat.head.isalnum() else '?'}"
-                )
-            connection.recheck()
+    def _on_closed(self, connection: _Receiver, error: AgentError | None) -> None:
+        uid = connection.head_uid
+        if self._connections.get(uid) is connection:
+            del self._connections[uid]
+        if isinstance(error, BadRequest) and self.should_log_refusal(uid, _INVALID_HEARTBEATS):
+            log.warning("Head sends invalid heartbeats", peer=uid, reason=error.reason)
+        elif error is not None:
+            log.debug("Heartbeat link closed", peer=uid, reason=error.reason)
+
+    def _receive(self, heartbeat: HeartbeatMessage) -> None:
+        if heartbeat.protocol > PROTOCOL:
             run_outside_request(self._log_newer_protocol, heartbeat)
-            self._on_heartbeat(heartbeat)
+        self._on_heartbeat(heartbeat)
 
     def _log_newer_protocol(self, heartbeat: HeartbeatMessage) -> None:
         """Warn once for each run of a newer agent. This agent understands only the basic fields of its heartbeats."""
-        if heartbeat.protocol <= PROTOCOL or self._newer_protocol_runs.get(heartbeat.head) == heartbeat.boot:
+        if self._newer_protocol_runs.get(heartbeat.head) == heartbeat.boot:
             return
         self._newer_protocol_runs[heartbeat.head] = heartbeat.boot
         log.warning(

@@ -132,7 +132,7 @@ class Result:
     body: bytes | None = None
     """The whole body, if it is already encoded."""
     sent_response: web.StreamResponse | None = None
-    """A stream or WebSocket that has ended."""
+    """A stream that has ended, or the response to an upgrade."""
     after_response: Callable[[], Awaitable[object]] | None = None
     """Called when the response is sent, for example to restart this agent."""
 

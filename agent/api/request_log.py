@@ -14,10 +14,11 @@ import structlog
 from aiohttp import web
 
 from agent.api.forwarding import OPERATOR_HEADER, parse_operator
-from agent.api.heartbeat_connections import HEARTBEAT_PATH, HeartbeatConnections
+from agent.api.heartbeat_connections import HeartbeatConnections
 from agent.api.request_context import Caller
 from agent.api.router import Route
 from agent.errors import AgentError
+from agent.heads.heartbeat_message import HEARTBEAT_PATH
 from agent.heads.peer_authentication import normalize_address
 from agent.log import CALLER
 

@@ -106,7 +106,7 @@ async def _serve(agent: AgentComponents, live: LiveConfig, signals: Signals) -> 
         if agent.etcd is not None and await agent.units.is_shutting_down():
             await agent.etcd.prepare_shutdown()
         is_restarting = signals.restart_requested or await agent.units.is_restarting(system_files.SERVICE_UNIT)
-        await agent.heartbeat.announce_stop(restarting=is_restarting)
+        agent.heartbeat.announce_stop(restarting=is_restarting)
 
 
 async def _handle_reloads(

@@ -13,6 +13,10 @@ from agent.errors import BadRequest
 PROTOCOL = 1
 """Increase this if heads of the previous version can decode only the core fields of a heartbeat."""
 
+HEARTBEAT_PATH = "/head/heartbeat"
+UPGRADE_HEADERS = {"Connection": "Upgrade", "Upgrade": "tcp"}
+"""After this HTTP upgrade, the client sends one heartbeat on each line, and the server sends nothing."""
+
 Age = Annotated[float, Meta(ge=0, le=1e9)]
 """Seconds ago."""
 RunId = Annotated[str, Meta(max_length=64)]
@@ -55,8 +59,8 @@ _core_decoder = msgspec.json.Decoder(_CoreMessage)
 
 
 def encode(heartbeat: HeartbeatMessage) -> bytes:
-    """Encode a heartbeat as JSON."""
-    return msgspec.json.encode(heartbeat)
+    """Encode a heartbeat as one line of JSON."""
+    return msgspec.json.encode(heartbeat) + b"\n"
 
 
 def decode(frame: bytes | str) -> HeartbeatMessage:
@@ -68,7 +72,7 @@ def decode(frame: bytes | str) -> HeartbeatMessage:
         core = _core_decoder.decode(frame)
         if core.protocol <= PROTOCOL:
             return _decoder.decode(frame)
-    except (msgspec.MsgspecError, RecursionError) as err:
+    except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError) as err:
         raise BadRequest(f"invalid heartbeat: {str(err)[:200]}") from err
     return HeartbeatMessage(
         core.head,

@@ -74,10 +74,10 @@ class HeartbeatService:
         """Process a heartbeat. The caller has authenticated its sender."""
         self._detector.receive(heartbeat, self._clock.monotonic())
 
-    async def announce_stop(self, *, restarting: bool) -> None:
+    def announce_stop(self, *, restarting: bool) -> None:
         """Tell every other head that this agent stops or restarts. No heartbeat follows."""
         self._stopped = True
-        await self._broadcast(self._detector.next_heartbeat(stopping=True, restarting=restarting))
+        self._broadcast(self._detector.next_heartbeat(stopping=True, restarting=restarting))
 
     def _on_members_change(self, _members: ClusterMembers) -> None:
         self._members_changed.set()
@@ -99,14 +99,14 @@ class HeartbeatService:
             interval = self._live.config.heartbeat.interval
             self._loop.set_interval(interval)
             if self._connections and not self._stopped:
-                await self._broadcast(self._detector.next_heartbeat())
+                self._broadcast(self._detector.next_heartbeat())
             self._loop.record_run(self._clock.monotonic())
             await asyncio.sleep(seconds_until_next(self._clock.now().timestamp(), interval))
 
-    async def _broadcast(self, heartbeat: HeartbeatMessage) -> None:
+    def _broadcast(self, heartbeat: HeartbeatMessage) -> None:
         frame = encode(heartbeat)
         for connection in list(self._connections.values()):
-            await connection.send(frame)
+            connection.send(frame)
 
     async def _maintain_connections(self, group: asyncio.TaskGroup) -> None:
         """Run one task for each other head."""
@@ -168,7 +168,7 @@ class HeartbeatService:
             log.debug("Heartbeats reach a head", head_uid=uid)
         try:
             if not self._stopped:
-                await connection.send(encode(self._detector.next_heartbeat()))
+                connection.send(encode(self._detector.next_heartbeat()))
             return await connection.wait_closed()
         finally:
             if self._connections.get(uid) is connection:

@@ -50,7 +50,7 @@ def _printable(value: object, length: int) -> str:
 class HeartbeatConnection(Protocol):
     """An open connection for heartbeats."""
 
-    async def send(self, frame: bytes) -> None:
+    def send(self, frame: bytes) -> None:
         """Send a frame. It does not arrive if the connection has broken."""
         ...
 

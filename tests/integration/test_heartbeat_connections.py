@@ -9,7 +9,6 @@ from collections.abc import AsyncIterator, Callable, MutableMapping
 from pathlib import Path
 from typing import Any
 
-import aiohttp
 import pytest
 
 from agent.errors import Unavailable
@@ -74,33 +73,27 @@ async def remove(here: ConnectedHead, gone: ConnectedHead) -> None:
 
 
 @contextlib.asynccontextmanager
-async def by_hand(at: ConnectedHead, shown: ConnectedHead) -> AsyncIterator[aiohttp.ClientWebSocketResponse]:
+async def by_hand(at: ConnectedHead, shown: ConnectedHead) -> AsyncIterator[asyncio.StreamWriter]:
     """A link that the test itself opens to a head, with another head's certificate."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
     context.load_cert_chain(shown.identity.certificate_path)
-    async with (
-        aiohttp.ClientSession(connector=aiohttp.TCPConnector(ssl=context)) as session,
-        session.ws_connect(f"{at.url}/api/v1/head/heartbeat", timeout=aiohttp.ClientWSTimeout(ws_close=0.1)) as link,
-    ):
-        yield link
+    reader, writer = await asyncio.open_connection(*at.listener.getsockname(), ssl=context)
+    with contextlib.closing(writer):
+        writer.write(b"GET /api/v1/head/heartbeat HTTP/1.1\r\nHost: x\r\nConnection: Upgrade\r\nUpgrade: tcp\r\n\r\n")
+        assert (await reader.readuntil(b"\r\n\r\n")).startswith(b"HTTP/1.1 101 ")
+        yield writer
 
 
-async def ended(link: aiohttp.ClientWebSocketResponse) -> None:
+async def ended(link: asyncio.StreamWriter) -> None:
     """Wait until the other end has closed it."""
-    async with asyncio.timeout(30):
-        while (await link.receive()).type not in (
-            aiohttp.WSMsgType.CLOSED,
-            aiohttp.WSMsgType.CLOSE,
-            aiohttp.WSMsgType.ERROR,
-        ):
-            continue
+    await wait_for(link.is_closing, seconds=30)
 
 
 async def test_a_head_that_announces_its_stop_is_down_at_once(heads: list[ConnectedHead]) -> None:
     first, second, third = heads
     async with within_beats(SUSPECT / INTERVAL, first, second):
-        await third.heartbeat.announce_stop(restarting=False)
+        third.heartbeat.announce_stop(restarting=False)
         await wait_for(lambda: first.state_of(third) == second.state_of(third) == "down")
     count = beats_of(first, third)
     await wait_for(lambda: beats_of(first, second) > count + 2)
@@ -111,7 +104,7 @@ async def test_the_connection_of_a_removed_head_is_closed(visited: tuple[Connect
     first, third = visited
     with log_lines() as lines:
         async with by_hand(first, third) as link:
-            await link.send_bytes(encode(HeartbeatMessage(third.uid, "boot", 1)))
+            link.write(encode(HeartbeatMessage(third.uid, "boot", 1)))
             await remove(first, third)
             assert [line["peer"] for line in lines if line["event"] == "Heartbeat link closed"] == [third.uid]
             await ended(link)
@@ -124,7 +117,7 @@ async def test_invalid_heartbeats_are_logged_once(visited: tuple[ConnectedHead, 
     async def send_no_beat() -> None:
         nonlocal sent
         async with by_hand(first, second) as link:
-            await link.send_str(f"{{no beat {sent}")
+            link.write(b"{no beat %d\n" % sent)
             sent += 1
             await ended(link)
 
@@ -148,7 +141,7 @@ async def test_a_head_with_a_newer_protocol_is_up(visited: tuple[ConnectedHead, 
         async with by_hand(first, newer) as link:
             while first.state_of(newer) != "up" or beats_of(first, newer) < 10:
                 count = beats_of(first, newer)
-                await link.send_str(frame % (newer.uid, count))
+                link.write((frame % (newer.uid, count)).encode() + b"\n")
                 await wait_for(lambda: beats_of(first, newer) > count)  # noqa: B023  it ends before that changes
     output = [line for line in lines if line["event"] == "Head has a newer protocol"]
     assert [(line["head_uid"], line["version"], line["protocol"]) for line in output] == [(newer.uid, "9.0", 2)]
@@ -158,39 +151,39 @@ async def test_a_heartbeat_in_another_heads_name_is_refused(visited: tuple[Conne
     first, second = visited
     with log_lines() as lines:
         async with by_hand(first, second) as link:
-            await link.send_bytes(encode(HeartbeatMessage(uid(4), "forged", 10**6)))
+            link.write(encode(HeartbeatMessage(uid(4), "forged", 10**6)))
             await ended(link)
     assert not [beat for beat in first.beats if beat.boot == "forged"]
     assert f"it sent a heartbeat of head {uid(4)}" in [line.get("reason") for line in lines]
 
 
-@pytest.mark.parametrize("frame", [b"\x00garbage", b"{}", b'{"head":7}', b"[" * 5000, b"x" * 70_000])
+@pytest.mark.parametrize(
+    "frame", [b"\xff\n", b'{"head":"\xff"}\n', b"{}\n", b'{"head":7}\n', b"[" * 5000 + b"\n", b"x" * 70_000]
+)
 async def test_invalid_frames_close_only_their_connection(heads: list[ConnectedHead], frame: bytes) -> None:
     first, second, third = heads
     async with by_hand(first, third) as link:
-        await link.send_bytes(frame)
+        link.write(frame)
         await ended(link)
     count = beats_of(first, third)
     await wait_for(lambda: beats_of(first, third) > count)  # its own agent has linked again
     assert first.state_of(second) == "up"
 
 
-async def test_invalid_bytes_close_only_their_connection(heads: list[ConnectedHead]) -> None:
-    first, _, third = heads
-    async with by_hand(first, third) as link:
-        transport = link.get_extra_info("ssl_object")
-        assert transport is not None
-        link._writer.transport.write(b"GET / HTTP/1.1\r\n\r\n")
-        await ended(link)
-    count = beats_of(first, third)
-    await wait_for(lambda: beats_of(first, third) > count)
+async def test_heartbeats_may_arrive_in_any_pieces(visited: tuple[ConnectedHead, ConnectedHead]) -> None:
+    first, other = visited
+    lines = b"".join(encode(HeartbeatMessage(other.uid, "boot", seq)) for seq in range(3))
+    async with by_hand(first, other) as link:
+        for piece in (lines[:5], lines[5:-5], lines[-5:]):
+            link.write(piece)
+        await wait_for(lambda: [beat.seq for beat in first.beats] == [0, 1, 2])
 
 
 async def test_a_new_connection_replaces_the_old_one(visited: tuple[ConnectedHead, ConnectedHead]) -> None:
     first, third = visited
     async with by_hand(first, third) as older, by_hand(first, third) as newer:
         await ended(older)
-        await newer.send_bytes(encode(HeartbeatMessage(third.uid, "newer", 1)))
+        newer.write(encode(HeartbeatMessage(third.uid, "newer", 1)))
         await wait_for(lambda: any(beat.boot == "newer" for beat in first.beats))
 
 
@@ -198,7 +191,7 @@ async def test_an_idle_connection_is_closed(visited: tuple[ConnectedHead, Connec
     first, silent = visited
     with log_lines() as lines:
         async with by_hand(first, silent) as link:
-            await link.send_bytes(encode(HeartbeatMessage(silent.uid, "boot", 1)))
+            link.write(encode(HeartbeatMessage(silent.uid, "boot", 1)))
             await ended(link)
     assert "no heartbeat arrived" in [line.get("reason") for line in lines]
 
@@ -206,7 +199,7 @@ async def test_an_idle_connection_is_closed(visited: tuple[ConnectedHead, Connec
 async def test_a_request_without_an_upgrade_is_refused(heads: list[ConnectedHead]) -> None:
     first, second, _ = heads
     answer = await first.peers.request(second.uid, "GET", "/head/heartbeat")
-    assert (answer.status, answer.envelope["code"]) == (400, "not-a-websocket")
+    assert (answer.status, answer.envelope["code"]) == (400, "no-upgrade")
     status, envelope = await first.over_socket("GET", "/head/heartbeat")
     assert (status, envelope["code"]) == (403, "heads-only")
 
@@ -248,9 +241,9 @@ async def test_a_hung_head_does_not_delay_the_others(tmp_path: Path) -> None:
 async def test_a_closed_connection_is_opened_again(heads: list[ConnectedHead]) -> None:
     first, _, third = heads
     async with third.peers.open_heartbeat(first.uid) as connection, asyncio.timeout(5):
-        first.links._connections[third.uid].abort()
+        first.links._connections[third.uid].close()
         assert "the connection was interrupted" in (await connection.wait_closed()).reason
-        await connection.send(b"late")
+        connection.send(b"late")
     count = beats_of(first, third)
     await wait_for(lambda: beats_of(first, third) > count)
 
@@ -263,8 +256,8 @@ async def test_reconnections_cause_no_warnings(tmp_path: Path) -> None:
                 second.reissue()
                 await first.know(third, description=f"turn {turn}")
                 for link in list(first.links._connections.values()):
-                    link._transport.close() if turn % 2 else link.abort()
-                    link.abort()
+                    link._transport.close() if turn % 2 else link.close()
+                    link.close()
                 await asyncio.sleep(0.02)
             for other in (second, third):
                 count = beats_of(first, other)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from agent.adapters.peers.heartbeat_websocket import SYN_TIMEOUT
+from agent.adapters.peers.heartbeat_sender import SYN_TIMEOUT
 from agent.adapters.peers.http_client import CONNECT_TIMEOUT
 from agent.adapters.peers.http_peer_client import ACK_TIMEOUT_INTERVALS
 from agent.heads.heartbeat_message import HeartbeatMessage
@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from tests.simulator.machine import Machine
 
 _FLIGHTS = 4
-"""Round trips for TLS and the WebSocket, before the first heartbeat."""
+"""Round trips for TLS and the HTTP upgrade, before the first heartbeat."""
 
 
 @dataclass(frozen=True)
@@ -181,7 +181,7 @@ class Link:
         return way and chance() >= loss and chance() >= loss
 
     def _time_to_open(self) -> float:
-        """Seconds for TLS and the WebSocket."""
+        """Seconds for TLS and the HTTP upgrade."""
         total = 0.0
         for _ in range(_FLIGHTS):
             wait = self._network.retransmission

@@ -35,9 +35,9 @@ class AllowAll(Authorizer):
         pass
 
     @override
-    def authorize(self, route: Route, request: web.BaseRequest) -> Caller:
+    def bind(self, route: Route, request: web.BaseRequest) -> Callable[[], Caller]:
         """Accept every request."""
-        return self.identify_peer(request)
+        return lambda: self.identify_peer(request)
 
     @override
     def identify_peer(self, request: web.BaseRequest) -> Caller:

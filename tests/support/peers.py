@@ -87,7 +87,7 @@ class MemoryConnection:
         self._uid = uid
         self.closed: asyncio.Future[Unavailable] = asyncio.get_running_loop().create_future()
 
-    async def send(self, frame: bytes) -> None:
+    def send(self, frame: bytes) -> None:
         """Send a frame."""
         if self._uid not in self._peers.away:
             self._peers.frames.setdefault(self._uid, []).append(frame)

@@ -76,7 +76,7 @@ class AuthorizerSetup:
     ) -> Any:
         """Authorize a request."""
         route = Route(method, "/x", access, permission)(_nothing)
-        return self.authorizer.authorize(route, cast("web.BaseRequest", request))
+        return self.authorizer.bind(route, cast("web.BaseRequest", request))()
 
     def token(self, **changes: Any) -> str:
         """A token, good unless changed."""

@@ -141,7 +141,7 @@ async def test_a_broken_connection_is_opened_again(room: Room) -> None:
 async def test_no_heartbeat_follows_the_announced_stop(room: Room, *, restarting: bool) -> None:
     await room.know(PEER, OTHER)
     await wait_for(lambda: room.beats(PEER) and room.beats(OTHER))
-    await room.heartbeat.announce_stop(restarting=restarting)
+    room.heartbeat.announce_stop(restarting=restarting)
     for uid in (PEER, OTHER):
         last = room.beats(uid)[-1]
         assert (last.stopping, last.restarting) == (True, restarting)

@@ -45,7 +45,7 @@ def test_a_head_response_has_no_sent_bytes(traffic: HttpMetrics) -> None:
 
 
 def test_a_stream_is_counted_and_not_timed(traffic: HttpMetrics) -> None:
-    traffic.observe("/head/heartbeat", request(), web.WebSocketResponse(), 3600.0)
+    traffic.observe("/head/heartbeat", request(), web.StreamResponse(status=101), 3600.0)
     assert counted(traffic) == {("/head/heartbeat", "GET", 101): 1}
     assert not any(traffic.by_route["/head/heartbeat", "GET"].durations.counts)
 

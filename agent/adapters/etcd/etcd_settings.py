@@ -9,6 +9,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from urllib.parse import urlsplit
 
+import msgspec
 from msgspec import Struct
 
 from agent.adapters.tls.peer_tls_files import (
@@ -129,7 +130,7 @@ def render_settings(member: LocalMember, token: str, peers: Mapping[str, str] | 
         # etcd 3.4 logs a warning for each JSON request whose certificate has no common name.
         "log-level": "error",
     }
-    return json.dumps(settings, indent=1) + "\n"
+    return msgspec.json.format(json.dumps(settings), indent=1) + "\n"
 
 
 def permanent_settings(text: str) -> dict[str, object]:

@@ -21,6 +21,8 @@ class EventLoop(asyncio.SelectorEventLoop):
         if not isinstance(context, VerifyingContext):
             return await super().create_connection(protocol_factory, *args, **options)
         protocol = protocol_factory()
-        transport = TlsTransport(options["sock"], context, protocol, context.server_name or options["server_hostname"])
+        transport = TlsTransport.wrap(
+            options["sock"], context, protocol, context.server_name or options["server_hostname"]
+        )
         await transport.handshake()
         return transport, protocol

@@ -92,7 +92,7 @@ async def send_request(
                 method, api_url(url, path), json=body, headers=all_headers, allow_redirects=False
             ) as response,
         ):
-            return await _read_response(response, url, largest)
+            return await read_response(response, url, largest)
     except CLIENT_ERRORS as err:
         raise Unavailable(f"{name} cannot be reached at {url}: {describe_error(err)}", code="unreachable") from err
 
@@ -113,7 +113,7 @@ async def open_stream(
         raise Unavailable(f"{name} cannot be reached at {url}: {describe_error(err)}", code="unreachable") from err
     async with response:
         if response.content_type == "application/json":
-            yield await _read_response(response, url)
+            yield await read_response(response, url)
         else:
             yield _read_chunks(response, name)
 
@@ -129,7 +129,7 @@ class _NotAnAgent(Exception):
     """The response does not come from an agent."""
 
 
-async def _read_response(response: aiohttp.ClientResponse, url: str, largest: int = MAX_RESPONSE_BYTES) -> PeerResponse:
+async def read_response(response: aiohttp.ClientResponse, url: str, largest: int = MAX_RESPONSE_BYTES) -> PeerResponse:
     try:
         text = await _read_body(response, largest)
         return PeerResponse(response.status, _decode_envelope(text), dict(response.headers))

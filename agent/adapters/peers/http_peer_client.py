@@ -10,7 +10,7 @@ from typing import Any, NamedTuple
 
 from typing_extensions import override
 
-from agent.adapters.peers.heartbeat_websocket import HeartbeatWebSocket, open_heartbeat_websocket
+from agent.adapters.peers.heartbeat_sender import HeartbeatSender, connect_sender
 from agent.adapters.peers.http_client import client_session, open_stream, send_request
 from agent.adapters.peers.ssl_contexts import cluster_context
 from agent.adapters.tls.context_cache import ContextCache
@@ -55,7 +55,7 @@ class HttpPeerClient(PeerClient):
         self._get_identity = get_identity
         self._clock = clock
         self._context = ContextCache[HeadIdentity](lambda identity: cluster_context(identity, self._check_certificate))
-        self._websockets: dict[str, HeartbeatWebSocket] = {}
+        self._senders: dict[str, HeartbeatSender] = {}
         self._certificate_ends: dict[str, datetime] = {}
 
     @override
@@ -107,22 +107,22 @@ class HttpPeerClient(PeerClient):
 
     @override
     @asynccontextmanager
-    async def open_heartbeat(self, uid: str) -> AsyncIterator[HeartbeatWebSocket]:
-        """Open a heartbeat WebSocket. Raises Unavailable, NotFound, and Forbidden if the other head refuses."""
+    async def open_heartbeat(self, uid: str) -> AsyncIterator[HeartbeatSender]:
+        """Open a heartbeat connection. Raises Unavailable, NotFound, and Forbidden if the other head refuses."""
         target = self._target(uid)
-        async with open_heartbeat_websocket(
+        sender = self._senders[uid] = await connect_sender(
             target.context, uid, target.url, self._ack_timeout, lambda: self._is_current(target)
-        ) as websocket:
-            self._websockets[uid] = websocket
-            try:
-                yield websocket
-            finally:
-                if self._websockets.get(uid) is websocket:
-                    del self._websockets[uid]
+        )
+        try:
+            yield sender
+        finally:
+            sender.close()
+            if self._senders.get(uid) is sender:
+                del self._senders[uid]
 
     def round_trips(self) -> dict[str, float]:
         """Return the round-trip time to each connected head, in seconds."""
-        round_trips = {uid: websocket.round_trip for uid, websocket in self._websockets.items()}
+        round_trips = {uid: sender.round_trip for uid, sender in self._senders.items()}
         return {uid: seconds for uid, seconds in round_trips.items() if seconds is not None}
 
     def certificate_ends(self) -> dict[str, datetime]:
@@ -156,7 +156,8 @@ class HttpPeerClient(PeerClient):
                 code="unreachable",
             )
         identity = self._get_identity()
-        return _Target(uid, record.url, record, identity, self._context.get(identity, members.ca_pems))
+        context = self._context.get(identity, members.ca_pems - {identity.ca_pem} | {record.ca_pem or ""})
+        return _Target(uid, record.url, record, identity, context)
 
     def _check_certificate(self, certificate: PeerCertificate | None, uid: str) -> None:
         """Raise NotAuthenticated unless the certificate is that of this head. TLS accepts that of any head."""

@@ -92,7 +92,7 @@ class PeerCertificate:
     """The certificate of a peer, as `HeadCertificate` describes it."""
 
     def __init__(self, certificate: x509.Certificate) -> None:
-        self._certificate = certificate
+        self._der = certificate.public_bytes(Encoding.DER)  # Smaller than the parsed form.
         self.uris: Sequence[str] = alternative_names(certificate).get_values_for_type(x509.UniformResourceIdentifier)
         self.key_sha256 = key_sha256(certificate)
         self.expires_at = certificate.not_valid_after_utc
@@ -107,7 +107,7 @@ class PeerCertificate:
 
     def validity_periods(self, ca_pem: str) -> Sequence[ValidityPeriod]:
         """Return one period for each CA of `ca_pem` that issued the certificate directly."""
-        own = self._certificate
+        own = x509.load_der_x509_certificate(self._der)
         return tuple(
             ValidityPeriod(
                 max(own.not_valid_before_utc, ca.not_valid_before_utc),

@@ -30,10 +30,9 @@ ETCD_PATHS = (
 
 @Route("GET", "/head/heartbeat", RouteAccess.OTHER_HEAD, status=101)
 async def receive_heartbeats(request: RequestContext) -> Result:
-    """Receive another head's heartbeats on a WebSocket."""
-    return Result(
-        sent_response=await request.ctx.heartbeat_connections.serve(request.http, lambda: request.authorize().head_uid)
-    )
+    """Receive another head's heartbeats, after an HTTP upgrade."""
+    connections, authorize = request.ctx.heartbeat_connections, request.authorize
+    return Result(sent_response=await connections.accept(request.http, lambda: authorize().head_uid))
 
 
 async def forward_to_etcd(request: RequestContext) -> Result:

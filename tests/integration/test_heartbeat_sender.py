@@ -11,7 +11,7 @@ import stat
 import pytest
 
 from agent.adapters.clock import SystemClock
-from agent.adapters.peers.heartbeat_websocket import SYN_TIMEOUT, open_heartbeat_websocket
+from agent.adapters.peers.heartbeat_sender import SYN_TIMEOUT, connect_sender
 from agent.adapters.peers.ssl_contexts import pinned_ca_context, unverified_context
 from agent.errors import Unavailable
 from tests.support.connected_heads import TIMEOUT
@@ -31,7 +31,7 @@ async def test_a_lost_first_packet_causes_a_new_attempt() -> None:
         full.settimeout(0)
         stack.enter_context(socket.create_connection(address := full.getsockname()))
         loop = asyncio.get_running_loop()
-        task = loop.create_task(linked(f"https://127.0.0.1:{address[1]}"))
+        task = loop.create_task(connect_sender(unverified_context(), "far", f"https://127.0.0.1:{address[1]}", TIMEOUT))
         await wait_for(knocking)
         lost = knocking()
         await wait_for(lambda: knocking() - lost)
@@ -49,8 +49,7 @@ async def test_a_slow_handshake_is_not_a_lost_packet() -> None:
         busy.settimeout(0)
         context = pinned_ca_context(authority().pem, SystemClock().now)
         with pytest.raises(Unavailable):
-            async with open_heartbeat_websocket(context, "far", f"https://127.0.0.1:{busy.getsockname()[1]}", TIMEOUT):
-                pass
+            await connect_sender(context, "far", f"https://127.0.0.1:{busy.getsockname()[1]}", TIMEOUT)
         busy.accept()[0].close()
         with pytest.raises(BlockingIOError):
             busy.accept()
@@ -66,9 +65,3 @@ def knocking() -> set[int]:
                     if sock.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, 1)[0] == SYN_SENT:
                         found.add(sock.getsockname()[1])
     return found
-
-
-async def linked(url: str) -> None:
-    """Open a link."""
-    async with open_heartbeat_websocket(unverified_context(), "far", url, TIMEOUT):
-        raise AssertionError("nobody answers there")

@@ -1,4 +1,4 @@
-"""The WebSocket that carries heartbeats to another head."""
+"""The connection that carries heartbeats to another head."""
 
 from __future__ import annotations
 
@@ -7,21 +7,22 @@ import contextlib
 import socket
 import ssl
 import sys
-from collections.abc import AsyncIterator, Awaitable, Callable
-from contextlib import asynccontextmanager
+from collections.abc import Awaitable, Callable
+from http import HTTPStatus
 from typing import TypeVar
 
 import aiohttp
 from typing_extensions import override
 
 from agent.adapters.peers.client_errors import CLIENT_ERRORS, describe_error
-from agent.adapters.peers.http_client import CONNECT_TIMEOUT, api_url, client_session, send_request
+from agent.adapters.peers.http_client import CONNECT_TIMEOUT, api_url, client_session, read_response
 from agent.errors import Forbidden, Unavailable
-from agent.ports import CREDENTIALS_CHANGED, HeartbeatConnection
+from agent.heads.heartbeat_message import HEARTBEAT_PATH, UPGRADE_HEADERS
+from agent.ports import CREDENTIALS_CHANGED, HeartbeatConnection, PeerResponse
+from agent.tls_transport import TlsTransport
 
 T = TypeVar("T")
 
-HEARTBEAT_PATH = "/head/heartbeat"
 SYN_TIMEOUT = 0.2
 """Seconds to wait for the answer to the first TCP packet. TCP itself repeats that packet only after a second.
 
@@ -31,93 +32,99 @@ _RTT_OFFSET, _RTT_END = 68, 72
 """The position of the smoothed round-trip time in tcp_info (tcp.h): 32 bits, microseconds."""
 _SYN_SENT = 2
 """TCP_SYN_SENT of tcp_states.h. The first byte of tcp_info is the state."""
-_CLOSE_TIMEOUT = 0.2
-"""Seconds."""
 
 
-class HeartbeatWebSocket(HeartbeatConnection):
-    """An open WebSocket to another head."""
+class HeartbeatSender(asyncio.Protocol, HeartbeatConnection):
+    """An open connection to another head."""
 
-    def __init__(
-        self, uid: str, websocket: aiohttp.ClientWebSocketResponse, are_credentials_current: Callable[[], bool]
-    ) -> None:
+    def __init__(self, uid: str, upgraded: TlsTransport, are_credentials_current: Callable[[], bool]) -> None:
+        """Take the connection from aiohttp. Raises ConnectionError."""
         self._uid = uid
-        self._websocket = websocket
         self._are_credentials_current = are_credentials_current
-        self._has_old_credentials = False
+        self._closed: asyncio.Future[Unavailable] = asyncio.get_running_loop().create_future()
+        self._transport = upgraded.detach(self)
 
     @override
-    async def send(self, frame: bytes) -> None:
+    def send(self, frame: bytes) -> None:
         """Send a frame."""
-        if not self._are_credentials_current():
-            self._has_old_credentials = True
-            await self._websocket.close()
-            return
-        with contextlib.suppress(*CLIENT_ERRORS):  # `wait_closed` returns the error.
-            await self._websocket.send_bytes(frame)
+        if self._are_credentials_current():
+            self._transport.write(frame)
+        else:
+            self._end(f"the credentials for the link to head {self._uid} changed", CREDENTIALS_CHANGED)
 
     @override
     async def wait_closed(self) -> Unavailable:
         """Wait until the connection breaks, and return the reason."""
-        message = await self._websocket.receive()  # The other end sends no messages.
-        if self._has_old_credentials:
-            return Unavailable(f"the credentials for the link to head {self._uid} changed", code=CREDENTIALS_CHANGED)
-        err = message.data if message.type is aiohttp.WSMsgType.ERROR else ConnectionResetError()
-        return Unavailable(f"the link to head {self._uid} broke: {describe_error(err)}", code="unreachable")
+        return await self._closed
+
+    def close(self) -> None:
+        """Close the connection. The kernel still sends the last heartbeat."""
+        self._transport.abort()
+
+    @override
+    def data_received(self, data: bytes) -> None:
+        """End the connection, because the other head must send nothing."""
+        self._end(f"head {self._uid} answers heartbeats with data")
+
+    @override
+    def pause_writing(self) -> None:
+        """End the connection, because old heartbeats are useless."""
+        self._end(f"head {self._uid} does not read the heartbeats")
+
+    @override
+    def connection_lost(self, exc: Exception | None) -> None:
+        """Pass the reason to `wait_closed`."""
+        self._end(f"the link to head {self._uid} broke: {describe_error(exc or ConnectionResetError())}")
+
+    def _end(self, reason: str, code: str = "unreachable") -> None:
+        if not self._closed.done():
+            self._closed.set_result(Unavailable(reason, code=code))
+        self.close()
 
     @property
     def round_trip(self) -> float | None:
         """The kernel's smoothed round-trip time in seconds. None if the connection broke."""
-        sock: socket.socket | None = self._websocket.get_extra_info("socket")
+        sock: socket.socket = self._transport.get_extra_info("socket")
         try:
-            tcp_info = sock.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _RTT_END) if sock is not None else b""
+            tcp_info = sock.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _RTT_END)
         except OSError:
             return None
         return int.from_bytes(tcp_info[_RTT_OFFSET:_RTT_END], sys.byteorder) / 1e6 or None
 
 
-@asynccontextmanager
-async def open_heartbeat_websocket(
+async def connect_sender(
     context: ssl.SSLContext,
     uid: str,
     url: str,
     ack_timeout: float,
     are_credentials_current: Callable[[], bool] = lambda: True,
-) -> AsyncIterator[HeartbeatWebSocket]:
+) -> HeartbeatSender:
     """Connect to another head. Raises Unavailable, and Forbidden if that head refuses.
 
     The connection breaks if the other kernel acknowledges nothing for `ack_timeout` seconds.
     """
-    async with _connect(context, uid, url, ack_timeout) as websocket:
-        yield HeartbeatWebSocket(uid, websocket, are_credentials_current)
-
-
-@asynccontextmanager
-async def _connect(
-    context: ssl.SSLContext, uid: str, url: str, ack_timeout: float
-) -> AsyncIterator[aiohttp.ClientWebSocketResponse]:
     retry = _ConnectRetry()
-    async with client_session(context, ack_timeout, uid, retry.watch_socket) as client:
+    with contextlib.ExitStack() as unless_returned:
         try:
-            websocket = await retry.connect(
-                lambda: client.ws_connect(
-                    api_url(url, HEARTBEAT_PATH),
-                    compress=0,
-                    autoclose=False,
-                    timeout=aiohttp.ClientWSTimeout(ws_close=_CLOSE_TIMEOUT),
-                    max_msg_size=1024,
-                )
-            )
-        except aiohttp.WSServerHandshakeError as err:
-            raise await _refusal_error(client, uid, url, err.status) from err
+            async with (
+                asyncio.timeout(3 * CONNECT_TIMEOUT),
+                client_session(context, ack_timeout, uid, retry.watch_socket) as client,
+                await retry.connect(
+                    lambda: client.get(api_url(url, HEARTBEAT_PATH), headers=UPGRADE_HEADERS, allow_redirects=False)
+                ) as response,
+            ):
+                if response.status != HTTPStatus.SWITCHING_PROTOCOLS:
+                    raise _refusal_error(uid, await read_response(response, url))
+                if response.connection is None or not isinstance(response.connection.transport, TlsTransport):
+                    raise ConnectionResetError
+                sender = HeartbeatSender(uid, response.connection.transport, are_credentials_current)
+                unless_returned.callback(sender.close)
         except CLIENT_ERRORS as err:
             raise Unavailable(
                 f"head {uid} cannot be reached at {url}: {describe_error(err)}", code="unreachable"
             ) from err
-        try:
-            yield websocket
-        finally:
-            await websocket.close()
+        unless_returned.pop_all()
+    return sender
 
 
 class _ConnectRetry:
@@ -164,11 +171,7 @@ def _awaits_answer(sock: socket.socket) -> bool:
         return False  # The attempt has failed, or TLS has taken over the socket.
 
 
-async def _refusal_error(client: aiohttp.ClientSession, uid: str, url: str, status: int) -> Forbidden | Unavailable:
-    """Ask the other head why it refuses. aiohttp cannot read the body of a failed upgrade."""
-    answer = await send_request(
-        client, f"head {uid}", url, "GET", HEARTBEAT_PATH, None, timeout=2 * CONNECT_TIMEOUT, headers={}
-    )
+def _refusal_error(uid: str, answer: PeerResponse) -> Forbidden | Unavailable:
     if answer.status == 403:
         return Forbidden(
             f"head {uid} refuses this head: {answer.reason}", code=answer.code or "unreachable", data=answer.data
