@@ -46,7 +46,7 @@ class TlsTransport(asyncio.Transport):
 
     @classmethod
     def wrap(
-        cls, sock: socket.socket, context: ssl.SSLContext, protocol: asyncio.Protocol, server_name: str | None = None
+        cls, sock: socket.socket, context: ssl.SSLContext, protocol: asyncio.Protocol, server_name: bytes | None = None
     ) -> TlsTransport:
         """Take over a connected socket, and begin TLS. With `server_name` this is the client. Raises OSError."""
         with sock:  # Closes it after an error. `wrap_socket` moves its file descriptor to a new object.

@@ -41,14 +41,14 @@ class CrossSignatures:
         """The heads that signed this head's CA. Their members accept this head's member."""
         return set(self._received or ())
 
-    async def exchange(self, heads: Mapping[str, Head]) -> bool:
-        """Get the missing signatures, and write the files for etcd. Returns whether etcd needs a restart."""
+    async def exchange(self, heads: Mapping[str, Head], signers: Collection[str]) -> bool:
+        """Get missing signatures from `signers`, and write the files. Returns whether etcd needs a restart."""
         if self._received is None:
             self._received = await run_in_thread(self._read)
         others = {uid: head for uid, head in heads.items() if uid != self._self_uid and head.ca_pem and head.url}
         cas = {uid: head.ca_pem or "" for uid, head in others.items()}
         received = {uid: pair for uid, pair in self._received.items() if pair[0] == cas.get(uid)}
-        missing = [uid for uid, head in others.items() if uid not in received and head.peer_url]
+        missing = [uid for uid, head in others.items() if uid in signers and uid not in received and head.peer_url]
         answers = await asyncio.gather(*(self.fetch_cluster_info(uid, others[uid]) for uid in missing))
         for uid, answer in zip(missing, answers, strict=True):
             signature = answer.get("signature")

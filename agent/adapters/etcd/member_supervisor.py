@@ -175,7 +175,9 @@ class MemberSupervisor:
     async def reconcile(self) -> None:
         """Run one pass. Raises Unavailable."""
         heads = self._membership_cache.members.heads
-        needs_restart = await self._signatures.exchange(heads)
+        # Two heads without members need no signatures of each other.
+        signers = heads.keys() if self._membership.member else {member.name for member in self.cluster.listed}
+        needs_restart = await self._signatures.exchange(heads, signers)
         self._revoked_at = (self._revoked_at or self._clock.monotonic()) if needs_restart else None
         self._update_endpoints()
         listed = await self._read_members()
