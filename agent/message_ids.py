@@ -132,6 +132,7 @@ MESSAGE_IDS = {
     "Trash deleted early: the disk is fuller than files.trash_watermark": "202cc40e791e54c7926641e75457bc65",
     "Trash emptied": "cde9f0711ea059a6a0db294999bb9fac",
     "Trash expired": "065a0ce6bf1756fdb38d2026d49fa6be",
+    "Two machines run as one head": "ddfb6d4a7f654ac1860cef54f58457ab",
     "Unit could not be started again": "128989c594d55d9682520adcd581a1cd",
     "Unit failed": "d96b63d24289541eb7a3847dea1366d3",
     "Unit started again": "1480d5a6ef9c5472a44b8077b7f46b0c",

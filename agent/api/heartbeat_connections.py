@@ -30,6 +30,7 @@ IDLE_TIMEOUTS = 3
 _RETRY_WINDOW = 10.0
 """Seconds within which a refused head connects again."""
 _INVALID_HEARTBEATS = "invalid heartbeats"
+_COPY_TODO = "one is a copy of the other. Run on the copy: systemctl mask --now clusterware-head-agent"
 _MAX_REFUSALS = 256
 """The number of addresses whose refusals are remembered."""
 
@@ -51,6 +52,7 @@ class _Receiver(asyncio.Protocol):
     ) -> None:
         self.head_uid = head_uid
         self.local_address = normalize_address(upgraded.get_extra_info("sockname")[0])
+        self.remote_address = normalize_address(upgraded.get_extra_info("peername")[0]) or ""
         self._authorize = authorize
         self._idle_timeout = idle_timeout
         self._on_heartbeat = on_heartbeat
@@ -140,6 +142,9 @@ class HeartbeatConnections:
             raise Unavailable("the other head disconnected") from err
         if (previous := self._connections.get(head_uid)) is not None:
             previous.close()
+            addresses = sorted({previous.remote_address, connection.remote_address})
+            if len(addresses) > 1 and self.should_log_refusal(head_uid, " ".join(addresses)):
+                log.error("Two machines run as one head", head_uid=head_uid, addresses=addresses, todo=_COPY_TODO)
         self._connections[head_uid] = connection
         return response
 

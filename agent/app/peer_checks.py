@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 from collections.abc import Mapping, Sequence
 from datetime import datetime
 from email.utils import parsedate_to_datetime
@@ -23,7 +24,7 @@ from agent.heads.head_status import HeadState, HeadStatus
 from agent.heads.heartbeat_message import PROTOCOL
 from agent.heads.split_clusters import find_split_heads
 from agent.model import Head
-from agent.ports import Clock
+from agent.ports import Clock, PeerResponse
 
 PEER_TIMEOUT = 1.5
 """Seconds. A whole check has 2 s."""
@@ -51,13 +52,14 @@ class PeerChecks(Struct, frozen=True):
         """Check the states, heartbeats, versions, clocks and certificates of the heads."""
         heads, view = self.cluster.membership_cache.members.heads, self.cluster.head_service.cluster_view()
         self_uid, timeout = self.live.config.head.uid, self.live.config.heartbeat.timeout
-        silent = (HeadState.DOWN, HeadState.MAINTENANCE)
-        asked = [
-            uid
+        states = {uid: status.state for uid, status in view.statuses.items()}
+        urls = {
+            uid: head.url
             for uid, head in heads.items()
-            if head.url and uid != self_uid and (uid not in view.statuses or view.statuses[uid].state not in silent)
-        ]
-        clock_offsets, errors = await self._query_heads(asked)
+            if head.url and uid != self_uid and states.get(uid) is not HeadState.MAINTENANCE
+        }
+        asked = [uid for uid in urls if states.get(uid) is not HeadState.DOWN]
+        clock_offsets, errors = await self._query_heads(urls, asked)
         facts = [
             self._head_facts(uid, head, view.statuses.get(uid, HeadStatus(HeadState.UNKNOWN)), errors.get(uid))
             for uid, head in heads.items()
@@ -104,26 +106,36 @@ class PeerChecks(Struct, frozen=True):
             seconds_in_state=(self.clock.now() - datetime.fromisoformat(since)).total_seconds() if since else None,
         )
 
-    async def _query_heads(self, uids: Sequence[str]) -> tuple[dict[str, float], dict[str, str]]:
-        """Send a request to each of these heads. Returns the offsets of their clocks in seconds, and the errors."""
+    async def _query_heads(self, urls: Mapping[str, str], up: Sequence[str]) -> tuple[dict[str, float], dict[str, str]]:
+        """Return the offsets of the clocks of these heads in seconds, and the errors of the heads that are `up`."""
         clock_offsets: dict[str, float] = {}
         errors: dict[str, str] = {}
 
         async def query(uid: str) -> None:
-            sent = self.clock.now().timestamp()
-            try:
-                response = await self.cluster.peers.request(uid, "GET", "/healthz", timeout=PEER_TIMEOUT)
-            except AgentError as err:
-                errors[uid] = err.reason
-                return
-            received = self.clock.now().timestamp()
-            if (date := _parse_date_header(response.headers)) is not None:
-                clock_offsets[uid] = head_findings.clock_offset(date, sent, received)
+            sent, response = self.clock.now().timestamp(), None
+            deadline = asyncio.get_running_loop().time() + PEER_TIMEOUT
+            if uid in up:
+                try:
+                    response = await self.cluster.peers.request(uid, "GET", "/healthz", timeout=PEER_TIMEOUT)
+                except AgentError as err:
+                    errors[uid] = err.reason
+            response = response or await self._probe(uid, urls[uid], deadline)
+            if response is not None and (date := _parse_date_header(response.headers)) is not None:
+                clock_offsets[uid] = head_findings.clock_offset(date, sent, self.clock.now().timestamp())
 
         async with asyncio.TaskGroup() as group:
-            for uid in uids:
+            for uid in urls:
                 group.create_task(query(uid))
         return clock_offsets, errors
+
+    async def _probe(self, uid: str, url: str, deadline: float) -> PeerResponse | None:
+        """Ask a head without certificates, because a very wrong clock makes them invalid."""
+        with contextlib.suppress(AgentError, TimeoutError):
+            async with asyncio.timeout_at(deadline):
+                response, _ = await self.cluster.unverified_peers.probe(url)
+            if response.status == 200 and response.data["uid"] == uid:
+                return response
+        return None
 
 
 def _parse_date_header(headers: Mapping[str, str]) -> float | None:

@@ -66,11 +66,12 @@ def _revoke_tokens(arguments: Namespace, uid: str) -> tuple[list[str], list[str]
     """Revoke the tokens that the head issued, and all unused join tokens. Return the revoked and the failed ones."""
     revoked, failed = [], []
     for token_id, token in request(arguments.agent, "GET", "/tokens", doing="list the tokens").data.items():
-        unused_join = "HeadsJoin" in token["permissions"] and not token.get("head")
-        if token.get("revoked") or not (token["issuer"] == uid or unused_join):
+        unused_join = "HeadsJoin" in token["permissions"] and not (token.get("head") or token.get("revoked"))
+        if token["issuer"] != uid and not unused_join:
             continue
         try:
-            request(arguments.agent, "DELETE", f"/token/{token_id}", doing=f"revoke token {token_id}")
+            if not token.get("revoked"):  # The removal has revoked the tokens of the head.
+                request(arguments.agent, "DELETE", f"/token/{token_id}", doing=f"revoke token {token_id}")
             revoked.append(token_id)
         except CliError as err:
             eprint(f"cw-headctl: {err}")

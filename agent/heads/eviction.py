@@ -12,6 +12,10 @@ TWO_HEADS_MESSAGE = (
     "dead head from a cut network. If the other head will return, wait for it. If it is switched off and stays off, "
     "continue with this head alone. Run: cw-headctl heads evict --down --force"
 )
+MAINTENANCE_MESSAGE = (
+    "cannot remove the other head: it is in maintenance, and the database has no quorum without it. If it will not "
+    "return, continue with this head alone. Run: cw-headctl database recover"
+)
 
 
 class DownHead(TypedDict):

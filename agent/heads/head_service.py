@@ -9,9 +9,16 @@ from datetime import timedelta
 from agent.config import LiveConfig
 from agent.database import RecordCollection, build_put, retry_on_stale_revision
 from agent.database.record_schema import Body, Guard, allow_change, json_roundtrip
-from agent.errors import Conflict, NotFound, TimedOut
+from agent.errors import Conflict, NotFound, TimedOut, Unavailable
 from agent.heads import audit_log
-from agent.heads.eviction import TWO_HEADS_MESSAGE, DownHead, EvictionResult, check_quorum, reason_to_keep
+from agent.heads.eviction import (
+    MAINTENANCE_MESSAGE,
+    TWO_HEADS_MESSAGE,
+    DownHead,
+    EvictionResult,
+    check_quorum,
+    reason_to_keep,
+)
 from agent.heads.head_record import HEADS, record_warnings
 from agent.heads.head_status import (
     ClusterView,
@@ -234,8 +241,11 @@ class HeadService:
 
         Raises Unavailable without a quorum, and Conflict (`two-heads`) if the reason is the other one of two heads.
         """
-        if self._store.staleness is not None and len(self._membership_cache.members.heads) == 2 and self.list_down():
-            raise Conflict(TWO_HEADS_MESSAGE, code="two-heads")
+        if self._store.staleness is not None and len(heads := self._membership_cache.members.heads) == 2:
+            if self.list_down():
+                raise Conflict(TWO_HEADS_MESSAGE, code="two-heads")
+            if any(self.maintenance_end(uid) for uid in heads if uid != self.self_uid):
+                raise Unavailable(MAINTENANCE_MESSAGE, code="no-quorum")
         check_quorum(self._store.staleness)
         view, result = self.observed_view(), EvictionResult([], [])
         down = {row["uid"]: row for row in self.list_down()}

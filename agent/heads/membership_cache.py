@@ -68,6 +68,14 @@ class MembershipCache:
             return None
         return REMOVED_MESSAGE if self._is_evicted_by_peers or self.self_uid not in self._members.heads else None
 
+    @property
+    def own_head_with_site_cas(self) -> Head | None:
+        """`own_head`, with the CAs that the site has added to this head's record. Raises Unavailable."""
+        own, record = self.own_head, self.members.heads.get(self.self_uid)
+        if own is None or record is None or (own.ca_pem or "") not in (record.ca_pem or ""):
+            return own
+        return msgspec.structs.replace(own, ca_pem=record.ca_pem)
+
     def set_evicted_by_peers(self, *, is_denied: bool) -> None:
         """Set whether the other heads say that they removed this one. Without a quorum its own copy cannot tell."""
         if is_denied != self._is_evicted_by_peers:

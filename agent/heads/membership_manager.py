@@ -34,6 +34,7 @@ from agent.heads.membership_directories import (
 )
 from agent.heads.membership_results import JoinResult, LeaveResult, MigrationResult, RecoveryResult, Step, StepLog
 from agent.heads.split_clusters import standalone_cluster
+from agent.heads.token_store import TokenStore
 from agent.model import Kind, Record, rfc3339
 from agent.ports import Clock, Delete, RecordStore
 
@@ -169,7 +170,7 @@ class MembershipManager:
             if self._checks.is_member(info, cluster):
                 return JoinResult(info.cluster, uid, info.uid, already=True, steps=steps.all)
             await self._checks.check_join(info, cluster, force=parameters.force)
-            own = self._membership_cache.own_head
+            own = self._membership_cache.own_head_with_site_cas
             if own is None:
                 raise Unavailable(
                     "cannot join: this head has no certificate. To see why: cw-headctl doctor", code="no-record"
@@ -245,6 +246,7 @@ class MembershipManager:
         while True:
             try:
                 if self._membership_cache.problem is None and await self._database.is_listed():
+                    await TokenStore(self._store, self._membership_cache, self._clock).revoke_issued_by(uid)
                     with steps.record("give up this head's part of the database"):
                         await self._database.remove_own_member()
                     await self._copy_records(directory, cluster)

@@ -12,7 +12,7 @@ import structlog
 from msgspec import Struct
 
 from agent.database.record_schema import json_roundtrip
-from agent.errors import Conflict, NotFound, PreconditionFailed
+from agent.errors import Conflict, NotFound, PreconditionFailed, Unavailable
 from agent.heads.cluster_members import ClusterMembers
 from agent.heads.failure_detector import FailureDetector
 from agent.heads.head_status import ClusterView, HeadState, HeadStatus, QuorumState
@@ -71,6 +71,7 @@ class SharedFailureDetector:
         self._records: Mapping[str, _CachedRecord] | None = None
         self._deleted: dict[str, tuple[float, float]] = {}
         """When another head deleted a record, and for how many seconds this head does not write it again."""
+        self._is_database_full = False
         store.on_change(self._on_store_change)
         detector.on_change(lambda _peer, _before: self.changed.set())
 
@@ -86,12 +87,18 @@ class SharedFailureDetector:
                 await self._store.commit(change)
             except (Conflict, PreconditionFailed, NotFound):
                 continue  # Another head was faster. Its change wakes this loop again.
+            except Unavailable as err:
+                if err.code != "no-space":
+                    raise
+                self._is_database_full = True
+                return
             log.debug("Verdict written" if isinstance(change, Put) else "Verdict taken back", head_uid=change.uid)
+        self._is_database_full = False
 
     def cluster_view(self, members: ClusterMembers, now: datetime) -> ClusterView:
-        """Return the states that all heads agree on or, without a quorum, those that this head observes."""
+        """Return the states that all heads agree on or, if they cannot be written, those that this head observes."""
         local = self._detector.cluster_view(members, now)
-        if self._records is None or self._store.staleness is not None:
+        if self._records is None or self._store.staleness is not None or self._is_database_full:
             return local
         statuses = {uid: self._agreed_status(uid, status, self._records) for uid, status in local.statuses.items()}
         moment = self._clock.monotonic()

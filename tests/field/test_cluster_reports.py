@@ -117,6 +117,20 @@ class TestThreeHeads:
             head.run("ip", "addr", "del", "10.77.0.250/32", "dev", "eth0")
         recovers(cluster)
 
+    def test_clock_of_a_head_jumps_beyond_all_certificates(self, cluster: Cluster) -> None:
+        """Found by a review. The heads refuse each other, and both sides name the clock as the reason."""
+        other, head = cluster.heads[:2]
+        head.set_clock("+400d")
+        try:
+            everywhere(
+                (other, head),
+                lambda one: "days ahead of" in one.run("cw-headctl", "doctor", check=False).stdout,
+                "to name the clock",
+            )
+        finally:
+            head.set_clock("")
+        recovers(cluster)
+
     def test_host_name_changes(self, cluster: Cluster) -> None:
         """projectcalico/calicoctl#967: after a reboot the host name had a domain, and the node was a stranger."""
         head = cluster.heads[2]
@@ -149,6 +163,22 @@ class TestThreeHeads:
         assert "the disk is full" in head.run("cw-headctl", "doctor", check=False).stdout
         head.run("rm", f"{STATE}/filler")
         recovers(cluster, 150)
+
+    def test_head_loses_the_key_of_its_ca(self, cluster: Cluster) -> None:
+        """Found by a review. The head gets a vote again with its new CA. Its former tokens stay invalid."""
+        other, head = cluster.heads[:2]
+        cluster.token(head)
+        stop_with_etcd(head)
+        head.run("rm", f"{STATE}/ca.key")
+        head.systemctl("start", UNIT)
+        refused = head.run("cw-headctl", "join", *cluster.invitation(other), "--force", check=False)
+        assert f"cw-headctl heads evict {head.uid}" in refused.stderr
+        other.run("cw-headctl", "heads", "evict", head.uid, "--yes")
+        everywhere(cluster.others(head), lambda one: not one.path(f"{STATE}/etcd.needs-restart").exists(), "etcd", 90)
+        cluster.rejoin(head)
+        recovers(cluster)
+        tokens = other.api("GET", "/tokens").data.values()
+        assert {token.get("revoked") for token in tokens if token["issuer"] == head.uid} == {True}
 
     def test_new_machine_gets_the_address_of_a_dead_head(self, cluster: Cluster) -> None:
         """etcd-io/etcd#1868: "Peer address has existed". The join names the head that must be evicted first."""
@@ -221,6 +251,26 @@ class TestTwoHeads:
             cluster.add([blocked, good])
             wait_for(lambda: cluster.voters() == 3, "a third vote", 150, pause=1)
         recovers(cluster, 180)
+
+
+def test_one_of_two_heads_loses_its_etcd_data_during_maintenance(heads: Heads) -> None:
+    """Found by a review. Each head names the reason, and a command that works."""
+    cluster = Cluster(heads)
+    first, second = booted = heads.boot_all("lost1", "lost2")
+    cluster.start(booted)
+    cluster.settled()
+    first.run("cw-headctl", "heads", "maintenance", second.uid, "--for", "1h")
+    stop_with_etcd(second)
+    second.run("sh", "-c", f"rm -r {STATE}/current/etcd/*")
+    second.systemctl("start", UNIT)
+    reports(second, "has no data")
+
+    heads.shut_down(second)
+    evict = ("cw-headctl", "heads", "evict", "--down", "--force", "--yes")
+    wait_for(lambda: "is in maintenance" in first.run(*evict, check=False).stderr, "the reason of the refusal")
+    first.run("cw-headctl", "database", "recover", "--yes")
+    assert first.api("POST", "/images", {"name": "alone"}).status == 201
+    heads.shut_down(first)
 
 
 def test_power_fails_just_after_a_join_and_just_after_a_write(heads: Heads) -> None:

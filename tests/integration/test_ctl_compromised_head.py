@@ -66,6 +66,7 @@ def test_tokens_are_revoked_and_suspicious_heads_are_named(tmp_path: Path, ini: 
     ]
     assert "--since=2026-03-01 00:00:00 UTC" in (tmp_path / "asked").read_text()
     assert evictions(done.stdout) == [NEW, REKEYED]
+    assert "Revoked 3 tokens" in done.stderr, "the removal itself has revoked one"
     assert "platform.token" in done.stdout
 
 

@@ -73,12 +73,14 @@ async def remove(here: ConnectedHead, gone: ConnectedHead) -> None:
 
 
 @contextlib.asynccontextmanager
-async def by_hand(at: ConnectedHead, shown: ConnectedHead) -> AsyncIterator[asyncio.StreamWriter]:
+async def by_hand(
+    at: ConnectedHead, shown: ConnectedHead, source: str = "127.0.0.1"
+) -> AsyncIterator[asyncio.StreamWriter]:
     """A link that the test itself opens to a head, with another head's certificate."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
     context.load_cert_chain(shown.identity.certificate_path)
-    reader, writer = await asyncio.open_connection(*at.listener.getsockname(), ssl=context)
+    reader, writer = await asyncio.open_connection(*at.listener.getsockname(), ssl=context, local_addr=(source, 0))
     with contextlib.closing(writer):
         writer.write(b"GET /api/v1/head/heartbeat HTTP/1.1\r\nHost: x\r\nConnection: Upgrade\r\nUpgrade: tcp\r\n\r\n")
         assert (await reader.readuntil(b"\r\n\r\n")).startswith(b"HTTP/1.1 101 ")
@@ -185,6 +187,18 @@ async def test_a_new_connection_replaces_the_old_one(visited: tuple[ConnectedHea
         await ended(older)
         newer.write(encode(HeartbeatMessage(third.uid, "newer", 1)))
         await wait_for(lambda: any(beat.boot == "newer" for beat in first.beats))
+
+
+async def test_two_machines_with_one_uid_are_reported(visited: tuple[ConnectedHead, ConnectedHead]) -> None:
+    """A copy that cannot reach its original does not stop itself. Their connections replace each other."""
+    first, copied = visited
+    with log_lines() as lines:
+        async with asyncio.timeout(30):
+            while not warnings(lines):
+                async with by_hand(first, copied, "127.0.0.8") as older, by_hand(first, copied, "127.0.0.9"):
+                    await ended(older)
+    (line,) = (line for line in lines if line["event"] == "Two machines run as one head")
+    assert (line["head_uid"], line["addresses"]) == (copied.uid, ["127.0.0.8", "127.0.0.9"])
 
 
 async def test_an_idle_connection_is_closed(visited: tuple[ConnectedHead, ConnectedHead]) -> None:

@@ -20,6 +20,7 @@ from agent.model import Kind
 from agent.ports import Put
 from tests.support.cluster_heads import ClusterHead, cluster_heads
 from tests.support.logs import log_lines
+from tests.support.pki import authority
 from tests.support.waiting import wait_for
 
 IMAGE = Put(Kind.IMAGE, "i" * 32, {"name": "rocky"}, "rocky")
@@ -121,6 +122,21 @@ async def test_a_head_leaves_with_a_copy_of_the_records(heads: list[ClusterHead]
     assert (await names(second), second.cluster.database.membership.engine) == (["rocky"], SQLITE)
     await first.cluster.membership_cache.load()
     assert list(first.cluster.membership_cache.members.heads) == [first.uid]
+
+
+async def test_a_head_brings_the_ca_of_its_site_and_leaves_no_valid_tokens(heads: list[ClusterHead]) -> None:
+    """The tokens would be valid again after another join."""
+    first, second, _ = heads
+    site_ca = authority("company").pem
+    await second.cluster.head_service.patch("self", {"ca_pem": second.cluster.certificate.identity().ca_pem + site_ca})
+    await first.form()
+    await second.join(first)
+    await first.wait_for_voters(first, second)
+    assert site_ca in (first.cluster.membership_cache.members.heads[second.uid].ca_pem or "")
+
+    await second.invitation()
+    await second.changes.leave()
+    await wait_for(lambda: len(first.cluster.membership_cache.members.revoked) == 1)
 
 
 async def test_a_leave_that_loses_the_quorum_ends_with_a_recovery(heads: list[ClusterHead]) -> None:

@@ -105,6 +105,17 @@ async def test_without_a_record_a_silent_head_is_suspect(three: SharedHeads) -> 
     assert three.states(OTHER) == {ME: DOWN, PEER: DOWN}
 
 
+async def test_a_full_database_does_not_hide_a_dead_head(three: SharedHeads) -> None:
+    three.store.full = True
+    three.alive.discard(OTHER)
+    await three.wait(6)
+    assert (three.states(OTHER), three.look().source) == ({ME: DOWN, PEER: DOWN}, "local")
+    three.store.full = False
+    await three.verdicts[ME].reconcile()
+    await three.settle()
+    assert (three.states(OTHER), three.look().source) == ({ME: DOWN, PEER: DOWN}, "agreed")
+
+
 async def test_the_record_is_deleted_when_the_head_returns(three: SharedHeads) -> None:
     three.alive.discard(OTHER)
     await three.wait(6)

@@ -50,8 +50,8 @@ SHUTDOWN_TIMEOUT = 12.0
 VERSION_INTERVAL = 60.0
 """Seconds between two reads of the cluster's version."""
 _NO_DATA = (
-    "this head's member of the database has no data. The other heads replace it if they have a quorum. "
-    "If they cannot get one, run on one of them: cw-headctl database recover"
+    "this head's member of the database has no data. The other heads replace it if they are a majority. "
+    "Otherwise run on one of them: cw-headctl database recover"
 )
 
 

@@ -154,6 +154,7 @@ def _evict_down(arguments: Namespace) -> CommandResult:
         lines.append(f"{format_count(len(reply.data), 'head')} would be removed permanently.")
         if arguments.force:
             lines.append("If this head cannot write to the database, it continues alone. Keep the other head off.")
+            lines.append("If this head has lost power too, the changes of the last seconds before that may be missing.")
         rows = [(head["uid"], head.get("last_seen"), head["description"]) for head in reply.data]
         plan = CommandResult({"removed": reply.data, "kept": kept}, ("uid", "last seen", "description"), rows, lines)
         if arguments.dry_run:

@@ -10,7 +10,7 @@ from pathlib import Path
 from agent.app.composition import FIRST_BACKUP_DELAY
 from tests.bench.cluster.cases import Row
 from tests.support.heads import Head, Heads
-from tests.support.heads.cluster import Cluster
+from tests.support.heads.cluster import STATE, Cluster, everywhere
 
 MANY = 15
 WINDOW = 60.0
@@ -48,7 +48,9 @@ def cost(heads: Heads) -> Iterator[Row]:
         cluster.start(machines[1:])
         cluster.settled(seconds=120)
         assert single.well(machines[0])
-        time.sleep(FIRST_BACKUP_DELAY + 5)
+        everywhere(
+            machines, lambda head: any(head.path(f"{STATE}/backups").glob("*.db")), "a backup", 2 * FIRST_BACKUP_DELAY
+        )
         (alone, *shares), (small, *sizes) = at_rest(machines)
     finally:
         heads.shut_down_all(machines)

@@ -63,7 +63,13 @@ class Cluster:
 
     def invitation(self, head: Head, permissions: str = PERMISSIONS) -> list[str]:
         """Return the arguments for `cw-headctl join` to join through that head."""
-        return [f"https://{head.name}:{PORT}", "--token", self.token(head, permissions), "--ca-sha256", ca_sha256(head)]
+        return [
+            f"https://{head.address}:{PORT}",
+            "--token",
+            self.token(head, permissions),
+            "--ca-sha256",
+            ca_sha256(head),
+        ]
 
     def token(self, head: Head, permissions: str = PERMISSIONS) -> str:
         """Return a new token of this head."""

@@ -18,6 +18,11 @@ def test_with_a_witness_one_of_two_heads_may_fail(heads: Heads) -> None:
     assert cluster.well(left), "two heads are listed"
     assert "\nfailed" not in witness.run("cw-headctl", "doctor", check=False).stdout
 
+    heads.power_off(witness)
+    wait_for(lambda: "it is a witness" in str(left.api("DELETE", "/heads/down").body), "the witness to be kept", 30)
+    heads.power_on(witness)
+    wait_for(lambda: "3 of 3 members" in left.run("cw-headctl", "doctor", check=False).stdout, "its vote", 60)
+
     heads.power_off(gone)
     wait_for(lambda: left.api("POST", "/images", {"name": "one"}).status == 201, "a write", 20)
     wait_for(lambda: left.api("GET", "/heads/down").data, "the other head to be down", 20)

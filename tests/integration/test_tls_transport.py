@@ -1,0 +1,129 @@
+"""The agent's TLS transport, with asyncio's own TLS at the other end."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+import socket
+import ssl
+import struct
+from collections.abc import AsyncIterator
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import NamedTuple
+
+import pytest
+from typing_extensions import override
+
+from agent.adapters.peers.ssl_contexts import pinned_ca_context, unverified_context
+from agent.adapters.tls.identity_files import HeadAddresses, IdentityFiles
+from agent.tls_transport import TlsTransport
+from tests.support.cluster_members import ME
+from tests.support.waiting import wait_for
+
+LARGE = os.urandom(2**20) * 24
+"""More than the buffers of the kernel hold."""
+
+
+class Recorder(asyncio.Protocol):
+    """Records what the transport reports."""
+
+    def __init__(self) -> None:
+        self.data = bytearray()
+        self.events: list[str] = []
+
+    @override
+    def data_received(self, data: bytes) -> None:
+        self.data += data
+
+    @override
+    def pause_writing(self) -> None:
+        self.events.append("pause")
+
+    @override
+    def resume_writing(self) -> None:
+        self.events.append("resume")
+
+    @override
+    def connection_lost(self, exc: Exception | None) -> None:
+        self.events.append("lost")
+
+
+class Connection(NamedTuple):
+    server: TlsTransport
+    seen: Recorder
+    reader: asyncio.StreamReader
+    writer: asyncio.StreamWriter
+
+
+@pytest.fixture
+async def connection(tmp_path: Path) -> AsyncIterator[Connection]:
+    identity = IdentityFiles(tmp_path, ME, lambda: HeadAddresses((), (), ())).load_or_issue(datetime.now(UTC))
+    context, seen = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), Recorder()
+    context.load_cert_chain(identity.certificate_path)
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        sock = socket.create_connection(listener.getsockname())
+        server = TlsTransport.wrap(listener.accept()[0], context, seen)
+    reader, writer = await asyncio.open_connection(sock=sock, ssl=unverified_context(), server_hostname="")
+    await server.handshake()
+    with contextlib.closing(writer):
+        yield Connection(server, seen, reader, writer)
+        server.abort()
+
+
+async def test_a_slow_reader_pauses_the_writer(connection: Connection) -> None:
+    server, seen, reader, _ = connection
+    server.write(LARGE)
+    server.write(b"end")
+    assert seen.events == ["pause"]
+    assert await reader.readexactly(len(LARGE) + 3) == LARGE + b"end"
+    assert seen.events == ["pause", "resume"]
+
+
+async def test_close_sends_the_rest_although_a_request_is_unread(connection: Connection) -> None:
+    server, seen, reader, writer = connection
+    server.write(LARGE)
+    server.close()
+    writer.write(b"unread")
+    assert await reader.read() == LARGE
+    await wait_for(lambda: "lost" in seen.events)
+    assert not seen.data
+
+
+async def test_paused_reading_loses_nothing(connection: Connection) -> None:
+    server, seen, reader, writer = connection
+    server.pause_reading()
+    writer.write(LARGE)
+    server.write(b"x")
+    await reader.read(1)
+    assert not seen.data
+    server.resume_reading()
+    await wait_for(lambda: seen.data == LARGE)
+
+
+async def test_a_reset_ends_a_connection_that_waits_to_write(connection: Connection) -> None:
+    server, seen, _, writer = connection
+    server.pause_reading()
+    server.write(LARGE)
+    writer.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+    writer.transport.abort()
+    await wait_for(lambda: seen.events == ["pause", "lost"])
+    assert server.get_write_buffer_size() == 0
+
+
+async def test_the_former_owner_cannot_close_a_detached_connection(connection: Connection) -> None:
+    server, seen, _, writer = connection
+    detached = server.detach(new := Recorder())
+    server.pause_reading()
+    server.close()
+    server.abort()
+    writer.write(b"hello")
+    await wait_for(lambda: new.data == b"hello")
+    assert (seen.events, new.events) == (["lost"], [])
+    detached.abort()
+
+
+def test_the_tls_of_asyncio_cannot_skip_the_check_of_a_head() -> None:
+    with pytest.raises(RuntimeError):
+        pinned_ca_context("", lambda: datetime.now(UTC)).wrap_bio(ssl.MemoryBIO(), ssl.MemoryBIO())
