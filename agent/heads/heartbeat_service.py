@@ -118,9 +118,8 @@ class HeartbeatService:
             targets = self._target_uids()
             for uid in tasks.keys() - targets:
                 tasks.pop(uid).cancel()
-            for uid in targets - tasks.keys():
-                tasks[uid] = group.create_task(run_forever(self._maintain_connection, uid))
-                await asyncio.sleep(_CONNECT_SPACING)
+            for number, uid in enumerate(targets - tasks.keys()):
+                tasks[uid] = group.create_task(run_forever(self._maintain_connection, uid, number * _CONNECT_SPACING))
             await self._members_changed.wait()
 
     def _target_uids(self) -> set[str]:
@@ -132,8 +131,9 @@ class HeartbeatService:
         is_member = members.self_uid in members.heads and self._membership_cache.problem is None
         return set(members.heads) - {members.self_uid} if is_member else set()
 
-    async def _maintain_connection(self, uid: str) -> None:
+    async def _maintain_connection(self, uid: str, first_delay: float) -> None:
         """Connect to another head, and connect again whenever the connection breaks."""
+        await asyncio.sleep(first_delay)
         outage, delay = Outage(self._clock.monotonic(), _MAX_LOGGED_REASONS), MIN_RETRY_DELAY
         while True:
             began, heartbeat = self._clock.monotonic(), self._live.config.heartbeat
