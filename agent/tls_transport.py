@@ -1,4 +1,4 @@
-"""An asyncio transport for TLS on a non-blocking `ssl.SSLSocket`.
+"""An asyncio transport for TLS with small buffers.
 
 asyncio's own TLS transport fills a buffer of 256 KiB for each connection, and has no parameter for its size. The
 allowed connections would need more than the unit's MemoryMax=. docs/adr/0020 has the alternatives.
@@ -8,8 +8,10 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import copy
 import socket
 import ssl
+from collections.abc import Callable
 from typing import Any
 
 from typing_extensions import override
@@ -22,44 +24,48 @@ LINGER_TIMEOUT = 2.0
 """Seconds that a server then waits for the client to close."""
 MAX_UNSENT_BYTES = 64 * 1024
 """Above this the protocol must pause writing. asyncio has the same limit for connections without TLS."""
-_RECORD_SIZE = 16 * 1024
-"""Bytes of the largest TLS record. So a read leaves no data inside OpenSSL, where the event loop would not see them."""
+LARGE_HANDSHAKE_BYTES, MAX_HANDSHAKE_BYTES = 3 * 1024, 16 * 1024
+"""Bytes from the other end. OpenSSL can need 45 times as much memory for them, until the connection ends."""
+_CHUNK_SIZE = 16 * 1024
+"""Bytes that OpenSSL gets at a time. This limits its buffers, and for how long it can block the event loop."""
 
 
 class TlsTransport(asyncio.Transport):
-    """One TLS connection. The extra info `peer_certificate` is the other end's certificate in DER, or None."""
+    """One TLS connection. The caller awaits `handshake`."""
 
-    def __init__(self, sock: ssl.SSLSocket, protocol: asyncio.Protocol, info: dict[str, Any]) -> None:
-        """Use `wrap` or `detach`."""
-        super().__init__(info)
-        self._info = info
-        self._socket = sock
-        self._fd = sock.fileno()
+    def __init__(
+        self,
+        sock: socket.socket,
+        context: ssl.SSLContext,
+        protocol: asyncio.Protocol,
+        server_name: bytes | None = None,
+        on_large_handshake: Callable[[], None] | None = None,
+    ) -> None:
+        """Take over a connected socket. With `server_name` this is the client. Raises OSError, and then closes it."""
+        self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
+        try:
+            self._tls = context.wrap_bio(self._incoming, self._outgoing, server_name is None, server_name)
+            addresses = {"peername": sock.getpeername(), "sockname": sock.getsockname()}
+            sock.settimeout(0)
+            sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        except OSError:
+            sock.close()
+            raise
+        self._info: dict[str, Any] = {"socket": sock, "sslcontext": context, **addresses}
+        self._socket, self._fd = sock, sock.fileno()
         self._protocol: asyncio.Protocol | None = protocol
         """None after the connection has ended."""
+        self._on_large_handshake = on_large_handshake
         self._loop = asyncio.get_running_loop()
         self._unsent = bytearray()
+        self._handshake_bytes = 0
         self._is_connected = self._is_closing = self._is_writing_paused = False
         self._error: Exception | None = None
         self._handshake_ended = self._loop.create_future()
         self._timer = self._loop.call_later(HANDSHAKE_TIMEOUT, self._fail, TimeoutError("no TLS handshake in time"))
-
-    @classmethod
-    def wrap(
-        cls, sock: socket.socket, context: ssl.SSLContext, protocol: asyncio.Protocol, server_name: bytes | None = None
-    ) -> TlsTransport:
-        """Take over a connected socket, and begin TLS. With `server_name` this is the client. Raises OSError."""
-        with sock:  # Closes it after an error. `wrap_socket` moves its file descriptor to a new object.
-            info = {"peername": sock.getpeername(), "sockname": sock.getsockname(), "sslcontext": context}
-            sock.settimeout(0)
-            sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            info["socket"] = tls_socket = context.wrap_socket(
-                sock, server_side=server_name is None, server_hostname=server_name, do_handshake_on_connect=False
-            )
-        transport, loop = cls(tls_socket, protocol, info), asyncio.get_running_loop()
-        wait = loop.add_reader if server_name is None else loop.add_writer
-        wait(transport._fd, transport._continue_handshake)
-        return transport
+        self.resume_reading()
+        if server_name is not None:
+            self._process()
 
     async def handshake(self) -> None:
         """Wait until the protocol is connected. Raises OSError, and then the socket is closed."""
@@ -78,22 +84,29 @@ class TlsTransport(asyncio.Transport):
         """
         if self._protocol is None or self._is_closing or self._unsent:
             raise ConnectionResetError
-        self._stop_waiting()
+        transport = copy.copy(self)
+        transport._protocol = protocol
+        transport.resume_reading()
         self._loop.call_soon(self._protocol.connection_lost, None)
         self._protocol, self._is_closing = None, True
-        transport = TlsTransport(self._socket, protocol, self._info)
-        transport._connect_protocol()
         return transport
+
+    @override
+    def get_extra_info(self, name: str, default: Any = None) -> Any:
+        """Return `socket`, `sockname`, `peername`, `sslcontext`, or `peer_certificate` in DER."""
+        return self._info.get(name, default)
 
     @override
     def write(self, data: bytes | bytearray | memoryview) -> None:
         """Send the data now, or when the other end reads again."""
-        if self._is_closing:
-            return
-        is_waiting = bool(self._unsent)
-        self._unsent += data
-        if not is_waiting:
-            self._send()
+        try:
+            for start in range(0, len(data), _CHUNK_SIZE):
+                if self._is_closing:
+                    return
+                self._tls.write(data[start : start + _CHUNK_SIZE])
+                self._flush()
+        except ssl.SSLError as err:
+            self._fail(err)
         if len(self._unsent) > MAX_UNSENT_BYTES and not self._is_writing_paused and self._protocol is not None:
             self._is_writing_paused = True
             self._protocol.pause_writing()
@@ -127,10 +140,11 @@ class TlsTransport(asyncio.Transport):
             return
         self.pause_reading()
         self._is_closing = True
-        if self._unsent:
-            self._abort_after(FLUSH_TIMEOUT)
-        else:
-            self._shut_down()
+        with contextlib.suppress(ssl.SSLError):
+            self._tls.unwrap()  # Writes close_notify, and raises because the answer is not there yet.
+        self._unsent += self._outgoing.read()
+        self._abort_after(FLUSH_TIMEOUT)
+        self._send_rest()
 
     @override
     def abort(self) -> None:
@@ -140,62 +154,91 @@ class TlsTransport(asyncio.Transport):
             return
         self._is_closing = True
         self._timer.cancel()
-        self._stop_waiting()
+        self._loop.remove_reader(self._fd)
+        self._loop.remove_writer(self._fd)
         self._unsent.clear()
         self._loop.call_soon(self._finish, protocol)
 
     def _finish(self, protocol: asyncio.Protocol) -> None:
         """Close the socket only now, because the protocol may use it until `connection_lost`."""
         self._socket.close()
+        # Other objects may refer to this one until the next garbage collection.
+        del self._tls, self._incoming, self._outgoing, self._on_large_handshake
         if self._is_connected:
             protocol.connection_lost(self._take_error())
         elif not self._handshake_ended.done():
             self._handshake_ended.set_result(None)
 
-    def _continue_handshake(self) -> None:
-        self._stop_waiting()
-        try:
-            self._socket.do_handshake()
-            self._info["peer_certificate"] = self._socket.getpeercert(binary_form=True)
-        except ssl.SSLWantReadError:
-            self._loop.add_reader(self._fd, self._continue_handshake)
-        except ssl.SSLWantWriteError:
-            self._loop.add_writer(self._fd, self._continue_handshake)
-        except OSError as err:
-            self._error = err
-            self.close()
-        else:
-            self._connect_protocol()
-
-    def _connect_protocol(self) -> None:
-        if self._protocol is not None and not self._handshake_ended.cancelled():
-            self._timer.cancel()
-            self._is_connected = True
-            self._handshake_ended.set_result(None)
-            self.resume_reading()
-            self._protocol.connection_made(self)
-
     def _receive(self) -> None:
-        assert self._protocol is not None
         try:
-            if data := self._socket.recv(_RECORD_SIZE):
-                self._protocol.data_received(data)
-            else:
-                self._protocol.eof_received()
-                self.close()
-        except ssl.SSLWantReadError:
-            pass
+            data = self._socket.recv(_CHUNK_SIZE if self._is_connected else LARGE_HANDSHAKE_BYTES)
+        except BlockingIOError:
+            return
         except OSError as err:
             self._fail(err)
+            return
+        if not data:
+            self.close()
+            return
+        self._incoming.write(data)
+        self._process()
+        if not self._is_connected:
+            self._count_handshake_bytes(len(data))
+
+    def _count_handshake_bytes(self, count: int) -> None:
+        self._handshake_bytes += count
+        if self._handshake_bytes > MAX_HANDSHAKE_BYTES:
+            self._fail(ConnectionAbortedError("the TLS handshake is too large"))
+        elif self._handshake_bytes > LARGE_HANDSHAKE_BYTES and (report := self._on_large_handshake):
+            self._on_large_handshake = None
+            report()
+
+    def _process(self) -> None:
+        """Continue the handshake, and pass all complete records to the protocol."""
+        try:
+            while self._protocol is not None and not self._is_closing:
+                if not self._is_connected:
+                    self._tls.do_handshake()
+                    self._connect(self._protocol)
+                elif not self._incoming.pending:
+                    break
+                elif data := self._tls.read(_CHUNK_SIZE):
+                    self._protocol.data_received(data)
+                else:
+                    self.close()
+        except ssl.SSLWantReadError:
+            pass
+        except ssl.SSLError as err:
+            self._error = err
+            self.close()  # Sends the alert.
         except Exception as err:
             self._fail(err)
             raise  # The event loop logs it.
+        if self._outgoing.pending and len(self._unsent) > MAX_UNSENT_BYTES:
+            self._fail(ConnectionAbortedError("the other end causes TLS messages, and does not read them"))
+        self._flush()
+
+    def _connect(self, protocol: asyncio.Protocol) -> None:
+        self._timer.cancel()
+        self._info["peer_certificate"] = self._tls.getpeercert(binary_form=True)
+        self._is_connected, self._on_large_handshake = True, None
+        if not self._handshake_ended.cancelled():
+            self._handshake_ended.set_result(None)
+        protocol.connection_made(self)
+
+    def _flush(self) -> None:
+        """Send the output of OpenSSL."""
+        if self._outgoing.pending and not self._is_closing:
+            is_waiting = bool(self._unsent)
+            self._unsent += self._outgoing.read()
+            if not is_waiting:
+                self._send()
 
     def _send(self) -> None:
         try:
             while self._unsent:
                 del self._unsent[: self._socket.send(self._unsent)]
-        except ssl.SSLWantWriteError:
+        except BlockingIOError:
             self._loop.add_writer(self._fd, self._send_rest)
         except OSError as err:
             self._fail(err)
@@ -212,24 +255,22 @@ class TlsTransport(asyncio.Transport):
             self._protocol.resume_writing()
 
     def _shut_down(self) -> None:
-        """End TLS. A server then discards what the client still sends.
+        """End the connection. A server first discards what the client still sends.
 
         Otherwise the kernel would reset the connection, and the client could lose the last response or the TLS alert
         (RFC 9112, section 9.6).
         """
-        with contextlib.suppress(OSError):
-            self._socket.unwrap()  # Sends close_notify, and raises because the answer is not there yet.
-        if not self._socket.server_side:
+        if not self._tls.server_side:
             self.abort()
             return
         with contextlib.suppress(OSError):
-            self._socket.shutdown(socket.SHUT_WR)  # From now on `recv` does not decrypt.
+            self._socket.shutdown(socket.SHUT_WR)
         self._abort_after(LINGER_TIMEOUT)
         self._loop.add_reader(self._fd, self._discard)
 
     def _discard(self) -> None:
         with contextlib.suppress(OSError):
-            if self._socket.recv(_RECORD_SIZE):
+            if self._socket.recv(_CHUNK_SIZE):
                 return
         self.abort()
 
@@ -237,12 +278,8 @@ class TlsTransport(asyncio.Transport):
         self._timer.cancel()
         self._timer = self._loop.call_later(seconds, self.abort)
 
-    def _stop_waiting(self) -> None:
-        self._loop.remove_reader(self._fd)
-        self._loop.remove_writer(self._fd)
-
     def _fail(self, error: Exception) -> None:
-        self._error = error
+        self._error = self._error or error
         self.abort()
 
     def _take_error(self) -> Exception | None:

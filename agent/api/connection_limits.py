@@ -10,7 +10,9 @@ from typing import Protocol
 TIMEOUT = 10.0
 """Seconds that an unauthenticated client has to send a request, or to read a response."""
 MAX_CONNECTIONS = 1500
-"""Connections of one limiter. Each takes up to 110 KB during its TLS handshake."""
+"""Connections of one limiter. Each takes up to 180 KB, unless its TLS handshake is large."""
+MAX_LARGE_HANDSHAKES = 50
+"""Unauthenticated connections with a large TLS handshake. Each takes up to 900 KB."""
 MAX_CONNECTIONS_PER_ORIGIN = 1000
 """Connections of one origin in a limiter. This many clients may wait while the agent restarts."""
 MAX_SLOW_CONNECTIONS = 100
@@ -120,6 +122,7 @@ class ConnectionLimits:
         """TCP connections of known heads. Clients with tokens cannot block the heartbeats."""
         self.local = ConnectionLimiter()
         """Connections on the Unix socket. Clients on the network cannot block operators."""
+        self.large_handshakes = ConnectionLimiter(MAX_LARGE_HANDSHAKES, MAX_LARGE_HANDSHAKES)
         self.slow_unauthenticated = ConnectionLimiter(MAX_SLOW_CONNECTIONS, MAX_SLOW_CONNECTIONS)
         self.slow_authenticated = ConnectionLimiter(MAX_SLOW_CONNECTIONS, MAX_SLOW_CONNECTIONS)
 

@@ -83,6 +83,11 @@ class HttpConnection(web.RequestHandler):
         self._slow_limiter = None if local else self._limits.slow_unauthenticated
         return self._limiter.acquire(self, origin)
 
+    def count_large_handshake(self) -> None:
+        """Count the connection among the few that may need much memory. Close it if there is no room."""
+        if not self._limits.large_handshakes.acquire(self, self.origin):
+            self.abort()
+
     def mark_authenticated(self, *, head: bool) -> None:
         """Count the connection as authenticated. Raises Unavailable if there is no room."""
         if self._limiter is not self._limits.unauthenticated:
@@ -96,7 +101,7 @@ class HttpConnection(web.RequestHandler):
 
     def release(self) -> None:
         """Stop counting the connection."""
-        for limiter in (self._limiter, self._slow_limiter):
+        for limiter in (self._limiter, self._slow_limiter, self._limits.large_handshakes):
             if limiter is not None:
                 limiter.release(self)
 

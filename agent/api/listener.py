@@ -88,7 +88,9 @@ class Listener:
             if self._tls is None:
                 await self._loop.connect_accepted_socket(lambda: connection, sock)
             else:
-                connection.tls_transport = TlsTransport.wrap(sock, self._tls, connection)
+                connection.tls_transport = TlsTransport(
+                    sock, self._tls, connection, None, connection.count_large_handshake
+                )
                 await connection.tls_transport.handshake()
         except OSError as err:
             log.debug("Handshake failed", reason=str(err))

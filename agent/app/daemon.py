@@ -7,6 +7,7 @@ import contextlib
 import os
 import signal
 import socket
+import sys
 import time
 from collections.abc import Iterator
 from contextlib import AsyncExitStack
@@ -57,6 +58,7 @@ async def run(config_path: Path, live: LiveConfig) -> int:
     """Run the daemon until a signal stops it. Returns the exit status."""
     status = 0
     logging = Logging(live.config.log.level, live.config.log.format, head_uid=live.config.head.uid)
+    sys.unraisablehook = _ignore_invalid_server_name
     signals, loops = Signals(), Loops()
     try:
         async with AsyncExitStack() as stack, asyncio.TaskGroup() as group:
@@ -156,6 +158,12 @@ async def _run_watchdog(loops: Loops) -> None:
             log.error("Loops are stuck", loops=stuck, todo="systemd will restart the agent; report this as a bug")
         was_stuck = bool(stuck)
         await asyncio.sleep(int(microseconds) / 2_000_000)
+
+
+def _ignore_invalid_server_name(unraisable: sys.UnraisableHookArgs) -> None:
+    """The ssl module prints a traceback for a TLS server name that is not ASCII. Any client can send one."""
+    if unraisable.exc_type is not UnicodeDecodeError:
+        sys.__unraisablehook__(unraisable)
 
 
 def _leaf_exceptions(group: BaseExceptionGroup[BaseException]) -> Iterator[BaseException]:

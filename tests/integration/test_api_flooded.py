@@ -13,12 +13,18 @@ from pathlib import Path
 
 import pytest
 
-from agent.api.connection_limits import MAX_CONNECTIONS, MAX_CONNECTIONS_PER_ORIGIN, MAX_SLOW_CONNECTIONS
+from agent.api.connection_limits import (
+    MAX_CONNECTIONS,
+    MAX_CONNECTIONS_PER_ORIGIN,
+    MAX_LARGE_HANDSHAKES,
+    MAX_SLOW_CONNECTIONS,
+)
 from agent.api.connections import MAX_BYTES_AHEAD
 from agent.api.request_context import MAX_CONCURRENT_BODY_BYTES
 from tests.support.head_daemons import eventually, running
 from tests.support.hostile import exchange, request, taken_apart
 from tests.support.lone_agent import Agent, lone_agent
+from tests.support.waiting import wait_for
 
 FLOOD = 2 * MAX_CONNECTIONS
 """Connections that the attackers open."""
@@ -217,3 +223,21 @@ async def test_the_flooded_agent_logged_no_bug(agent: Agent) -> None:
     assert agent.process.poll() is None
     for sign in ("Traceback", "raised an exception", "never retrieved", "Cannot accept"):
         assert sign not in agent.log, agent.log[max(0, agent.log.index(sign) - 2000) :][:6000]
+
+
+@pytest.mark.parametrize(("size", "allowed"), [(8000, MAX_LARGE_HANDSHAKES), (30_000, 0)])
+async def test_few_connections_may_have_a_large_handshake(agent: Agent, size: int, allowed: int) -> None:
+    """OpenSSL needed 2.9 MiB for a ClientHello of 64 KB with empty names of CAs. Here the size comes from ALPN."""
+    context, hello = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT), ssl.MemoryBIO()
+    context.set_alpn_protocols(["x" * 99] * (size // 100))
+    with pytest.raises(ssl.SSLWantReadError):
+        context.wrap_bio(ssl.MemoryBIO(), hello, server_hostname="x").do_handshake()
+    data, closed = hello.read(), select.poll()
+    with held() as sockets, shaken(connected("127.0.0.1", agent.port, 0)) as ordinary:
+        for number in range(2 * MAX_LARGE_HANDSHAKES):
+            sockets.append(connected("127.0.0.1", agent.port, number))
+            sockets[-1].sendall(data)
+            closed.register(sockets[-1], select.POLLRDHUP)
+        await wait_for(lambda: len(closed.poll(0)) >= len(sockets) - allowed)
+        ordinary.sendall(padded(0))
+        assert ordinary.recv(100).startswith(b"HTTP/1.1 200"), "the timeout would have closed this older one too"

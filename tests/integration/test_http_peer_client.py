@@ -89,7 +89,7 @@ async def test_a_request_reaches_the_right_head(asking: Asking) -> None:
         ("another head", f"it belongs to head {OTHER}"),
         ("no head", "names none"),
         ("two heads", "names 2"),
-        ("another CA", "not issued by the expected CA"),
+        ("another CA", "not issued directly by a CA in the ca_pem"),
         ("swapped key", "pins (key_sha256)"),
         ("expired", "expired or is not valid yet"),
         ("not yet valid", "expired or is not valid yet"),
@@ -138,7 +138,7 @@ async def test_an_intermediate_ca_must_be_in_the_record(asking: Asking) -> None:
     between = authority("between", above=ca)
     async with fake_server(certificate(between, PEER), asking.directory) as there:
         asking.know(there, ca)
-        assert "not issued by the expected CA" in await asking.refusal()
+        assert "not issued directly by a CA in the ca_pem" in await asking.refusal()
         asking.know(there, between)
         assert (await asking.peers.request(PEER, "GET", "/x")).status == 200
 
@@ -225,7 +225,7 @@ async def test_each_request_uses_the_current_record(asking: Asking) -> None:
     async with peer(asking, certificate(ca, PEER), ca) as there:
         await asking.peers.request(PEER, "GET", "/x")
         asking.know(there, authority())
-        assert "not issued by the expected CA" in await asking.refusal()
+        assert "not issued directly by a CA in the ca_pem" in await asking.refusal()
         asking.change(PEER, None)
         with pytest.raises(NotFound):
             await asking.peers.request(PEER, "GET", "/x")

@@ -16,7 +16,7 @@ from typing import NamedTuple
 import pytest
 from typing_extensions import override
 
-from agent.adapters.peers.ssl_contexts import pinned_ca_context, unverified_context
+from agent.adapters.peers.ssl_contexts import unverified_context
 from agent.adapters.tls.identity_files import HeadAddresses, IdentityFiles
 from agent.tls_transport import TlsTransport
 from tests.support.cluster_members import ME
@@ -64,7 +64,7 @@ async def connection(tmp_path: Path) -> AsyncIterator[Connection]:
     context.load_cert_chain(identity.certificate_path)
     with socket.create_server(("127.0.0.1", 0)) as listener:
         sock = socket.create_connection(listener.getsockname())
-        server = TlsTransport.wrap(listener.accept()[0], context, seen)
+        server = TlsTransport(listener.accept()[0], context, seen)
     reader, writer = await asyncio.open_connection(sock=sock, ssl=unverified_context(), server_hostname="")
     await server.handshake()
     with contextlib.closing(writer):
@@ -124,6 +124,11 @@ async def test_the_former_owner_cannot_close_a_detached_connection(connection: C
     detached.abort()
 
 
-def test_the_tls_of_asyncio_cannot_skip_the_check_of_a_head() -> None:
-    with pytest.raises(RuntimeError):
-        pinned_ca_context("", lambda: datetime.now(UTC)).wrap_bio(ssl.MemoryBIO(), ssl.MemoryBIO())
+async def test_an_endless_handshake_is_ended() -> None:
+    """OpenSSL skips any number of HelloRequest messages. On a socket of its own it would block the event loop."""
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        client = TlsTransport(socket.create_connection(listener.getsockname()), unverified_context(), Recorder(), b"x")
+        with listener.accept()[0] as server:
+            server.sendall(bytes.fromhex("160303000400000000") * 3000)
+            with pytest.raises(ConnectionAbortedError, match="too large"):
+                await client.handshake()

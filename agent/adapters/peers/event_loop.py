@@ -20,7 +20,7 @@ class EventLoop(asyncio.SelectorEventLoop):
         context = options.get("ssl")
         if not isinstance(context, VerifyingContext):
             return await super().create_connection(protocol_factory, *args, **options)
-        protocol, name = protocol_factory(), context.server_name or options["server_hostname"]
-        transport = TlsTransport.wrap(options["sock"], context, protocol, name.encode())
+        protocol = protocol_factory()
+        transport = TlsTransport(options["sock"], context, protocol, options["server_hostname"].encode())
         await transport.handshake()
         return transport, protocol

@@ -6,6 +6,7 @@ import ssl
 from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import asynccontextmanager
 from datetime import datetime
+from functools import lru_cache, partial
 from typing import Any, NamedTuple
 
 from typing_extensions import override
@@ -13,7 +14,6 @@ from typing_extensions import override
 from agent.adapters.peers.heartbeat_sender import HeartbeatSender, connect_sender
 from agent.adapters.peers.http_client import client_session, open_stream, send_request
 from agent.adapters.peers.ssl_contexts import cluster_context
-from agent.adapters.tls.context_cache import ContextCache
 from agent.adapters.tls.peer_certificate import PeerCertificate, parse_cas
 from agent.config import LiveConfig
 from agent.errors import NotFound, Unavailable
@@ -54,7 +54,7 @@ class HttpPeerClient(PeerClient):
         self._get_members = get_members
         self._get_identity = get_identity
         self._clock = clock
-        self._context = ContextCache[HeadIdentity](lambda identity: cluster_context(identity, self._check_certificate))
+        self._context = lru_cache(maxsize=1)(partial(cluster_context, check=self._check_certificate))
         self._senders: dict[str, HeartbeatSender] = {}
         self._certificate_ends: dict[str, datetime] = {}
 
@@ -156,11 +156,10 @@ class HttpPeerClient(PeerClient):
                 code="unreachable",
             )
         identity = self._get_identity()
-        context = self._context.get(identity, members.ca_pems - {identity.ca_pem} | {record.ca_pem or ""})
-        return _Target(uid, record.url, record, identity, context)
+        return _Target(uid, record.url, record, identity, self._context(identity))
 
     def _check_certificate(self, certificate: PeerCertificate | None, uid: str) -> None:
-        """Raise NotAuthenticated unless the certificate is that of this head. TLS accepts that of any head."""
+        """Raise NotAuthenticated unless the certificate is that of this head."""
         try:
             record = self._get_members().heads[uid]
         except (KeyError, Unavailable):

@@ -9,7 +9,6 @@ from __future__ import annotations
 import ssl
 from collections.abc import Callable
 from datetime import datetime
-from typing import NoReturn
 
 from typing_extensions import override
 
@@ -40,16 +39,24 @@ class VerifyingContext(ssl.SSLContext):
     """The TLS server name of all connections. None if each connection has its own."""
 
     @override
-    def wrap_bio(self, *args: object, **options: object) -> NoReturn:
-        """Refuse asyncio's TLS, which would not call `check_certificate`."""
-        raise RuntimeError("connections to heads need agent.adapters.peers.event_loop.EventLoop")
+    def wrap_bio(
+        self,
+        incoming: ssl.MemoryBIO,
+        outgoing: ssl.MemoryBIO,
+        server_side: bool = False,  # the signature is the standard library's
+        server_hostname: str | bytes | None = None,
+        session: ssl.SSLSession | None = None,
+    ) -> ssl.SSLObject:
+        """See ssl.SSLContext."""
+        name = self.server_name.encode() if self.server_name else server_hostname  # A str would load the IDNA tables.
+        return super().wrap_bio(incoming, outgoing, server_side, name, session)
 
 
-class _VerifyingSocket(ssl.SSLSocket):
+class _VerifyingSslObject(ssl.SSLObject):
     @override
-    def do_handshake(self, block: bool = False) -> None:
+    def do_handshake(self) -> None:
         """Raise SSLError, or WrongCertificate before any request is sent."""
-        super().do_handshake(block)
+        super().do_handshake()
         context, der = self.context, self.getpeercert(binary_form=True)
         assert isinstance(context, VerifyingContext)
         uid = (self.server_hostname or "").removesuffix(f".{INTERNAL_DOMAIN}")
@@ -65,8 +72,13 @@ def server_name(uid: str) -> str:
 
 
 def cluster_context(identity: HeadIdentity, check: CertificateCheck) -> VerifyingContext:
-    """Return a context that presents this head's certificate, and trusts no CA yet. Raises Unavailable."""
+    """Return a context that presents this head's certificate. Raises Unavailable.
+
+    OpenSSL verifies that the server has the key of its certificate. `check` must verify the certificate itself. With
+    the CAs of all heads in OpenSSL, one head could hide the CA of another head by a CA with the same name.
+    """
     context = _make_context(check)
+    context.verify_mode = ssl.CERT_NONE
     _load_certificate(context, identity)
     return context
 
@@ -75,7 +87,6 @@ def member_context(identity: HeadIdentity, uid: str, record: Head, now: Callable
     """Return a context for connections to the head with this record. Raises Unavailable. Reads the disk."""
     context = cluster_context(identity, lambda certificate, _uid: authenticate_server(certificate, uid, record, now()))
     context.server_name = server_name(uid)
-    trust_cas(context, record.ca_pem or "")
     return context
 
 
@@ -121,7 +132,7 @@ def _make_context(check: CertificateCheck) -> VerifyingContext:
     context = VerifyingContext(ssl.PROTOCOL_TLS_CLIENT)
     _configure(context)
     context.check_certificate = check
-    context.sslsocket_class = _VerifyingSocket
+    context.sslobject_class = _VerifyingSslObject
     return context
 
 

@@ -23,6 +23,8 @@ from agent.heads.outage import Outage
 
 log = structlog.get_logger()
 
+_NO_RX_CERTIFICATE_COMPRESSION = 1 << 34
+"""An option of OpenSSL 3.2 that Python does not name. Compression would defeat the size limit of a handshake."""
 _REFUSAL_LOG_DELAY = 30.0
 """Seconds. While a head joins, it and the cluster refuse each other for a few seconds, which is normal."""
 _REFUSAL_PAUSE = 600.0
@@ -50,7 +52,7 @@ class ServerTls:
         """The context for the listeners. `_select_context` replaces it in each handshake."""
         trust_cas(self.listener_context, identity().ca_pem)  # A connection keeps the flags that this sets.
         self.listener_context.sni_callback = self._select_context
-        self.listener_context.sslsocket_class = _reporting_socket_class(self._log_refusal)
+        self.listener_context.sslobject_class = _reporting_class(self._log_refusal)
         self._refusals, self._last_refusal = Outage(0.0), float("-inf")
         self.refresh()
 
@@ -84,9 +86,7 @@ class ServerTls:
         else:
             log.debug("Certificate of a client refused", reason=reason)
 
-    def _select_context(
-        self, connection: ssl.SSLSocket | ssl.SSLObject, name: str | None, _context: ssl.SSLContext
-    ) -> None:
+    def _select_context(self, connection: ssl.SSLObject, name: str | None, _context: ssl.SSLContext) -> None:
         """Set the context of a handshake. OpenSSL calls this even if the client sends no server name."""
         self.refresh()
         is_head = name is not None and name.endswith(f".{INTERNAL_DOMAIN}")
@@ -103,19 +103,19 @@ class ServerTls:
             return self._head_context  # A file has just changed. The next handshake loads it again.
 
 
-def _reporting_socket_class(on_refused: Callable[[str], None]) -> type[ssl.SSLSocket]:
-    """Return a class of sockets that report why a client's certificate was refused."""
+def _reporting_class(on_refused: Callable[[str], None]) -> type[ssl.SSLObject]:
+    """Return a class of connections that report why a client's certificate was refused."""
 
-    class ReportingSocket(ssl.SSLSocket):
+    class ReportingSslObject(ssl.SSLObject):
         @override
-        def do_handshake(self, block: bool = False) -> None:
+        def do_handshake(self) -> None:
             try:
-                super().do_handshake(block)
+                super().do_handshake()
             except ssl.SSLCertVerificationError as err:
                 on_refused(err.verify_message)
                 raise
 
-    return ReportingSocket
+    return ReportingSslObject
 
 
 def _server_context(certificate: HeadIdentity | SiteCertificateFiles) -> ssl.SSLContext:
@@ -123,7 +123,7 @@ def _server_context(certificate: HeadIdentity | SiteCertificateFiles) -> ssl.SSL
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.minimum_version = ssl.TLSVersion.TLSv1_2
     context.verify_mode = ssl.CERT_OPTIONAL
-    context.options |= ssl.OP_NO_RENEGOTIATION
+    context.options |= ssl.OP_NO_RENEGOTIATION | _NO_RX_CERTIFICATE_COMPRESSION
     # TLS 1.3 then resumes no sessions. A resumed session of TLS 1.2 has the certificate of the first handshake, which
     # the rules check again for each request.
     context.num_tickets = 0
