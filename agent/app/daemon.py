@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import ctypes
 import os
 import signal
 import socket
@@ -29,6 +30,8 @@ log = structlog.get_logger()
 
 MAX_READY_DELAY = 2.0
 """Seconds that READY=1 waits for the state of the services. Without D-Bus, the agent serves everything else."""
+TRIM_INTERVAL = 30.0
+"""Seconds."""
 
 
 class Signals:
@@ -69,6 +72,7 @@ async def run(config_path: Path, live: LiveConfig) -> int:
             )
             background.run_forever(partial(_handle_reloads, config_path, live, signals, logging, agent))
             background.run_once(partial(_run_watchdog, loops))
+            background.run_forever(_trim_heap)
             await _serve(agent, live, signals)
             background.stop()
             if signals.restart_requested:
@@ -158,6 +162,14 @@ async def _run_watchdog(loops: Loops) -> None:
             log.error("Loops are stuck", loops=stuck, todo="systemd will restart the agent; report this as a bug")
         was_stuck = bool(stuck)
         await asyncio.sleep(int(microseconds) / 2_000_000)
+
+
+async def _trim_heap() -> None:
+    """Return free memory to the kernel. Otherwise glibc keeps most of it, for example after a flood of connections."""
+    malloc_trim = ctypes.CDLL(None).malloc_trim
+    while True:
+        await asyncio.sleep(TRIM_INTERVAL)
+        await asyncio.to_thread(malloc_trim, ctypes.c_size_t(0))
 
 
 def _ignore_invalid_server_name(unraisable: sys.UnraisableHookArgs) -> None:

@@ -1,4 +1,4 @@
-"""Asks a quorum every second whether the cache is up to date."""
+"""Asks a quorum periodically whether the cache is up to date."""
 
 from __future__ import annotations
 
@@ -10,6 +10,7 @@ import structlog
 from agent.adapters.etcd.cache import ALL_KINDS, Cache
 from agent.adapters.etcd.cache_watcher import CacheWatcher
 from agent.adapters.etcd.etcd_client import EtcdClient
+from agent.adapters.etcd.etcd_tls import PROXY_PATH
 from agent.adapters.etcd.key_layout import KeyLayout
 from agent.adapters.etcd.messages import Alarm, RangeResponse, range_request
 from agent.errors import AgentError, Unavailable
@@ -19,12 +20,12 @@ from agent.ports import Clock
 
 log = structlog.get_logger()
 
-INTERVAL = 1.0
-"""Seconds between two checks."""
+INTERVAL, FORWARDED_INTERVAL = 1.0, 2.0
+"""Seconds between two checks, and between two that the agent of another head must forward."""
 RETRY_INTERVAL = 0.2
 """Seconds until the next check after a failed one."""
-CONFIRMATION_TTL = 4.0
-"""Seconds for which a check is valid: the interval, and the 2 to 3 s that the election of a leader takes."""
+ELECTION_TIME = 3.0
+"""Seconds that the election of a leader may take. A check is valid for its interval and this time."""
 CONFIRM_TIMEOUT = 2.0
 """Seconds in which some member must answer a check."""
 MAX_WATCH_LAG = 0.4
@@ -58,6 +59,7 @@ class QuorumCheck:
         self._clock = clock
         self._on_change = on_change
         self._confirmed_at: float | None = None
+        self._interval = INTERVAL
         self._is_behind = False
         self._reported_no_quorum = True
         self._next_alarm_check = 0.0
@@ -68,9 +70,10 @@ class QuorumCheck:
         now = self._clock.monotonic()
         last = self._confirmed_at if self._confirmed_at is not None else self.copy_confirmed_at
         if last is None:
-            return CONFIRMATION_TTL
+            return INTERVAL + ELECTION_TIME
         age = max(0.0, now - last)
-        return None if self._confirmed_at is not None and age <= CONFIRMATION_TTL and not self._is_behind else age
+        is_recent = self._confirmed_at is not None and age <= self._interval + ELECTION_TIME
+        return None if is_recent and not self._is_behind else age
 
     @property
     def lacks_quorum(self) -> bool:
@@ -118,6 +121,9 @@ class QuorumCheck:
                 failure = None
                 try:
                     await self.confirm()
+                    self._interval = (
+                        FORWARDED_INTERVAL if self._client.endpoints.best.endswith(PROXY_PATH) else INTERVAL
+                    )
                     if self._clock.monotonic() >= self._next_alarm_check:
                         await self.check_alarms()
                 except AgentError as err:
@@ -129,7 +135,7 @@ class QuorumCheck:
                 loop.record_run(self._clock.monotonic(), failure.reason if failure else None)
                 # Full seconds: the heartbeats are sent then too, so the agent wakes up less often.
                 await asyncio.sleep(
-                    RETRY_INTERVAL if failure else seconds_until_next(self._clock.now().timestamp(), INTERVAL)
+                    RETRY_INTERVAL if failure else seconds_until_next(self._clock.now().timestamp(), self._interval)
                 )
         finally:
             loops.all.remove(loop)

@@ -23,8 +23,8 @@ from agent.heads.outage import Outage
 
 log = structlog.get_logger()
 
-_NO_RX_CERTIFICATE_COMPRESSION = 1 << 34
-"""An option of OpenSSL 3.2 that Python does not name. Compression would defeat the size limit of a handshake."""
+_NO_CERTIFICATE_COMPRESSION = 1 << 33 | 1 << 34
+"""Two options of OpenSSL 3.2 that Python does not name. Compression would defeat the size limit of a handshake."""
 _REFUSAL_LOG_DELAY = 30.0
 """Seconds. While a head joins, it and the cluster refuse each other for a few seconds, which is normal."""
 _REFUSAL_PAUSE = 600.0
@@ -123,7 +123,7 @@ def _server_context(certificate: HeadIdentity | SiteCertificateFiles) -> ssl.SSL
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.minimum_version = ssl.TLSVersion.TLSv1_2
     context.verify_mode = ssl.CERT_OPTIONAL
-    context.options |= ssl.OP_NO_RENEGOTIATION | _NO_RX_CERTIFICATE_COMPRESSION
+    context.options |= ssl.OP_NO_RENEGOTIATION | _NO_CERTIFICATE_COMPRESSION
     # TLS 1.3 then resumes no sessions. A resumed session of TLS 1.2 has the certificate of the first handshake, which
     # the rules check again for each request.
     context.num_tickets = 0

@@ -7,6 +7,7 @@ import statistics
 import tempfile
 import time
 from collections.abc import Callable, Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import AbstractContextManager, contextmanager
 from pathlib import Path
 from typing import NamedTuple
@@ -213,9 +214,11 @@ def removal(cluster: Cluster, rounds: int) -> Iterator[Row]:
             if not stolen.opens_everything():
                 raise RuntimeError("cannot measure a removal: what was stolen opened nothing before it")
             since = time.monotonic()
-            rest[0].api("DELETE", f"/head/{gone.uid}")
-            wait_for(stolen.opens_nothing, "the removed head to be shut out", TIMEOUT)
-            took.append(time.monotonic() - since)
+            with ThreadPoolExecutor(1) as pool:  # The request also waits until etcd has removed the member.
+                removed = pool.submit(rest[0].api, "DELETE", f"/head/{gone.uid}")
+                wait_for(stolen.opens_nothing, "the removed head to be shut out", TIMEOUT)
+                took.append(time.monotonic() - since)
+                removed.result()
             stolen.close()
         cluster.heads.remove(gone)
         cluster.settled()
