@@ -210,7 +210,10 @@ class TlsTransport(asyncio.Transport):
             pass
         except ssl.SSLError as err:
             self._error = err
-            self.close()  # Sends the alert.
+            if self._tls.server_side:
+                self.close()  # Sends the alert.
+            else:
+                self.abort()  # The wrong server must not get this end's certificate.
         except Exception as err:
             self._fail(err)
             raise  # The event loop logs it.

@@ -16,10 +16,11 @@ from typing import NamedTuple
 import pytest
 from typing_extensions import override
 
-from agent.adapters.peers.ssl_contexts import unverified_context
+from agent.adapters.peers.ssl_contexts import WrongCertificate, member_context, unverified_context
 from agent.adapters.tls.identity_files import HeadAddresses, IdentityFiles
+from agent.heads.identity import HeadIdentity
 from agent.tls_transport import TlsTransport
-from tests.support.cluster_members import ME
+from tests.support.cluster_members import ME, PEER, head
 from tests.support.waiting import wait_for
 
 LARGE = os.urandom(2**20) * 24
@@ -58,8 +59,12 @@ class Connection(NamedTuple):
 
 
 @pytest.fixture
-async def connection(tmp_path: Path) -> AsyncIterator[Connection]:
-    identity = IdentityFiles(tmp_path, ME, lambda: HeadAddresses((), (), ())).load_or_issue(datetime.now(UTC))
+def identity(tmp_path: Path) -> HeadIdentity:
+    return IdentityFiles(tmp_path, ME, lambda: HeadAddresses((), (), ())).load_or_issue(datetime.now(UTC))
+
+
+@pytest.fixture
+async def connection(identity: HeadIdentity) -> AsyncIterator[Connection]:
     context, seen = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), Recorder()
     context.load_cert_chain(identity.certificate_path)
     with socket.create_server(("127.0.0.1", 0)) as listener:
@@ -132,3 +137,16 @@ async def test_an_endless_handshake_is_ended() -> None:
             server.sendall(bytes.fromhex("160303000400000000") * 3000)
             with pytest.raises(ConnectionAbortedError, match="too large"):
                 await client.handshake()
+
+
+async def test_the_wrong_server_does_not_get_the_certificate_of_this_head(identity: HeadIdentity) -> None:
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(identity.certificate_path)
+    expecting_peer = member_context(identity, PEER, head(), lambda: datetime.now(UTC))
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        client = TlsTransport(socket.create_connection(listener.getsockname()), expecting_peer, Recorder(), b"x")
+        server = TlsTransport(listener.accept()[0], context, Recorder())
+    with pytest.raises(WrongCertificate):
+        await client.handshake()
+    with pytest.raises(ConnectionError):
+        await server.handshake()

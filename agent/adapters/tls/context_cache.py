@@ -1,4 +1,4 @@
-"""One TLS context that trusts the CAs of all heads."""
+"""A TLS context for the server that trusts the CAs of all heads."""
 
 from __future__ import annotations
 
