@@ -19,7 +19,7 @@ from agent.model import rfc3339
 from agent.ports import Clock
 
 TICKS_PER_INTERVAL = 4
-"""How often `tick` must be called in each heartbeat interval while a head is silent."""
+"""How often `tick` must be called in each heartbeat interval."""
 _MAX_TICK_GAP = 1 + 1 / TICKS_PER_INTERVAL
 """Heartbeat intervals between two ticks. After a longer gap this head's process was paused."""
 JOIN_GRACE = 60.0
@@ -67,11 +67,8 @@ class FailureDetector:
 
     @property
     def tick_interval(self) -> float:
-        """Seconds between two ticks. The agent wakes up less often if it is alone, or hears all heads."""
-        interval = self._live.config.heartbeat.interval
-        if not self.peers:
-            return interval
-        return interval / (2 if all(map(self.is_heard, self.peers.values())) else TICKS_PER_INTERVAL)
+        """Seconds between two ticks. A single head has nothing to detect, and wakes up less often."""
+        return self._live.config.heartbeat.interval / (TICKS_PER_INTERVAL if self.peers else 1)
 
     def on_change(self, callback: StateCallback) -> None:
         """Call `callback` after each change of a head's state."""
