@@ -8,16 +8,19 @@ import shutil
 import msgspec
 import pytest
 
+from agent.adapters.etcd.cache_watcher import MAX_MESSAGE_BYTES
 from agent.adapters.etcd.etcd_client import EtcdClient
 from agent.adapters.etcd.generations import replace_all_records
 from agent.adapters.etcd.key_layout import KeyLayout
 from agent.adapters.etcd.messages import EtcdResponse, delete_op, put_op
+from agent.adapters.etcd.quorum_check import MAX_WATCH_LAG
 from agent.adapters.sqlite.archive import ArchivedRecord
 from agent.errors import Unavailable
 from agent.model import Kind, Record
 from agent.ports import Delete, Put
 from tests.support.etcd import Etcd, client, etcd, one_etcd, open_store, root
 from tests.support.etcd_relay import relaying
+from tests.support.logs import log_lines
 from tests.support.waiting import wait_for
 
 __all__ = ["client", "one_etcd", "root"]
@@ -54,6 +57,31 @@ async def test_watch_delivers_large_records(one_etcd: Etcd, root: str) -> None:
         assert record is not None
         assert record.body == {"text": text}
         assert record.revision < revision
+
+
+async def test_a_slow_watch_gets_the_time_that_it_needs(one_etcd: Etcd, root: str) -> None:
+    """A member needs long to encode large changes. Each new watch began again, so the changes never arrived."""
+    async with relaying(one_etcd.urls[0]) as relay, open_store(one_etcd, root, relay.url) as store:
+        await wait_for(lambda: relay.watches == 1)
+        relay.watch_delay = 4 * MAX_WATCH_LAG
+        relay.cut()
+        await wait_for(lambda: relay.watches == 2)
+        revision = await store.commit(Put(Kind.IMAGE, A, {}))
+        await wait_for(lambda: store.revision >= revision and store.staleness is None, seconds=30)
+
+
+async def test_a_backlog_larger_than_all_records_is_not_read(one_etcd: Etcd, root: str) -> None:
+    async with relaying(one_etcd.urls[0]) as relay, open_store(one_etcd, root, relay.url) as store:
+        await wait_for(lambda: relay.watches == 1)
+        target, relay.target = relay.target, "http://127.0.0.1:1"
+        relay.cut()
+        async with open_store(one_etcd, root, owner=B) as other:
+            for _ in range(MAX_MESSAGE_BYTES // 1_200_000):  # Base64 adds a third.
+                revision = await other.commit(Put(Kind.IMAGE, A, {"text": "x" * 1_000_000}))
+        with log_lines() as lines:
+            relay.target = target
+            await wait_for(lambda: store.revision >= revision, seconds=120)
+        assert "Database listed" in [line["event"] for line in lines]
 
 
 async def test_snapshot_has_many_pages(one_etcd: Etcd, client: EtcdClient, root: str) -> None:

@@ -39,6 +39,8 @@ class Relay:
     """The delayed transactions."""
     mute: bool = False
     """Watches open, but get no events."""
+    watch_delay: float = 0.0
+    """Seconds until a new watch gets its first event."""
     watches: int = 0
     """The number of watches so far."""
     streams: set[asyncio.Event] = field(default_factory=set)
@@ -105,6 +107,7 @@ class Relay:
 
     async def _pour(self, answer: aiohttp.ClientResponse, response: web.StreamResponse) -> None:
         with contextlib.suppress(ConnectionError, aiohttp.ClientError):
+            await asyncio.sleep(self.watch_delay)
             async for chunk in answer.content.iter_any():
                 if not self.mute:
                     await response.write(chunk)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Callable, Iterator
+from time import monotonic
 from typing import Any
 
 import aiohttp
@@ -24,6 +25,9 @@ log = structlog.get_logger()
 
 ERROR_DELAY = 1.0
 """Seconds until the next attempt after an error that another member would give too."""
+MAX_MESSAGE_BYTES = 24 * 2**20
+"""A larger message of the watch is a backlog of many changes. A snapshot of all records is smaller."""
+_MAX_BACKOFF = 32
 
 _decode_line = msgspec.json.Decoder(WatchLine, strict=False).decode
 
@@ -35,7 +39,7 @@ class _SnapshotRequired(Exception):
 class CacheWatcher:
     """Watches one member at a time. Calls `on_change` with the kinds of the changed records.
 
-    A member that hangs keeps its watch open and sends nothing. `QuorumCheck` detects this and calls `switch_member`.
+    A member that hangs keeps its watch open and sends nothing. `QuorumCheck` detects this, and moves the watch.
     """
 
     def __init__(
@@ -48,6 +52,9 @@ class CacheWatcher:
         self._on_change = on_change
         self._watch_timeout: asyncio.Timeout | None = None
         self._can_resume = False
+        self._last_data_at = 0.0
+        """When the watch began, or last received data. Monotonic seconds."""
+        self._backoff = 1
 
     async def run(self) -> None:
         """Watch for ever."""
@@ -79,6 +86,16 @@ class CacheWatcher:
         if self._watch_timeout is not None and not self._watch_timeout.expired():
             self._watch_timeout.reschedule(0.0)
 
+    def switch_if_silent(self, seconds: float) -> None:
+        """Switch the member if no data came for this time.
+
+        A new watch begins at the same revision, and etcd may need long to encode large changes. So the time doubles
+        with each switch, until a change arrives.
+        """
+        if self.watched_url is not None and monotonic() - self._last_data_at >= seconds * self._backoff:
+            self._backoff = min(2 * self._backoff, _MAX_BACKOFF)
+            self.switch_member()
+
     def reload(self) -> None:
         """Read all keys again, because the revisions in the cache are not those of this etcd."""
         self._can_resume, self._cache.revision = False, 0
@@ -96,13 +113,14 @@ class CacheWatcher:
             if (key := self._layout.parse_key(info.generation, kv.key)) is not None
         ]
         self._cache.load_snapshot(info, info_revision, changes, revision)
-        self._can_resume = True
+        self._can_resume, self._backoff = True, 1
         log.debug("Database listed", revision=revision, keys=len(changes))
         self._on_change(ALL_KINDS)
 
     async def _watch(self) -> None:
         """Watch one member until the watch ends. Raises RetryElsewhere, _SnapshotRequired, Compacted."""
         url = self.watched_url = self._client.endpoints.best
+        self._last_data_at = monotonic()
         begin, end = self._layout.full_range
         request: RequestBody = {
             "create_request": range_request(begin, end, start_revision=str(self._cache.revision + 1))
@@ -112,12 +130,22 @@ class CacheWatcher:
                 asyncio.timeout(None) as self._watch_timeout,
                 self._client.stream(url, "watch", request) as chunks,
             ):
-                async for line in split_lines(chunks):
+                async for line in split_lines(self._track(chunks)):
                     self._handle_line(url, line)
         except TimeoutError as err:
             raise RetryElsewhere("the watch moves to another member", sent=False) from err
         finally:
             self.watched_url = self._watch_timeout = None
+
+    async def _track(self, chunks: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
+        """Note when data arrive. Raises _SnapshotRequired if a message is too large."""
+        size = 0
+        async for chunk in chunks:
+            self._last_data_at = monotonic()
+            size = 0 if b"\n" in chunk else size + len(chunk)
+            if size > MAX_MESSAGE_BYTES:
+                raise _SnapshotRequired
+            yield chunk
 
     def _handle_line(self, url: str, line: bytes) -> None:
         try:
@@ -130,6 +158,7 @@ class CacheWatcher:
         if message.canceled or message.compact_revision:
             raise _SnapshotRequired
         if message.events:
+            self._backoff = 1
             changes = list(self._parse_events(message))
             # Not the header's revision: it is ahead of the events while a watch catches up.
             touched = self._cache.apply(changes, message.events[-1].kv.mod_revision)

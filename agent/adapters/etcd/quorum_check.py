@@ -111,7 +111,7 @@ class QuorumCheck:
             except TimeoutError:
                 if self._clock.monotonic() >= ends:
                     raise Unavailable("the database's changes do not reach this head: its watch is behind") from None
-                self._watcher.switch_member()
+                self._watcher.switch_if_silent(MAX_WATCH_LAG)
 
     async def run(self, loops: Loops) -> None:
         """Check for ever."""
