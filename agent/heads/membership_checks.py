@@ -63,8 +63,10 @@ class MembershipChecks(Struct, frozen=True):
             )
 
     async def check_leave(self) -> None:
-        """Raise Conflict if the others would lose their quorum, and Unavailable if there is none."""
+        """Raise Conflict if the others would lose their quorum, and Unavailable if nothing can be written."""
         if self.store.staleness is None:
+            if self.store.problem:
+                raise Unavailable(f"cannot leave: {self.store.problem}")
             if why := removal_refusal(await self.database.settled_members(), self.membership_cache.self_uid):
                 raise Conflict(f"cannot leave: {why}", code="quorum")
         elif await self.database.is_listed():

@@ -342,6 +342,7 @@ class MembershipManager:
     def _end_change(self) -> None:
         """Keep the current membership."""
         self._task = self._steps = self.joining_url = None
+        self._membership_cache.is_leaving = False
         self._database.resume_writes()
 
     def _check_idle(self) -> None:

@@ -6,7 +6,7 @@ import msgspec
 from msgspec import Struct
 
 from agent.database import retry_on_stale_revision
-from agent.errors import NotFound, PreconditionFailed
+from agent.errors import NotFound, PreconditionFailed, Unavailable
 from agent.heads.membership_cache import MembershipCache
 from agent.heads.token_claims import Claims
 from agent.model import Kind, rfc3339
@@ -39,6 +39,8 @@ class TokenStore:
 
     async def add(self, claims: Claims) -> None:
         """Add the record of a new token, and delete surplus records of expired tokens."""
+        if self._membership_cache.is_leaving:  # Its tokens are already revoked.
+            raise Unavailable("cannot make a token: this head is leaving its cluster. Try again later", code="changing")
         record = TokenRecord(claims.subject, tuple(sorted(claims.permissions)), claims.issuer, rfc3339(claims.expires))
         now = rfc3339(self._clock.now())
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import signal
 from collections.abc import AsyncIterator
 from dataclasses import replace
@@ -11,6 +12,7 @@ import msgspec
 import pytest
 
 from agent.adapters.clock import SystemClock
+from agent.adapters.etcd.messages import EtcdResponse
 from agent.adapters.peers.http_unverified_peer_client import HttpUnverifiedPeerClient
 from agent.errors import Conflict, Forbidden, Unavailable
 from agent.heads.join_client import JoinClient, make_join_request
@@ -135,8 +137,30 @@ async def test_a_head_brings_the_ca_of_its_site_and_leaves_no_valid_tokens(heads
     assert site_ca in (first.cluster.membership_cache.members.heads[second.uid].ca_pem or "")
 
     await second.invitation()
-    await second.changes.leave()
+    leaving = asyncio.create_task(second.changes.leave())
+    await wait_for(lambda: second.changes.steps)
+    with pytest.raises(Unavailable, match="is leaving"):
+        await second.invitation()
+    await leaving
     await wait_for(lambda: len(first.cluster.membership_cache.members.revoked) == 1)
+
+
+async def test_a_head_cannot_leave_while_etcd_is_at_its_quota(heads: list[ClusterHead]) -> None:
+    """The leave would wait, and happen whenever the database is cleaned."""
+    first, second, _ = heads
+    await first.form()
+    await second.join(first)
+    await first.wait_for_voters(first, second)
+    database = second.cluster.database
+    assert database.etcd_client is not None
+    alarm = {"action": "ACTIVATE", "alarm": "NOSPACE", "memberID": str((await first.members())[0].id)}
+    await database.etcd_client.call("maintenance/alarm", alarm, EtcdResponse)
+    with pytest.raises(Unavailable):
+        await database.store.commit(IMAGE)
+    await wait_for(lambda: database.store.problem)
+    with pytest.raises(Unavailable, match="cannot leave"):
+        await second.changes.leave()
+    assert MembershipDirectories(second.state).pending() is None
 
 
 async def test_a_leave_that_loses_the_quorum_ends_with_a_recovery(heads: list[ClusterHead]) -> None:
