@@ -6,7 +6,6 @@ import asyncio
 import contextlib
 from collections.abc import Mapping, Sequence
 from datetime import datetime
-from email.utils import parsedate_to_datetime
 
 from msgspec import Struct
 
@@ -120,8 +119,8 @@ class PeerChecks(Struct, frozen=True):
                 except AgentError as err:
                     errors[uid] = err.reason
             response = response or await self._probe(uid, urls[uid], deadline)
-            if response is not None and (date := _parse_date_header(response.headers)) is not None:
-                clock_offsets[uid] = head_findings.clock_offset(date, sent, self.clock.now().timestamp())
+            if response is not None and (date := response.date) is not None:
+                clock_offsets[uid] = head_findings.clock_offset(date.timestamp(), sent, self.clock.now().timestamp())
 
         async with asyncio.TaskGroup() as group:
             for uid in urls:
@@ -135,13 +134,4 @@ class PeerChecks(Struct, frozen=True):
                 response, _ = await self.cluster.unverified_peers.probe(url)
             if response.status == 200 and response.data["uid"] == uid:
                 return response
-        return None
-
-
-def _parse_date_header(headers: Mapping[str, str]) -> float | None:
-    """Return the Date header in seconds since 1970. None if it is missing or not valid."""
-    date = next((value for name, value in headers.items() if name.lower() == "date"), None)
-    try:
-        return parsedate_to_datetime(date).timestamp() if date else None
-    except ValueError:
         return None

@@ -6,6 +6,7 @@ from collections.abc import AsyncIterator, Mapping
 from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass, field
 from datetime import datetime
+from email.utils import parsedate_to_datetime
 from typing import Any, Protocol
 
 from agent.errors import Unavailable
@@ -30,6 +31,15 @@ class PeerResponse:
     def data(self) -> Any:
         """The envelope's data."""
         return self.envelope.get("data")
+
+    @property
+    def date(self) -> datetime | None:
+        """The other head's time. None if the header Date is missing or not valid."""
+        try:
+            date = parsedate_to_datetime(self.headers.get("Date", ""))
+        except (ValueError, OverflowError):
+            return None
+        return date if date.tzinfo is not None else None
 
     @property
     def reason(self) -> str:

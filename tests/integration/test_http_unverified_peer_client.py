@@ -11,6 +11,7 @@ import pytest
 from agent.adapters.clock import SystemClock
 from agent.adapters.peers.http_unverified_peer_client import HttpUnverifiedPeerClient
 from agent.errors import Unavailable
+from agent.ports import PeerResponse
 from tests.support.cluster_members import CLUSTER, PEER
 from tests.support.connected_heads import connected_heads
 from tests.support.fake_server import fake_server, http_answer
@@ -115,3 +116,8 @@ async def test_the_token_is_sent_only_to_a_verified_server(
     async with fake_server(certificate(ca, PEER), tmp_path) as right:
         assert (await unverified_peers.request(right.url, ca.pem, "hush", "POST", "/heads/join", {})).data == "hello"
         assert b"Authorization: Bearer hush\r\n" in right.received
+
+
+@pytest.mark.parametrize("date", ["", "soon", "Fri, 25 Dec 99999999999999999999 11:00:00 GMT"])
+def test_an_invalid_date_is_ignored(date: str) -> None:
+    assert PeerResponse(200, {}, {"Date": date}).date is None

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from datetime import datetime
-from email.utils import parsedate_to_datetime
 from typing import Any
 
 from typing_extensions import override
@@ -49,7 +48,7 @@ class HttpUnverifiedPeerClient(UnverifiedPeerClient):
                 f"the server at {url} is not a head agent: its answer lacks the uid, the cluster or the CA",
                 code="unreachable",
             )
-        return answer, _parse_date(answer.headers.get("Date"))
+        return answer, answer.date
 
     @override
     async def request(
@@ -78,11 +77,3 @@ class HttpUnverifiedPeerClient(UnverifiedPeerClient):
                 headers=headers,
                 largest=16 * _MAX_UNVERIFIED_BYTES,
             )
-
-
-def _parse_date(text: str | None) -> datetime | None:
-    try:
-        moment = parsedate_to_datetime(text or "")
-    except ValueError:
-        return None
-    return moment if moment.tzinfo is not None else None
