@@ -2,10 +2,17 @@
 
 from __future__ import annotations
 
-from agent.adapters.etcd.endpoints import RETRY_AFTER, Endpoints
+from collections import Counter
+
+from agent.adapters.etcd.endpoints import RETRY_AFTER, Endpoints, preferred_urls
+from agent.adapters.etcd.etcd_tls import proxy_url
+from agent.adapters.etcd.messages import ListedMember
+from agent.model import Head
 from tests.support.clock import StillClock
 
 ONE, TWO, THREE = "http://10.0.0.1:1", "http://10.0.0.2:1", "http://10.0.0.3:1"
+HEADS = {uid: Head(ssh_public="", url=f"https://{uid}", peer_url=f"https://{uid}:2") for uid in "abcdefghi"}
+MEMBERS = [ListedMember(name=uid, learner=uid == "d") for uid in "abcd"]
 
 
 def test_a_member_that_failed_is_tried_again_later() -> None:
@@ -36,3 +43,13 @@ def test_new_endpoints_keep_known_failures() -> None:
     assert (endpoints.all, endpoints.best) == ((ONE, TWO), TWO)
     endpoints.replace([])
     assert endpoints.best == ""
+
+
+def test_a_voter_asks_its_own_member_first_and_a_learner_last() -> None:
+    assert preferred_urls("a", ONE, HEADS, MEMBERS)[0] == ONE
+    assert preferred_urls("d", ONE, HEADS, MEMBERS)[-1] == ONE
+
+
+def test_heads_without_a_vote_share_the_voters_evenly() -> None:
+    first = Counter(preferred_urls(uid, None, HEADS, MEMBERS)[0] for uid in "defghi")
+    assert first == {proxy_url(f"https://{uid}"): 2 for uid in "abc"}

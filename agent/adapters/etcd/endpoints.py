@@ -2,16 +2,39 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping, Sequence
 
+from agent.adapters.etcd.etcd_tls import proxy_url
+from agent.adapters.etcd.messages import ListedMember
+from agent.model import Head
 from agent.ports import Clock
 
 RETRY_AFTER = 5.0
 """Seconds after which a member that failed is tried again."""
 
 
+def preferred_urls(
+    self_uid: str, own_url: str | None, heads: Mapping[str, Head], members: Sequence[ListedMember]
+) -> list[str]:
+    """Return the URLs to ask: this head's member (`own_url`), the heads with a vote, and then all others.
+
+    If this head's member is a learner, it is last: a learner refuses most requests.
+    """
+    voters = sorted(heads.keys() & {member.name for member in members if not member.learner})
+    rest = sorted(heads.keys() - voters)
+    # Each head without a vote begins at another voter, so that the voters share their requests evenly.
+    first = sum(uid < self_uid for uid in rest) % max(1, len(voters))
+    others = [heads[uid] for uid in (*voters[first:], *voters[:first], *rest) if uid != self_uid and heads[uid].url]
+    offering = [head for head in others if head.peer_url] or others  # While all heads leave, none has a peer URL.
+    urls = [proxy_url(head.url) for head in offering if head.url]
+    if own_url is None:
+        return urls
+    is_learner = any(member.learner and member.name == self_uid for member in members)
+    return [*urls, own_url] if is_learner else [own_url, *urls]
+
+
 class Endpoints:
-    """The client URLs of etcd in the order of preference: this head's own member first, then other heads."""
+    """The client URLs of etcd in the order of preference."""
 
     def __init__(self, urls: Iterable[str], clock: Clock) -> None:
         self.all: tuple[str, ...] = ()

@@ -15,10 +15,10 @@ import structlog
 from msgspec.structs import replace
 
 from agent.adapters.etcd.cross_signatures import CrossSignatures
+from agent.adapters.etcd.endpoints import preferred_urls
 from agent.adapters.etcd.etcd_client import EtcdClient
 from agent.adapters.etcd.etcd_errors import RetryElsewhere
 from agent.adapters.etcd.etcd_settings import LocalMember, make_local_member, permanent_settings, render_settings
-from agent.adapters.etcd.etcd_tls import proxy_url
 from agent.adapters.etcd.etcd_unit import EtcdUnit, run_in_thread
 from agent.adapters.etcd.member_changer import MemberChanger
 from agent.adapters.etcd.messages import ListedMember, StatusResponse
@@ -182,6 +182,7 @@ class MemberSupervisor:
         self._update_endpoints()
         listed = await self._read_members()
         have_members_changed, self.cluster.listed = listed != self.cluster.listed, listed
+        self._update_endpoints()
         status = await self.cluster.status(self._client_url)
         own = self._find_own(listed)
         await self._run_own_member(listed, own, heads.get(self._uid), status)
@@ -203,22 +204,13 @@ class MemberSupervisor:
         self.wake_event.set()
 
     def _update_endpoints(self) -> None:
-        """Ask this head's member first, then the heads with a vote, then all others."""
         try:
             heads = self._membership_cache.members.heads
         except Unavailable:
             heads = {}
-        voters = sorted(heads.keys() & {member.name for member in self.cluster.listed if not member.learner})
-        rest = sorted(heads.keys() - voters)
-        # Each head without a vote begins at another voter, so that the voters share their requests evenly.
-        first = sum(uid < self._uid for uid in rest) % max(1, len(voters))
-        order = [*voters[first:], *voters[:first], *rest]
-        others = [heads[uid] for uid in order if uid != self._uid and heads[uid].url]
         if self._is_removed:  # The others would refuse every request.
-            others = []
-        offering = [head for head in others if head.peer_url] or others  # While all heads leave, none has a peer URL.
-        urls = [proxy_url(head.url) for head in offering if head.url]
-        self._client.endpoints.replace([*([self._client_url] if self._client_url else []), *urls])
+            heads = {}
+        self._client.endpoints.replace(preferred_urls(self._uid, self._client_url, heads, self.cluster.listed))
 
     async def _read_members(self) -> tuple[ListedMember, ...]:
         try:
