@@ -12,7 +12,7 @@ TIMEOUT = 10.0
 MAX_CONNECTIONS = 1500
 """Connections of one limiter. Each takes up to 180 KB, unless its TLS handshake is large."""
 MAX_LARGE_HANDSHAKES = 50
-"""Unauthenticated connections with a large TLS handshake. Each takes up to 900 KB."""
+"""Connections of one limiter with a large TLS handshake. Each takes up to 900 KB."""
 MAX_CONNECTIONS_PER_ORIGIN = 1000
 """Connections of one origin in a limiter. This many clients may wait while the agent restarts."""
 MAX_SLOW_CONNECTIONS = 100
@@ -59,6 +59,9 @@ class ConnectionLimiter:
 
     def __len__(self) -> int:
         return len(self._origins)
+
+    def __contains__(self, connection: LimitedConnection) -> bool:
+        return connection in self._origins
 
     def acquire(self, connection: LimitedConnection, origin: str) -> bool:
         """Count a connection for its origin. Returns False if there is no room."""
@@ -123,6 +126,8 @@ class ConnectionLimits:
         self.local = ConnectionLimiter()
         """Connections on the Unix socket. Clients on the network cannot block operators."""
         self.large_handshakes = ConnectionLimiter(MAX_LARGE_HANDSHAKES, MAX_LARGE_HANDSHAKES)
+        self.large_authenticated = ConnectionLimiter(MAX_LARGE_HANDSHAKES, MAX_LARGE_HANDSHAKES)
+        """Takes the place of `authenticated` after a large handshake, because OpenSSL keeps that memory."""
         self.slow_unauthenticated = ConnectionLimiter(MAX_SLOW_CONNECTIONS, MAX_SLOW_CONNECTIONS)
         self.slow_authenticated = ConnectionLimiter(MAX_SLOW_CONNECTIONS, MAX_SLOW_CONNECTIONS)
 
@@ -130,7 +135,7 @@ class ConnectionLimits:
         """Return the number of open connections, by the labels of the metric."""
         return {
             "stranger": len(self.unauthenticated),
-            "known": len(self.authenticated),
+            "known": len(self.authenticated) + len(self.large_authenticated),
             "head": len(self.heads),
             "local": len(self.local),
         }

@@ -93,6 +93,8 @@ class HttpConnection(web.RequestHandler):
         if self._limiter is not self._limits.unauthenticated:
             return
         limiter = self._limits.heads if head else self._limits.authenticated
+        if not head and self in self._limits.large_handshakes:
+            limiter = self._limits.large_authenticated
         if not limiter.acquire(self, self.origin):
             raise Unavailable("too many busy connections of your address or of all clients", code="crowded")
         self.release()
@@ -162,9 +164,10 @@ class HttpConnection(web.RequestHandler):
         """Stop counting the connection."""
         self.release()
         super().connection_lost(exc)
-        self._body_ended = lambda: True  # The body refers to this object, so both would wait for the garbage collector.
         if self.on_lost is not None:
             self.on_lost()
+        # Both refer to this object, which would then wait for the garbage collector.
+        self._body_ended, self.on_lost = lambda: True, None
 
     @override
     def handle_error(

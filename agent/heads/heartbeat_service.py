@@ -23,7 +23,7 @@ log = structlog.get_logger()
 
 MIN_RETRY_DELAY, MAX_RETRY_DELAY = 0.2, 2.0
 """Seconds before the next attempt to connect. The delay doubles after each failure, and has jitter."""
-_CONNECT_SPACING = 0.05
+CONNECT_SPACING = 0.05
 """Seconds between the first connections to two heads. The process would keep the memory of simultaneous handshakes."""
 _MAX_LOGGED_REASONS = 1
 _TODO = (
@@ -119,7 +119,7 @@ class HeartbeatService:
             for uid in tasks.keys() - targets:
                 tasks.pop(uid).cancel()
             for number, uid in enumerate(targets - tasks.keys()):
-                tasks[uid] = group.create_task(run_forever(self._maintain_connection, uid, number * _CONNECT_SPACING))
+                tasks[uid] = group.create_task(run_forever(self._maintain_connection, uid, number * CONNECT_SPACING))
             await self._members_changed.wait()
 
     def _target_uids(self) -> set[str]:

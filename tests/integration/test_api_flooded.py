@@ -13,6 +13,7 @@ from pathlib import Path
 
 import pytest
 
+from agent.adapters.peers.ssl_contexts import unverified_context
 from agent.api.connection_limits import (
     MAX_CONNECTIONS,
     MAX_CONNECTIONS_PER_ORIGIN,
@@ -175,9 +176,15 @@ async def test_a_header_above_the_limit_is_refused(agent: Agent) -> None:
     assert b"32768" in refusal.body
 
 
+async def new_token(agent: Agent, permission: str) -> str:
+    """Return a token with this permission."""
+    asked = json.dumps({"permissions": [permission], "lifespan": "1h"}).encode()
+    reply = await exchange(agent.socket, request("POST", "/head/token", (), asked))
+    return str(json.loads(reply.body)["data"]["token"])
+
+
 async def test_bodies_of_clients_with_tokens_are_limited(agent: Agent) -> None:
-    asked = json.dumps({"permissions": ["ImagesWrite"], "lifespan": "1h"}).encode()
-    token = json.loads((await exchange(agent.socket, request("POST", "/head/token", (), asked))).body)["data"]["token"]
+    token = await new_token(agent, "ImagesWrite")
     beginning = request("POST", "/images", [("Authorization", f"Bearer {token}")], b" " * 2**20)[: -(2**20)]
     with held() as sockets:
         for _ in range(MAX_CONCURRENT_BODY_BYTES // 2**20 + 1):
@@ -241,3 +248,15 @@ async def test_few_connections_may_have_a_large_handshake(agent: Agent, size: in
         await wait_for(lambda: len(closed.poll(0)) >= len(sockets) - allowed)
         ordinary.sendall(padded(0))
         assert ordinary.recv(100).startswith(b"HTTP/1.1 200"), "the timeout would have closed this older one too"
+
+
+async def test_a_token_does_not_allow_more_large_handshakes(agent: Agent) -> None:
+    context = unverified_context()
+    context.set_alpn_protocols(["x" * 99] * 80)
+    token = await new_token(agent, "HeadsRead")
+    with held() as sockets:
+        for _ in range(MAX_LARGE_HANDSHAKES + 1):
+            sockets.append(context.wrap_socket(connected("127.0.0.1", agent.port, 0)))
+            sockets[-1].sendall(f"GET /heads HTTP/1.1\r\nHost: x\r\nAuthorization: Bearer {token}\r\n\r\n".encode())
+            assert sockets[-1].recv(100).startswith(b"HTTP/1.1 200")
+        assert is_over(sockets[0])

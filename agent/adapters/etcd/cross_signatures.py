@@ -16,6 +16,7 @@ from agent.adapters.etcd.etcd_unit import run_in_thread
 from agent.adapters.tls.peer_tls_files import PeerTlsFiles
 from agent.durable_files import write_atomically
 from agent.errors import AgentError
+from agent.heads.heartbeat_service import CONNECT_SPACING
 from agent.model import Head
 from agent.ports import UnverifiedPeerClient
 
@@ -49,8 +50,7 @@ class CrossSignatures:
         cas = {uid: head.ca_pem or "" for uid, head in others.items()}
         received = {uid: pair for uid, pair in self._received.items() if pair[0] == cas.get(uid)}
         missing = [uid for uid, head in others.items() if uid in signers and uid not in received and head.peer_url]
-        answers = await asyncio.gather(*(self.fetch_cluster_info(uid, others[uid]) for uid in missing))
-        for uid, answer in zip(missing, answers, strict=True):
+        for uid, answer in (await self._ask_all(missing, heads)).items():
             signature = answer.get("signature")
             if isinstance(signature, str) and self._peer_files.is_valid_signature(signature, uid, cas[uid]):
                 received[uid] = (cas[uid], signature)
@@ -62,9 +62,8 @@ class CrossSignatures:
 
     async def are_complete(self, owners: Collection[str], heads: Mapping[str, Head]) -> bool:
         """Return whether these heads have all signed each other's CA."""
-        others = [uid for uid in owners if uid != self._self_uid]
-        answers = await asyncio.gather(*(self.fetch_cluster_info(uid, heads[uid]) for uid in others))
-        signers = {uid: set(answer.get("signed_by") or ()) for uid, answer in zip(others, answers, strict=True)}
+        answers = await self._ask_all(owners, heads)
+        signers = {uid: set(answer.get("signed_by") or ()) for uid, answer in answers.items()}
         signers[self._self_uid] = self.signers
         return all(set(owners) - {uid} <= signers[uid] for uid in owners)
 
@@ -74,14 +73,19 @@ class CrossSignatures:
         A single head that denies it does not count if another one confirms it. Two do: heads that were removed
         together still list each other. Heads that have left for another cluster count only if no head confirms it.
         """
-        others = {uid: head for uid, head in heads.items() if uid != self._self_uid and head.url}
-        answers = await asyncio.gather(*(self.fetch_cluster_info(uid, head) for uid, head in others.items()))
+        answers = (await self._ask_all([uid for uid, head in heads.items() if head.url], heads)).values()
         confirming = {str(answer.get("cluster")) for answer in answers if answer.get("signature")}
         denying = [str(answer.get("cluster")) for answer in answers if answer and not answer.get("signature")]
         return sum(cluster in confirming for cluster in denying) < 2 if confirming else not denying
 
-    async def fetch_cluster_info(self, uid: str, head: Head) -> Mapping[str, Any]:
-        """Ask another head about its cluster. Returns nothing if it does not answer."""
+    async def _ask_all(self, uids: Collection[str], heads: Mapping[str, Head]) -> dict[str, Mapping[str, Any]]:
+        """Ask these heads, except this one, about their cluster. The answer of an unreachable head is empty."""
+        others = [uid for uid in uids if uid != self._self_uid]
+        requests = (self._ask(uid, heads[uid], number * CONNECT_SPACING) for number, uid in enumerate(others))
+        return dict(zip(others, await asyncio.gather(*requests), strict=True))
+
+    async def _ask(self, uid: str, head: Head, delay: float) -> Mapping[str, Any]:
+        await asyncio.sleep(delay)
         path = f"/head/peerurl?uid={self._self_uid}"
         try:
             answer = await self._peers.request(

@@ -46,6 +46,9 @@ DENIAL_TTL = 1.0
 """Seconds until the client asks a member again that denied access, as all do after this head has left the cluster."""
 MEMBER_CHANGE_ATTEMPT_TIMEOUT, MEMBER_CHANGE_TIMEOUT = 5.0, 15.0
 """Seconds for one attempt to change the members, and for all attempts."""
+KEEPALIVE_TIMEOUT = 3.0
+"""Seconds that an idle connection stays open. aiohttp uses its connections in turn, so with more time the periodic
+quorum check would keep spare ones open for ever."""
 PAGE_SIZE = 500
 """Keys in one response when a range is read in pages."""
 PAGE_TIMEOUT = 10.0
@@ -273,7 +276,7 @@ class EtcdClient:
         if self._session is None:
             self._session = aiohttp.ClientSession(
                 # Not `enable_cleanup_closed`: Python 3.11.2 cannot abort a TLS connection that was closed twice.
-                connector=aiohttp.TCPConnector(limit=0, keepalive_timeout=60.0),
+                connector=aiohttp.TCPConnector(limit=0, keepalive_timeout=KEEPALIVE_TIMEOUT),
                 timeout=aiohttp.ClientTimeout(),
                 cookie_jar=aiohttp.DummyCookieJar(),
                 auto_decompress=False,

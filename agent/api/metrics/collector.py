@@ -288,7 +288,7 @@ def http_metrics(snapshot: MetricsSnapshot) -> Iterator[Metric]:
     )
     yield gauge(
         "http_connections",
-        "Open connections by client: unauthenticated, with a token, heads, and local (Unix socket).",
+        "Open connections by client: unauthenticated, with a token, heads (not heartbeats), and local (Unix socket).",
         http.count_connections(),
         "standing",
     )
