@@ -12,6 +12,7 @@ from contextlib import AbstractContextManager, contextmanager
 from pathlib import Path
 from typing import NamedTuple
 
+from tests.simulator.soak import percentile
 from tests.support.heads.cluster import ETCD, Cluster
 from tests.support.heads.head import Head, wait_for
 from tests.support.heads.watching import STANDING, watching
@@ -35,8 +36,9 @@ Case = Callable[[Cluster, int], Iterator[Row]]
 
 
 def spread(values: Sequence[float]) -> str:
-    """Median and greatest of some seconds."""
-    return f"p50 {statistics.median(values):.2f} s, max {max(values):.2f} s of {len(values)}"
+    """Describe some seconds. A 99th percentile needs at least 100 of them."""
+    p99 = f"p99 {percentile(values, 99):.2f} s, " if len(values) >= 100 else ""
+    return f"p50 {statistics.median(values):.2f} s, {p99}max {max(values):.2f} s of {len(values)}"
 
 
 def power_off(cluster: Cluster, rounds: int) -> Iterator[Row]:

@@ -40,18 +40,24 @@ def at_rest(heads: Sequence[Head]) -> tuple[list[float], list[float]]:
 
 
 def cost(heads: Heads) -> Iterator[Row]:
-    """Measure a single head and a cluster of fifteen at the same time, after each head has made its first backup."""
-    machines = heads.boot_all(*(f"c{number:02}" for number in range(MANY + 1)))
+    """Measure two single heads and a cluster of fifteen at the same time, after each head has made its first backup.
+
+    The single head on etcd shows what the other fourteen heads cost. The one on SQLite has never used TLS or etcd.
+    """
+    machines = heads.boot_all(*(f"c{number:02}" for number in range(MANY + 2)))
     try:
-        single, cluster = Cluster(heads), Cluster(heads)
-        single.start(machines[:1])
-        cluster.start(machines[1:])
+        sqlite, etcd, cluster = Cluster(heads), Cluster(heads), Cluster(heads)
+        sqlite.start(machines[:1])
+        etcd.start(machines[1:2])
+        machines[1].run("cw-headctl", "token", "--join")  # The first token moves the records to etcd.
+        cluster.start(machines[2:])
         cluster.settled(seconds=120)
-        assert single.well(machines[0])
+        assert sqlite.well(machines[0])
+        etcd.settled()
         everywhere(
             machines, lambda head: any(head.path(f"{STATE}/backups").glob("*.db")), "a backup", 2 * FIRST_BACKUP_DELAY
         )
-        (alone, *shares), (small, *sizes) = at_rest(machines)
+        (alone, _, *shares), (on_sqlite, on_etcd, *sizes) = at_rest(machines)
     finally:
         heads.shut_down_all(machines)
     yield Row(
@@ -59,8 +65,10 @@ def cost(heads: Heads) -> Iterator[Row]:
         f"median {statistics.median(shares):.2%}, max {max(shares):.2%} (alone {alone:.2%})",
         "<= 1 %",
     )
-    yield Row(
-        f"{MANY} heads at rest: RSS of each agent",
-        f"median {statistics.median(sizes):.1f} MiB, max {max(sizes):.1f} MiB (alone {small:.1f} MiB)",
-        "alone + 2 MiB",
-    )
+    for engine, baseline in (("etcd", on_etcd), ("SQLite", on_sqlite)):
+        more = [size - baseline for size in sizes]
+        yield Row(
+            f"{MANY} heads at rest: RSS of each agent above a single head on {engine} ({baseline:.1f} MiB)",
+            f"median {statistics.median(more):.2f} MiB, max {max(more):.2f} MiB",
+            "<= 2 MiB",
+        )
