@@ -146,7 +146,7 @@ bench: setup
 # Stops at the first error, and prints the seed that reproduces it.
 soak: setup
 	$(say) 'Simulated heads'
-	@$(python) -m tests.simulator --days $${DAYS:-1000} --heads $${HEADS:-15} --loss $${LOSS:-0.1} $${SEED:+--seed $$SEED}
+	@$(python) -m tests.simulator --days $${DAYS:-1000} --loss $${LOSS:-0.1} $${HEADS:+--heads $$HEADS} $${SEED:+--seed $$SEED}
 	$(say) 'Live heads'
 	@$(python) -m tests.soak.live --hours $${HOURS:-0.25} $${SEED:+--seed $$SEED}
 

@@ -23,7 +23,13 @@ def result(heads: int, head_hours: float, network: Network, *faults: str, seed: 
 
 
 def test_fifteen_heads_with_every_fault_and_lost_packets() -> None:
-    found = result(15, 4.0, LOSSY, *sorted(FAULTS))
+    cluster = Cluster(15, 7, LOSSY)
+    for fault in FAULTS.values():
+        cluster.run(30.0)
+        fault(cluster)
+    cluster.settle_accounts()
+    found = cluster.findings
+    assert (found.false_down, found.missed) == ([], [])
     assert percentile([s for what in DEATHS for s in found.took[what]], 99) <= 8.0
 
 

@@ -80,9 +80,9 @@ def stalled(cluster: Cluster) -> None:
 
 
 def wrong_clock(cluster: Cluster) -> None:
-    """Somebody sets a head's clock a day off, and right again."""
+    """Somebody sets a head's clock up to a day off, and right again."""
     clock = cluster.machines[_victim(cluster)].clock
-    clock.off = timedelta(days=cluster.world.random.choice((-1, 1)))
+    clock.off = timedelta(days=cluster.world.random.uniform(-1, 1))
     cluster.run(LONG)
     clock.off = timedelta()
     cluster.run(LONG)

@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
 from agent.adapters.peers.heartbeat_sender import SYN_TIMEOUT
 from agent.adapters.peers.http_client import CONNECT_TIMEOUT
@@ -19,8 +18,7 @@ _FLIGHTS = 4
 """Round trips for TLS and the HTTP upgrade, before the first heartbeat."""
 
 
-@dataclass(frozen=True)
-class Network:
+class Network(NamedTuple):
     """The properties of the network. Times are seconds."""
 
     loss: float = 0.0

@@ -11,9 +11,13 @@ from agent.heads.head_status import HeadState
 from agent.heads.heartbeat_message import HeartbeatMessage
 from agent.heads.monitored_peer import MonitoredPeer
 from agent.heads.shared_failure_detector import SharedFailureDetector
+from agent.loops import seconds_until_next
 from tests.simulator.link import Link
 from tests.simulator.shared import SharedDatabase, finished
 from tests.simulator.world import SimulatedClock, World
+
+_MAX_LAG = 0.02
+"""Seconds by which the event loop is late."""
 
 
 class Machine:
@@ -70,7 +74,7 @@ class Machine:
             link.reset()
         for link in self.links:
             link.connect()
-        self._world.after(self._world.random.uniform(0, self._live.config.heartbeat.interval), self._beat, boot)
+        self._schedule_beat(boot)
 
     def kill(self) -> None:
         """Kill the agent. The kernel closes its connections."""
@@ -147,8 +151,13 @@ class Machine:
             self._owes_beat = True
             return
         self._send(self.detector.next_heartbeat())
-        interval = self._live.config.heartbeat.interval
-        self._world.after(interval * self._world.random.uniform(0.9, 1.1), self._beat, boot)
+        self._schedule_beat(boot)
+
+    def _schedule_beat(self, boot: str) -> None:
+        """Follow the wall clock, as the agent does."""
+        wall_clock = self._world.now + self.clock.off.total_seconds()
+        delay = seconds_until_next(wall_clock, self._live.config.heartbeat.interval)
+        self._world.after(delay + self._world.random.uniform(0, _MAX_LAG), self._beat, boot)
 
     def _send(self, beat: HeartbeatMessage) -> None:
         chance, loss = self._world.random.random, self._loss
