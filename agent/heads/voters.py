@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
 from enum import StrEnum
+from itertools import count
 from typing import NamedTuple
 
 from agent.model import Head, wanted_voters
@@ -28,6 +29,8 @@ class MemberChange(NamedTuple):
     action: MemberAction
     head: str
     member: int = 0
+    temporary_url: str | None = None
+    """With CHANGE_URL: the member gets this URL instead of the URL in its head's record."""
 
 
 def next_member_change(
@@ -70,13 +73,29 @@ def next_member_change(
                 )
                 return MemberChange(MemberAction.MOVE_LEADER, successor.head_uid, successor.id)
             return MemberChange(MemberAction.REMOVE, voter.head_uid, voter.id)
-    for member in members:
-        if member.head_uid in eligible and member.peer_url != heads[member.head_uid].peer_url:
-            return MemberChange(MemberAction.CHANGE_URL, member.head_uid, member.id)
+    if change := _next_url_change({uid: heads[uid].peer_url for uid in eligible}, members):
+        return change
     for uid, head in heads.items():
         if head.evicted and uid not in owners:
             return MemberChange(MemberAction.DELETE_RECORD, uid)
     return MemberChange(MemberAction.ADD, candidates[0]) if candidates and learner is None else None
+
+
+def _next_url_change(wanted: Mapping[str, str | None], members: Sequence[EtcdMemberStatus]) -> MemberChange | None:
+    """Give a member the URL that its head wants. etcd refuses a URL that another member has.
+
+    So if heads have swapped their addresses, one member first gets a URL that leads nowhere.
+    """
+    used = {member.peer_url for member in members}
+    moved = [member for member in members if wanted.get(member.head_uid, member.peer_url) != member.peer_url]
+    for member in moved:
+        if wanted[member.head_uid] not in used:
+            return MemberChange(MemberAction.CHANGE_URL, member.head_uid, member.id)
+    for member in moved:
+        if member.peer_url in wanted.values():
+            unused = next(url for port in count(1) if (url := f"https://127.0.0.1:{port}") not in used)
+            return MemberChange(MemberAction.CHANGE_URL, member.head_uid, member.id, unused)
+    return None
 
 
 def quorum_size(voters: int) -> int:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from itertools import product
+from itertools import permutations, product
 
 import pytest
 from hypothesis import given
@@ -253,3 +253,15 @@ def test_a_learner_that_does_not_start_delays_no_eviction() -> None:
     members = [*_voters(A, B, C), replace(_learner(D), started=False)]
     change = next_member_change(_heads(A, B, D, c=True), members, "abd", "", connected=True)
     assert change == MemberChange(MemberAction.REMOVE, C, ord(C))
+
+
+@pytest.mark.parametrize("hosts", list(permutations((A, B, C, D), 3)))
+def test_members_get_the_urls_of_their_heads_although_etcd_refuses_a_url_in_use(hosts: Sequence[str]) -> None:
+    heads = {uid: Head("key", peer_url=f"https://{host}:1") for uid, host in zip((A, B, C), hosts, strict=True)}
+    members = {member.head_uid: member for member in _voters(A, B, C)}
+    for _ in range(4):
+        if change := next_member_change(heads, list(members.values()), heads, (), connected=True):
+            url = change.temporary_url or str(heads[change.head].peer_url)
+            assert url not in [member.peer_url for member in members.values()]
+            members[change.head] = replace(members[change.head], peer_url=url)
+    assert [member.peer_url for member in members.values()] == [head.peer_url for head in heads.values()]

@@ -134,7 +134,7 @@ class MemberChanger:
             log.info("Database members change", change=change.action, head_uid=change.head or None)
         self.last_change = change
         head, member = self._all_heads().get(change.head), str(change.member)
-        peer_urls = [head.peer_url] if head else []
+        peer_urls = [change.temporary_url or head.peer_url] if head else []
         try:
             match change.action:
                 case MemberAction.ADD:
