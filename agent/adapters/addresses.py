@@ -1,4 +1,4 @@
-"""Reads this head's IP addresses and names.
+"""Reads this head's IP addresses, names and used ports.
 
 The unit's sandbox has no AF_NETLINK, so getifaddrs(3) fails. There are no DNS queries, because they can block.
 """
@@ -8,6 +8,7 @@ from __future__ import annotations
 import array
 import fcntl
 import ipaddress
+import os
 import re
 import socket
 import struct
@@ -20,6 +21,7 @@ _MAX_ADDRESSES = 1024
 """The number of addresses for which the buffer has room."""
 
 _HOST_NAME = re.compile(r"[A-Za-z0-9_-]+(\.[A-Za-z0-9_-]+)*")
+_TCP_LISTEN = "0A"
 _IF_INET6 = Path("/proc/net/if_inet6")
 _UNUSABLE_FLAGS = 0x01 | 0x08 | 0x20 | 0x40
 """Temporary, duplicate, deprecated or tentative (linux/if_addr.h). Other heads should not use such addresses."""
@@ -66,6 +68,19 @@ def addresses_in(network: str) -> tuple[str, ...]:
         addresses = [*_ipv4_addresses(network), *(address for address, _ in _ipv6_addresses(network))]
         return tuple(address for address in addresses if _is_routable(address))
     return tuple(address for address in reachable_addresses() if ipaddress.ip_address(address) in wanted)
+
+
+def is_port_taken(address: str, port: int) -> bool:
+    """Return whether a program of another user listens at this TCP port of this address. Blocks."""
+    for row in (*_read_words(Path("/proc/net/tcp"))[1:], *_read_words(Path("/proc/net/tcp6"))[1:]):
+        words, _, bound_port = row[1].partition(":")
+        if row[3] == _TCP_LISTEN and int(bound_port, 16) == port and int(row[7]) != os.getuid():
+            # The kernel prints an address as 32-bit words in the byte order of the machine.
+            packed = b"".join(struct.pack("=I", int(word, 16)) for word in re.findall(".{8}", words))
+            bound = ipaddress.ip_address(packed)
+            if bound.is_unspecified or bound == ipaddress.ip_address(address):
+                return True
+    return False
 
 
 def _is_routable(address: str) -> bool:

@@ -16,7 +16,7 @@ from agent.adapters.sqlite.archive import ArchivedRecord
 from agent.adapters.tls.peer_tls_files import PeerTlsFiles
 from agent.config import Config
 from agent.database import find_record_references
-from agent.errors import Conflict
+from agent.errors import AgentError, Conflict, Unavailable
 from agent.heads.identity import HeadIdentity
 from agent.heads.membership_directories import ETCD, Membership, MembershipDirectory
 from agent.model import Kind, Record
@@ -40,6 +40,8 @@ async def bootstrap_etcd(
     client = EtcdClient([member.client_url] if member else site_urls, tls, clock)
     try:
         if member is not None:
+            if problem := await unit.start_problem(member):
+                raise Unavailable(problem, code="member-down")
             await run_in_thread(lambda: peer_files.write({}, {}))
             await unit.run(render_settings(member, secrets.token_hex(8)), fresh=True)
             await client.wait_until_ready(member.client_url, BOOTSTRAP_TIMEOUT)
@@ -53,6 +55,9 @@ async def bootstrap_etcd(
         rows = [ArchivedRecord(record, tuple(find_record_references(record.kind, record.body))) for record in records]
         await replace_all_records(client, layout, rows, base=max((record.revision for record in records), default=0))
         cluster_id = f"{client.cluster_id or 0:x}"
+    except AgentError:
+        await unit.stop()  # Otherwise systemd restarts a failing etcd for ever.
+        raise
     finally:
         await client.close()
     return Membership(ETCD, cluster_id, _FIRST_MEMBER if member else "")

@@ -76,7 +76,8 @@ def make_local_member(config: Config, identity: HeadIdentity, data_directory: Pa
     """Return this head's member with that data directory. Raises Unavailable if this head has no address."""
     if identity.address is None:
         where = f" in {config.heads.network} ([heads] network)" if config.heads.network else ""
-        raise Unavailable(f"this head has no address{where} that other heads could reach")
+        hint = ". An address in [api] url must be on an interface of this head" if config.api.url and not where else ""
+        raise Unavailable(f"this head has no address{where} that other heads could reach{hint}")
     host = urlsplit(config.api.url).hostname or identity.address
     with contextlib.suppress(ValueError):
         ipaddress.ip_address(host)

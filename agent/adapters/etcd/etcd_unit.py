@@ -12,7 +12,8 @@ from pathlib import Path
 from typing import TypeVar
 
 from agent import durable_files
-from agent.adapters.etcd.etcd_settings import DATA_LINK, DATABASE_FILE, NEW_MEMBER_FILE, SETTINGS_FILE
+from agent.adapters.addresses import is_port_taken
+from agent.adapters.etcd.etcd_settings import DATA_LINK, DATABASE_FILE, NEW_MEMBER_FILE, SETTINGS_FILE, LocalMember
 from agent.adapters.tls.peer_tls_files import RESTART_FILE
 from agent.errors import DependencyFailed, Forbidden, NotFound, TimedOut, Unavailable
 from agent.ports import JobType, UnitManager
@@ -93,8 +94,14 @@ class EtcdUnit:
             todo = f"install etcd 3.4 or newer as {self._binary}, or set [etcd] binary to its path"
         raise Unavailable(f"cannot start the database: there is no {self._binary}. Run: {todo}", code="no-etcd")
 
-    async def version_problem(self, data_version: str) -> str | None:
-        """Why the installed etcd cannot read data of this version, such as 3.5. None if it can."""
+    async def start_problem(self, member: LocalMember, data_version: str = "") -> str | None:
+        """Return why etcd would fail to run this member, with data of a version such as 3.5. None if it would run."""
+        for key, port in (("client_port", member.client_port), ("peer_port", member.peer_port)):
+            if await asyncio.to_thread(is_port_taken, member.address, port):
+                return (
+                    f"another program uses port {port}, which etcd needs. Stop that program (`ss -ltnp sport {port}` "
+                    f"names it), or set another [etcd] {key} and restart the agent"
+                )
         with contextlib.suppress(OSError):
             command = (str(self._binary), "--version")
             process = await asyncio.create_subprocess_exec(*command, stdout=asyncio.subprocess.PIPE)

@@ -279,11 +279,11 @@ class MemberSupervisor:
     async def _can_run(self) -> bool:
         try:
             await self._unit.require_binary()
-            self._local_member("-")
+            member = self._local_member("-")
         except Unavailable as err:
             self.problem = f"this head cannot hold the database: {err.reason}"
             return False
-        self.problem = await self._unit.version_problem(self._membership.etcd_version)
+        self.problem = await self._unit.start_problem(member, self._membership.etcd_version)
         return self.problem is None
 
     async def _start_new_member(self, listed: Sequence[ListedMember], own: ListedMember) -> None:
@@ -324,7 +324,7 @@ class MemberSupervisor:
             return
         if self._unresponsive_since is None:
             self._unresponsive_since = self._clock.monotonic()
-        if problem := await self._unit.version_problem(self._membership.etcd_version):
+        if problem := await self._unit.start_problem(member, self._membership.etcd_version):
             self.problem, self._unresponsive_since = problem, None  # Its data are intact, so it is not lost.
             await self._unit.stop()
             raise Unavailable(problem, code="member-down")
@@ -343,7 +343,7 @@ class MemberSupervisor:
             await self._unit.restart()
 
     async def _save_etcd_version(self) -> None:
-        """Save the cluster's version, for `EtcdUnit.version_problem`."""
+        """Save the cluster's version, for `EtcdUnit.start_problem`."""
         if self._clock.monotonic() < self._next_version_check:
             return
         self._next_version_check = self._clock.monotonic() + VERSION_INTERVAL
