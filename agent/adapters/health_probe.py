@@ -29,8 +29,6 @@ class HealthProbe:
     def __init__(self) -> None:
         self._tls_contexts: dict[Path | None, ssl.SSLContext] = {}
         """TLS contexts by the CA's file. To load the system's CAs takes 0.1 s of CPU time."""
-        self._dns_lock = asyncio.Lock()
-        """Allows one DNS query at a time. If DNS hangs, it blocks one of the agent's threads, not all."""
 
     async def connect(self, check: CheckConfig) -> ProbeResult:
         """Connect once. The result has the error of the service, the network or the configuration."""
@@ -59,8 +57,7 @@ class HealthProbe:
 
     async def _resolve(self, host: str, port: int) -> Sequence[ResolveResult]:
         """Resolve a host name. Raises OSError. It cannot be cancelled, and takes as long as the resolver."""
-        async with self._dns_lock:
-            found = await asyncio.get_running_loop().getaddrinfo(host, port, type=socket.SOCK_STREAM)
+        found = await asyncio.get_running_loop().getaddrinfo(host, port, type=socket.SOCK_STREAM)
         return [
             ResolveResult(
                 hostname=host, host=str(address[0]), port=port, family=family, proto=proto, flags=socket.AI_NUMERICHOST

@@ -14,6 +14,7 @@ import structlog
 from agent import __version__
 from agent.adapters.addresses import addresses_in, host_names, reachable_addresses
 from agent.adapters.clock import SystemClock
+from agent.adapters.dns import start_lookup
 from agent.adapters.ssh_keys import load_signing_key
 from agent.adapters.tls.certificate_renewer import CertificateRenewer
 from agent.adapters.tls.identity_files import HeadAddresses, IdentityFiles
@@ -27,6 +28,9 @@ from agent.loops import Loops
 from agent.model import Head
 
 log = structlog.get_logger()
+
+DNS_TIMEOUT = 3.0
+"""Seconds that the start of the agent waits for the addresses of its own name."""
 
 
 class CertificateService:
@@ -96,13 +100,16 @@ def find_addresses(config: Config) -> HeadAddresses:
     network: tuple[str, ...] | None = None
     addresses = reachable_addresses()
     names = [*host_names(socket.gethostname()), *config.api.names]
+    listening = [ipaddress.ip_address(entry.rpartition(":")[0].strip("[]")) for entry in config.api.listen]
+    if not any(address.is_unspecified for address in listening):
+        network = tuple({*map(str, listening)}.intersection(addresses)) or None
     if host := urlsplit(config.api.url).hostname:
         try:
             network = (str(ipaddress.ip_address(host)),)
         except ValueError:
             names.append(host)
             if len(addresses) > 1 and not config.heads.network:
-                network = tuple(_resolve(host).intersection(addresses)) or None
+                network = tuple(_resolve(host).intersection(addresses)) or network
     if config.heads.network:
         network = addresses_in(config.heads.network)
     return HeadAddresses(tuple(dict.fromkeys(names)), addresses, config.api.listen, config.api.url, network)
@@ -111,6 +118,6 @@ def find_addresses(config: Config) -> HeadAddresses:
 def _resolve(host: str) -> set[str]:
     """Return the addresses of a name. Without DNS there are none, and the head keeps its address."""
     try:
-        return {str(address[0]) for *_, address in socket.getaddrinfo(host, None)}
+        return {str(address[0]) for *_, address in start_lookup(host, None).result(DNS_TIMEOUT)}
     except (OSError, UnicodeError):
         return set()

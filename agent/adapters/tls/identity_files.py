@@ -53,7 +53,7 @@ class HeadAddresses(Struct, frozen=True):
     url: str = ""
     """The agent's URL if the configuration sets it."""
     allowed_addresses: tuple[str, ...] | None = None
-    """The addresses that other heads may use (`heads.network`, `api.url`). None: any."""
+    """The addresses that other heads may use (`heads.network`, `api.url`, `api.listen`). None: any."""
 
 
 class IdentityFiles:
