@@ -84,6 +84,7 @@ class DoctorChecks(Struct, frozen=True, kw_only=True):
     def all(self) -> list[DoctorCheck]:
         """All checks, in the order of the report."""
         return [
+            DoctorCheck("names", self.peer_checks.check_names),
             *(DoctorCheck(dependency.name, self._dependency_check(dependency)) for dependency in self.dependencies),
             DoctorCheck("services", self._check_services),
             DoctorCheck("health checks", self._check_health),
@@ -194,8 +195,9 @@ class DoctorChecks(Struct, frozen=True, kw_only=True):
         with_agent = [uid for uid, head in self.members().heads.items() if head.url]
         statuses = self.head_service.cluster_view().statuses
         maintenance = [uid for uid, status in statuses.items() if status.state is HeadState.MAINTENANCE]
+        up = [uid for uid, status in statuses.items() if status.state is HeadState.UP]
         self_uid = self.live.config.head.uid
-        findings = database_findings.check_members(members, with_agent, self_uid, maintenance=maintenance)
+        findings = database_findings.check_members(members, with_agent, self_uid, maintenance=maintenance, up=up)
         return DoctorCheckResult(findings, {"members": line})
 
     async def _check_certificates(self) -> DoctorCheckResult:

@@ -6,8 +6,10 @@ import asyncio
 import contextlib
 from collections.abc import Mapping, Sequence
 from datetime import datetime
+from urllib.parse import urlsplit
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from agent.app.cluster_services import ClusterServices
 from agent.config import LiveConfig
@@ -18,7 +20,7 @@ from agent.diagnosis.doctor_report import (
 )
 from agent.diagnosis.finding import Level
 from agent.diagnosis.head_findings import HeadFacts
-from agent.errors import AgentError
+from agent.errors import AgentError, Unavailable
 from agent.heads.head_status import HeadState, HeadStatus
 from agent.heads.heartbeat_message import PROTOCOL
 from agent.heads.split_clusters import find_split_heads
@@ -47,6 +49,21 @@ class PeerChecks(Struct, frozen=True):
         )
         return DoctorCheckResult(head_findings.check_split(departed, returned))
 
+    async def check_names(self) -> DoctorCheckResult:
+        """Check whether the host names in the URLs of the other heads resolve."""
+        try:
+            members = self.cluster.membership_cache.members
+        except Unavailable:
+            return DoctorCheckResult([], is_complete=False)  # The finding about the database has the reason.
+        addresses = {
+            urlsplit(head.url).hostname or "": head.addresses
+            for uid, head in members.heads.items()
+            if head.url and uid != members.self_uid
+        }
+        results = await asyncio.gather(*map(_resolves, addresses))
+        unresolved = {name: addresses[name] for name, resolves in zip(addresses, results, strict=True) if not resolves}
+        return DoctorCheckResult(head_findings.check_names(unresolved))
+
     async def check_heads(self) -> DoctorCheckResult:
         """Check the states, heartbeats, versions, clocks and certificates of the heads."""
         heads, view = self.cluster.membership_cache.members.heads, self.cluster.head_service.cluster_view()
@@ -60,7 +77,11 @@ class PeerChecks(Struct, frozen=True):
         asked = [uid for uid in urls if states.get(uid) is not HeadState.DOWN]
         clock_offsets, errors = await self._query_heads(urls, asked)
         facts = [
-            self._head_facts(uid, head, view.statuses.get(uid, HeadStatus(HeadState.UNKNOWN)), errors.get(uid))
+            replace(
+                self._head_facts(uid, head, view.statuses.get(uid, HeadStatus(HeadState.UNKNOWN))),
+                request_error=errors.get(uid),
+                answers=uid in clock_offsets,
+            )
             for uid, head in heads.items()
         ]
         lines = tuple(
@@ -91,7 +112,7 @@ class PeerChecks(Struct, frozen=True):
         ]
         return DoctorCheckResult(findings, fields)
 
-    def _head_facts(self, uid: str, head: Head, status: HeadStatus, request_error: str | None) -> HeadFacts:
+    def _head_facts(self, uid: str, head: Head, status: HeadStatus) -> HeadFacts:
         heartbeat, since = self.cluster.detector.last_heartbeat(uid), status.since
         return HeadFacts(
             uid,
@@ -101,7 +122,6 @@ class PeerChecks(Struct, frozen=True):
             version=(heartbeat.version if heartbeat else None) or head.version,
             protocol=heartbeat.protocol if heartbeat else None,
             has_agent=bool(head.url),
-            request_error=request_error,
             seconds_in_state=(self.clock.now() - datetime.fromisoformat(since)).total_seconds() if since else None,
         )
 
@@ -135,3 +155,10 @@ class PeerChecks(Struct, frozen=True):
             if response.status == 200 and response.data["uid"] == uid:
                 return response
         return None
+
+
+async def _resolves(host: str) -> bool:
+    with contextlib.suppress(OSError, UnicodeError):  # TimeoutError is an OSError.
+        async with asyncio.timeout(PEER_TIMEOUT):
+            return bool(await asyncio.get_running_loop().getaddrinfo(host, None))
+    return False

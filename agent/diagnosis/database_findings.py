@@ -29,6 +29,11 @@ _QUOTA = 2 * 2**30
 _ETCD_JOURNAL = "`journalctl -u clusterware-head-agent-etcd` there"
 _AGENT_JOURNAL = "`journalctl -u clusterware-head-agent -p warning`"
 _RECOVER = "if they will not come back, run `cw-headctl database recover` on one head that remains"
+_HEADS_ARE_UP = (
+    f"wait a minute; if this does not change, run `cw-headctl doctor` and {_ETCD_JOURNAL}. If they name no cause, "
+    "check the firewalls and the MTU between the heads"
+)
+_LAST_RESORT = ". The heads are up, so use `cw-headctl database recover` only if their data are lost"
 _PERIODIC_CHECKS = ("loops", "unused files", "heads")
 """Checks that repeat the last result of periodic work."""
 
@@ -72,16 +77,22 @@ def check_members(
     self_uid: str,
     *,
     maintenance: Collection[str] = (),
+    up: Collection[str] = (),
 ) -> list[Finding]:
     """Check the members of etcd, and how many more may fail.
 
-    `heads` are the uids of all heads with an agent, `maintenance` those of heads in maintenance.
+    `heads` are the uids of all heads with an agent, `maintenance` those of heads in maintenance, and `up` those of
+    heads that are up.
     """
     voters = [member for member in members if member.is_voter]
     unhealthy = [member.head_uid for member in voters if not member.healthy]
     quorum = len(voters) // 2 + 1
     finding = _quorum_finding(len(voters), [head_name(uid, self_uid) for uid in unhealthy])
-    if unhealthy and len(voters) - len(unhealthy) >= quorum:
+    absent = [uid for uid in unhealthy if uid not in up]
+    has_quorum = len(voters) - len(unhealthy) >= quorum
+    if unhealthy and (not absent if has_quorum else len(voters) - len(absent) >= quorum):
+        finding = replace(finding, todo=_HEADS_ARE_UP + ("" if has_quorum else _LAST_RESORT))
+    if unhealthy and has_quorum:
         if all(uid in maintenance for uid in unhealthy):
             finding = ok(_MEMBERS, finding.subject, f"{finding.detail}; in maintenance")
         elif not any(uid in heads for uid in unhealthy):

@@ -42,6 +42,8 @@ class HeadFacts(Struct, frozen=True):
     """Why the head did not answer a request just now."""
     seconds_in_state: float | None = None
     """None before the first verdict."""
+    answers: bool = False
+    """True if its agent answered a request just now."""
 
 
 def check_head_states(self_uid: str, heads: Sequence[HeadFacts], quorum_state: str) -> list[Finding]:
@@ -58,6 +60,9 @@ def check_head_states(self_uid: str, heads: Sequence[HeadFacts], quorum_state: s
             detail = "it was registered by hand: its record has no URL of an agent, so its state is not known"
             todo = "install an agent there and let it join, or remove the head with `cw-headctl heads evict`"
             found.append(warning("heads", head.uid, detail, todo))
+        elif head.state == "down" and head.answers:
+            detail = "it is down: its agent answers, but no head receives its heartbeats"
+            found.append(failed("heads", head.uid, detail, "run `cw-headctl doctor` there"))
         elif head.state == "down":
             found.append(failed("heads", head.uid, "it is down: no head receives its heartbeats", f"{_LOOK}; {_EVICT}"))
         else:
@@ -65,6 +70,15 @@ def check_head_states(self_uid: str, heads: Sequence[HeadFacts], quorum_state: s
     count = Counter(head.state for head in heads)
     maintenance = f", {count['maintenance']} in maintenance" if count["maintenance"] else ""
     return found or [ok("heads", "all heads", f"{count['up']} of {len(heads)} up{maintenance}")]
+
+
+def check_names(unresolved: Mapping[str, Sequence[str]]) -> list[Finding]:
+    """Report the host names of other heads that do not resolve. The values are the addresses in their records."""
+    if not unresolved:
+        return []
+    detail = f"it cannot reach other heads, because their names do not resolve: {', '.join(unresolved)}"
+    lines = ", ".join(f"`{addresses[0]} {name}`" for name, addresses in unresolved.items() if addresses)
+    return [failed("names", THIS_HEAD, detail, "fix DNS" + (f", or add to /etc/hosts: {lines}" if lines else ""))]
 
 
 def check_split(departed: Sequence[str], returned: Sequence[str]) -> list[Finding]:
@@ -99,11 +113,13 @@ def check_heartbeats(self_uid: str, heads: Sequence[HeadFacts], timeout: float, 
         unreached = [other for other in listeners if other != uid and head.heard_by.get(other, timeout) >= timeout]
         if unreached:
             names = ", ".join(head_name(other, self_uid) for other in unreached)
-            todo = f"check the network between them: port 52390 of {uid} must be open to them"
+            todo = "check that it can reach them at their URLs: `cw-headctl doctor` there shows the errors"
             found.append(warning("links", head_name(uid, self_uid), f"it is up, but not heard by {names}", todo))
         elif head.request_error is not None:
             detail = f"it sends heartbeats, but did not answer a request: {head.request_error}"
-            found.append(warning("links", uid, detail, f"{_LOOK}, and check the firewall for port 52390"))
+            found.append(
+                warning("links", uid, detail, f"{_LOOK}, and check the firewalls and the MTU between the heads")
+            )
     return found or [ok("links", "all heads", "all heads that are up hear each other")]
 
 

@@ -38,3 +38,10 @@ def test_the_fourth_head_needs_no_vote_but_the_fifth_does() -> None:
     members = [member("a"), member("b"), member("c"), member("d", voter=False)]
     assert [finding.level for finding in check_members(members, HEADS[:4], "a")] == [Level.OK]
     assert [finding.level for finding in check_members(members, HEADS, "a")] == [Level.OK, Level.WARNING]
+
+
+def test_a_recovery_is_the_last_resort_if_enough_heads_are_up() -> None:
+    members = [member(head, well=False) for head in HEADS[:3]]
+    for up, advice in ((("a",), "start the others"), (("a", "b"), "only if their data are lost")):
+        (finding,) = check_members(members, HEADS[:3], "a", up=up)
+        assert advice in str(finding.todo)

@@ -11,7 +11,7 @@ from agent.adapters.peers.ssl_contexts import WrongCertificate
 
 CLIENT_ERRORS = (aiohttp.ClientError, OSError, TimeoutError, ValueError)
 """The exceptions that aiohttp raises for errors of the server, the network or the URL."""
-_NO_ANSWER = "no answer to the attempt to connect: it is switched off, or a firewall is in between"
+_NO_ANSWER = "no answer to the attempt to connect: it is switched off, a firewall is in between, or the MTU is wrong"
 
 
 def describe_error(err: BaseException) -> str:
