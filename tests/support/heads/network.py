@@ -116,6 +116,16 @@ class Network:
         finally:
             change("-D")
 
+    @contextmanager
+    def dropped(self, head: str, match: str) -> Iterator[None]:
+        """Drop the packets to a head that match these options of iptables, during the block."""
+        iptables, rule = ("ip", "netns", "exec", head, "iptables"), ("INPUT", *match.split(), "-j", "DROP")
+        self._do(*iptables, "-A", *rule, stdin="")
+        try:
+            yield
+        finally:
+            self._do(*iptables, "-D", *rule, stdin="")
+
     def repair(self) -> None:
         """Undo all faults."""
         lossy = {receiver for _, receiver in self._lost}
