@@ -63,18 +63,24 @@ class MembershipChecks(Struct, frozen=True):
             )
 
     async def check_leave(self) -> None:
-        """Raise Conflict if the others would lose their quorum, and Unavailable if nothing can be written."""
-        if self.store.staleness is None:
+        """Raise Conflict if the others would lose their quorum, and Unavailable if nothing can be written.
+
+        A head that was just evicted sees the same errors, because the other heads refuse it. That head may leave.
+        """
+        try:
+            if self.store.staleness is not None:
+                raise Unavailable(
+                    "cannot leave: the database has no quorum. Start the other heads. If they will not return, run: "
+                    "cw-headctl database recover",
+                    code="no-quorum",
+                )
             if self.store.problem:
                 raise Unavailable(f"cannot leave: {self.store.problem}")
             if why := removal_refusal(await self.database.settled_members(), self.membership_cache.self_uid):
                 raise Conflict(f"cannot leave: {why}", code="quorum")
-        elif await self.database.is_listed():
-            raise Unavailable(
-                "cannot leave: the database has no quorum. Start the other heads. If they will not return, run: "
-                "cw-headctl database recover",
-                code="no-quorum",
-            )
+        except (Conflict, Unavailable):
+            if await self.database.is_listed():
+                raise
 
     def check_recovery(self) -> None:
         """Raise Conflict unless the etcd of the heads has lost its quorum."""

@@ -17,6 +17,7 @@ from agent.adapters.peers.http_unverified_peer_client import HttpUnverifiedPeerC
 from agent.errors import Conflict, Forbidden, Unavailable
 from agent.heads.join_client import JoinClient, make_join_request
 from agent.heads.join_protocol import HeadEndpoint
+from agent.heads.membership_checks import MembershipChecks
 from agent.heads.membership_directories import ETCD, SQLITE, JoinAttempt, Membership, MembershipDirectories
 from agent.model import Kind
 from agent.ports import Put
@@ -143,6 +144,21 @@ async def test_a_head_brings_the_ca_of_its_site_and_leaves_no_valid_tokens(heads
         await second.invitation()
     await leaving
     await wait_for(lambda: len(first.cluster.membership_cache.members.revoked) == 1)
+
+
+async def test_a_head_leaves_before_it_knows_of_its_eviction(heads: list[ClusterHead]) -> None:
+    """The other heads refuse it already. That looked like a lost quorum, and the advice was a recovery."""
+    first, second, third = heads
+    await first.form()
+    for head in (second, third):
+        await head.join(first)
+    await first.wait_for_voters(*heads)
+    database, membership_cache = third.cluster.database, third.cluster.membership_cache
+    checks = MembershipChecks(database.membership, database.store, database, membership_cache, site_etcd=False)
+
+    await first.cluster.head_service.remove(third.uid)
+
+    await checks.check_leave()
 
 
 async def test_a_head_cannot_leave_while_etcd_is_at_its_quota(heads: list[ClusterHead]) -> None:

@@ -36,10 +36,11 @@ def leave(arguments: Namespace) -> CommandResult:
 
 
 def _count_heads(arguments: Namespace) -> int | None:
-    """Return the size of the cluster. None if the database is lost: a head may leave for that reason."""
+    """Return the size of the cluster. None if the database is lost, or if the head was evicted: it may leave then."""
     try:
-        return len(with_witnesses(request(arguments.agent.on(None), "GET", "/heads", doing="list the heads")))
+        reply = request(arguments.agent.on(None), "GET", "/heads", doing="list the heads")
     except CliError as err:
         if err.exit_status is not ExitStatus.FAILED:
             raise
         return None
+    return None if reply.meta.get("problem") else len(with_witnesses(reply))
