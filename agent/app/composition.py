@@ -129,7 +129,7 @@ async def build_agent(
     certificate, peers, store, etcd = cluster.certificate, cluster.peers, database.store, database.etcd
     if etcd is not None:
         membership_cache.check_write = partial(restart_if_cloned, cluster, clock, restart)
-    supervisor.restarter.maintenance_end = partial(_maintenance_end, heads)
+    supervisor.restarter.head_pause_reason = partial(_head_pause_reason, membership_cache, heads)
 
     # The file store and the maintenance of the database.
     file_store, state_disk = LocalFileStore(config.files.root), Disk(state)
@@ -268,21 +268,26 @@ def _create_directory(directory: Path) -> None:
         raise Unavailable(f"cannot create the state directory {directory}: {err.strerror}") from err
 
 
-def _maintenance_end(heads: HeadService) -> str | None:
-    """Return the end of this head's maintenance. None also if the database cannot be read."""
-    try:
-        return heads.maintenance_end(heads.self_uid)
-    except Unavailable:
-        return None
+def _is_witness(membership_cache: MembershipCache) -> bool:
+    with contextlib.suppress(Unavailable):
+        own = membership_cache.members.heads.get(membership_cache.self_uid)
+        return own is not None and own.witness
+    return False
+
+
+def _head_pause_reason(membership_cache: MembershipCache, heads: HeadService) -> str:
+    """Return why this head restarts no service. Empty if it does, or if the database cannot be read."""
+    if _is_witness(membership_cache):
+        return "this machine is a witness, which runs no services"
+    with contextlib.suppress(Unavailable):
+        if end := heads.maintenance_end(heads.self_uid):
+            return f"the head is in maintenance until {end}"
+    return ""
 
 
 async def _files_problem(membership_cache: MembershipCache, files: FileService) -> str | None:
     """Return why files cannot be removed. A witness has no file store."""
-    with contextlib.suppress(Unavailable):
-        own = membership_cache.members.heads.get(membership_cache.self_uid)
-        if own is not None and own.witness:
-            return None
-    return await files.problem()
+    return None if _is_witness(membership_cache) else await files.problem()
 
 
 def _as_async(problem: Callable[[], str | None]) -> Callable[[], Awaitable[str | None]]:

@@ -55,8 +55,8 @@ class Restarter:
         self._saved = saved
         self._find = find
         self._start_restart = start_restart
-        self.maintenance_end: Callable[[], str | None] = lambda: None
-        """Returns the end of the head's maintenance. `agent.app` replaces it when the database is open."""
+        self.head_pause_reason: Callable[[], str] = lambda: ""
+        """Returns why this head restarts no service. `agent.app` replaces it when the database is open."""
         self._needs_restart = needs_restart
         self._down_since: dict[str, float] = {}
         self._restart_times: dict[str, list[float]] = {}
@@ -161,8 +161,7 @@ class Restarter:
         for key, what in ((name, "its restarts are paused"), (ALL_SERVICES, "all restarts are paused")):
             if (until := pauses.get(key, 0.0)) > now:
                 return f"{what} until {rfc3339(datetime.fromtimestamp(until, UTC))}"
-        end = self.maintenance_end()
-        return f"the head is in maintenance until {end}" if end else ""
+        return self.head_pause_reason()
 
     def record_restart(self, name: str) -> None:
         """Record a restart that begins now."""

@@ -175,12 +175,12 @@ async def test_restarts_are_counted_until_the_unit_disappears(setting: Setting) 
 
 
 async def test_during_maintenance_nothing_is_restarted(setting: Setting) -> None:
-    until: list[str | None] = ["2030-05-01T16:00:00.000Z"]
-    setting.supervisor.restarter.maintenance_end = lambda: until[0]
+    reason = ["the head is in maintenance until 2030-05-01T16:00:00.000Z"]
+    setting.supervisor.restarter.head_pause_reason = lambda: reason[0]
     await setting.fail()
     await setting.pass_time(1000)
     assert (setting.starts(), setting.state()) == (0, "failed")
     assert "maintenance until 2030-05-01T16" in setting.supervisor.restarter.decisions[ONE].reason
-    until[0] = None
+    reason[0] = ""
     await setting.pass_time(1)
     await wait_for(lambda: setting.state() == "active")

@@ -7,6 +7,8 @@ from tests.support.heads.cluster import Cluster
 from tests.support.heads.head import wait_for
 from tests.system.cluster.conftest import CONFIG
 
+FAILING = "[Service]\nExecStart=/bin/false\n[Install]\nWantedBy=multi-user.target\n"
+
 
 def test_with_a_witness_one_of_two_heads_may_fail(heads: Heads) -> None:
     left, gone, witness = machines = heads.boot_all("left", "gone", "witness")
@@ -17,6 +19,9 @@ def test_with_a_witness_one_of_two_heads_may_fail(heads: Heads) -> None:
     wait_for(lambda: cluster.voters() == 3, "three votes", 60)
     assert cluster.well(left), "two heads are listed"
     assert "\nfailed" not in witness.run("cw-headctl", "doctor", check=False).stdout
+    witness.write("/etc/systemd/system/clusterware-x.service", FAILING)
+    witness.systemctl("enable", "--now", "clusterware-x")
+    wait_for(lambda: "left alone" in witness.journal() and "is a witness" in witness.journal(), "no restart")
 
     heads.power_off(witness)
     wait_for(lambda: "it is a witness" in str(left.api("DELETE", "/heads/down").body), "the witness to be kept", 30)
