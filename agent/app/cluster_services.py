@@ -19,6 +19,7 @@ from agent.adapters.peers.http_peer_client import HttpPeerClient
 from agent.adapters.peers.http_unverified_peer_client import HttpUnverifiedPeerClient
 from agent.adapters.sqlite.sqlite_errors import DatabaseDamaged
 from agent.adapters.tls.identity_files import HeadAddresses, IdentityFiles
+from agent.adapters.tls.peer_certificate import select_trusted_cas
 from agent.api.event_streams import EventStreams
 from agent.api.heartbeat_connections import HeartbeatConnections
 from agent.app.certificate import CertificateService
@@ -172,9 +173,9 @@ def write_ca_file(members: ClusterMembers) -> None:
     """Write the CAs of all heads to a file that all users of this head can read, for example for curl --cacert."""
     if directory := os.environ.get("RUNTIME_DIRECTORY"):
         path = Path(directory) / "ca.pem"
-        cas = dict.fromkeys(head.ca_pem.strip() for head in members.heads.values() if head.ca_pem)
+        cas = sorted(select_trusted_cas(members.ca_pems))
         try:
-            write_atomically(path, "".join(f"{ca_pem}\n" for ca_pem in cas).encode(), 0o644)  # /run is in memory.
+            write_atomically(path, "".join(cas).encode(), 0o644)  # /run is in memory.
         except Unavailable as err:
             log.warning("CAs of the heads not written", file=str(path), reason=err.reason)
 

@@ -24,6 +24,6 @@ class ClusterMembers:
     """The ids of revoked tokens."""
 
     @property
-    def ca_pems(self) -> frozenset[str]:
-        """The `ca_pem` of all heads."""
-        return frozenset(head.ca_pem for head in self.heads.values() if head.ca_pem)
+    def ca_pems(self) -> frozenset[tuple[str, str]]:
+        """The uid and the `ca_pem` of each head."""
+        return frozenset((uid, head.ca_pem) for uid, head in self.heads.items() if head.ca_pem)

@@ -110,6 +110,16 @@ async def test_two_cas_may_have_the_same_name(here: Head) -> None:
         assert "not issued directly" in await refusal(await here.over_tls(certificate(ca, wrong)))
 
 
+@pytest.mark.parametrize("name", [f"clusterware head {PEER} 01", f" Clusterware  HEAD {PEER} 01"])
+async def test_a_ca_with_the_name_of_another_heads_ca_does_not_hide_it(here: Head, name: str) -> None:
+    """OpenSSL tries only the first CA with the right name and key identifier."""
+    ca = authority(f"clusterware head {PEER} 01")
+    know(here, OTHER, authority(name, key_id_of=ca))
+    await ask(await here.over_tls(), "/test/public")
+    know(here, PEER, ca)
+    assert (await ask(await here.over_tls(certificate(ca, PEER)), ROUTE))[1]["data"]["head"] == PEER
+
+
 @pytest.mark.parametrize("days", [(-3, -1), (1, 3)])
 async def test_refusal_of_an_expired_certificate_says_so(here: Head, days: tuple[int, int]) -> None:
     ca = authority(valid=around_now(timedelta(days=-9), timedelta(days=9)))

@@ -54,16 +54,19 @@ class Holder:
         return path
 
 
-def authority(name: str = "a CA", *, above: Holder | None = None, valid: Span | None = None) -> Holder:
-    """Create a root CA, or an intermediate CA below `above`."""
+def authority(
+    name: str = "a CA", *, above: Holder | None = None, valid: Span | None = None, key_id_of: Holder | None = None
+) -> Holder:
+    """Create a root CA, or an intermediate CA below `above`. It can imitate the key identifier of another CA."""
     key = ec.generate_private_key(ec.SECP256R1())
+    key_id = x509.SubjectKeyIdentifier.from_public_key((key_id_of.key if key_id_of else key).public_key())
     subject = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, name)])
     issuer = above.certificate.subject if above else subject
     signer = above.key if above else key
     builder = (
         _builder(subject, issuer, key, signer, valid)
         .add_extension(x509.BasicConstraints(ca=True, path_length=None), critical=True)
-        .add_extension(x509.SubjectKeyIdentifier.from_public_key(key.public_key()), critical=False)
+        .add_extension(key_id, critical=False)
     )
     return Holder(builder.sign(signer, hashes.SHA256()), key)
 

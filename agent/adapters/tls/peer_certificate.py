@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+import contextlib
 import hashlib
 import re
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from typing import Self
 
 from cryptography import x509
@@ -65,6 +66,21 @@ def parse_cas(ca_pem: str) -> list[x509.Certificate]:
         except CERTIFICATE_ERRORS:
             continue
     return cas
+
+
+def select_trusted_cas(ca_pems: Iterable[tuple[str, str]]) -> frozenset[str]:
+    """Return each CA in these pairs of uid and `ca_pem` as PEM, except those with the name of another head's own CA.
+
+    OpenSSL tries only one CA of a name, so a second CA can hide the right one. A head's own CA has the head's uid in
+    its name. OpenSSL ignores case and repeated spaces in names.
+    """
+    cas = []
+    for uid, ca_pem in ca_pems:
+        for ca in parse_cas(ca_pem):
+            with contextlib.suppress(*CERTIFICATE_ERRORS):
+                cas.append((uid, tuple(" ".join(str(part.value) for part in ca.subject).lower().split()), ca))
+    owners = {name: uid for uid, name, _ in cas if uid in name}
+    return frozenset(ca.public_bytes(Encoding.PEM).decode() for uid, name, ca in cas if owners.get(name, uid) == uid)
 
 
 def is_issued_by(certificate: x509.Certificate, ca: x509.Certificate) -> bool:

@@ -15,6 +15,7 @@ import structlog
 from typing_extensions import override
 
 from agent.adapters.tls.context_cache import ContextCache, trust_cas
+from agent.adapters.tls.peer_certificate import select_trusted_cas
 from agent.adapters.tls.site_certificate import SiteCertificate, SiteCertificateFiles, load_site_certificate
 from agent.errors import AgentError, Unavailable
 from agent.heads.cluster_members import ClusterMembers
@@ -46,8 +47,9 @@ class ServerTls:
         self._identity = identity
         self._head_contexts = ContextCache[HeadIdentity](_server_context)
         self._site_contexts = ContextCache[SiteCertificateFiles](_server_context)
-        self._context_inputs = identity(), frozenset([identity().ca_pem])
-        self._head_context = self._head_contexts.get(*self._context_inputs)
+        self._context_inputs = identity(), frozenset([(identity().uid, identity().ca_pem)])
+        self._trusted_cas = frozenset([identity().ca_pem])
+        self._head_context = self._head_contexts.get(identity(), self._trusted_cas)
         self.listener_context = _server_context(identity())
         """The context for the listeners. `_select_context` replaces it in each handshake."""
         trust_cas(self.listener_context, identity().ca_pem)  # A connection keeps the flags that this sets.
@@ -63,12 +65,12 @@ class ServerTls:
         """
         identity, (_, ca_pems) = self._identity(), self._context_inputs
         with contextlib.suppress(Unavailable):
-            ca_pems = self._members().ca_pems | {identity.ca_pem}
+            ca_pems = self._members().ca_pems | {(identity.uid, identity.ca_pem)}
         if (identity, ca_pems) == self._context_inputs:
             return
-        self._context_inputs = (identity, ca_pems)
+        self._context_inputs, self._trusted_cas = (identity, ca_pems), select_trusted_cas(ca_pems)
         try:
-            self._head_context = self._head_contexts.get(identity, ca_pems)
+            self._head_context = self._head_contexts.get(identity, self._trusted_cas)
         except AgentError as err:
             log.warning("TLS keeps its former certificates: the new ones cannot be loaded", reason=err.reason)
 
@@ -98,7 +100,7 @@ class ServerTls:
         if files is None:
             return self._head_context
         try:
-            return self._site_contexts.get(files, self._context_inputs[1])
+            return self._site_contexts.get(files, self._trusted_cas)
         except AgentError:
             return self._head_context  # A file has just changed. The next handshake loads it again.
 
