@@ -38,6 +38,7 @@ MESSAGE_IDS = {
     "Database created": "8a7da8331d5d5faeb386a27ca6afa762",
     "Database has no quorum": "106f6d573b675f88a00f51f664bb9022",
     "Database is full: continuing without the lock": "f95ea8aca86b519ca4d0ff48c75e9b9b",
+    "Database member differs from the majority: it is replaced by a new one": "e5a12937bd4144d087fdaa5280bb4944",
     "Database member given up until this head is back": "e3c9ae6e78b15f8b9179395eff755107",
     "Database member lost: it is replaced by a new one": "b65d34f036a35508a830be087d702ad3",
     "Database member removed": "448b72e621335a2b9caa93f62b406a48",

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import os
 from collections.abc import Callable
@@ -12,6 +13,8 @@ import structlog
 from msgspec import Struct
 
 from agent.adapters.clock import SystemClock
+from agent.adapters.etcd.divergence_check import find_diverged_url
+from agent.adapters.etcd.etcd_client import EtcdClient
 from agent.adapters.etcd.etcd_store import EtcdStore
 from agent.adapters.etcd.member_supervisor import MemberSupervisor
 from agent.adapters.peers.clone_check import check_not_cloned
@@ -167,6 +170,38 @@ async def restart_if_cloned(cluster: ClusterServices, clock: SystemClock, restar
     except Conflict as err:
         restart()
         raise Unavailable(err.reason, code=err.code) from err
+
+
+async def restart_if_diverged(
+    cluster: ClusterServices, backups: BackupManager, live: LiveConfig, restart: Callable[[], None]
+) -> None:
+    """Back up and discard this head's etcd member if it differs from the majority. Raises Conflict or Unavailable.
+
+    After the restart the agent reads the records from the other heads, and they replace the member.
+    """
+    database, uid, clock = cluster.database, cluster.membership_cache.self_uid, cluster.database.clock
+    assert database.etcd is not None
+    assert database.etcd_client is not None
+    url = await find_diverged_url(database.etcd_client, database.etcd.cluster.listed, uid)
+    if url is None:
+        return
+    # The agent's own cache may have the records of another member.
+    client = EtcdClient([url], database.tls, clock)
+    try:
+        async with EtcdStore.open(client, uid, clock) as store:
+            with backups.exclusive("back up a member of the database"):
+                directory = live.config.state.directory / "backups"
+                backup = await BackupManager(store, directory, live, clock, cluster.membership_cache.load).write()
+    finally:
+        await client.close()
+    log.error(
+        "Database member differs from the majority: it is replaced by a new one",
+        backup=backup.name,
+        todo=f"if this head had the right records, run here: cw-headctl database restore {backup.name}",
+    )
+    await database.etcd_unit.stop()
+    await asyncio.to_thread(database.membership_directory.remove_member_data)
+    restart()
 
 
 def write_ca_file(members: ClusterMembers) -> None:

@@ -34,7 +34,12 @@ from agent.api.metrics.sources import MetricSources
 from agent.api.openapi import cached_document
 from agent.api.routes import ROUTES
 from agent.app.certificate import find_addresses
-from agent.app.cluster_services import build_membership_services, open_cluster_services, restart_if_cloned
+from agent.app.cluster_services import (
+    build_membership_services,
+    open_cluster_services,
+    restart_if_cloned,
+    restart_if_diverged,
+)
 from agent.app.doctor_checks import DoctorChecks
 from agent.app.peer_checks import PeerChecks
 from agent.app.peer_status import PeerStatus
@@ -67,6 +72,8 @@ MEMBERS_INTERVAL = 3600.0
 """Seconds. A change of the members runs the loop at once."""
 DATABASE_INTERVAL = 5.0
 """Seconds. No event reports that a disk has space again, or that etcd has a new leader."""
+COMPARISON_INTERVAL = 15.0
+"""Seconds between two comparisons of this head's etcd member with the other members."""
 BACKUP_INTERVAL = 3600.0
 """Seconds between two checks whether the daily backup is due."""
 FIRST_BACKUP_DELAY = 60.0
@@ -256,6 +263,8 @@ async def build_agent(
         background.repeat(loops.add("database", DATABASE_INTERVAL), store.reopen_if_needed)
     if etcd is not None:
         background.repeat(loops.add("database members", DATABASE_INTERVAL), etcd.reconcile, wake=etcd.wake_event)
+        compare = partial(restart_if_diverged, cluster, backups, live, restart)
+        background.repeat(loops.add("database comparison", COMPARISON_INTERVAL), compare, delay=DATABASE_INTERVAL)
     await membership.pause_writes_if_joining()
     background.run_once(membership.resume)
     return AgentComponents(api, certificate.tls, units, supervisor, health_checker, cluster.heartbeat, etcd)
