@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 from tests.support.heads import Head, Host
-from tests.support.heads.cluster import ETCD, Cluster, everywhere, says_removed
+from tests.support.heads.cluster import ETCD, PORT, Cluster, everywhere, says_removed
 from tests.support.heads.head import wait_for
 from tests.support.stolen_credentials import StolenCredentials
 from tests.system.cluster.conftest import SLACK, TIMEOUT
@@ -35,6 +35,21 @@ def test_an_evicted_head_is_refused_until_it_joins_again(three: Cluster, elsewhe
     assert [evicted.uid in head.api("GET", "/heads").data for head in rest] == [False, False]
 
     three.rejoin(evicted)
+
+
+def test_a_revoked_token_is_refused_by_all_heads(three: Cluster) -> None:
+    issuer, other, _ = three.heads
+    before = set(issuer.api("GET", "/tokens").data)
+    header = f"Authorization: Bearer {three.token(issuer)}"
+    (token_id,) = set(issuer.api("GET", "/tokens").data) - before
+
+    def status(head: Head) -> str:
+        url = f"https://{head.address}:{PORT}/api/v1/heads"
+        return issuer.run("curl", "-sko", "/dev/null", "-w", "%{http_code}", "-H", header, url).stdout
+
+    assert {status(head) for head in three.heads} == {"200"}
+    other.run("cw-headctl", "token", "revoke", token_id)
+    everywhere(three.heads, lambda head: status(head) == "401", "to refuse the token")
 
 
 def _down(head: Head) -> list[str]:
