@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import asyncio
+import errno
+import tempfile
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from datetime import datetime
@@ -29,6 +31,18 @@ class Disk:
     async def read_usage(self) -> DiskUsage:
         """Return how full the disk is, as `df` shows it."""
         return await self._run_in_thread(lambda: read_disk_usage(self._directory))
+
+    async def is_read_only(self) -> bool:
+        """Return whether the disk refuses new files. After an error, ext4 does so but keeps its mount option `rw`."""
+
+        def probe() -> bool:
+            try:
+                tempfile.TemporaryFile(dir=self._directory).close()
+            except OSError as err:
+                return err.errno == errno.EROFS
+            return False
+
+        return await self._run_in_thread(probe)
 
     async def file_age(self, path: Path, now: datetime) -> float | None:
         """Return the seconds since a file was written. None if it does not exist."""

@@ -35,7 +35,7 @@ from agent.diagnosis.doctor_report import (
     ServicesLine,
     StoreLine,
 )
-from agent.diagnosis.finding import Finding, failed
+from agent.diagnosis.finding import THIS_HEAD, Finding, failed, warning
 from agent.diagnosis.service_findings import HealthCheckFacts, ServiceFacts, check_health_checks, check_services
 from agent.errors import Unavailable
 from agent.files.file_service import FileService
@@ -53,6 +53,7 @@ _STORE_DISK_TODO = (
     "`cw-headctl files rm` moves unused files into the trash, `cw-headctl files empty-trash` deletes them permanently"
 )
 _STATE_DISK_TODO = "free space on the disk of the state directory: it has the database and the backups"
+_READ_ONLY_TODO = "`journalctl -k -p err` shows why; repair the file system, then reboot this head"
 _CONFIG_TODO = "fix this, then `systemctl reload clusterware-head-agent`"
 
 
@@ -198,6 +199,10 @@ class DoctorChecks(Struct, frozen=True, kw_only=True):
         up = [uid for uid, status in statuses.items() if status.state is HeadState.UP]
         self_uid = self.live.config.head.uid
         findings = database_findings.check_members(members, with_agent, self_uid, maintenance=maintenance, up=up)
+        try:
+            await self.database.check_etcd_installed()  # A running member survives the removal of the package.
+        except Unavailable as err:
+            findings.append(warning("etcd", THIS_HEAD, err.reason, "install etcd before this head restarts"))
         return DoctorCheckResult(findings, {"members": line})
 
     async def _check_certificates(self) -> DoctorCheckResult:
@@ -256,6 +261,8 @@ class DoctorChecks(Struct, frozen=True, kw_only=True):
         return DoctorCheckResult(findings, {"store": line})
 
     async def _check_state_disk(self) -> DoctorCheckResult:
+        if await self.state_disk.is_read_only():
+            return DoctorCheckResult([failed("disk", "state directory", "the disk is read-only", _READ_ONLY_TODO)])
         usage = await self.state_disk.read_usage()
         return DoctorCheckResult([file_findings.check_disk("state directory", usage, _STATE_DISK_TODO)])
 

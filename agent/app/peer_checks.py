@@ -107,6 +107,7 @@ class PeerChecks(Struct, frozen=True):
             *head_findings.check_head_states(self_uid, facts, view.quorum_state),
             *head_findings.check_heartbeats(self_uid, facts, timeout, PROTOCOL),
             *head_findings.check_versions(self_uid, facts, PROTOCOL),
+            *head_findings.check_signing_keys(self_uid, {uid: head.ssh_public for uid, head in heads.items()}),
             *head_findings.check_clocks(self_uid, clock_offsets),
             *(finding for finding in certificates if finding.level is not Level.OK),
         ]

@@ -80,10 +80,10 @@ def _pending_config_changes(path: str) -> list[str]:
 
 
 def _read_journal_errors(unit: str) -> list[str]:
-    """Return the last errors of a unit, without systemd's own line that it failed."""
+    """Return the last errors of a unit, without stack traces and systemd's own line that it failed."""
     command = ("journalctl", "--quiet", "--no-pager", "--output=cat", "-p", "err", "-n", "5", f"--unit={unit}")
     own = (f"Failed to start {unit}", f"Failed to listen on {unit}")
-    return [line for line in _command_output(*command).splitlines() if not line.startswith(own)]
+    return [line for line in _command_output(*command).splitlines() if not line.startswith((" ", *own))]
 
 
 def _command_output(*command: str) -> str:

@@ -62,14 +62,17 @@ def _find_state_problems(config: Config) -> list[str]:
         ]
     state, user = config.state.directory, _user_uid(AGENT_USER)
     if (uid := saved_uid(state)) not in ("", config.head.uid):
-        return [f"the uid has changed to {config.head.uid}, but a head must keep its uid. Set [head] uid = {uid}"]
+        return [
+            f"the uid has changed to {config.head.uid}, but a head must keep its uid. Set [head] uid = {uid}. If this "
+            f"machine is a copy of that head, remove all files in {state} instead, and restart the agent"
+        ]
     for directory, names, files in os.walk(state):
         here = Path(directory)
         # The file store may be below. root keeps lost+found of a disk.
         names[:] = [name for name in names if here / name != config.files.root and name != "lost+found"]
         for path in (here / name for name in (*names, *files)):
             if _owner_uid(path) not in (user, None):
-                place = shlex.quote(str(path))
+                place = shlex.quote(str(path if config.files.root.is_relative_to(state) else state))
                 return [
                     f"the agent cannot use {path}, which belongs to another user. Run: chown -Rh {AGENT_USER}: {place}"
                 ]

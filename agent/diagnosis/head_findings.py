@@ -142,6 +142,17 @@ def check_versions(self_uid: str, heads: Sequence[HeadFacts], protocol: int) -> 
     return found or [ok("versions", "all heads", f"version {own or 'not known'}, protocol {protocol}")]
 
 
+def check_signing_keys(self_uid: str, keys: Mapping[str, str]) -> list[Finding]:
+    """Find heads with the SSH key of this head, as copies of one machine have. `keys` are `ssh_public` by uid."""
+    own = keys.get(self_uid, "").split()[:2]
+    detail = "it has the same SSH host key as this head, so each can make tokens of the other, also after an eviction"
+    todo = (
+        "run on one of them: `rm /etc/ssh/ssh_host_*key* && ssh-keygen -A && systemctl restart clusterware-head-agent`"
+    )
+    twins = [uid for uid, key in keys.items() if uid != self_uid and key.split()[:2] == own]
+    return [warning("SSH key", uid, detail, todo) for uid in twins]
+
+
 def _are_compatible(version: str, other: str) -> bool:
     """Return whether two versions have the same major version, and adjacent minor versions."""
     matches = _VERSION.match(version), _VERSION.match(other)

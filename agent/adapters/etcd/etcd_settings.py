@@ -68,8 +68,14 @@ class LocalMember(Struct, frozen=True):
 
     @property
     def has_data(self) -> bool:
-        """The member has run before and still has its data. Without them it must not start: its votes are lost."""
-        return (self.data_directory / DATABASE_FILE).exists()
+        """The member has run before and still has its data. Without them it must not start: its votes are lost.
+
+        Raises Unavailable if the directory cannot be read.
+        """
+        try:
+            return (self.data_directory / DATABASE_FILE).exists()
+        except OSError as err:
+            raise Unavailable(f"cannot read {self.data_directory}: {err.strerror}") from err
 
 
 def make_local_member(config: Config, identity: HeadIdentity, data_directory: Path) -> LocalMember:

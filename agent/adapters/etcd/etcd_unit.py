@@ -147,7 +147,8 @@ async def run_in_thread(work: Callable[[], T]) -> T:
     try:
         return await asyncio.to_thread(work)
     except OSError as err:
-        raise Unavailable(f"cannot prepare the database: {err.strerror}") from err
+        place = f"{err.filename}: " if err.filename else ""
+        raise Unavailable(f"cannot prepare the database: {place}{err.strerror}") from err
 
 
 def _version_tuple(version: str) -> tuple[int, ...]:

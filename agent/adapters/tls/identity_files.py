@@ -119,9 +119,11 @@ class IdentityFiles:
         elif not can_issue(ca.certificate):
             raise damaged_file_error(self._directory / CA_KEY_FILE, "its certificate is not that of a CA")
         public, for_clients = self._directory / CA_FILE, self._directory / CLIENT_CA_FILE
-        if not (public.exists() and for_clients.exists()) or public.read_bytes() != ca.certificate_pem.encode():
-            write_atomically(for_clients, sign_ca(ca, ca.certificate).public_bytes(Encoding.PEM))
-            write_atomically(public, ca.certificate_pem.encode())
+        with contextlib.suppress(OSError):
+            if for_clients.exists() and public.read_bytes() == ca.certificate_pem.encode():
+                return ca
+        write_atomically(for_clients, sign_ca(ca, ca.certificate).public_bytes(Encoding.PEM))
+        write_atomically(public, ca.certificate_pem.encode())
         return ca
 
     def _check_owner(self, certificate: x509.Certificate) -> None:
@@ -130,9 +132,8 @@ class IdentityFiles:
         if owner != HEAD_URN + self._uid:
             raise Unavailable(
                 f"{self._head_file} is the certificate of {owner}, and this head is {self._uid}. "
-                "If this machine is a copy of that head, remove all files in the state directory. If the uid of this "
-                f"head was changed, change it back. A head that is in no cluster can remove {self._head_file.name} "
-                "instead"
+                "If this machine is a copy of that head, remove all files in the state directory, and restart the "
+                "agent. If the uid of this head was changed, change it back"
             )
 
     def _issue(

@@ -1,0 +1,128 @@
+"""Public reports about operators' actions and disks in clusters, replayed on three booted heads."""
+
+from __future__ import annotations
+
+import re
+import subprocess
+from collections.abc import Iterator
+
+import pytest
+
+from tests.field.test_cluster_reports import recovers
+from tests.field.test_clusters import copied_state, replace_state
+from tests.support.heads import Head, Heads
+from tests.support.heads.cluster import STATE, Cluster, everywhere, failing, stop_with_etcd
+from tests.support.heads.head import UNIT, wait_for
+
+pytestmark = pytest.mark.timeout(600)
+
+SSH_KEY = "/etc/ssh/ssh_host_ed25519_key"
+
+
+def doctor(head: Head) -> str:
+    return head.run("cw-headctl", "doctor", check=False).stdout
+
+
+def run_advice(head: Head, pattern: str) -> None:
+    """Run the command in the output of `doctor` that matches the pattern."""
+    head.run("sh", "-ec", wait_for(lambda: re.findall(pattern, doctor(head)), "the advice", pause=0.5)[0])
+
+
+def image_names(head: Head) -> set[str]:
+    return {image["name"] for image in head.api("GET", "/images").body.get("data", {}).values()}
+
+
+def start_agents(*heads: Head) -> None:
+    for head in heads:
+        head.systemctl("start", "--no-block", "clusterware-head-agent.socket", UNIT)
+
+
+@pytest.fixture(scope="module")
+def cluster(heads: Heads) -> Iterator[Cluster]:
+    """The second head begins as a copy of the first one, with a new uid. The third head has its state on ext4."""
+    first, copy, third = booted = heads.boot_all("ops1", "ops2", "ops3")
+    third.crash()
+    third.mount_disk(STATE, "600M", "ext4")
+    third.power_on()
+    first.start_agent()
+    with copied_state(first) as state:
+        copy.write(SSH_KEY, first.path(SSH_KEY).read_bytes(), 0o600)
+        copy.configure()
+        replace_state(copy, state)
+    copy.systemctl("enable", "--now", UNIT)
+
+    command = first.run("cw-headctl", "token", "--join").stdout.strip()
+    assert "remove all files in the state directory" in failing(copy, "sh", "-c", command).stderr
+    copy.run("sh", "-ec", f"rm -r {STATE}/*; systemctl restart {UNIT}; {command}")
+    cluster = Cluster(heads, [first, copy])
+    cluster.add([third])
+    cluster.settled(seconds=60)
+    yield cluster
+    heads.shut_down_all(booted)
+
+
+def test_machine_was_copied_before_it_joined(cluster: Cluster) -> None:
+    """hashicorp/consul#8720: machines from one image have the same identity. Here that includes the SSH host key."""
+    first, copy, _ = cluster.heads
+    assert f"{copy.uid}: it has the same SSH host key" in doctor(first)
+    run_advice(copy, "run on one of them: `(.*)`")
+    wait_for(lambda: "same SSH host key" not in doctor(first), "the new key", pause=0.5)
+    recovers(cluster)
+
+
+@pytest.mark.parametrize("files", ["ca.key head.pem", "ca.pem etcd.data/"])
+def test_state_was_restored_as_root(cluster: Cluster, files: str) -> None:
+    """rancher/rke2#6466. The agent crashed. Now one command repairs all files."""
+    head = cluster.heads[1]
+    stop_with_etcd(head)
+    head.run("sh", "-ec", f"cd {STATE}; chown -Rh root: {files}; systemctl start {UNIT}")
+    run_advice(head, "belongs to another user. Run: (.*)")
+    recovers(cluster)
+
+
+def test_etcd_package_is_removed(cluster: Cluster) -> None:
+    """The member continues to run, so nothing fails before the next restart."""
+    head = cluster.heads[0]
+    head.run("mv", "/usr/bin/etcd", "/usr/bin/etcd.removed")
+    output = doctor(head)
+    head.run("mv", "/usr/bin/etcd.removed", "/usr/bin/etcd")
+    assert "there is no /usr/bin/etcd. Run: apt-get install" in output
+
+
+def test_two_heads_are_restored_from_snapshots_while_the_third_is_off(cluster: Cluster) -> None:
+    """etcd-io/etcd#16028: a restore begins a second history. The third member kept the first one, unnoticed."""
+    *restored, off = cluster.heads
+    for head in cluster.heads:
+        stop_with_etcd(head)
+    snapshots = [subprocess.check_output(["tar", "-C", head.path(STATE), "-cf", "-", "."]) for head in restored]
+    start_agents(*cluster.heads)
+    recovers(cluster)
+    assert off.api("POST", "/images", {"name": "first-history"}).status == 201
+    cluster.run.power_off(off)
+    for head in restored:
+        stop_with_etcd(head)
+    for head, snapshot in zip(restored, snapshots, strict=True):
+        replace_state(head, snapshot)
+    start_agents(*restored)
+    everywhere(restored, lambda head: "X-Stale" not in head.api("GET", "/heads").headers, "a quorum", 60)
+    for number in range(10):
+        assert restored[0].api("POST", "/images", {"name": f"second-history-{number}"}).status == 201
+
+    cluster.run.power_on(off)
+
+    check = ("cw-headctl", "database", "check")
+    wait_for(lambda: restored[0].run(*check, check=False).returncode == 0, "the same records", 120, pause=1)
+    recovers(cluster)
+    assert image_names(off) == image_names(restored[0])
+    # After a split vote the two histories have different terms. Then etcd itself notices the difference.
+    for command in re.findall(r"run here: (cw-headctl database restore [\w.]+)", off.journal()):
+        off.run(*command.split(), "--yes")
+        everywhere(cluster.heads, lambda head: "first-history" in image_names(head), "the saved records")
+
+
+def test_state_disk_becomes_read_only(cluster: Cluster) -> None:
+    """openebs/openebs#1557. The head uses the other members. This case is the last, because the disk stays so."""
+    head = cluster.heads[2]
+    head.run("mount", "-o", "remount,abort,errors=remount-ro", STATE)
+    assert "state directory: the disk is read-only" in doctor(head)
+    everywhere(cluster.heads, lambda one: one.api("POST", "/images", {"name": one.name}).status in (201, 409), "writes")
