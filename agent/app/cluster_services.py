@@ -13,7 +13,7 @@ import structlog
 from msgspec import Struct
 
 from agent.adapters.clock import SystemClock
-from agent.adapters.etcd.divergence_check import find_diverged_url
+from agent.adapters.etcd.divergence_check import DivergenceCheck
 from agent.adapters.etcd.etcd_client import EtcdClient
 from agent.adapters.etcd.etcd_store import EtcdStore
 from agent.adapters.etcd.member_supervisor import MemberSupervisor
@@ -173,7 +173,11 @@ async def restart_if_cloned(cluster: ClusterServices, clock: SystemClock, restar
 
 
 async def restart_if_diverged(
-    cluster: ClusterServices, backups: BackupManager, live: LiveConfig, restart: Callable[[], None]
+    cluster: ClusterServices,
+    check: DivergenceCheck,
+    backups: BackupManager,
+    live: LiveConfig,
+    restart: Callable[[], None],
 ) -> None:
     """Back up and discard this head's etcd member if it differs from the majority. Raises Conflict or Unavailable.
 
@@ -181,8 +185,7 @@ async def restart_if_diverged(
     """
     database, uid, clock = cluster.database, cluster.membership_cache.self_uid, cluster.database.clock
     assert database.etcd is not None
-    assert database.etcd_client is not None
-    url = await find_diverged_url(database.etcd_client, database.etcd.cluster.listed, uid)
+    url = await check.find_diverged_url(database.etcd.cluster.listed)
     if url is None:
         return
     # The agent's own cache may have the records of another member.

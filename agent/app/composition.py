@@ -14,6 +14,7 @@ from msgspec import Struct
 from agent.adapters.addresses import own_addresses
 from agent.adapters.clock import SystemClock
 from agent.adapters.disk import Disk
+from agent.adapters.etcd.divergence_check import DivergenceCheck
 from agent.adapters.etcd.member_supervisor import MemberSupervisor
 from agent.adapters.filestore.local_store import LocalFileStore
 from agent.adapters.health_probe import HealthProbe
@@ -261,9 +262,10 @@ async def build_agent(
         )
     if isinstance(store, SqliteStore):
         background.repeat(loops.add("database", DATABASE_INTERVAL), store.reopen_if_needed)
-    if etcd is not None:
+    if etcd is not None and database.etcd_client is not None:
         background.repeat(loops.add("database members", DATABASE_INTERVAL), etcd.reconcile, wake=etcd.wake_event)
-        compare = partial(restart_if_diverged, cluster, backups, live, restart)
+        check = DivergenceCheck(database.etcd_client, config.head.uid)
+        compare = partial(restart_if_diverged, cluster, check, backups, live, restart)
         background.repeat(loops.add("database comparison", COMPARISON_INTERVAL), compare, delay=DATABASE_INTERVAL)
     await membership.pause_writes_if_joining()
     background.run_once(membership.resume)

@@ -6,7 +6,6 @@ changes with the same term and index, and Raft cannot see the difference.
 
 from __future__ import annotations
 
-import asyncio
 from collections import Counter
 from collections.abc import Sequence
 
@@ -20,20 +19,43 @@ LastCommits = tuple[tuple[bytes, int, bytes], ...]
 """The key, the revision and the random id of each head's last commit."""
 
 
-async def find_diverged_url(client: EtcdClient, members: Sequence[ListedMember], uid: str) -> str | None:
-    """Return the URL of this head's member if it is a voter, and a majority agrees on other commits than it has."""
-    voters = [member for member in members if not member.learner]
-    own = next((voter for voter in voters if voter.name == uid), None)
-    if own is None:
+class DivergenceCheck:
+    """Compares the member of head `uid` with the other voters."""
+
+    def __init__(self, client: EtcdClient, uid: str) -> None:
+        self._client = client
+        self._uid = uid
+        self._confirmed_revision = 0
+        """A majority had the same commits at this revision. 0 after this head's member has failed to answer."""
+
+    async def find_diverged_url(self, members: Sequence[ListedMember]) -> str | None:
+        """Return the URL of this head's member if it is a voter, and a majority agrees on other commits than it has.
+
+        The other voters are asked only after a change or an outage, because each request needs a TLS handshake.
+        """
+        voters = [member for member in members if not member.learner]
+        own = next((voter for voter in voters if voter.name == self._uid), None)
+        if own is None:
+            return None
+        try:
+            response = await _read_commits(self._client, own)
+        except AgentError:
+            self._confirmed_revision = 0
+            return None
+        revision, commits = response.header.revision, _last_commits(response)
+        if revision == self._confirmed_revision:
+            return None
+        votes = Counter([commits])
+        for voter in voters:
+            if voter is not own and (answer := await _commits_at(self._client, voter, revision)) is not None:
+                votes[answer] += 1
+        ((winner, count),) = votes.most_common(1)
+        if count < quorum_size(len(voters)):
+            return None
+        if winner != commits:
+            return self._client.member_url(own)
+        self._confirmed_revision = revision
         return None
-    try:
-        response = await _read_commits(client, own)
-    except AgentError:
-        return None
-    revision = response.header.revision
-    answers = await asyncio.gather(*(_commits_at(client, voter, revision) for voter in voters if voter is not own))
-    differing = Counter(commits for commits in answers if commits not in (None, _last_commits(response)))
-    return client.member_url(own) if max(differing.values(), default=0) >= quorum_size(len(voters)) else None
 
 
 async def _commits_at(client: EtcdClient, voter: ListedMember, revision: int) -> LastCommits | None:
