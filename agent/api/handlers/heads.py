@@ -62,7 +62,7 @@ class Maintenance(TypedDict):
 
 
 HEADS_BY_UID: Any = dict[str, HEADS.response_type]  # type: ignore[name-defined]  # The schema makes this type.
-_WITNESS_FIELDS = ("description", "state", "url", "joined")
+_WITNESS_FIELDS = ("description", "state", "url", "joined", "ca_pem")
 MAINTENANCE_DURATION = duration(1, 31 * 86400)
 
 

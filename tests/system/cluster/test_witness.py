@@ -18,6 +18,7 @@ def test_with_a_witness_one_of_two_heads_may_fail(heads: Heads) -> None:
     witness.run("sh", "-c", left.run("cw-headctl", "token", "--join").stdout.strip() + " --witness")
     wait_for(lambda: cluster.voters() == 3, "three votes", 60)
     assert cluster.well(left), "two heads are listed"
+    assert left.run("cw-headctl", "ca").stdout.count("BEGIN") == 3
     assert "\nfailed" not in witness.run("cw-headctl", "doctor", check=False).stdout
     witness.write("/etc/systemd/system/clusterware-x.service", FAILING)
     witness.systemctl("enable", "--now", "clusterware-x")
