@@ -121,7 +121,8 @@ test-release: setup
 	    'Clusters of booted heads' '$(pytest) tests/field/test_clusters.py tests/system/cluster' \
 	    'Public reports about clusters' '$(pytest) tests/field/test_cluster_reports.py' \
 	    'Packages' '$(pytest) tests/system/packages' \
-	    'Both releases of Debian, a browser, generated requests' '$(pytest) tests/release'
+	    'Both releases of Debian, a browser, generated requests' '$(pytest) tests/release' \
+	    'Public reports about networks and operators' '$(pytest) $(wildcard tests/field/test_cluster_[a-q]*.py)'
 
 # The daemons on booted heads are measured too.
 coverage: setup

@@ -8,10 +8,10 @@ from contextlib import contextmanager
 
 import pytest
 
-from tests.field.test_cluster_reports import member_directories, problems, recovers, reports, set_address
 from tests.support.heads import Head, Heads
 from tests.support.heads.cluster import ETCD, ETCD_PORT, PORT, Cluster, ask_etcd, failing, stop_with_etcd
 from tests.support.heads.head import UNIT, wait_for
+from tests.support.heads.operations import member_directories, problems, recovers, reports, set_address
 
 pytestmark = pytest.mark.timeout(600)
 

@@ -8,11 +8,10 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.field.test_cluster_reports import recovers
-from tests.field.test_clusters import copied_state, replace_state
 from tests.support.heads import Head, Heads
 from tests.support.heads.cluster import STATE, Cluster, everywhere, failing, stop_with_etcd
 from tests.support.heads.head import UNIT, wait_for
+from tests.support.heads.operations import copied_state, recovers, replace_state
 
 pytestmark = pytest.mark.timeout(600)
 

@@ -11,53 +11,13 @@ import pytest
 from tests.support.heads import Head, Heads
 from tests.support.heads.cluster import ETCD, PORT, STATE, Cluster, everywhere, stop_with_etcd
 from tests.support.heads.head import UNIT, wait_for
+from tests.support.heads.operations import member_directories, recovers, reports, set_address
 
 pytestmark = pytest.mark.timeout(600)
 
 
-def problems(head: Head) -> str:
-    """Return the findings about the cluster that need an operator, one on each line."""
-    return "\n".join(
-        f"{finding['subject']}: {finding['detail']}; {finding['todo']}"
-        for finding in head.api("GET", "/head/doctor").data["findings"]
-        if finding["level"] != "ok" and finding["check"].startswith(("database", "heads", "links", "cluster"))
-    )
-
-
-def reports(head: Head, text: str, seconds: float = 60) -> None:
-    """Wait until a finding has this text."""
-    try:
-        wait_for(lambda: text in problems(head), "a finding", seconds, pause=0.5)
-    except TimeoutError:
-        pytest.fail(f"{head.name} does not report {text!r}, but:\n{problems(head)}")
-
-
-def recovers(cluster: Cluster, seconds: float = 90) -> None:
-    """Wait until every head can write, and has no finding about the cluster but the lack of a third head."""
-    cluster.settled(seconds=seconds)
-    for head in cluster.heads:
-
-        def is_well(head: Head = head) -> bool:
-            return all("add a third head" in line for line in problems(head).splitlines())
-
-        try:
-            wait_for(is_well, "no finding", seconds, pause=0.5)
-        except TimeoutError:
-            pytest.fail(f"{head.name} reports:\n{problems(head)}")
-    everywhere(cluster.heads, lambda head: head.api("POST", "/images", {"name": f"i{uuid4()}"}).status == 201, "writes")
-
-
-def member_directories(head: Head) -> list[str]:
-    return head.run("ls", f"{STATE}/current/etcd").stdout.split()
-
-
 def url_of(head: Head, asked: Head) -> str:
     return str(asked.api("GET", "/heads").data[head.uid]["url"])
-
-
-def set_address(head: Head, address: str) -> None:
-    head.run("sh", "-c", f"ip addr del {head.address}/24 dev eth0 && ip addr add {address}/24 dev eth0")
-    head.address = address
 
 
 class TestThreeHeads:

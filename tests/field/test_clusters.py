@@ -2,24 +2,32 @@
 
 from __future__ import annotations
 
-import subprocess
 import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
 
 from tests.support.heads import Head, Heads
-from tests.support.heads.cluster import ETCD, PORT, Cluster, ask_etcd, everywhere, failing, says_removed, stop_with_etcd
+from tests.support.heads.cluster import (
+    ETCD,
+    PORT,
+    STATE,
+    Cluster,
+    ask_etcd,
+    everywhere,
+    failing,
+    says_removed,
+    stop_with_etcd,
+)
 from tests.support.heads.head import UNIT, wait_for
+from tests.support.heads.operations import copied_state, replace_state
 
 pytestmark = pytest.mark.timeout(600)
 
 NAT = "10.0.2.15"
 """The first address of every virtual machine behind the NAT of its host."""
-STATE = "/var/lib/clusterware-head-agent"
 LIAR = """
 import http.server, json, socketserver, ssl, sys
 
@@ -81,22 +89,6 @@ def network_setting(head: Head) -> str:
 def own_record(head: Head) -> dict[str, object]:
     record: dict[str, object] = head.api("GET", "/head/self").data[head.uid]
     return record
-
-
-@contextmanager
-def copied_state(head: Head) -> Iterator[bytes]:
-    """Stop a head, yield a copy of its state directory, and start it again."""
-    stop_with_etcd(head)
-    try:
-        command = ["tar", "-C", str(head.path(STATE)), "-cf", "-", "."]
-        yield subprocess.run(command, stdout=subprocess.PIPE, check=True).stdout
-    finally:
-        head.systemctl("start", UNIT)
-
-
-def replace_state(head: Head, state: bytes) -> None:
-    head.run("sh", "-c", f"rm -rf {STATE}/*")
-    subprocess.run(["tar", "-C", str(head.path(STATE)), "-xpf", "-"], input=state, check=True)
 
 
 def has_caught_up(head: Head, revision: int) -> bool:
