@@ -6,6 +6,7 @@ The unit's sandbox has no AF_NETLINK, so getifaddrs(3) fails. There are no DNS q
 from __future__ import annotations
 
 import array
+import errno
 import fcntl
 import ipaddress
 import os
@@ -71,15 +72,15 @@ def addresses_in(network: str) -> tuple[str, ...]:
 
 
 def is_port_taken(address: str, port: int) -> bool:
-    """Return whether a program of another user listens at this TCP port of this address. Blocks."""
-    for row in (*_read_words(Path("/proc/net/tcp"))[1:], *_read_words(Path("/proc/net/tcp6"))[1:]):
-        words, _, bound_port = row[1].partition(":")
-        if row[3] == _TCP_LISTEN and int(bound_port, 16) == port and int(row[7]) != os.getuid():
-            # The kernel prints an address as 32-bit words in the byte order of the machine.
-            packed = b"".join(struct.pack("=I", int(word, 16)) for word in re.findall(".{8}", words))
-            bound = ipaddress.ip_address(packed)
-            if bound.is_unspecified or bound == ipaddress.ip_address(address):
-                return True
+    """Return whether a program of another user keeps this user from listening at this address and port. Blocks."""
+    try:
+        with socket.socket(socket.AF_INET6 if ":" in address else socket.AF_INET) as probe:
+            probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)  # So the probe does not disturb etcd's start.
+            probe.bind((address, port))
+    except OSError as err:
+        rows = (*_read_words(Path("/proc/net/tcp")), *_read_words(Path("/proc/net/tcp6")))
+        users = {int(row[7]) for row in rows if row[3] == _TCP_LISTEN and row[1].endswith(f":{port:04X}")}
+        return err.errno == errno.EADDRINUSE and bool(users) and os.getuid() not in users
     return False
 
 

@@ -7,20 +7,33 @@ import threading
 from concurrent.futures import Future
 from typing import Any
 
+_lookups: dict[tuple[object, ...], Future[Any]] = {}
+"""The lookups in progress, by their arguments."""
+
 
 def start_lookup(host: Any, port: Any, **options: Any) -> Future[Any]:
-    """Run getaddrinfo(3) in a thread of its own.
+    """Run getaddrinfo(3) in a thread of its own. Callers with the same arguments share one lookup.
 
     A lookup cannot be cancelled. In asyncio's threads, lookups would block all work on the disk, and the agent's exit.
     """
     result: Future[Any] = Future()
     result.set_running_or_notify_cancel()
+    key = (host, port, *options.items())
+    if (running := _lookups.setdefault(key, result)) is not result:
+        return running
 
     def look_up() -> None:
         try:
-            result.set_result(socket.getaddrinfo(host, port, **options))
+            try:
+                addresses = socket.getaddrinfo(host, port, **options)
+            finally:
+                del _lookups[key]
+            result.set_result(addresses)
         except (OSError, ValueError) as err:
             result.set_exception(err)
 
-    threading.Thread(target=look_up, name="DNS", daemon=True).start()
+    try:
+        threading.Thread(target=look_up, name="DNS", daemon=True).start()
+    except RuntimeError as err:  # The unit has reached its limit of tasks.
+        _lookups.pop(key).set_exception(OSError(str(err)))
     return result

@@ -4,10 +4,14 @@ from __future__ import annotations
 
 import ipaddress
 import json
+import os
+import socket
 import subprocess
 from pathlib import Path
 
-from agent.adapters.addresses import host_names, own_addresses, reachable_addresses
+import pytest
+
+from agent.adapters.addresses import host_names, is_port_taken, own_addresses, reachable_addresses
 
 
 def _by_netlink() -> list[dict[str, str]]:
@@ -33,3 +37,24 @@ def test_a_head_has_the_names_of_hosts_and_of_its_search_domains(tmp_path: Path)
     names = ["head1", "head1.example.net", "boot", "head1.lab.example.net"]
     assert host_names("head1", hosts, resolver) == names
     assert host_names("localhost", tmp_path / "none", tmp_path / "none") == []
+
+
+@pytest.mark.parametrize(
+    ("listener", "address", "taken"),
+    [
+        ("0.0.0.0", "127.0.0.1", True),
+        ("127.0.0.1", "127.0.0.1", True),
+        ("127.0.0.2", "127.0.0.1", False),
+        ("::", "127.0.0.1", False),
+        ("0.0.0.0", "::1", False),
+    ],
+)
+def test_a_port_is_taken_only_if_etcd_could_not_listen(listener: str, address: str, *, taken: bool) -> None:
+    """The IPv6 listener accepts no IPv4. A listener of this user is etcd itself."""
+    with socket.create_server((listener, 0), family=socket.AF_INET6 if ":" in listener else socket.AF_INET) as server:
+        port = server.getsockname()[1]
+        assert not is_port_taken(address, port)
+        if os.getuid() != 0:
+            pytest.skip("only root can give a socket to another user")
+        os.fchown(server.fileno(), 65534, -1)
+        assert is_port_taken(address, port) is taken

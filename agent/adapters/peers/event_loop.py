@@ -15,20 +15,10 @@ from agent.tls_transport import TlsTransport
 class EventLoop(asyncio.SelectorEventLoop):
     """Uses `TlsTransport` for connections within the cluster, and asyncio's transports for all others."""
 
-    def __init__(self) -> None:
-        super().__init__()
-        self._lookups: dict[tuple[object, ...], asyncio.Future[Any]] = {}
-        """The name lookups in progress, by their arguments."""
-
     @override
     async def getaddrinfo(self, host: Any, port: Any, **options: Any) -> Any:
-        """Resolve a name. Callers with the same arguments share one lookup. Raises OSError."""
-        key = (host, port, *options.items())
-        if key not in self._lookups:
-            self._lookups[key] = asyncio.wrap_future(start_lookup(host, port, **options))
-            # This reads the error, because asyncio logs it if all callers have given up.
-            self._lookups[key].add_done_callback(lambda _: self._lookups.pop(key).exception())
-        return await asyncio.shield(self._lookups[key])
+        """Resolve a name. Raises OSError."""
+        return await asyncio.wrap_future(start_lookup(host, port, **options))
 
     @override
     async def create_connection(self, protocol_factory: Any, *args: Any, **options: Any) -> Any:
