@@ -65,7 +65,10 @@ class ApiApplication:
             result, error = await self._handle(request, entry)
             response, after_response = success_response(result), result.after_response
         except errors.AgentError as err:
-            response, error = error_response(err), err
+            error = err
+            if err.code == "no-quorum" and (removed := self._ctx.heads.problem):  # The quorum will not return.
+                error = errors.Unavailable(removed, code=err.code)
+            response = error_response(error)
             if err.code == "bad-http":  # It is not certain where the next request begins.
                 response.force_close()
         except Exception:  # noqa: BLE001  log_exception logs the traceback

@@ -28,11 +28,11 @@ from agent.heads.head_status import (
     maintenance_end,
     with_maintenance,
 )
-from agent.heads.membership_cache import MembershipCache
+from agent.heads.membership_cache import REMOVED_MESSAGE, MembershipCache
 from agent.heads.token_store import TokenStore
 from agent.heads.voters import removal_refusal
 from agent.model import Kind, Record, rfc3339
-from agent.ports import ABSENT, Clock, Delete, EtcdMemberStatus, RecordStore
+from agent.ports import ABSENT, Change, Clock, Delete, EtcdMemberStatus, RecordStore
 
 EVICTION_TIMEOUT = 20.0
 """Seconds to wait until the etcd member of an evicted head is removed. etcd may refuse the removal for about 5."""
@@ -181,7 +181,7 @@ class HeadService:
             await self._tokens.revoke_issued_by(uid)
             if record.body.get("peer_url") or await self._has_member(uid):
                 return record, await self._remove_with_etcd_member(record, expect)
-            await self._store.commit(Delete(Kind.HEAD, uid, record.revision))
+            await self._commit_as_member(Delete(Kind.HEAD, uid, record.revision))
             return record, True
 
         record, is_gone = await retry_on_stale_revision(attempt, expect)
@@ -201,22 +201,32 @@ class HeadService:
         is deleted.
         """
 
+        commit: Callable[[Change], Awaitable[object]] = self._commit_as_member
+
         async def mark() -> bool:
             current = await self._store.get(Kind.HEAD, record.uid)
             if current is None:  # A hostile head can delete its record, and write it again while it has a member.
                 return await self._has_member(record.uid)
             if not current.body.get("evicted"):
                 body = {**current.body, "evicted": True}
-                await self._store.commit(build_put(HEADS, record.uid, body, current.revision))
+                await commit(build_put(HEADS, record.uid, body, current.revision))
             return True
 
         deadline = self._clock.monotonic() + EVICTION_TIMEOUT
         while await retry_on_stale_revision(mark, expect):
             if self._clock.monotonic() >= deadline:
                 return False
-            expect = None
+            expect, commit = None, self._store.commit  # The evicted head cannot stop this by evicting this head.
             await asyncio.sleep(POLL_INTERVAL)
         return True
+
+    async def _commit_as_member(self, change: Change) -> None:
+        """Commit only while this head is a member. So if two heads remove each other, one stays. Raises Conflict."""
+        own = await self._store.get(Kind.HEAD, self.self_uid)
+        if self.problem or (own is not None and own.body.get("evicted")):
+            raise Conflict(f"cannot remove the head {change.uid}: {REMOVED_MESSAGE}", code="no-member")
+        unchanged = [build_put(HEADS, own.uid, own.body, own.revision)] if own is not None else []
+        await self._store.commit(change, *unchanged)
 
     async def _has_member(self, uid: str) -> bool:
         return self._has_etcd_member is not None and await self._has_etcd_member(uid)

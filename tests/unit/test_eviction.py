@@ -182,3 +182,12 @@ async def test_an_evicted_head_is_refused_before_its_etcd_member_is_removed() ->
     with pytest.raises(Conflict) as refused:
         await records.service.register(body(PEER))
     assert refused.value.code == "busy"
+
+
+async def test_a_head_that_was_just_evicted_removes_no_other_head() -> None:
+    records = await cluster()
+    own = await records.service.get(ME)
+    await records.store.commit(Put(own.kind, ME, {**own.body, "evicted": True}))
+    with pytest.raises(Conflict, match="this head was removed"):
+        await records.service.remove(PEER)
+    assert PEER in await records.service.all()
