@@ -197,8 +197,10 @@ class DoctorChecks(Struct, frozen=True, kw_only=True):
         statuses = self.head_service.cluster_view().statuses
         maintenance = [uid for uid, status in statuses.items() if status.state is HeadState.MAINTENANCE]
         up = [uid for uid, status in statuses.items() if status.state is HeadState.UP]
-        self_uid = self.live.config.head.uid
-        findings = database_findings.check_members(members, with_agent, self_uid, maintenance=maintenance, up=up)
+        self_uid, can_write = self.live.config.head.uid, self.database.store.staleness is None
+        findings = database_findings.check_members(
+            members, with_agent, self_uid, maintenance=maintenance, up=up, can_write=can_write
+        )
         try:
             await self.database.check_etcd_installed()  # A running member survives the removal of the package.
         except Unavailable as err:

@@ -21,7 +21,7 @@ from agent.diagnosis.finding import (
 from agent.model import format_bytes, wanted_voters
 from agent.ports import EtcdMemberStatus
 
-MAX_COPY_AGE = 3600.0
+MAX_COPY_AGE, COPY_AGE_PER_MEGABYTE = 120.0, 10.0
 """Seconds. The agent updates its copy of etcd's records every 10 s, or every few minutes if the database is large."""
 _MEMBERS = "database members"
 _QUOTA = 2 * 2**30
@@ -34,6 +34,7 @@ _HEADS_ARE_UP = (
     "check the firewalls and the MTU between the heads"
 )
 _LAST_RESORT = ". The heads are up, so use `cw-headctl database recover` only if their data are lost"
+_NAMES_FIRST = "first make the names of the other heads resolve, because these heads may still run"
 _PERIODIC_CHECKS = ("loops", "unused files", "heads")
 """Checks that repeat the last result of periodic work."""
 
@@ -64,9 +65,9 @@ def check_database(facts: DatabaseFacts) -> list[Finding]:
         detail = f"it has {format_bytes(facts.size)}, and refuses writes from {format_bytes(_QUOTA)} on"
         clean = FindingAction("Clean", "POST", "/database/clean")
         found = [warning("database", name, detail, "free space with `cw-headctl database clean`", clean)]
-    if facts.copy_age is not None and facts.copy_age > MAX_COPY_AGE:
+    if facts.copy_age is not None and facts.copy_age > MAX_COPY_AGE + COPY_AGE_PER_MEGABYTE * facts.size / 1e6:
         detail = f"it is {format_duration(facts.copy_age)} old. This head uses it if it starts before the others"
-        todo = f"free space on the disk of the state directory; {_AGENT_JOURNAL} shows why it is not written"
+        todo = f"check whether the disk of the state directory is full or hangs; see {_AGENT_JOURNAL}"
         found.append(warning("database", "copy on this head's disk", detail, todo))
     return found
 
@@ -78,11 +79,12 @@ def check_members(
     *,
     maintenance: Collection[str] = (),
     up: Collection[str] = (),
+    can_write: bool = False,
 ) -> list[Finding]:
     """Check the members of etcd, and how many more may fail.
 
     `heads` are the uids of all heads with an agent, `maintenance` those of heads in maintenance, and `up` those of
-    heads that are up.
+    heads that are up. `can_write`: the database has its quorum, which may include members that do not answer here.
     """
     voters = [member for member in members if member.is_voter]
     unhealthy = [member.head_uid for member in voters if not member.healthy]
@@ -90,7 +92,10 @@ def check_members(
     finding = _quorum_finding(len(voters), [head_name(uid, self_uid) for uid in unhealthy])
     absent = [uid for uid in unhealthy if uid not in up]
     has_quorum = len(voters) - len(unhealthy) >= quorum
-    if unhealthy and (not absent if has_quorum else len(voters) - len(absent) >= quorum):
+    if can_write and not has_quorum:
+        detail = f"only {len(voters) - len(unhealthy)} of {len(voters)} members answer here, but changes still work"
+        finding = warning(_MEMBERS, finding.subject, detail, _HEADS_ARE_UP)
+    elif unhealthy and (not absent if has_quorum else len(voters) - len(absent) >= quorum):
         finding = replace(finding, todo=_HEADS_ARE_UP + ("" if has_quorum else _LAST_RESORT))
     if unhealthy and has_quorum:
         if all(uid in maintenance for uid in unhealthy):
@@ -153,13 +158,15 @@ def merge_quorum_findings(findings: Sequence[Finding]) -> list[Finding]:
     lost = next((finding for finding in database if finding.subject != THIS_HEAD), database[0])
     merged = lost
     for finding in caused:
-        if finding.check == _MEMBERS:
+        if finding.check == _MEMBERS and finding.level is Level.FAILED:
             merged = replace(lost, detail=f"{lost.detail}; no answer from {finding.subject}", todo=finding.todo)
+    if any(finding.check == "names" and finding.level is Level.FAILED for finding in findings):
+        merged = replace(merged, todo=_NAMES_FIRST)
     return [merged if finding is lost else finding for finding in findings if finding is lost or finding not in caused]
 
 
 def _is_caused_by_lost_quorum(finding: Finding) -> bool:
     if finding.check == _MEMBERS:
-        return finding.level is Level.FAILED
+        return finding.level is Level.FAILED or (finding.level is Level.WARNING and finding.subject == THIS_HEAD)
     is_own = finding.check == "database" or finding.subject == THIS_HEAD
     return is_own and finding.level is not Level.OK and "quorum" in finding.detail

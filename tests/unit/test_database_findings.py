@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
-from agent.diagnosis.database_findings import check_members
+from agent.diagnosis.database_findings import DatabaseFacts, check_database, check_members, merge_quorum_findings
 from agent.diagnosis.finding import Level
+from agent.diagnosis.head_findings import check_names
 from agent.ports import EtcdMemberStatus
 
 HEADS = ("a", "b", "c", "d", "e")
+NO_QUORUM = DatabaseFacts("etcd", 0, staleness=20.0)
 
 
 def member(head: str, *, well: bool = True, voter: bool = True) -> EtcdMemberStatus:
@@ -45,3 +47,29 @@ def test_a_recovery_is_the_last_resort_if_enough_heads_are_up() -> None:
     for up, advice in ((("a",), "start the others"), (("a", "b"), "only if their data are lost")):
         (finding,) = check_members(members, HEADS[:3], "a", up=up)
         assert advice in str(finding.todo)
+
+
+def test_members_that_only_this_head_cannot_reach_do_not_stop_changes() -> None:
+    members = [member("a", well=False), member("b", well=False), member("c")]
+    (finding,) = check_members(members, HEADS[:3], "a", can_write=True)
+    assert finding.level is Level.WARNING
+    assert "changes still work" in finding.detail
+    assert "recover" not in str(finding.todo)
+
+
+def test_no_recovery_is_suggested_while_names_do_not_resolve() -> None:
+    findings = merge_quorum_findings([*check_database(NO_QUORUM), *check_names({"b.example": ["10.0.0.2"]})])
+    assert [finding.check for finding in findings if "recover" not in str(finding.todo)] == ["database", "names"]
+
+
+def test_a_lost_quorum_explains_why_this_head_has_no_member() -> None:
+    findings = [*check_database(NO_QUORUM), *check_members([member("b", well=False)], ("a", "b"), "a")]
+    (finding,) = merge_quorum_findings(findings)
+    assert finding.detail.endswith("no answer from b")
+
+
+def test_a_disk_that_hangs_is_reported_within_minutes() -> None:
+    """cloudamqp/lavinmq#2151. The etcd member on such a disk still answers, so only the age of the copy shows it."""
+    _, finding = check_database(DatabaseFacts("etcd", 10**6, None, copy_age=180.0))
+    assert "hangs" in str(finding.todo)
+    assert len(check_database(DatabaseFacts("etcd", 10**8, None, copy_age=180.0))) == 1

@@ -49,7 +49,9 @@ class EtcdUnit:
 
     async def mark_initialized(self) -> None:
         """Note that the member has data. From now on it does not start without them."""
-        await run_in_thread(lambda: self._settings_file.with_name(NEW_MEMBER_FILE).unlink(missing_ok=True))
+        mark = self._settings_file.with_name(NEW_MEMBER_FILE)
+        if await run_in_thread(mark.exists):  # On a frozen file system, unlink(2) blocks even without a file.
+            await run_in_thread(lambda: mark.unlink(missing_ok=True))
 
     async def restart(self) -> None:
         """Stop and start the member. Raises Unavailable."""
