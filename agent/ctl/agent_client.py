@@ -18,6 +18,8 @@ if TYPE_CHECKING:
 
 DEFAULT_TIMEOUT = 300.0
 """Seconds for an answer, unless the command or --timeout sets another time."""
+_REMOVED_TIMEOUT = 5.0
+"""Seconds for which a head must say that it was removed. Just after a join, another head may not know it yet."""
 _RESTART_TIMEOUT = 90.0
 """Seconds for a restart of the agent."""
 
@@ -174,18 +176,24 @@ def get_cluster_info(agent: AgentEndpoint, doing: str) -> dict[str, Any]:
 
 
 def wait_for_restart(agent: AgentEndpoint, run: str, doing: str) -> None:
-    """Wait until the agent has another `run` and can write to the database. Raises CliError after 90 s."""
-    end = time.monotonic() + _RESTART_TIMEOUT
+    """Wait until the agent has another `run` and can write. Raises CliError after 90 s, or if the head is removed."""
+    end = deadline = time.monotonic() + _RESTART_TIMEOUT
+    reply = None
     while time.monotonic() < end:
         try:
             if get_cluster_info(agent, doing)["run"] != run:
                 reply = request(agent, "GET", "/heads", doing=doing, timeout=10.0)
-                if reply.stale_seconds is None:
+                is_removed = bool(reply.meta.get("problem"))
+                if reply.stale_seconds is None and not is_removed:
                     return
+                end = min(end, time.monotonic() + _REMOVED_TIMEOUT) if is_removed else deadline
         except CliError as err:
             if err.exit_status is ExitStatus.DENIED:
                 raise
         time.sleep(0.2)
+    if reply is not None:
+        waiting = "the database has no quorum. The agent continues when it is back. Run: cw-headctl status"
+        raise CliError(f"cannot {doing}: {reply.meta.get('problem') or waiting}")
     raise CliError(
         f"cannot {doing}: the agent did not return within {_RESTART_TIMEOUT:g} s. "
         "Run: journalctl -u clusterware-head-agent",

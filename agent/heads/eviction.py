@@ -8,9 +8,9 @@ from agent.errors import Unavailable
 from agent.heads.head_status import ClusterView, HeadState, HeadStatus
 
 TWO_HEADS_MESSAGE = (
-    "cannot remove the other head: in a cluster of two, both heads must agree to a change, and this head cannot tell a "
-    "dead head from a cut network. If the other head will return, wait for it. If it is switched off and stays off, "
-    "continue with this head alone. Run: cw-headctl heads evict --down --force"
+    "cannot remove the other head: the database has no quorum without it, and this head cannot tell a dead head from a "
+    "cut network. If the other head can return, wait for it: it may have newer records. If it is switched off and "
+    "stays off, continue with this head alone. Run: cw-headctl heads evict --down --force"
 )
 MAINTENANCE_MESSAGE = (
     "cannot remove the other head: it is in maintenance, and the database has no quorum without it. If it will not "

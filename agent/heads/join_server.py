@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from typing import Any
+from urllib.parse import urlsplit
 
 import msgspec
 
@@ -89,9 +90,11 @@ class JoinServer:
                 request.url, request.ca_pem, None, "GET", "/head/peerurl", head=request.uid, timeout=URL_CHECK_TIMEOUT
             )
         except AgentError as err:
+            urls = (request.url, *(head.peer_url for head in self._membership_cache.members.heads.values()))
+            ports = " and ".join(dict.fromkeys(str(urlsplit(url).port or 443) for url in urls if url))
             raise Conflict(
-                f"the joining head does not answer at its URL: {err.reason}. Open the ports 52390 and 52392 between "
-                "all heads. If the address is wrong, set [api] url or [heads] network on the joining head",
+                f"the joining head does not answer at its URL: {err.reason}. Allow TCP to {ports} between all "
+                "heads. If the address is wrong, set [api] url or [heads] network on the joining head",
                 code="unreachable",
             ) from err
         if not isinstance(answer.data, dict) or answer.data.get("uid") != request.uid:

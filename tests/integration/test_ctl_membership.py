@@ -123,6 +123,7 @@ def test_a_recovery_needs_a_lost_quorum(tmp_path: Path) -> None:
     answers: Answers = {
         "GET /head/peerurl": restarting(),
         "GET /heads": lambda _request: next(heads),
+        "GET /images": ok({}, stale=7200),
         "POST /database/recover": ok({"records": 1, "others": [TWO], "backup": {"name": "b.db"}}),
     }
     with scripted(tmp_path, answers) as agent:
@@ -130,6 +131,7 @@ def test_a_recovery_needs_a_lost_quorum(tmp_path: Path) -> None:
         done = ctl(agent.socket, "database", "recover", "--yes")
     assert refusal.returncode == ExitStatus.USAGE
     assert "First make sure that the other heads are off" in refusal.stderr
+    assert "has 0 images, and is 7200 s old" in refusal.stderr
     assert (done.returncode, agent.routes.count("POST /database/recover")) == (0, 1)
     assert f"Left behind: {TWO}" in done.stdout
 

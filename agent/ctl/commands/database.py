@@ -184,6 +184,18 @@ def _has_quorum(agent: AgentEndpoint) -> bool:
         return False
 
 
+def describe_copy(agent: AgentEndpoint) -> str:
+    """Return what is lost if this head continues alone. A head that was off, or has just joined, can lack much."""
+    try:
+        reply = request(agent, "GET", "/images", doing="list the images")
+    except CliError:
+        return "Changes that only the other heads know are lost."
+    return (
+        f"The copy on this head has {format_count(len(reply.data), 'image')}, and is {reply.stale_seconds or 0:.0f} s "
+        "old. Later changes are lost, also those made while this head was off."
+    )
+
+
 def recover(arguments: Namespace) -> CommandResult:
     """Continue with this head alone, after etcd has lost its quorum permanently."""
     agent, doing = arguments.agent, "recover"
@@ -195,8 +207,8 @@ def recover(arguments: Namespace) -> CommandResult:
         reason = "the database has its quorum. To remove a head that will not come back: cw-headctl heads evict"
         raise CliError(f"cannot {doing}: {reason}")
     lines = [
-        "This head continues alone, with its copy of the records. What only the other heads know is lost.",
-        "If this head has lost power, its copy may lack the changes of the last seconds before that.",
+        "This head continues alone, with its copy of the records.",
+        describe_copy(agent),
         "First make sure that the other heads are off, and stay off. Otherwise both sides accept changes.",
     ]
     confirm(arguments, doing, CommandResult(None, lines=lines), word="recover")

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from agent.ctl.agent_client import ApiResponse, get_cluster_info, request, wait_for_restart
+from agent.ctl.commands.database import describe_copy
 from agent.ctl.output import check_plan_not_grown, confirm, format_count
 from agent.ctl.parser import add_command, add_config_option, add_subcommands, set_command
 from agent.ctl.result import CliError, CommandResult, degraded_if
@@ -154,7 +155,8 @@ def _evict_down(arguments: Namespace) -> CommandResult:
         lines.append(f"{format_count(len(reply.data), 'head')} would be removed permanently.")
         if arguments.force:
             lines.append("If this head cannot write to the database, it continues alone. Keep the other head off.")
-            lines.append("If this head has lost power too, the changes of the last seconds before that may be missing.")
+            if reply.meta.get("alone"):
+                lines.append(describe_copy(agent))
         rows = [(head["uid"], head.get("last_seen"), head["description"]) for head in reply.data]
         plan = CommandResult({"removed": reply.data, "kept": kept}, ("uid", "last seen", "description"), rows, lines)
         if arguments.dry_run:

@@ -1,0 +1,74 @@
+"""Failures while the heads of a cluster change, replayed on booted heads. Each docstring names its report."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+from tests.field.test_cluster_reports import problems, recovers, reports
+from tests.support.heads import Head, Heads
+from tests.support.heads.cluster import Cluster, failing, says_removed
+from tests.support.heads.head import Done, wait_for
+
+pytestmark = pytest.mark.timeout(300)
+
+
+def evict(head: Head, other: Head) -> Done:
+    return head.run("cw-headctl", "heads", "evict", other.uid, "--yes", check=False)
+
+
+def power_off_in_order(head: Head) -> None:
+    head.run("systemctl", "poweroff", "--no-block", check=False)
+    wait_for(lambda: not head.is_on, f"{head.name} to be off", 60)
+
+
+@pytest.fixture(scope="module")
+def cluster(heads: Heads) -> Iterator[Cluster]:
+    cluster = Cluster(heads)
+    cluster.start(heads.boot_all("change1", "change2", state_size="600M"))
+    cluster.settled()
+    yield cluster
+    heads.shut_down_all(cluster.heads)
+
+
+def test_head_that_stopped_first_starts_first(cluster: Cluster) -> None:
+    """rcbops/chef-cookbooks#648. The head lacks the last changes, and says so before it continues alone."""
+    last, first = cluster.heads
+    power_off_in_order(first)
+    image = last.api("POST", "/images", {"name": "meanwhile"}).data
+    power_off_in_order(last)
+    first.power_on()
+    reports(first, "it is down")
+
+    assert "no result" not in problems(first)
+    plan = failing(first, "cw-headctl", "heads", "evict", "--down", "--force").stderr
+    assert "has 0 images" in plan
+    assert "while this head was off" in plan
+
+    last.power_on()
+    recovers(cluster)
+    assert first.api("GET", f"/image/{image}").status == 200
+
+
+def test_two_heads_evict_each_other(cluster: Cluster) -> None:
+    """Found by a review. Both heads were removed, and no head was left to join."""
+    with ThreadPoolExecutor(2) as pool:
+        results = list(pool.map(evict, cluster.heads, reversed(cluster.heads)))
+    (removed,) = (head for head, done in zip(cluster.heads, results, strict=True) if done.returncode)
+    wait_for(lambda: says_removed(removed), "the removed head to say so")
+    wait_for(lambda: "was removed" in str(removed.api("POST", "/images", {"name": "late"}).body), "the reason", 30)
+    assert not says_removed(cluster.others(removed)[0])
+    cluster.rejoin(removed)
+
+
+def test_head_is_evicted_while_it_joins(cluster: Cluster) -> None:
+    """Like rancher/rke2#347: a head that has not finished its join is removed. The join names the removal."""
+    founder, head = cluster.heads
+    head.run("cw-headctl", "leave", "--yes")
+    with ThreadPoolExecutor(1) as pool:
+        join = pool.submit(failing, head, "cw-headctl", "join", *cluster.invitation(founder), "--force")
+        wait_for(lambda: founder.api("DELETE", f"/head/{head.uid}").status == 200, "the eviction")
+        assert "was removed from its cluster" in join.result().stderr
+    cluster.rejoin(head)
