@@ -21,8 +21,8 @@ from agent.diagnosis.finding import (
 from agent.model import format_bytes, wanted_voters
 from agent.ports import EtcdMemberStatus
 
-MAX_COPY_AGE, COPY_AGE_PER_MEGABYTE = 120.0, 10.0
-"""Seconds. The agent updates its copy of etcd's records every 10 s, or every few minutes if the database is large."""
+MAX_COPY_AGE = 180.0
+"""Seconds. The agent updates its copy of etcd's records every 10 s, or every minute if the database is large."""
 _MEMBERS = "database members"
 _QUOTA = 2 * 2**30
 """Bytes at which the agent's etcd refuses writes."""
@@ -65,7 +65,7 @@ def check_database(facts: DatabaseFacts) -> list[Finding]:
         detail = f"it has {format_bytes(facts.size)}, and refuses writes from {format_bytes(_QUOTA)} on"
         clean = FindingAction("Clean", "POST", "/database/clean")
         found = [warning("database", name, detail, "free space with `cw-headctl database clean`", clean)]
-    if facts.copy_age is not None and facts.copy_age > MAX_COPY_AGE + COPY_AGE_PER_MEGABYTE * facts.size / 1e6:
+    if facts.copy_age is not None and facts.copy_age > MAX_COPY_AGE:
         detail = f"it is {format_duration(facts.copy_age)} old. This head uses it if it starts before the others"
         todo = f"check whether the disk of the state directory is full or hangs; see {_AGENT_JOURNAL}"
         found.append(warning("database", "copy on this head's disk", detail, todo))

@@ -70,6 +70,6 @@ def test_a_lost_quorum_explains_why_this_head_has_no_member() -> None:
 
 def test_a_disk_that_hangs_is_reported_within_minutes() -> None:
     """cloudamqp/lavinmq#2151. The etcd member on such a disk still answers, so only the age of the copy shows it."""
-    _, finding = check_database(DatabaseFacts("etcd", 10**6, None, copy_age=180.0))
+    _, finding = check_database(DatabaseFacts("etcd", 10**6, None, copy_age=200.0))
     assert "hangs" in str(finding.todo)
-    assert len(check_database(DatabaseFacts("etcd", 10**8, None, copy_age=180.0))) == 1
+    assert len(check_database(DatabaseFacts("etcd", 10**8, None, copy_age=90.0))) == 1

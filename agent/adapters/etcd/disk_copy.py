@@ -26,6 +26,8 @@ IDLE_INTERVAL = 10.0
 """Seconds between two updates of the file's time while no record changes."""
 PAUSE_FACTOR = 20
 """The pause after a write is this many times as long as the write took."""
+MAX_PAUSE = 60.0
+"""Seconds. A write can take minutes if the disk hangs."""
 
 
 class DiskCopy:
@@ -71,8 +73,8 @@ class DiskCopy:
             self._changed.clear()
             self._heads_changed.clear()
             await self.write()
-            took = self._clock.monotonic() - began
-            for event, seconds in ((self._heads_changed, PAUSE_FACTOR * took), (self._changed, IDLE_INTERVAL)):
+            pause = min(PAUSE_FACTOR * (self._clock.monotonic() - began), MAX_PAUSE)
+            for event, seconds in ((self._heads_changed, pause), (self._changed, IDLE_INTERVAL)):
                 with contextlib.suppress(TimeoutError):
                     async with asyncio.timeout(seconds):
                         await event.wait()
