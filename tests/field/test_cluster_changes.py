@@ -7,10 +7,10 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from tests.field.test_cluster_reports import problems, recovers, reports
 from tests.support.heads import Head, Heads
 from tests.support.heads.cluster import Cluster, failing, says_removed
 from tests.support.heads.head import Done, wait_for
+from tests.support.heads.operations import problems, recovers, reports
 
 pytestmark = pytest.mark.timeout(300)
 
