@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from tests.support.heads import Head, Heads
-from tests.support.heads.cluster import Cluster, says_removed
+from tests.support.heads.cluster import STATE, Cluster, says_removed, stop_with_etcd
 from tests.support.heads.head import Done, wait_for
 from tests.system.cluster.conftest import CONFIG, SLACK, TIMEOUT
 
@@ -99,6 +99,14 @@ def test_every_command_of_the_page_works(heads: Heads, three_alone: list[Head]) 
     operator.types(one, "cw-headctl database recover", "--yes")
     assert one.api("GET", f"/image/{image}").data[image]["name"] == "kept"
     assert set(one.api("GET", "/heads").data) == {one.uid}
+
+    one.run("cw-headctl", "database", "backup")
+    stop_with_etcd(two)
+    two.run("sh", "-c", f"rm -r {STATE}/*")
+    two.start_agent(CONFIG)
+    two.write("/root/backup.db", max(one.path(f"{STATE}/backups").glob("*.db")).read_bytes())
+    operator.types(two, "cw-headctl database restore FILE", "--yes", FILE="/root/backup.db")
+    assert two.api("GET", f"/image/{image}").data[image]["name"] == "kept"
 
     assert not operator.open, f"commands of the page that the test does not run: {', '.join(operator.open)}"
 
