@@ -59,7 +59,7 @@ class TlsTransport(asyncio.Transport):
         self._loop = asyncio.get_running_loop()
         self._unsent = bytearray()
         self._handshake_bytes = 0
-        self._is_connected = self._is_closing = self._is_writing_paused = False
+        self._is_connected = self._is_closing = self._is_reading = self._is_writing_paused = False
         self._error: Exception | None = None
         self._handshake_ended = self._loop.create_future()
         self._timer = self._loop.call_later(HANDSHAKE_TIMEOUT, self._fail, TimeoutError("no TLS handshake in time"))
@@ -85,7 +85,7 @@ class TlsTransport(asyncio.Transport):
         if self._protocol is None or self._is_closing or self._unsent:
             raise ConnectionResetError
         transport = copy.copy(self)
-        transport._protocol = protocol
+        transport._protocol, transport._is_reading = protocol, False
         transport.resume_reading()
         self._loop.call_soon(self._protocol.connection_lost, None)
         self._protocol, self._is_closing = None, True
@@ -120,12 +120,14 @@ class TlsTransport(asyncio.Transport):
     def pause_reading(self) -> None:
         """Leave further data in the kernel."""
         if not self._is_closing:
+            self._is_reading = False
             self._loop.remove_reader(self._fd)
 
     @override
     def resume_reading(self) -> None:
-        """Pass data to the protocol."""
-        if not self._is_closing:
+        """Pass data to the protocol. aiohttp calls this several times for each message."""
+        if not self._is_closing and not self._is_reading:
+            self._is_reading = True
             self._loop.add_reader(self._fd, self._receive)
 
     @override

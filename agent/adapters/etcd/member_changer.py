@@ -83,7 +83,7 @@ class MemberChanger:
         """
         members = await self.members()
         for _ in range(round(RESTART_TIMEOUT / POLL_INTERVAL)):
-            up = self._heads_in_state(HeadState.UP)
+            up = _heads_in_state(self._cluster_view(), HeadState.UP)
             if all(member.healthy or member.head_uid not in up for member in members):
                 break
             await asyncio.sleep(POLL_INTERVAL)
@@ -107,8 +107,8 @@ class MemberChanger:
                 return None
             return MemberChange(MemberAction.REMOVE, leader.name, leader.id)
         members = [replace(self._describe(one, None), is_leader=one.id == status.leader) for one in listed]
-        heads = self._all_heads()
-        up, down = self._heads_in_state(HeadState.UP), self._heads_in_state(HeadState.DOWN)
+        heads, view = self._all_heads(), self._cluster_view()
+        up, down = _heads_in_state(view, HeadState.UP), _heads_in_state(view, HeadState.DOWN)
         decide = partial(next_member_change, heads, members, up, down, stalled=self._stalled)
         change = decide(connected=True)
         promoted = change.member if change is not None and change.action == MemberAction.PROMOTE else None
@@ -183,9 +183,6 @@ class MemberChanger:
     def _all_heads(self) -> dict[str, Head]:
         return {**self._membership_cache.members.heads, **self._membership_cache.members.evicted}
 
-    def _heads_in_state(self, state: HeadState) -> set[str]:
-        return {uid for uid, status in self._cluster_view().statuses.items() if status.state is state}
-
     def _describe(self, member: ListedMember, status: StatusResponse | None) -> EtcdMemberStatus:
         peer_url = next(iter(member.peer_urls), "")
         uid = member.name or next((uid for uid, head in self._all_heads().items() if head.peer_url == peer_url), "")
@@ -199,3 +196,7 @@ class MemberChanger:
             return self._client_url()
         head = self._membership_cache.members.heads.get(member.name)
         return proxy_url(head.url) if head is not None and head.url else None
+
+
+def _heads_in_state(view: ClusterView, state: HeadState) -> set[str]:
+    return {uid for uid, status in view.statuses.items() if status.state is state}
