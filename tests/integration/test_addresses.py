@@ -54,7 +54,5 @@ def test_a_port_is_taken_only_if_etcd_could_not_listen(listener: str, address: s
     with socket.create_server((listener, 0), family=socket.AF_INET6 if ":" in listener else socket.AF_INET) as server:
         port = server.getsockname()[1]
         assert not is_port_taken(address, port)
-        if os.getuid() != 0:
-            pytest.skip("only root can give a socket to another user")
-        os.fchown(server.fileno(), 65534, -1)
+        os.fchown(server.fileno(), 65534, -1)  # This needs root.
         assert is_port_taken(address, port) is taken
