@@ -120,9 +120,11 @@ test-release: setup
 	@tests/side-by-side $(lanes) \
 	    'Clusters of booted heads' '$(pytest) tests/field/test_clusters.py tests/system/cluster' \
 	    'Public reports about clusters' '$(pytest) tests/field/test_cluster_reports.py' \
-	    'Packages' '$(pytest) tests/system/packages' \
+	    'Packages' '$(pytest) tests/system/packages -m "not alone"' \
 	    'Both releases of Debian, a browser, generated requests' '$(pytest) tests/release' \
 	    'Public reports about networks and operators' '$(pytest) $(wildcard tests/field/test_cluster_[a-q]*.py)'
+	$(say) 'An upgrade under load'
+	@$(pytest) tests/system/packages -m alone
 
 # The daemons on booted heads are measured too.
 coverage: setup

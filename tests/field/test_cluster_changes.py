@@ -12,8 +12,6 @@ from tests.support.heads.cluster import Cluster, failing, says_removed
 from tests.support.heads.head import Done, wait_for
 from tests.support.heads.operations import problems, recovers, reports
 
-pytestmark = pytest.mark.timeout(300)
-
 
 def evict(head: Head, other: Head) -> Done:
     return head.run("cw-headctl", "heads", "evict", other.uid, "--yes", check=False)

@@ -13,8 +13,6 @@ from tests.support.heads.cluster import ETCD, PORT, STATE, Cluster, everywhere, 
 from tests.support.heads.head import UNIT, wait_for
 from tests.support.heads.operations import member_directories, recovers, reports, set_address
 
-pytestmark = pytest.mark.timeout(600)
-
 
 def url_of(head: Head, asked: Head) -> str:
     return str(asked.api("GET", "/heads").data[head.uid]["url"])

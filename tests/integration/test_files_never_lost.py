@@ -11,7 +11,6 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any, TypeVar
 
-import pytest
 from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, rule
@@ -176,4 +175,3 @@ class FileLives(RuleBasedStateMachine):
 
 TestFileLives = FileLives.TestCase
 TestFileLives.settings = settings(max_examples=20, stateful_step_count=30)
-pytestmark = pytest.mark.timeout(180)

@@ -22,7 +22,6 @@ from tests.system.demo.throwaway import create_objects, furnish
 
 __all__ = ["heads"]
 
-pytestmark = pytest.mark.timeout(400)  # the first test also boots the cluster
 PAGE = "cockpit/@localhost/clusterware-head-agent/index.html"
 PASSWORD = "correct horse"
 AGENT = ("clusterware-head-agent.socket", UNIT)

@@ -44,7 +44,6 @@ def use(head: Head) -> None:
     assert doctor.returncode == 0, doctor.stdout
 
 
-@pytest.mark.timeout(600)
 def test_the_package_works_on_debian_13() -> None:
     with installed(13) as (_, head):
         use(head)

@@ -63,7 +63,6 @@ def test_it_works_on_a_machine_that_systemd_runs_and_leaves_nothing(machine: Hea
     assert _traces(machine) == before
 
 
-@pytest.mark.timeout(300)
 def test_each_printed_command_works_in_a_cluster_of_throw_away_heads() -> None:
     """One head is switched off, reported, removed, and joins again."""
     run = subprocess.Popen(

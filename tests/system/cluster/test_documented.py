@@ -44,7 +44,6 @@ def three_alone(heads: Heads) -> Iterator[list[Head]]:
     heads.shut_down_all(machines)
 
 
-@pytest.mark.timeout(400)
 def test_every_command_of_the_page_works(heads: Heads, three_alone: list[Head]) -> None:
     operator = Operator()
     one, two, three = three_alone

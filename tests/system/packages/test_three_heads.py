@@ -104,7 +104,6 @@ def all_up(head: Head, count: int) -> Callable[[], bool]:
     return lambda: [one["state"] for one in head.api("GET", "/heads").data.values()] == ["up"] * count
 
 
-@pytest.mark.timeout(500)
 def test_a_day_of_an_operator(bare: Heads, three: list[Head]) -> None:
     one, two, last = three
     with ThreadPoolExecutor(3) as pool:

@@ -11,6 +11,8 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
+import pytest
+
 from agent import __version__
 from agent.adapters.sqlite.schema import MIGRATIONS
 from tests.support.heads import Head, Host
@@ -62,6 +64,7 @@ def load(client: Host, head: Head, rate: float, *options: str) -> Iterator[list[
         reported.append(json.loads(process.communicate(timeout=90)[0]))
 
 
+@pytest.mark.alone
 def test_an_upgrade_drops_no_request_of_200_a_second(
     boot: Callable[[], Head], client: Host, previous: Path, current: Path
 ) -> None:
