@@ -43,6 +43,8 @@ QUICK_PASS_INTERVAL = 0.5
 """Seconds between two passes while a change is in progress."""
 MAX_QUICK_PASSES = 20
 """The loop's own interval applies after so many quick passes without a change."""
+REST_INTERVAL = 15.0
+"""Seconds between two passes of a head without a vote while nothing changes. A voter must forward its requests."""
 REPLACE_AFTER = 60.0
 """Seconds after which a member that does not answer is replaced, if the others have a quorum."""
 SHUTDOWN_TIMEOUT = 12.0
@@ -97,7 +99,7 @@ class MemberSupervisor:
         self._quick_passes_left = MAX_QUICK_PASSES
         self._revoked_at: float | None = None
         """When a signature was revoked. None once this head's member has restarted."""
-        self._next_version_check = 0.0
+        self._next_version_check = self._rest_until = 0.0
         self.cluster = MemberChanger(
             self._uid, client, lambda: self._client_url, self._signatures, membership_cache, store, cluster_view, clock
         )
@@ -174,6 +176,8 @@ class MemberSupervisor:
 
     async def reconcile(self) -> None:
         """Run one pass. Raises Unavailable."""
+        if self._clock.monotonic() < self._rest_until and not self._quick_passes_left and self._store.staleness is None:
+            return
         heads = self._membership_cache.members.heads
         # Two heads without members need no signatures of each other.
         signers = heads.keys() if self._membership.member else {member.name for member in self.cluster.listed}
@@ -197,6 +201,8 @@ class MemberSupervisor:
         if is_waiting and self._quick_passes_left:
             self._quick_passes_left -= 1
             asyncio.get_running_loop().call_later(QUICK_PASS_INTERVAL, self.wake_event.set)
+        is_resting = (own is None or own.learner) and self._unresponsive_since is None and self.problem is None
+        self._rest_until = self._clock.monotonic() + REST_INTERVAL if is_resting else 0.0
 
     def _on_heads_changed(self) -> None:
         self._quick_passes_left = MAX_QUICK_PASSES
