@@ -147,7 +147,9 @@ async def open_database(
         cluster = int(membership.cluster_id, 16) if membership.cluster_id else None
         client = EtcdClient(config.etcd.endpoints, tls, clock, cluster_id=cluster)
         stack.push_async_callback(client.close)
-        opening = EtcdStore.open(client, config.head.uid, clock, directory.records_path, loops, wait=0.0)
+        opening = EtcdStore.open(
+            client, config.head.uid, clock, directory.records_path, loops, backups=state / "backups", wait=0.0
+        )
         store = await stack.enter_async_context(opening)
     else:
         await unit.stop()  # An interrupted change of the membership may have started etcd.

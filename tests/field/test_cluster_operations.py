@@ -86,15 +86,23 @@ def test_etcd_package_is_removed(cluster: Cluster) -> None:
     assert "there is no /usr/bin/etcd. Run: apt-get install" in output
 
 
-def test_two_heads_are_restored_from_snapshots_while_the_third_is_off(cluster: Cluster) -> None:
-    """etcd-io/etcd#16028: a restore begins a second history. The third member kept the first one, unnoticed."""
+@pytest.mark.parametrize(("first", "second"), [(1, 10), (60, 1)])
+def test_two_heads_are_restored_from_snapshots_while_the_third_is_off(
+    cluster: Cluster, first: int, second: int
+) -> None:
+    """etcd-io/etcd#16028: a restore begins a second history. The third member kept the first one, unnoticed.
+
+    The third head saves its records in a backup, whichever history is longer.
+    """
     *restored, off = cluster.heads
     for head in cluster.heads:
         stop_with_etcd(head)
     snapshots = [subprocess.check_output(["tar", "-C", head.path(STATE), "-cf", "-", "."]) for head in restored]
     start_agents(*cluster.heads)
     recovers(cluster)
-    assert off.api("POST", "/images", {"name": "first-history"}).status == 201
+    for number in range(first):
+        image = off.api("POST", "/images", {"name": f"first-history-{first}-{number}"}).data
+    wait_for(lambda: image.encode() in off.path(f"{STATE}/current/records.db").read_bytes(), "the copy", 60)
     cluster.run.power_off(off)
     for head in restored:
         stop_with_etcd(head)
@@ -102,8 +110,8 @@ def test_two_heads_are_restored_from_snapshots_while_the_third_is_off(cluster: C
         replace_state(head, snapshot)
     start_agents(*restored)
     everywhere(restored, lambda head: "X-Stale" not in head.api("GET", "/heads").headers, "a quorum", 60)
-    for number in range(10):
-        assert restored[0].api("POST", "/images", {"name": f"second-history-{number}"}).status == 201
+    for number in range(second):
+        assert restored[0].api("POST", "/images", {"name": f"second-history-{second}-{number}"}).status == 201
 
     cluster.run.power_on(off)
 
@@ -111,10 +119,10 @@ def test_two_heads_are_restored_from_snapshots_while_the_third_is_off(cluster: C
     wait_for(lambda: restored[0].run(*check, check=False).returncode == 0, "the same records", 120, pause=1)
     recovers(cluster)
     assert image_names(off) == image_names(restored[0])
-    # After a split vote the two histories have different terms. Then etcd itself notices the difference.
-    for command in re.findall(r"run here: (cw-headctl database restore [\w.]+)", off.journal()):
-        off.run(*command.split(), "--yes")
-        everywhere(cluster.heads, lambda head: "first-history" in image_names(head), "the saved records")
+    backup = re.findall(r"run here: cw-headctl database restore ([\w.]+)", off.journal())[-1]
+    assert backup in off.run("cw-headctl", "database", "backups").stdout
+    off.run("cw-headctl", "database", "restore", backup, "--yes")
+    everywhere(cluster.heads, lambda head: head.api("GET", f"/image/{image}").status == 200, "the saved records")
 
 
 def test_state_disk_becomes_read_only(cluster: Cluster) -> None:

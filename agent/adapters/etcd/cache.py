@@ -15,7 +15,7 @@ from agent.adapters.sqlite.archive import Archive, ArchivedRecord
 from agent.database.cluster_records import CLUSTER_KINDS
 from agent.database.file_references import NameSet
 from agent.errors import Unavailable
-from agent.model import Kind, Record
+from agent.model import OBJECT_KINDS, Kind, Record
 
 _decode_stored = msgspec.json.Decoder(StoredRecord).decode
 _decode_body = msgspec.json.Decoder(dict[str, Any]).decode
@@ -62,6 +62,8 @@ class Cache:
         """The size of all objects as `check_objects_size` counts it."""
         self.damaged_keys: set[Key] = set()
         """Keys whose values cannot be decoded."""
+        self.discarded: list[Archive] = []
+        """Former contents that another history of etcd has replaced. `DiskCopy` saves them as backups."""
         self._records: dict[str, dict[str, CacheEntry]] = {}
         self._names: dict[NameKey, tuple[str, int]] = {}
         """The uid for each name, and the revision of that key."""
@@ -128,6 +130,15 @@ class Cache:
         restored = [row for row in rows if row.record.kind in kinds]
         return [*restored, *(row for row in self.rows() if row.record.kind not in kinds)]
 
+    def has_objects_missing_from(self, keys: Iterable[KeyChange]) -> bool:
+        """Return whether these keys lack an object of the cache, or have another body for it."""
+        values = {change.key: change.value or b"" for change in keys}
+        return any(
+            bytes(entry.stored.body) not in values.get(RecordKey(kind, uid), b"")
+            for kind in OBJECT_KINDS
+            for uid, entry in self._records.get(kind, {}).items()
+        )
+
     @property
     def store_revision(self) -> int:
         """The revision of the store."""
@@ -173,6 +184,11 @@ class Cache:
         self._delete_all_except(present)
         self.has_data = True
         self._set_revision(revision)
+
+    def discard(self) -> None:
+        """Keep the present records for a backup. The next `load_snapshot` replaces all of them."""
+        self.discarded.append(Archive(self.newest_store_revision, list(self.rows())))
+        self.revision = 0
 
     def load_archive(self, archive: Archive) -> None:
         """Load the copy from the disk. It is used until etcd answers."""

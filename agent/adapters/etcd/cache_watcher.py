@@ -16,7 +16,7 @@ from agent.adapters.etcd.cache import ALL_KINDS, Cache, KeyChange
 from agent.adapters.etcd.etcd_client import RETRY_DELAY, EtcdClient
 from agent.adapters.etcd.etcd_errors import Compacted, NoQuorum, RetryElsewhere
 from agent.adapters.etcd.generations import read_generation_info
-from agent.adapters.etcd.key_layout import KeyLayout
+from agent.adapters.etcd.key_layout import GenerationInfo, KeyLayout
 from agent.adapters.etcd.messages import RequestBody, WatchLine, WatchResponse, range_request
 from agent.errors import AgentError
 from agent.model import Kind
@@ -68,7 +68,7 @@ class CacheWatcher:
             except (Compacted, _SnapshotRequired):
                 self._can_resume = False
             except NoQuorum:
-                if not self._can_resume:
+                if not self._cache.revision:
                     with contextlib.suppress(AgentError):
                         # A member has this on its disk. It may be newer than this head's copy.
                         await self._load_snapshot(serializable=True)
@@ -98,7 +98,12 @@ class CacheWatcher:
 
     def reload(self) -> None:
         """Read all keys again, because the revisions in the cache are not those of this etcd."""
-        self._can_resume, self._cache.revision = False, 0
+        self._cache.revision = 0
+        self.require_snapshot()
+
+    def require_snapshot(self) -> None:
+        """End the watch, and continue with a snapshot from a quorum. A watch does not notice another history."""
+        self._can_resume = False
         self.switch_member()
 
     async def _load_snapshot(self, **options: Any) -> None:
@@ -106,16 +111,32 @@ class CacheWatcher:
         info, info_revision, revision = await read_generation_info(self._client, self._layout, **options)
         if options.get("serializable") and revision + info.base < self._cache.newest_store_revision:
             return
-        begin, end = self._layout.generation_range(info.generation)
-        changes = [
-            KeyChange(key, kv.value, kv.mod_revision)
-            async for kv in self._client.read_pages(begin, end, revision=revision, **options)
-            if (key := self._layout.parse_key(info.generation, kv.key)) is not None
-        ]
+        changes = await self._read_keys(info.generation, revision=revision, **options)
+        if self._cache.has_objects_missing_from(changes) and not await self._is_same_history(info, revision, **options):
+            self._cache.discard()
         self._cache.load_snapshot(info, info_revision, changes, revision)
-        self._can_resume, self._backoff = True, 1
+        self._can_resume, self._backoff = not options.get("serializable"), 1
         log.debug("Database listed", revision=revision, keys=len(changes))
         self._on_change(ALL_KINDS)
+
+    async def _read_keys(self, generation: str, **options: Any) -> list[KeyChange]:
+        return [
+            KeyChange(key, kv.value, kv.mod_revision)
+            async for kv in self._client.read_pages(*self._layout.generation_range(generation), **options)
+            if (key := self._layout.parse_key(generation, kv.key)) is not None
+        ]
+
+    async def _is_same_history(self, info: GenerationInfo, newest: int, **options: Any) -> bool:
+        """Return whether etcd had the objects of the cache at the cache's revision. False if etcd cannot tell."""
+        revision = self._cache.newest_store_revision - info.base
+        if not 0 < revision <= newest:
+            return False
+        try:
+            then, _, _ = await read_generation_info(self._client, self._layout, revision=revision, **options)
+            keys = await self._read_keys(then.generation, revision=revision, **options)
+        except Compacted:
+            return False
+        return not self._cache.has_objects_missing_from(keys)
 
     async def _watch(self) -> None:
         """Watch one member until the watch ends. Raises RetryElsewhere, _SnapshotRequired, Compacted."""

@@ -16,6 +16,8 @@ from agent.adapters.etcd.quorum_check import QuorumCheck
 from agent.adapters.sqlite import archive
 from agent.adapters.sqlite.archive import ArchivedRecord
 from agent.database import find_record_references
+from agent.database.backup_directory import backup_name
+from agent.durable_files import fsync_path
 from agent.errors import AgentError
 from agent.model import Kind, Record
 from agent.ports import Clock
@@ -33,9 +35,12 @@ MAX_PAUSE = 60.0
 class DiskCopy:
     """Writes the cache to one file. The file's modification time is when it was last up to date."""
 
-    def __init__(self, path: Path | None, cache: Cache, quorum_check: QuorumCheck, clock: Clock) -> None:
-        """Without a path there is no copy."""
+    def __init__(
+        self, path: Path | None, cache: Cache, quorum_check: QuorumCheck, clock: Clock, backups: Path | None = None
+    ) -> None:
+        """Without a path there is no copy. `backups` is the directory for the records that the cache has discarded."""
         self._path = path
+        self._backups = backups
         self._cache = cache
         self._quorum_check = quorum_check
         self._clock = clock
@@ -89,6 +94,7 @@ class DiskCopy:
         confirmed_at = self._clock.now().timestamp() - (self._quorum_check.age or 0.0)
 
         def work() -> None:
+            self._save_discarded()  # If this fails, the copy keeps these records.
             if rows is not None:
                 archive.write(path, rows, store_revision)
             os.utime(path, (confirmed_at, confirmed_at))
@@ -102,6 +108,22 @@ class DiskCopy:
                 effect = "after a start without a quorum this head has old records, or none"
                 log.warning("Copy of the database not written", file=str(path), reason=str(err), effect=effect)
             self._has_failed = True
+
+    def _save_discarded(self) -> None:
+        """Write the records that the cache has discarded as backups. Blocks. Raises Unavailable or OSError."""
+        discarded = self._cache.discarded
+        while discarded and self._backups is not None:
+            name = backup_name(self._clock.now())
+            self._backups.mkdir(mode=0o700, exist_ok=True)
+            fsync_path(self._backups.parent)
+            archive.write(self._backups / name, discarded[0].rows, discarded[0].revision)
+            del discarded[0]
+            log.warning(
+                "Records saved in a backup: the database no longer has them",
+                backup=name,
+                todo="only if heads or etcd were restored from snapshots, and this head had the right records, run "
+                f"here: cw-headctl database restore {name}",
+            )
 
     async def close(self) -> None:
         """Write the copy for the last time. Nothing writes to the file afterwards, even if this call is cancelled."""

@@ -46,7 +46,9 @@ class EtcdStore:
     Commits raise NoQuorum until the quorum is back.
     """
 
-    def __init__(self, client: EtcdClient, owner: str, clock: Clock, copy: Path | None, root: str) -> None:
+    def __init__(
+        self, client: EtcdClient, owner: str, clock: Clock, copy: Path | None, root: str, backups: Path | None
+    ) -> None:
         layout = KeyLayout(root)
         self._client = client
         self._layout = layout
@@ -58,7 +60,7 @@ class EtcdStore:
         self._watcher = CacheWatcher(client, layout, self._cache, self._notify)
         self._quorum_check = QuorumCheck(client, layout, self._cache, self._watcher, clock, self._notify)
         self._committer = Committer(client, layout, self._cache, self._quorum_check, clock, owner)
-        self._disk_copy = DiskCopy(copy, self._cache, self._quorum_check, clock)
+        self._disk_copy = DiskCopy(copy, self._cache, self._quorum_check, clock, backups)
         self.on_change(self._disk_copy.on_change)
         self._maintenance = EtcdMaintenance(client, layout)
 
@@ -72,14 +74,16 @@ class EtcdStore:
         copy: Path | None = None,
         loops: Loops | None = None,
         *,
+        backups: Path | None = None,
         root: str = ROOT,
         wait: float = OPEN_TIMEOUT,
     ) -> AsyncIterator[EtcdStore]:
         """Open the store of head `owner`, with or without a quorum. The caller closes the client.
 
-        `copy`: the file with the records for a start without a quorum.
+        `copy`: the file with the records for a start without a quorum. `backups`: the directory that gets a backup of
+        this head's records before another history of etcd replaces them.
         """
-        store = cls(client, owner, clock, copy, root)
+        store = cls(client, owner, clock, copy, root, backups)
         await store._disk_copy.load()
         loops = loops or Loops()
         try:

@@ -157,6 +157,7 @@ class QuorumCheck:
             effect = "reads return the last known records, marked as stale; changes are refused"
             reason = self.failure.reason if self.failure else None
             log.warning("Database has no quorum", reason=reason, effect=effect)
+            self._watcher.require_snapshot()  # The database may return from a snapshot.
         else:
             log.info("Database confirmed by a quorum", revision=self._cache.store_revision)
         self._on_change(ALL_KINDS)

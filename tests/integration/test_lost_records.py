@@ -1,0 +1,125 @@
+"""Records that only this head has are saved in a backup, before another history of etcd replaces them."""
+
+from __future__ import annotations
+
+import contextlib
+import shutil
+from collections.abc import AsyncIterator
+from pathlib import Path
+
+import pytest
+
+from agent.adapters.clock import SystemClock
+from agent.adapters.etcd.etcd_client import EtcdClient
+from agent.adapters.etcd.etcd_store import EtcdStore
+from agent.adapters.etcd.messages import EtcdResponse
+from agent.adapters.sqlite import archive
+from agent.database.backup_directory import BackupDirectory
+from agent.model import Kind
+from agent.ports import Delete, Put
+from tests.support.etcd import Etcd, client, etcd, one_etcd, open_store, root
+from tests.support.etcd_relay import relaying
+from tests.support.logs import log_lines
+from tests.support.waiting import wait_for
+
+__all__ = ["client", "one_etcd", "root"]
+
+A, B = "a" * 32, "b" * 32
+LOST = {"history": "first"}
+
+
+@contextlib.asynccontextmanager
+async def open_head(cluster: Etcd, root: str, state: Path, url: str | None = None) -> AsyncIterator[EtcdStore]:
+    client = cluster.client([url] if url else None)
+    copy, backups = state / "records.db", state / "backups"
+    try:
+        async with EtcdStore.open(client, A, SystemClock(), copy, root=root, backups=backups) as store:
+            yield store
+    finally:
+        await client.close()
+
+
+def bodies(path: Path) -> list[object]:
+    return [row.record.body for row in archive.read(path).rows]
+
+
+def saved(state: Path) -> list[list[object]]:
+    return [bodies(Path(one.path)) for one in BackupDirectory(state / "backups", SystemClock().now).list_backups()]
+
+
+@pytest.mark.parametrize("is_compacted", [False, True])
+@pytest.mark.parametrize("uid", [A, B])
+async def test_a_head_returns_to_a_longer_history(
+    one_etcd: Etcd, client: EtcdClient, root: str, tmp_path: Path, uid: str, *, is_compacted: bool
+) -> None:
+    """Another root stands for the other history. It lacks the record, or has other content in it."""
+    async with open_head(one_etcd, f"/first{root}", tmp_path) as store:
+        await store.commit(Put(Kind.IMAGE, A, LOST))
+    async with open_store(one_etcd, root) as other:
+        revision = await other.commit(Put(Kind.IMAGE, uid, {}))
+    if is_compacted:
+        await client.call("kv/compaction", {"revision": str(revision)}, EtcdResponse)
+
+    with log_lines() as lines:
+        async with open_head(one_etcd, root, tmp_path):
+            pass
+
+    assert (saved(tmp_path), bodies(tmp_path / "records.db")) == ([[LOST]], [{}])
+    (backup,) = (tmp_path / "backups").iterdir()
+    assert f"cw-headctl database restore {backup.name}" in str(lines)
+
+
+def reset(cluster: Etcd) -> None:
+    """Restore the only member to its first state."""
+    (member,) = cluster.members
+    member.kill()
+    shutil.rmtree(member.directory / member.name)
+    cluster.start()
+
+
+async def test_etcd_goes_back_while_the_agent_runs(root: str, tmp_path: Path) -> None:
+    with etcd(heartbeat=20, election=200) as cluster:
+        async with open_head(cluster, root, tmp_path) as store:
+            await store.commit(Put(Kind.IMAGE, A, LOST))
+            reset(cluster)
+            await wait_for(lambda: saved(tmp_path) == [[LOST]])
+            assert await store.list_records(Kind.IMAGE) == []
+
+
+async def test_a_head_is_cut_off_while_a_longer_history_begins(root: str, tmp_path: Path) -> None:
+    """The watch continued at its revision, so the cache had a mixture of both histories."""
+    with etcd(heartbeat=20, election=200) as cluster, log_lines() as lines:
+        async with relaying(cluster.urls[0]) as relay, open_head(cluster, root, tmp_path, relay.url) as store:
+            revision = await store.commit(Put(Kind.IMAGE, A, LOST))
+            relay.target = "http://127.0.0.1:1"
+            reset(cluster)
+            async with open_store(cluster, root, owner=B) as other:
+                for _ in range(revision):
+                    await other.commit(Put(Kind.IMAGE, A, {}))
+            await wait_for(lambda: "Database has no quorum" in str(lines))
+            relay.target = cluster.urls[0]
+            await wait_for(lambda: saved(tmp_path) == [[LOST]])
+
+
+async def test_changes_that_a_head_missed_need_no_backup(one_etcd: Etcd, root: str, tmp_path: Path) -> None:
+    async with open_head(one_etcd, root, tmp_path) as store:
+        await store.commit(Put(Kind.IMAGE, A, LOST, "a", references=["z", "f"]), Put(Kind.REPO, A, {"é": 1.0}))
+    async with open_store(one_etcd, root, owner=B) as other:
+        await other.commit(Delete(Kind.IMAGE, A), Put(Kind.REPO, A, {}))
+    async with open_head(one_etcd, root, tmp_path):
+        pass
+    assert (saved(tmp_path), bodies(tmp_path / "records.db")) == ([], [{}])
+
+
+async def test_the_copy_stays_until_the_backup_is_written(one_etcd: Etcd, root: str, tmp_path: Path) -> None:
+    async with open_head(one_etcd, f"/first{root}", tmp_path) as store:
+        await store.commit(Put(Kind.IMAGE, A, LOST))
+    (tmp_path / "backups").touch()
+    async with open_head(one_etcd, root, tmp_path) as store:
+        await store.commit(Put(Kind.IMAGE, B, {}))
+    assert bodies(tmp_path / "records.db") == [LOST]
+
+    (tmp_path / "backups").unlink()
+    async with open_head(one_etcd, root, tmp_path):
+        pass
+    assert (saved(tmp_path), bodies(tmp_path / "records.db")) == ([[LOST]], [{}])
