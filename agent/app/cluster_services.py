@@ -43,6 +43,7 @@ from agent.heads.membership_directories import ETCD
 from agent.heads.membership_manager import MembershipManager
 from agent.heads.shared_failure_detector import SharedFailureDetector
 from agent.loops import Loops
+from agent.model import Head
 from agent.ports import UnitManager
 
 log = structlog.get_logger()
@@ -160,7 +161,7 @@ async def _check_not_cloned(
 ) -> None:
     with contextlib.suppress(Unavailable):
         if own := membership_cache.members.heads.get(membership_cache.self_uid):
-            await check_not_cloned(certificate.identity(), own, run_id, clock)
+            await check_not_cloned(certificate.identity(), own, run_id, clock, "Then the agent starts by itself")
 
 
 async def restart_if_cloned(cluster: ClusterServices, clock: SystemClock, restart: Callable[[], None]) -> None:
@@ -223,6 +224,10 @@ def build_membership_services(
 ) -> tuple[MembershipManager, JoinServer]:
     """Build the services that let this head join and leave, and that let other heads join."""
     database, membership_cache = cluster.database, cluster.membership_cache
+
+    async def check_not_copy(record: Head) -> None:
+        await check_not_cloned(database.identity(), record, cluster.detector.run_id, clock, "Then join again")
+
     membership = MembershipManager(
         database.memberships,
         database.membership,
@@ -233,6 +238,7 @@ def build_membership_services(
         backups,
         clock,
         restart,
+        check_not_copy,
         site_etcd=database.uses_site_etcd,
     )
     join_server = JoinServer(

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Callable, Coroutine, Sequence
+from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from itertools import cycle
 from typing import Any, TypeVar
 from uuid import uuid4
@@ -35,7 +35,7 @@ from agent.heads.membership_directories import (
 from agent.heads.membership_results import JoinResult, LeaveResult, MigrationResult, RecoveryResult, Step, StepLog
 from agent.heads.split_clusters import standalone_cluster
 from agent.heads.token_store import TokenStore
-from agent.model import Kind, Record, rfc3339
+from agent.model import Head, Kind, Record, rfc3339
 from agent.ports import Clock, Delete, RecordStore
 
 log = structlog.get_logger()
@@ -61,10 +61,14 @@ class MembershipManager:
         backups: BackupManager,
         clock: Clock,
         restart: Callable[[], None],
+        check_not_copy: Callable[[Head], Awaitable[None]],
         *,
         site_etcd: bool,
     ) -> None:
-        """`restart` restarts the agent. `site_etcd`: the configuration names an etcd that the site runs."""
+        """`restart` restarts the agent. `site_etcd`: the configuration names an etcd that the site runs.
+
+        `check_not_copy` raises Conflict if another machine answers as the head with this record.
+        """
         self._directories = directories
         self._current = current
         self._store = store
@@ -74,6 +78,7 @@ class MembershipManager:
         self._backups = backups
         self._clock = clock
         self._restart = restart
+        self._check_not_copy = check_not_copy
         self._checks = MembershipChecks(current, store, database, membership_cache, site_etcd)
         self._is_decided = False
         """The cluster has done its part of the change, so this head cannot go back."""
@@ -176,6 +181,9 @@ class MembershipManager:
                     "cannot join: this head has no certificate. To see why: cw-headctl doctor", code="no-record"
                 )
             request = make_join_request(own, uid, self._clock.now(), witness=parameters.witness)
+            if cluster.heads.get(uid, {}).get("key_sha256") == own.key_sha256:
+                # For the cluster, the request of a copy looks like a repeated request.
+                await self._check_not_copy(msgspec.convert(cluster.heads[uid], Head))
         if await self._checks.count_objects():
             with steps.record("back up the database"):
                 await self._backups.write()

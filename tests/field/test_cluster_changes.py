@@ -9,8 +9,8 @@ import pytest
 
 from tests.support.heads import Head, Heads
 from tests.support.heads.cluster import Cluster, failing, says_removed
-from tests.support.heads.head import Done, wait_for
-from tests.support.heads.operations import problems, recovers, reports
+from tests.support.heads.head import UNIT, Done, wait_for
+from tests.support.heads.operations import copied_state, problems, recovers, replace_state, reports
 
 
 def evict(head: Head, other: Head) -> Done:
@@ -70,3 +70,26 @@ def test_head_is_evicted_while_it_joins(cluster: Cluster) -> None:
         wait_for(lambda: founder.api("DELETE", f"/head/{head.uid}").status == 200, "the eviction")
         assert "was removed from its cluster" in join.result().stderr
     cluster.rejoin(head)
+
+
+def test_copy_of_a_member_joins(cluster: Cluster, heads: Heads) -> None:
+    """Found by a review. The machine was copied before it joined. The copy was accepted, and its command hung."""
+    founder, original = cluster.heads
+    original.run("cw-headctl", "leave", "--yes")
+    with copied_state(original) as state:
+        pass
+    cluster.rejoin(original)
+    url = founder.api("GET", "/heads").data[original.uid]["url"]
+    copy = heads.boot("change3")
+    copy.uid = original.uid
+    copy.configure()
+    replace_state(copy, state)
+    copy.systemctl("start", UNIT)
+
+    refused = failing(copy, "timeout", "30", "cw-headctl", "join", *cluster.invitation(founder), "--force")
+
+    assert f"another machine runs as head {original.uid}, at {url}" in refused.stderr
+    assert list(copy.api("GET", "/heads").data) == [original.uid]
+    heads.shut_down(copy)
+    assert founder.api("GET", "/heads").data[original.uid]["url"] == url
+    recovers(cluster)

@@ -17,10 +17,10 @@ _TIMEOUT = 3.0
 """Seconds."""
 
 
-async def check_not_cloned(identity: HeadIdentity, record: Head, run_id: str, clock: Clock) -> None:
+async def check_not_cloned(identity: HeadIdentity, record: Head, run_id: str, clock: Clock, next_step: str) -> None:
     """Raise Conflict if another machine answers as this head, at the address in this head's record.
 
-    The other agent logs the request.
+    The other agent logs the request. `next_step` says what follows when that machine is off.
     """
     url = record.url
     if url is not None and url == identity.url:  # A copy has the same `[api] url`.
@@ -41,7 +41,6 @@ async def check_not_cloned(identity: HeadIdentity, record: Head, run_id: str, cl
     raise Conflict(
         f"another machine runs as head {identity.uid}, at {url}. This machine, at {identity.address}, seems to be a "
         "copy of it. To use the copy as a new head, run `rm -r /var/lib/clusterware-head-agent/*`, set another [head] "
-        "uid, and start the agent. If the copy replaces the other machine, switch that machine off. Then the agent "
-        "starts by itself",
+        f"uid, and start the agent. If the copy replaces the other machine, switch that machine off. {next_step}",
         code="copy",
     )
