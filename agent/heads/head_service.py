@@ -28,7 +28,7 @@ from agent.heads.head_status import (
     maintenance_end,
     with_maintenance,
 )
-from agent.heads.membership_cache import REMOVED_MESSAGE, MembershipCache
+from agent.heads.membership_cache import MembershipCache
 from agent.heads.token_store import TokenStore
 from agent.heads.voters import removal_refusal
 from agent.model import Kind, Record, rfc3339
@@ -178,14 +178,14 @@ class HeadService:
                 raise Conflict(f"cannot remove the head {uid}: {why}", code="quorum")
             if only_down and (reason := self._reason_to_keep(uid, self.observed_view())):
                 raise Conflict(reason)
-            await self._tokens.revoke_issued_by(uid)
             if record.body.get("peer_url") or await self._has_member(uid):
                 return record, await self._remove_with_etcd_member(record, expect)
-            await self._commit_as_member(Delete(Kind.HEAD, uid, record.revision))
+            await self._commit_removal(Delete(Kind.HEAD, uid, record.revision))
             return record, True
 
         record, is_gone = await retry_on_stale_revision(attempt, expect)
         audit_log.log_removed(record)
+        await self._tokens.revoke_issued_by(uid)  # One commit may not have had room for all.
         await self._membership_cache.load()
         if not is_gone:
             raise TimedOut(
@@ -201,7 +201,7 @@ class HeadService:
         is deleted.
         """
 
-        commit: Callable[[Change], Awaitable[object]] = self._commit_as_member
+        commit: Callable[[Change], Awaitable[object]] = self._commit_removal
 
         async def mark() -> bool:
             current = await self._store.get(Kind.HEAD, record.uid)
@@ -220,13 +220,10 @@ class HeadService:
             await asyncio.sleep(POLL_INTERVAL)
         return True
 
-    async def _commit_as_member(self, change: Change) -> None:
-        """Commit only while this head is a member. So if two heads remove each other, one stays. Raises Conflict."""
-        own = await self._store.get(Kind.HEAD, self.self_uid)
-        if self.problem or (own is not None and own.body.get("evicted")):
-            raise Conflict(f"cannot remove the head {change.uid}: {REMOVED_MESSAGE}", code="no-member")
-        unchanged = [build_put(HEADS, own.uid, own.body, own.revision)] if own is not None else []
-        await self._store.commit(change, *unchanged)
+    async def _commit_removal(self, change: Change) -> None:
+        """Commit the change together with the revocation of that head's tokens. Raises Conflict."""
+        revocations = await self._tokens.build_revocations(change.uid)
+        await self._membership_cache.commit_as_member(f"remove the head {change.uid}", change, *revocations)
 
     async def _has_member(self, uid: str) -> bool:
         return self._has_etcd_member is not None and await self._has_etcd_member(uid)

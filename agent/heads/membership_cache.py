@@ -17,7 +17,7 @@ from agent.heads import audit_log
 from agent.heads.cluster_members import ClusterMembers
 from agent.heads.head_record import HEADS
 from agent.model import Head, Kind, Record, rfc3339
-from agent.ports import ABSENT, Clock, Put, RecordStore
+from agent.ports import ABSENT, Change, Clock, Put, RecordStore
 
 log = structlog.get_logger()
 
@@ -127,6 +127,17 @@ class MembershipCache:
 
         await retry_on_stale_revision(attempt)
         await self.load()
+
+    async def commit_as_member(self, action: str, *changes: Change) -> None:
+        """Commit only while this head is a member. So if two heads remove each other, one of them changes nothing.
+
+        Raises Conflict, and PreconditionFailed if this head's record changes meanwhile. `action` completes "cannot".
+        """
+        own = await self._store.get(Kind.HEAD, self.self_uid)
+        if self.problem or (own is not None and own.body.get("evicted")):
+            raise Conflict(f"cannot {action}: {REMOVED_MESSAGE}", code="no-member")
+        unchanged = [build_put(HEADS, own.uid, own.body, own.revision)] if own is not None else []
+        await self._store.commit(*changes, *unchanged)
 
     def _on_store_change(self, kinds: frozenset[Kind]) -> None:
         if not kinds.isdisjoint(_WATCHED_KINDS):

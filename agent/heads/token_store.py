@@ -9,11 +9,13 @@ from agent.database import retry_on_stale_revision
 from agent.errors import NotFound, PreconditionFailed, Unavailable
 from agent.heads.membership_cache import MembershipCache
 from agent.heads.token_claims import Claims
-from agent.model import Kind, rfc3339
+from agent.model import Kind, Record, rfc3339
 from agent.ports import ABSENT, Clock, Delete, Put, RecordStore
 
 KEPT_RECORDS = 100
 """The records that stay after their tokens have expired, because the clock may be ahead. Revoked ones stay too."""
+_MAX_REVOCATIONS = 100
+"""Revocations in one commit. etcd's default limit is 128 writes."""
 
 
 class TokenRecord(Struct, frozen=True, omit_defaults=True):
@@ -65,22 +67,37 @@ class TokenStore:
 
     async def revoke_issued_by(self, uid: str) -> None:
         """Revoke the tokens of a head. Otherwise they would be valid again if a removed head joined again."""
-        for token_id, token in (await self.all()).items():
-            if token.issuer == uid and not token.revoked:
-                await self.revoke(token_id)
+
+        async def attempt() -> None:
+            while revocations := await self.build_revocations(uid):
+                await self._store.commit(*revocations)
+
+        await retry_on_stale_revision(attempt)
+
+    async def build_revocations(self, uid: str) -> list[Put]:
+        """Return the changes that revoke valid tokens of a head, as many as fit into one commit."""
+        now = rfc3339(self._clock.now())
+        return [
+            _build_revocation(record)
+            for record in await self._store.list_records(Kind.TOKEN)
+            if record.body.get("issuer") == uid and record.body.get("expires", "") >= now
+            if not record.body.get("revoked")
+        ][:_MAX_REVOCATIONS]
 
     async def revoke(self, token_id: str) -> TokenRecord:
-        """Revoke a token on all heads. Raises NotFound."""
+        """Revoke a token on all heads. Raises NotFound, and Conflict if this head was evicted."""
 
         async def attempt() -> TokenRecord:
             record = await self._store.get(Kind.TOKEN, token_id)
             if record is None:
                 raise NotFound(f"no token has the id {token_id[:40]!r}. To list the tokens, run: cw-headctl token ls")
-            await self._store.commit(
-                Put(record.kind, record.uid, {**record.body, "revoked": True}, expect=record.revision)
-            )
+            await self._membership_cache.commit_as_member("revoke the token", _build_revocation(record))
             return msgspec.convert({**record.body, "revoked": True}, TokenRecord)
 
         revoked = await retry_on_stale_revision(attempt)
         await self._membership_cache.load()
         return revoked
+
+
+def _build_revocation(record: Record) -> Put:
+    return Put(record.kind, record.uid, {**record.body, "revoked": True}, expect=record.revision)

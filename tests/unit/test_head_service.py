@@ -2,12 +2,17 @@
 
 from __future__ import annotations
 
+from datetime import timedelta
 from typing import Any
 
 import pytest
 
 from agent.errors import Conflict, InvalidValue, NotFound, PreconditionFailed
 from agent.heads.head_status import HeadState, HeadStatus, QuorumState
+from agent.heads.token_claims import JOIN_PERMISSION, Claims
+from agent.heads.token_store import TokenStore
+from agent.model import Kind
+from agent.ports import Put
 from tests.support.cluster_members import ME, OTHER, PEER, UNKNOWN_UID
 from tests.support.head_records import HeadRecords, body
 from tests.support.logs import log_lines
@@ -52,6 +57,34 @@ async def test_adding_and_removing_a_head_takes_effect_at_once(records: HeadReco
     assert PEER in records.membership.members.heads
     await records.service.remove(PEER)
     assert PEER not in records.membership.members.heads
+
+
+async def add_tokens(records: HeadRecords, issuer: str, count: int) -> TokenStore:
+    tokens = TokenStore(records.store, records.membership, records.clock)
+    expires = records.clock.now() + timedelta(hours=1)
+    for number in range(count):
+        await tokens.add(Claims(issuer, "root", frozenset({JOIN_PERMISSION}), expires, token_id=f"t{number}"))
+    return tokens
+
+
+async def test_a_removal_revokes_more_tokens_than_one_commit_can(records: HeadRecords) -> None:
+    await records.service.register(body(PEER))
+    await add_tokens(records, PEER, 250)
+    await records.service.remove(PEER)
+    assert len(records.membership.members.revoked) == 250
+
+
+async def test_an_evicted_head_revokes_no_tokens(records: HeadRecords) -> None:
+    """Two heads evict each other, and this one loses. Its etcd member still accepts writes for a moment."""
+    await records.service.register(body(PEER))
+    tokens = await add_tokens(records, PEER, 1)
+    revision = await records.store.commit(Put(Kind.HEAD, ME, body(ME, evicted=True)))
+    with pytest.raises(Conflict, match="this head was removed"):
+        await records.service.remove(PEER)
+    assert records.store.revision == revision
+    with pytest.raises(Conflict, match="this head was removed"):
+        await tokens.revoke("t0")
+    assert records.store.revision == revision
 
 
 async def test_a_changed_record_takes_effect_at_once(records: HeadRecords) -> None:
