@@ -22,7 +22,6 @@ from agent.adapters.peers.http_peer_client import HttpPeerClient
 from agent.adapters.peers.http_unverified_peer_client import HttpUnverifiedPeerClient
 from agent.adapters.sqlite.sqlite_errors import DatabaseDamaged
 from agent.adapters.tls.identity_files import HeadAddresses, IdentityFiles
-from agent.adapters.tls.peer_certificate import select_trusted_cas
 from agent.api.event_streams import EventStreams
 from agent.api.heartbeat_connections import HeartbeatConnections
 from agent.app.certificate import CertificateService
@@ -32,6 +31,7 @@ from agent.database.backups import BackupManager
 from agent.durable_files import write_atomically
 from agent.errors import Conflict, Unavailable
 from agent.heads.audit_log import log_state_change
+from agent.heads.ca_certificates import select_trusted_cas
 from agent.heads.cluster_members import ClusterMembers
 from agent.heads.failure_detector import FailureDetector
 from agent.heads.head_service import HeadService

@@ -8,6 +8,7 @@ import pytest
 
 from agent.ctl.result import ExitStatus
 from tests.support.ctl import ONE, THREE, THREE_HEADS, TWO, ctl, head, heads_answer
+from tests.support.pki import authority
 from tests.support.scripted_agent import Answers, ok, restarting, scripted
 
 KEPT = [{"uid": TWO, "reason": "it is suspect"}]
@@ -113,3 +114,12 @@ def test_a_head_gets_a_maintenance_for_some_time(tmp_path: Path) -> None:
         done = ctl(agent.socket, "heads", "maintenance", "self", "--for", "4h")
     assert done.stdout == f"{ONE} is in maintenance until 2026-11-24\n"
     assert agent.requests[0].body == {"duration": "4h"}
+
+
+def test_a_ca_with_the_name_of_another_heads_ca_is_not_printed(tmp_path: Path) -> None:
+    """OpenSSL tries only one CA of a name, so the imitation could hide the right one from a client."""
+    one, two, imitation = (authority(f"clusterware head {uid}").pem for uid in (ONE, TWO, TWO))
+    cas = {ONE: one + imitation, TWO: two, THREE: None}
+    heads = {uid: head(uid, "a", ca_pem=ca_pem) for uid, ca_pem in cas.items()}
+    with scripted(tmp_path, {"GET /heads": heads_answer(heads)}) as agent:
+        assert ctl(agent.socket, "ca").stdout == "".join(sorted((one, two)))

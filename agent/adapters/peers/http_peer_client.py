@@ -14,9 +14,10 @@ from typing_extensions import override
 from agent.adapters.peers.heartbeat_sender import HeartbeatSender, connect_sender
 from agent.adapters.peers.http_client import client_session, open_stream, send_request
 from agent.adapters.peers.ssl_contexts import cluster_context
-from agent.adapters.tls.peer_certificate import PeerCertificate, parse_cas
+from agent.adapters.tls.peer_certificate import PeerCertificate
 from agent.config import LiveConfig
 from agent.errors import NotFound, Unavailable
+from agent.heads.ca_certificates import parse_cas
 from agent.heads.cluster_members import ClusterMembers
 from agent.heads.identity import HeadIdentity
 from agent.heads.peer_authentication import NotAuthenticated, authenticate_server

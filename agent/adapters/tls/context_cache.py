@@ -9,7 +9,7 @@ from typing import Generic, TypeVar
 import structlog
 from cryptography.hazmat.primitives.serialization import Encoding
 
-from agent.adapters.tls.peer_certificate import parse_cas
+from agent.heads.ca_certificates import parse_cas
 
 log = structlog.get_logger()
 

@@ -11,8 +11,8 @@ from typing import NamedTuple
 import structlog
 from cryptography import x509
 
-from agent.adapters.tls.peer_certificate import CERTIFICATE_ERRORS
 from agent.config import LiveConfig
+from agent.heads.ca_certificates import CERTIFICATE_ERRORS
 
 log = structlog.get_logger()
 

@@ -16,7 +16,10 @@ def add_arguments(parser: ArgumentParser) -> None:
 
 
 def show_cas(arguments: Namespace) -> CommandResult:
-    """Print the CAs of all heads as PEM, and nothing else."""
+    """Print the CAs of all heads as PEM, as the agent's file ca.pem has them, and nothing else."""
+    from agent.heads.ca_certificates import select_trusted_cas  # `--help` does not load cryptography.
+
     heads = with_witnesses(request(arguments.agent, "GET", "/heads", doing="read the CAs of the heads"))
-    cas = list(dict.fromkeys(head["ca_pem"].strip() for head in heads.values() if head["ca_pem"]))
+    trusted = select_trusted_cas((uid, head["ca_pem"] or "") for uid, head in heads.items())
+    cas = [ca.strip() for ca in sorted(trusted)]
     return CommandResult(cas, lines="\n".join(cas).splitlines())

@@ -1,0 +1,63 @@
+"""Reads the CAs in the heads' records, and selects those that TLS may trust."""
+
+from __future__ import annotations
+
+import contextlib
+import re
+from collections.abc import Iterable
+
+from cryptography import x509
+from cryptography.exceptions import UnsupportedAlgorithm
+from cryptography.hazmat.primitives.serialization import Encoding
+
+CERTIFICATE_ERRORS = (
+    ValueError,
+    TypeError,
+    UnsupportedAlgorithm,
+    x509.DuplicateExtension,
+    x509.InvalidVersion,
+    x509.UnsupportedGeneralNameType,
+)
+"""The exceptions of the cryptography library for invalid certificates and keys."""
+_PEM = re.compile(r"-----BEGIN CERTIFICATE-----.+?-----END CERTIFICATE-----", re.DOTALL)
+
+
+def parse_cas(ca_pem: str) -> list[x509.Certificate]:
+    """Return the CA certificates in a PEM text. Skips invalid certificates and those that are not of a CA."""
+    cas = []
+    for block in _PEM.findall(ca_pem):
+        try:
+            certificate = x509.load_pem_x509_certificate(block.encode())
+            if is_ca(certificate):
+                cas.append(certificate)
+        except CERTIFICATE_ERRORS:
+            continue
+    return cas
+
+
+def select_trusted_cas(ca_pems: Iterable[tuple[str, str]]) -> frozenset[str]:
+    """Return each CA in these pairs of uid and `ca_pem` as PEM, except those with the name of another head's own CA.
+
+    OpenSSL tries only one CA of a name, so a second CA can hide the right one. A head's own CA has the head's uid in
+    its name. OpenSSL ignores case and repeated spaces in names.
+    """
+    cas = []
+    for uid, ca_pem in ca_pems:
+        for ca in parse_cas(ca_pem):
+            with contextlib.suppress(*CERTIFICATE_ERRORS):
+                cas.append((uid, tuple(" ".join(str(part.value) for part in ca.subject).lower().split()), ca))
+    owners = {name: uid for uid, name, _ in cas if uid in name}
+    return frozenset(ca.public_bytes(Encoding.PEM).decode() for uid, name, ca in cas if owners.get(name, uid) == uid)
+
+
+def is_ca(certificate: x509.Certificate) -> bool:
+    """Return whether the certificate may sign other certificates."""
+    try:
+        constraints = certificate.extensions.get_extension_for_class(x509.BasicConstraints).value
+    except x509.ExtensionNotFound:
+        return False
+    try:
+        usage = certificate.extensions.get_extension_for_class(x509.KeyUsage).value
+    except x509.ExtensionNotFound:
+        return constraints.ca
+    return constraints.ca and usage.key_cert_sign
