@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 import os
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
+from datetime import timedelta
 from pathlib import Path
 
 from msgspec import Struct
@@ -193,13 +194,24 @@ class DoctorChecks(Struct, frozen=True, kw_only=True):
                 for member in members
             ),
         )
-        with_agent = [uid for uid, head in self.members().heads.items() if head.url]
+        with_agent = {uid: head for uid, head in self.members().heads.items() if head.url}
         statuses = self.head_service.cluster_view().statuses
         maintenance = [uid for uid, status in statuses.items() if status.state is HeadState.MAINTENANCE]
         up = [uid for uid, status in statuses.items() if status.state is HeadState.UP]
+        down = [uid for uid, status in statuses.items() if status.state is HeadState.DOWN]
+        recently = rfc3339(self.clock.now() - timedelta(seconds=database_findings.MAX_START_TIME))
+        starting = [uid for uid, head in with_agent.items() if (head.joined or "") > recently]
+        starting += [uid for uid in up if (statuses[uid].since or "") > recently]
         self_uid, can_write = self.live.config.head.uid, self.database.store.staleness is None
         findings = database_findings.check_members(
-            members, with_agent, self_uid, maintenance=maintenance, up=up, can_write=can_write
+            members,
+            with_agent,
+            self_uid,
+            maintenance=maintenance,
+            up=up,
+            down=down,
+            starting=starting,
+            can_write=can_write,
         )
         try:
             await self.database.check_etcd_installed()  # A running member survives the removal of the package.

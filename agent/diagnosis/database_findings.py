@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Sequence
+from functools import partial
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -23,6 +24,8 @@ from agent.ports import EtcdMemberStatus
 
 MAX_COPY_AGE = 180.0
 """Seconds. The agent updates its copy of etcd's records every 10 s, or every minute if the database is large."""
+MAX_START_TIME = 180.0
+"""Seconds after its join or its start within which a head gets its member, even if it must wait for other heads."""
 _MEMBERS = "database members"
 _QUOTA = 2 * 2**30
 """Bytes at which the agent's etcd refuses writes."""
@@ -32,6 +35,9 @@ _RECOVER = "if they will not come back, run `cw-headctl database recover` on one
 _HEADS_ARE_UP = (
     f"wait a minute; if this does not change, run `cw-headctl doctor` and {_ETCD_JOURNAL}. If they name no cause, "
     "check the firewalls and the MTU between the heads"
+)
+_HEAD_WAS_REMOVED = (
+    f"wait: the agents remove the member of a removed head within a minute; if not, see {_AGENT_JOURNAL}"
 )
 _LAST_RESORT = ". The heads are up, so use `cw-headctl database recover` only if their data are lost"
 _NAMES_FIRST = "first make the names of the other heads resolve, because these heads may still run"
@@ -79,12 +85,15 @@ def check_members(
     *,
     maintenance: Collection[str] = (),
     up: Collection[str] = (),
+    down: Collection[str] = (),
+    starting: Collection[str] = (),
     can_write: bool = False,
 ) -> list[Finding]:
     """Check the members of etcd, and how many more may fail.
 
-    `heads` are the uids of all heads with an agent, `maintenance` those of heads in maintenance, and `up` those of
-    heads that are up. `can_write`: the database has its quorum, which may include members that do not answer here.
+    `heads` are the uids of all heads with an agent, and `maintenance`, `up` and `down` those of heads in that state.
+    The heads in `starting` have joined or come up within MAX_START_TIME. `can_write`: the database has its quorum,
+    which may include members that do not answer here.
     """
     voters = [member for member in members if member.is_voter]
     unhealthy = [member.head_uid for member in voters if not member.healthy]
@@ -97,28 +106,42 @@ def check_members(
         finding = warning(_MEMBERS, finding.subject, detail, _HEADS_ARE_UP)
     elif unhealthy and (not absent if has_quorum else len(voters) - len(absent) >= quorum):
         finding = replace(finding, todo=_HEADS_ARE_UP + ("" if has_quorum else _LAST_RESORT))
+    advise = partial(
+        _advise_head_without_vote, down=down, starting=starting, absent_voters=[uid for uid in absent if uid in heads]
+    )
     if unhealthy and has_quorum:
         if all(uid in maintenance for uid in unhealthy):
             finding = ok(_MEMBERS, finding.subject, f"{finding.detail}; in maintenance")
         elif not any(uid in heads for uid in unhealthy):
-            todo = f"wait: the agents remove the member of a removed head within a minute; if not, see {_AGENT_JOURNAL}"
-            finding = replace(finding, todo=todo)
-    elif len(voters) == 2 and not unhealthy and {*heads, *_head_uids(members)} - _head_uids(voters):
-        finding = replace(finding, todo="wait a minute: another head is joining")
+            finding = replace(finding, todo=_HEAD_WAS_REMOVED)
+    elif len(voters) == 2 and not unhealthy and (others := set(heads) - _head_uids(voters)):
+        is_joining = any(uid in starting and uid not in down for uid in others)
+        todo = "wait a minute: another head is joining" if is_joining else "see the finding about the third head"
+        finding = replace(finding, todo=todo)
     found = [finding]
     needs_voter = len(voters) < wanted_voters(len(heads))
     for member in members:
         if member.is_voter or (member.healthy and not needs_voter):  # A surplus head has a copy without a vote.
             continue
-        detail = "its member has no vote" + (" yet: it is catching up" if member.healthy else ", and does not answer")
-        todo = "wait a minute; if this does not change, run `cw-headctl doctor` there"
+        detail = "its member has no vote" + (": it has not caught up" if member.healthy else ", and does not answer")
+        todo = advise(member.head_uid) if member.head_uid in heads else _HEAD_WAS_REMOVED
         found.append(warning(_MEMBERS, head_name(member.head_uid, self_uid), detail, todo))
-    without_member = sorted(set(heads) - _head_uids(members))
-    if needs_voter and without_member and len(voters) == len(members):
-        names = ", ".join(head_name(uid, self_uid) for uid in without_member)
-        todo = f"wait a minute: the agents add the member; if this does not change, see {_AGENT_JOURNAL} there"
-        found.append(warning(_MEMBERS, names, "it has no member of the database yet", todo))
+    if needs_voter and len(voters) == len(members):
+        for uid in sorted(set(heads) - _head_uids(members)):
+            found.append(warning(_MEMBERS, head_name(uid, self_uid), "it has no member of the database", advise(uid)))
     return found
+
+
+def _advise_head_without_vote(
+    uid: str, *, down: Collection[str], starting: Collection[str], absent_voters: Sequence[str]
+) -> str:
+    if uid in down:
+        return f"the head is down: bring it back into this cluster, or remove it with `cw-headctl heads evict {uid}`"
+    if absent_voters:
+        return f"first start or evict {', '.join(absent_voters)}: etcd adds no member meanwhile"
+    if uid in starting:
+        return "wait a minute: the agents add its vote"
+    return f"run `cw-headctl doctor` and {_AGENT_JOURNAL} there. If they name no cause, check the firewalls"
 
 
 def _head_uids(members: Iterable[EtcdMemberStatus]) -> set[str]:

@@ -2,6 +2,10 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
+import pytest
+
 from agent.diagnosis.database_findings import DatabaseFacts, check_database, check_members, merge_quorum_findings
 from agent.diagnosis.finding import Level
 from agent.diagnosis.head_findings import check_names
@@ -32,8 +36,25 @@ def test_two_members_need_a_third_head_unless_one_is_joining() -> None:
     assert "cw-headctl token --join" in str(finding.todo)
 
     for members in (two, [*two, member("c", voter=False)]):
-        finding, _ = check_members(members, ("a", "b", "c"), "a")
+        finding, _ = check_members(members, ("a", "b", "c"), "a", starting=("c",))
         assert finding.todo == "wait a minute: another head is joining"
+
+
+@pytest.mark.parametrize("third", [(), (member("c", voter=False, well=False),), (member("c", voter=False),)])
+@pytest.mark.parametrize(("down", "advice"), [((), "cw-headctl doctor"), (("c",), "cw-headctl heads evict c")])
+def test_waiting_does_not_help_a_head_that_is_stuck_or_down(
+    third: Sequence[EtcdMemberStatus], down: Sequence[str], advice: str
+) -> None:
+    """A head that runs in another cluster after a split is down too."""
+    findings = check_members([member("a"), member("b"), *third], HEADS[:3], "a", down=down, starting=down)
+    assert [finding.todo for finding in findings if "wait" in str(finding.todo)] == []
+    assert advice in str(findings[-1].todo)
+
+
+def test_a_new_head_gets_no_member_while_a_voter_is_down() -> None:
+    members = [member("a"), member("b"), member("c", well=False)]
+    _, *findings = check_members(members, HEADS, "a", down=("c",), starting=("d", "e"))
+    assert [finding.todo for finding in findings] == 2 * ["first start or evict c: etcd adds no member meanwhile"]
 
 
 def test_the_fourth_head_needs_no_vote_but_the_fifth_does() -> None:
