@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import os
 import shutil
 from collections.abc import AsyncIterator
 from pathlib import Path
@@ -57,6 +58,7 @@ async def test_a_head_returns_to_a_longer_history(
         await store.commit(Put(Kind.IMAGE, A, LOST))
     async with open_store(one_etcd, root) as other:
         revision = await other.commit(Put(Kind.IMAGE, uid, {}))
+    os.utime(tmp_path / "records.db", (0, 10**9 + 1))
     if is_compacted:
         await client.call("kv/compaction", {"revision": str(revision)}, EtcdResponse)
 
@@ -66,6 +68,7 @@ async def test_a_head_returns_to_a_longer_history(
 
     assert (saved(tmp_path), bodies(tmp_path / "records.db")) == ([[LOST]], [{}])
     (backup,) = (tmp_path / "backups").iterdir()
+    assert backup.name.startswith("20010909T")  # The day of the records, so the backup of today is still due.
     assert f"cw-headctl database restore {backup.name}" in str(lines)
 
 

@@ -7,6 +7,7 @@ import contextlib
 import os
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 import structlog
@@ -94,7 +95,7 @@ class DiskCopy:
         confirmed_at = self._clock.now().timestamp() - (self._quorum_check.age or 0.0)
 
         def work() -> None:
-            self._save_discarded()  # If this fails, the copy keeps these records.
+            self._save_discarded(path)  # If this fails, the copy keeps these records.
             if rows is not None:
                 archive.write(path, rows, store_revision)
             os.utime(path, (confirmed_at, confirmed_at))
@@ -109,11 +110,15 @@ class DiskCopy:
                 log.warning("Copy of the database not written", file=str(path), reason=str(err), effect=effect)
             self._has_failed = True
 
-    def _save_discarded(self) -> None:
-        """Write the records that the cache has discarded as backups. Blocks. Raises Unavailable or OSError."""
+    def _save_discarded(self, copy: Path) -> None:
+        """Write the records that the cache has discarded as backups. Blocks. Raises Unavailable or OSError.
+
+        A backup gets the time of the copy. With the present time, old records would look like the backup of today.
+        """
         discarded = self._cache.discarded
         while discarded and self._backups is not None:
-            name = backup_name(self._clock.now())
+            moment = datetime.fromtimestamp(copy.stat().st_mtime, UTC) if copy.exists() else self._clock.now()
+            name = backup_name(moment - timedelta(microseconds=len(discarded)))
             self._backups.mkdir(mode=0o700, exist_ok=True)
             fsync_path(self._backups.parent)
             archive.write(self._backups / name, discarded[0].rows, discarded[0].revision)
