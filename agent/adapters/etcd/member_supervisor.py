@@ -31,7 +31,7 @@ from agent.heads.head_status import ClusterView
 from agent.heads.identity import HeadIdentity, https_url
 from agent.heads.membership_cache import REMOVED_MESSAGE, MembershipCache
 from agent.heads.membership_directories import Membership, MembershipDirectory
-from agent.model import Head
+from agent.model import Head, wanted_voters
 from agent.ports import Clock, RecordStore, UnverifiedPeerClient
 from agent.system_files import ETCD_UNIT
 
@@ -44,7 +44,7 @@ QUICK_PASS_INTERVAL = 0.5
 MAX_QUICK_PASSES = 20
 """The loop's own interval applies after so many quick passes without a change."""
 REST_INTERVAL = 15.0
-"""Seconds between two passes of a head without a vote while nothing changes. A voter must forward its requests."""
+"""Seconds between two passes while a cluster with a surplus head has all its voters, and nothing changes."""
 REPLACE_AFTER = 60.0
 """Seconds after which a member that does not answer is replaced, if the others have a quorum."""
 SHUTDOWN_TIMEOUT = 12.0
@@ -201,8 +201,9 @@ class MemberSupervisor:
         if is_waiting and self._quick_passes_left:
             self._quick_passes_left -= 1
             asyncio.get_running_loop().call_later(QUICK_PASS_INTERVAL, self.wake_event.set)
-        is_resting = (own is None or own.learner) and self._unresponsive_since is None and self.problem is None
-        self._rest_until = self._clock.monotonic() + REST_INTERVAL if is_resting else 0.0
+        is_complete = sum(not member.learner for member in listed) == wanted_voters(len(heads))
+        has_work = change or self.problem or self._unresponsive_since or self._revoked_at
+        self._rest_until = self._clock.monotonic() + REST_INTERVAL if is_complete and not has_work else 0.0
 
     def _on_heads_changed(self) -> None:
         self._quick_passes_left = MAX_QUICK_PASSES
