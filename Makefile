@@ -108,10 +108,11 @@ lint: setup
 
 test: lint
 	@tests/side-by-side $(lanes) \
-	    'Integration tests' '$(pytest) tests/integration' \
+	    'Integration tests: addresses to lost records' '$(pytest) $(wildcard tests/integration/test_[a-l]*.py)' \
 	    'A booted head: attacks to heads' '$(pytest) $(wildcard tests/system/test_[a-h]*.py)' \
 	    'A booted head: installation to units' '$(pytest) $(wildcard tests/system/test_[i-z]*.py)' \
 	    'Cases from users, on booted heads' '$(pytest) tests/field --ignore-glob="*/test_cluster*"' \
+	    'Integration tests: manual to units' '$(pytest) $(wildcard tests/integration/test_[m-z]*.py)' \
 	    'Unit tests' '$(pytest) tests/unit'
 
 # Slow by nature: clusters of booted heads, upgrades, other releases of Debian, a browser.

@@ -11,6 +11,7 @@ import pytest
 
 from tests.support.heads import Head, Heads
 from tests.support.heads.layers import CHECKOUT
+from tests.support.make_run import read_printed_commands
 from tests.system.demo import throwaway
 
 TRACES = (
@@ -53,7 +54,7 @@ def test_it_works_on_a_machine_that_systemd_runs_and_leaves_nothing(machine: Hea
         text=True,
     )
     try:
-        for command in _printed_commands(run):
+        for command in read_printed_commands(run):
             done = machine.run("timeout", "10", "sh", "-c", command, check=False)
             assert done.returncode == 0, f"{command}: {done.stdout}{done.stderr}"
     finally:
@@ -63,45 +64,8 @@ def test_it_works_on_a_machine_that_systemd_runs_and_leaves_nothing(machine: Hea
     assert _traces(machine) == before
 
 
-def test_each_printed_command_works_in_a_cluster_of_throw_away_heads() -> None:
-    """One head is switched off, reported, removed, and joins again."""
-    run = subprocess.Popen(
-        ["make", "--no-print-directory", "run", "HEADS=3"],
-        cwd=CHECKOUT,
-        stdout=subprocess.PIPE,
-        stderr=subprocess.STDOUT,
-        text=True,
-    )
-    printed = []
-    try:
-        for command in _printed_commands(run):
-            done = subprocess.run(command, shell=True, capture_output=True, text=True, cwd=CHECKOUT, timeout=60)
-            expected = (0, 3) if re.search("cw-headctl (--all-heads services|status)", command) else (0,)
-            assert done.returncode in expected, f"{command}: {done.stdout}{done.stderr}"
-            printed.append(done.stdout)
-    finally:
-        run.terminate()
-        said, _ = run.communicate(timeout=30)
-    assert "Stopped. Everything was removed." in said
-    assert printed[3].startswith("head3")
-    assert printed[-1].count(" up ") == 3
-
-
 def _traces(machine: Head) -> dict[str, str]:
     """Return the users, files and stores that an agent could leave behind."""
     found = {path: machine.path(path).read_text() for path in ("/etc/passwd", "/etc/group")}
     places = [*TRACES, *(str(p) for p in machine.path("/srv").iterdir())]
     return found | {path: machine.run("find", path, check=False).stdout for path in places}
-
-
-def _printed_commands(run: subprocess.Popen[str]) -> list[str]:
-    """Wait until `make run` has printed its commands, and return them."""
-    assert run.stdout is not None
-    said = []
-    for line in run.stdout:
-        said.append(line)
-        if "Press Ctrl-C" in line:
-            break
-    commands = [line.strip() for line in said if line.startswith("  ") and not line.startswith("  #")]
-    assert len(commands) > 5, "".join(said)
-    return commands
