@@ -11,8 +11,10 @@ from pathlib import Path
 import pytest
 
 from agent.adapters.clock import SystemClock
+from agent.adapters.etcd.cache import Cache, KeyChange
 from agent.adapters.etcd.etcd_client import EtcdClient
 from agent.adapters.etcd.etcd_store import EtcdStore
+from agent.adapters.etcd.key_layout import GenerationInfo, RecordKey, encode_record
 from agent.adapters.etcd.messages import EtcdResponse
 from agent.adapters.sqlite import archive
 from agent.database.backup_directory import BackupDirectory
@@ -126,3 +128,12 @@ async def test_the_copy_stays_until_the_backup_is_written(one_etcd: Etcd, root: 
     async with open_head(one_etcd, root, tmp_path):
         pass
     assert (saved(tmp_path), bodies(tmp_path / "records.db")) == ([[LOST]], [{}])
+
+
+def test_a_snapshot_replaces_a_record_of_the_same_revision() -> None:
+    """Two histories can change the record of a head at the same revision."""
+    cache = Cache()
+    for body in (LOST, {}):
+        change = KeyChange(RecordKey(Kind.HEAD, A), encode_record(body, None, ()), 2)
+        cache.load_snapshot(GenerationInfo(), 1, [change], 2)
+    assert [record.body for record in cache.records(Kind.HEAD)] == [{}]

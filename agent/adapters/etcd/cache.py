@@ -173,22 +173,16 @@ class Cache:
         self, generation_info: GenerationInfo, info_revision: int, changes: Iterable[KeyChange], revision: int
     ) -> None:
         """Replace everything with the keys at `revision`."""
-        if generation_info != self.generation_info or not self.revision:
-            self._delete_all_except(set())
+        self._records, self._names, self.damaged_keys, self.objects_size = {}, {}, set(), 0
         self.generation_info, self.generation_info_revision = generation_info, info_revision
-        present = set()
         for change in changes:
-            present.add(change.key)
-            if self.mod_revision(change.key) != change.revision:
-                self._apply_change(change)
-        self._delete_all_except(present)
+            self._apply_change(change)
         self.has_data = True
         self._set_revision(revision)
 
     def discard(self) -> None:
-        """Keep the present records for a backup. The next `load_snapshot` replaces all of them."""
+        """Keep the present records for a backup."""
         self.discarded.append(Archive(self.newest_store_revision, list(self.rows())))
-        self.revision = 0
 
     def load_archive(self, archive: Archive) -> None:
         """Load the copy from the disk. It is used until etcd answers."""
@@ -234,9 +228,3 @@ class Cache:
         for waiter, wanted in self._waiters.items():
             if wanted <= revision and not waiter.done():
                 waiter.set_result(None)
-
-    def _delete_all_except(self, present: Collection[Key]) -> None:
-        records = [RecordKey(kind, uid) for kind, of in self._records.items() for uid in of]
-        for key in [*records, *self._names, *self.damaged_keys]:
-            if key not in present:
-                self._apply_change(KeyChange(key, None, 0))
