@@ -12,12 +12,15 @@ import pytest
 
 from agent.adapters.clock import SystemClock
 from agent.adapters.etcd.cache import Cache, KeyChange
+from agent.adapters.etcd.cache_watcher import CacheWatcher
 from agent.adapters.etcd.etcd_client import EtcdClient
 from agent.adapters.etcd.etcd_store import EtcdStore
-from agent.adapters.etcd.key_layout import GenerationInfo, RecordKey, encode_record
+from agent.adapters.etcd.key_layout import GenerationInfo, KeyLayout, RecordKey, encode_record
 from agent.adapters.etcd.messages import EtcdResponse
+from agent.adapters.etcd.quorum_check import QuorumCheck
 from agent.adapters.sqlite import archive
 from agent.database.backup_directory import BackupDirectory
+from agent.errors import Unavailable
 from agent.model import Kind
 from agent.ports import Delete, Put
 from tests.support.etcd import Etcd, client, etcd, one_etcd, open_store, root
@@ -137,3 +140,14 @@ def test_a_snapshot_replaces_a_record_of_the_same_revision() -> None:
         change = KeyChange(RecordKey(Kind.HEAD, A), encode_record(body, None, ()), 2)
         cache.load_snapshot(GenerationInfo(), 1, [change], 2)
     assert [record.body for record in cache.records(Kind.HEAD)] == [{}]
+
+
+async def test_records_are_stale_until_a_snapshot_from_a_quorum_is_read(client: EtcdClient, root: str) -> None:
+    """The revision of the cache says nothing about another history. Here the watcher has not run yet."""
+    cache, layout = Cache(), KeyLayout(root)
+    cache.load_snapshot(GenerationInfo(), 0, [], 1)
+    watcher = CacheWatcher(client, layout, cache, lambda _kinds: None)
+    check = QuorumCheck(client, layout, cache, watcher, SystemClock(), lambda _kinds: None)
+    with pytest.raises(Unavailable, match="reading the records"):
+        await check.confirm()
+    assert check.lacks_quorum

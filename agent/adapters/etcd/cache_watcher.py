@@ -46,12 +46,13 @@ class CacheWatcher:
         self, client: EtcdClient, layout: KeyLayout, cache: Cache, on_change: Callable[[frozenset[Kind]], None]
     ) -> None:
         self.watched_url: str | None = None
+        self.can_resume = False
+        """The cache has a snapshot from a quorum, and a watch can continue from there."""
         self._client = client
         self._layout = layout
         self._cache = cache
         self._on_change = on_change
         self._watch_timeout: asyncio.Timeout | None = None
-        self._can_resume = False
         self._last_data_at = 0.0
         """When the watch began, or last received data. Monotonic seconds."""
         self._backoff = 1
@@ -61,12 +62,12 @@ class CacheWatcher:
         logged = ""
         while True:
             try:
-                if not self._can_resume:
+                if not self.can_resume:
                     await self._load_snapshot()
                     logged = ""
                 await self._watch()
             except (Compacted, _SnapshotRequired):
-                self._can_resume = False
+                self.can_resume = False
             except NoQuorum:
                 if not self._cache.revision:
                     with contextlib.suppress(AgentError):
@@ -103,7 +104,7 @@ class CacheWatcher:
 
     def require_snapshot(self) -> None:
         """End the watch, and continue with a snapshot from a quorum. A watch does not notice another history."""
-        self._can_resume = False
+        self.can_resume = False
         self.switch_member()
 
     async def _load_snapshot(self, **options: Any) -> None:
@@ -115,7 +116,7 @@ class CacheWatcher:
         if self._cache.has_objects_missing_from(changes) and not await self._is_same_history(info, revision, **options):
             self._cache.discard()
         self._cache.load_snapshot(info, info_revision, changes, revision)
-        self._can_resume, self._backoff = not options.get("serializable"), 1
+        self.can_resume, self._backoff = not options.get("serializable"), 1
         log.debug("Database listed", revision=revision, keys=len(changes))
         self._on_change(ALL_KINDS)
 

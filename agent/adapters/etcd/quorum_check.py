@@ -90,6 +90,8 @@ class QuorumCheck:
             self._is_behind = True
             self._watcher.reload()
         await self.wait_for_revision(max((kv.mod_revision for kv in found.kvs), default=1))
+        if self._reported_no_quorum and not self._watcher.can_resume:  # The cache may have another history.
+            raise Unavailable("the quorum is back, and this head is still reading the records")
         self._confirmed_at, self._is_behind = asked_at, False
 
     async def wait_for_commit(self, revision: int) -> None:
