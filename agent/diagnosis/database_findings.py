@@ -40,7 +40,8 @@ _HEAD_WAS_REMOVED = (
     f"wait: the agents remove the member of a removed head within a minute; if not, see {_AGENT_JOURNAL}"
 )
 _LAST_RESORT = ". The heads are up, so use `cw-headctl database recover` only if their data are lost"
-_NAMES_FIRST = "first make the names of the other heads resolve, because these heads may still run"
+_FIX_FIRST = {"names": "make the names of the other heads resolve", "clock": "correct the clock"}
+"""What to do first if this head fails one of these checks, which can cut it off from a working cluster."""
 _PERIODIC_CHECKS = ("loops", "unused files", "heads")
 """Checks that repeat the last result of periodic work."""
 
@@ -183,8 +184,9 @@ def merge_quorum_findings(findings: Sequence[Finding]) -> list[Finding]:
     for finding in caused:
         if finding.check == _MEMBERS and finding.level is Level.FAILED:
             merged = replace(lost, detail=f"{lost.detail}; no answer from {finding.subject}", todo=finding.todo)
-    if any(finding.check == "names" and finding.level is Level.FAILED for finding in findings):
-        merged = replace(merged, todo=_NAMES_FIRST)
+    for finding in findings:
+        if finding.check in _FIX_FIRST and finding.level is Level.FAILED and finding.subject == THIS_HEAD:
+            merged = replace(merged, todo=f"first {_FIX_FIRST[finding.check]}, because the other heads may still run")
     return [merged if finding is lost else finding for finding in findings if finding is lost or finding not in caused]
 
 

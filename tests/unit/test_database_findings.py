@@ -8,7 +8,7 @@ import pytest
 
 from agent.diagnosis.database_findings import DatabaseFacts, check_database, check_members, merge_quorum_findings
 from agent.diagnosis.finding import Level
-from agent.diagnosis.head_findings import check_names
+from agent.diagnosis.head_findings import DAY, check_clocks, check_names
 from agent.ports import EtcdMemberStatus
 
 HEADS = ("a", "b", "c", "d", "e")
@@ -81,6 +81,13 @@ def test_members_that_only_this_head_cannot_reach_do_not_stop_changes() -> None:
 def test_no_recovery_is_suggested_while_names_do_not_resolve() -> None:
     findings = merge_quorum_findings([*check_database(NO_QUORUM), *check_names({"b.example": ["10.0.0.2"]})])
     assert [finding.check for finding in findings if "recover" not in str(finding.todo)] == ["database", "names"]
+
+
+def test_no_recovery_is_suggested_while_the_clock_is_wrong() -> None:
+    """k3s-io/k3s#6368: a head boots with a clock that is years behind. The other heads still have their quorum."""
+    clocks = check_clocks("me", {"a": 2000 * DAY, "b": 2000 * DAY})
+    findings = merge_quorum_findings([*check_database(NO_QUORUM), *clocks])
+    assert [finding.check for finding in findings if "recover" not in str(finding.todo)] == ["database", "clock"]
 
 
 def test_a_lost_quorum_explains_why_this_head_has_no_member() -> None:
