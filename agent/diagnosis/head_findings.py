@@ -65,6 +65,10 @@ def check_head_states(self_uid: str, heads: Sequence[HeadFacts], quorum_state: s
             found.append(failed("heads", head.uid, detail, "run `cw-headctl doctor` there"))
         elif head.state == "down":
             found.append(failed("heads", head.uid, "it is down: no head receives its heartbeats", f"{_LOOK}; {_EVICT}"))
+        elif head.state == "suspect" and head.answers:
+            detail = "it is suspect: its agent answers, but its heartbeats do not arrive here"
+            todo = "if this does not change, check the firewall of this head, and run `cw-headctl doctor` there"
+            found.append(warning("heads", head.uid, detail, todo))
         else:
             found.append(warning("heads", head.uid, f"its state is {head.state}", f"{_LOOK}, or wait for the verdict"))
     count = Counter(head.state for head in heads)

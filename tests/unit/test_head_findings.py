@@ -45,6 +45,12 @@ def test_a_head_that_is_not_up_is_named(state: str, level: Level) -> None:
     assert "systemctl status clusterware-head-agent" in str(finding.todo)
 
 
+def test_a_firewall_of_this_head_is_named() -> None:
+    """etcd-io/etcd#8377: this head accepts no connections. The others stay suspect here, although they are well."""
+    (finding,) = check_head_states(ME, [head(ME), head(A, "suspect", answers=True)], "majority")
+    assert "firewall of this head" in str(finding.todo)
+
+
 def test_a_head_without_a_verdict_is_no_finding() -> None:
     (finding,) = check_head_states(ME, [head(ME), head(A, "unknown", seconds_in_state=None)], "majority")
     assert finding.level is Level.OK
