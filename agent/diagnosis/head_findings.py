@@ -111,7 +111,12 @@ def check_heartbeats(self_uid: str, heads: Sequence[HeadFacts], timeout: float, 
         and head.has_agent
         and not (head.seconds_in_state is not None and 0 <= head.seconds_in_state < timeout / 2)
     }
-    listeners = [uid for uid, head in sorted(up.items()) if head.protocol is None or head.protocol <= protocol]
+    listeners = [
+        uid
+        for uid, head in sorted(up.items())
+        if head.protocol is None or head.protocol <= protocol
+        if uid == self_uid or head.heard_by.get(self_uid, timeout) < timeout  # Otherwise its reports here are old.
+    ]
     found = []
     for uid, head in sorted(up.items()):
         unreached = [other for other in listeners if other != uid and head.heard_by.get(other, timeout) >= timeout]

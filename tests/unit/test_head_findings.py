@@ -76,6 +76,12 @@ def test_a_link_that_works_in_one_direction_names_both_heads(age: float | None) 
     assert f"not heard by {B}" in finding.detail
 
 
+def test_old_reports_of_a_head_blame_no_third_head() -> None:
+    """etcd-io/etcd#8129: only the link between two heads is cut. This head does not know whom the other one hears."""
+    heads = [head(ME), head(A, heard_by={ME: 15.0, B: 0.5}), head(B, heard_by={ME: 0.5, A: 15.0})]
+    assert [finding.subject for finding in check_heartbeats(ME, heads, TIMEOUT, 1)] == [A]
+
+
 def test_heads_that_are_down_need_not_be_heard() -> None:
     heads = [head(ME, heard_by={B: 0.1}), head(A, "down", heard_by={}), head(B)]
     assert check_heartbeats(ME, heads, TIMEOUT, 1)[0].level is Level.OK
