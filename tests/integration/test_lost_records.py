@@ -119,6 +119,16 @@ async def test_changes_that_a_head_missed_need_no_backup(one_etcd: Etcd, root: s
     assert (saved(tmp_path), bodies(tmp_path / "records.db")) == ([], [{}])
 
 
+async def test_a_restore_needs_only_one_snapshot(one_etcd: Etcd, root: str, tmp_path: Path) -> None:
+    """With 10 MB of records, a second one took so long that the head reported a lost quorum."""
+    async with relaying(one_etcd.urls[0]) as relay, open_head(one_etcd, root, tmp_path, relay.url) as store:
+        await store.backup(tmp_path / "empty.db")
+        await store.commit(Put(Kind.IMAGE, A, LOST))
+        relay.pages = 0
+        await store.restore(tmp_path / "empty.db")
+    assert (relay.pages, saved(tmp_path)) == (1, [])
+
+
 async def test_the_copy_stays_until_the_backup_is_written(one_etcd: Etcd, root: str, tmp_path: Path) -> None:
     async with open_head(one_etcd, f"/first{root}", tmp_path) as store:
         await store.commit(Put(Kind.IMAGE, A, LOST))

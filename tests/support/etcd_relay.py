@@ -43,6 +43,8 @@ class Relay:
     """Seconds until a new watch gets its first event."""
     watches: int = 0
     """The number of watches so far."""
+    pages: int = 0
+    """The number of pages of snapshots so far."""
     streams: set[asyncio.Event] = field(default_factory=set)
 
     def cut(self) -> None:
@@ -60,6 +62,7 @@ class Relay:
             return await self._txn(body)
         if request.path == "/v3/watch":
             return await self._watch(request, body)
+        self.pages += request.path == "/v3/kv/range" and b"range_end" in body and b"keys_only" not in body
         async with self.session.request(request.method, self.target + request.path, data=body) as answer:
             content = await answer.read()
             return web.Response(body=content, status=answer.status, content_type=answer.content_type)

@@ -56,6 +56,8 @@ class CacheWatcher:
         self._last_data_at = 0.0
         """When the watch began, or last received data. Monotonic seconds."""
         self._backoff = 1
+        self._watched_info = b""
+        """The last `GenerationInfo` that a watch has brought, as JSON."""
 
     async def run(self) -> None:
         """Watch for ever."""
@@ -129,6 +131,8 @@ class CacheWatcher:
 
     async def _is_same_history(self, info: GenerationInfo, newest: int, **options: Any) -> bool:
         """Return whether etcd had the objects of the cache at the cache's revision. False if etcd cannot tell."""
+        if info != self._cache.generation_info and msgspec.json.encode(info) == self._watched_info:
+            return True  # The watch has seen this restore.
         revision = self._cache.newest_store_revision - info.base
         if not 0 < revision <= newest:
             return False
@@ -190,6 +194,7 @@ class CacheWatcher:
     def _parse_events(self, message: WatchResponse) -> Iterator[KeyChange]:
         for event in message.events:
             if event.kv.key == self._layout.generation_info_key:
+                self._watched_info = event.kv.value
                 raise _SnapshotRequired
             key = self._layout.parse_key(self._cache.generation_info.generation, event.kv.key)
             if key is not None:
