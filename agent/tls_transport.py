@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import copy
 import socket
 import ssl
 from collections.abc import Callable
@@ -77,19 +76,16 @@ class TlsTransport(asyncio.Transport):
         if not self._is_connected:
             raise self._take_error() or ConnectionAbortedError()
 
-    def detach(self, protocol: asyncio.Protocol) -> TlsTransport:
-        """Move the connection to a new transport for this protocol, after an HTTP upgrade. Raises ConnectionError.
+    def detach(self) -> socket.socket:
+        """End TLS without a message, and return the connected socket, after an HTTP upgrade. Raises OSError.
 
-        For the former protocol the connection is lost, so it releases its memory.
+        For the protocol the connection is lost, so it releases its memory.
         """
-        if self._protocol is None or self._is_closing or self._unsent:
+        if self._is_closing or self._unsent:
             raise ConnectionResetError
-        transport = copy.copy(self)
-        transport._protocol, transport._is_reading = protocol, False
-        transport.resume_reading()
-        self._loop.call_soon(self._protocol.connection_lost, None)
-        self._protocol, self._is_closing = None, True
-        return transport
+        sock = self._socket.dup()
+        self.abort()
+        return sock
 
     @override
     def get_extra_info(self, name: str, default: Any = None) -> Any:

@@ -10,11 +10,11 @@ from time import monotonic
 
 import structlog
 from aiohttp import web
-from typing_extensions import override
 
 from agent.config import LiveConfig
 from agent.errors import AgentError, BadRequest, Forbidden, InvalidValue, TimedOut, Unavailable
 from agent.heads.cluster_members import ClusterMembers
+from agent.heads.heartbeat_cipher import KEY_HEADER, HeartbeatCipher, generate_key
 from agent.heads.heartbeat_message import PROTOCOL, UPGRADE_HEADERS, HeartbeatMessage, decode
 from agent.heads.outage import Outage
 from agent.heads.peer_authentication import normalize_address
@@ -23,10 +23,10 @@ from agent.tls_transport import TlsTransport
 
 log = structlog.get_logger()
 
-MAX_LINE_BYTES = 64 * 1024
-"""Bytes of the longest line. In a cluster of 15 heads, a heartbeat has a few hundred bytes."""
 IDLE_TIMEOUTS = 3
 """A connection without heartbeats is closed after this many heartbeat timeouts, at most twice as many."""
+_CHUNK_SIZE = 16 * 1024
+"""Bytes that are read at a time. This limits for how long one head can block the event loop."""
 _RETRY_WINDOW = 10.0
 """Seconds within which a refused head connects again."""
 _INVALID_HEARTBEATS = "invalid heartbeats"
@@ -38,18 +38,20 @@ AuthorizeHead = Callable[[], str | None]
 """Authorizes the other head again and returns its uid. Raises Forbidden, Unavailable."""
 
 
-class _Receiver(asyncio.Protocol):
+class _Receiver:
     """The connection of one head. `on_closed` gets the error if this end closed it for one."""
 
     def __init__(
         self,
         head_uid: str,
         upgraded: TlsTransport,
+        cipher: HeartbeatCipher,
         authorize: AuthorizeHead,
         idle_timeout: float,
         on_heartbeat: Callable[[HeartbeatMessage], None],
         on_closed: Callable[[_Receiver, AgentError | None], None],
     ) -> None:
+        """Take over the socket of `upgraded`. Raises OSError."""
         self.head_uid = head_uid
         self.local_address = normalize_address(upgraded.get_extra_info("sockname")[0])
         self.remote_address = normalize_address(upgraded.get_extra_info("peername")[0]) or ""
@@ -57,18 +59,24 @@ class _Receiver(asyncio.Protocol):
         self._idle_timeout = idle_timeout
         self._on_heartbeat = on_heartbeat
         self._on_closed = on_closed
-        self._partial_line = b""
-        self._transport = upgraded.detach(self)
+        self._cipher = cipher
+        self._socket = upgraded.detach()
         self._is_idle = True
         self._idle_timer = asyncio.get_running_loop().call_later(idle_timeout, self._check_idle)
+        asyncio.get_running_loop().add_reader(self._socket, self._on_readable)
 
-    @override
-    def data_received(self, data: bytes) -> None:
-        *lines, self._partial_line = (self._partial_line + data).split(b"\n")
+    def _on_readable(self) -> None:
         try:
-            if len(self._partial_line) > MAX_LINE_BYTES:
-                raise BadRequest(f"invalid heartbeat: it has more than {MAX_LINE_BYTES} bytes")
-            for heartbeat in map(decode, lines):
+            data = self._socket.recv(_CHUNK_SIZE)
+        except BlockingIOError:
+            return
+        except OSError:
+            data = b""
+        if not data:
+            self.close()
+            return
+        try:
+            for heartbeat in map(decode, self._cipher.decrypt(data)):
                 if heartbeat.head != self.head_uid:
                     raise BadRequest(
                         f"it sent a heartbeat of head {heartbeat.head[:32] if heartbeat.head.isalnum() else '?'}"
@@ -79,10 +87,6 @@ class _Receiver(asyncio.Protocol):
         except AgentError as err:
             self.close(err)
 
-    @override
-    def connection_lost(self, exc: Exception | None) -> None:
-        self.close()
-
     def recheck(self) -> None:
         """Raise Forbidden if the head was removed. While the database is unavailable, the connection stays."""
         with contextlib.suppress(Unavailable):
@@ -91,8 +95,11 @@ class _Receiver(asyncio.Protocol):
 
     def close(self, error: AgentError | None = None) -> None:
         """Close the connection at once."""
+        if self._socket.fileno() < 0:
+            return
         self._idle_timer.cancel()
-        self._transport.abort()
+        asyncio.get_running_loop().remove_reader(self._socket)
+        self._socket.close()
         self._on_closed(self, error)
 
     def _check_idle(self) -> None:
@@ -133,12 +140,16 @@ class HeartbeatConnections:
         transport, upgrade = request.transport, UPGRADE_HEADERS["Upgrade"]
         if not isinstance(transport, TlsTransport) or request.headers.get("Upgrade") != upgrade:
             raise BadRequest(f"this path needs the header Upgrade: {upgrade}", code="no-upgrade")
-        response = web.StreamResponse(status=HTTPStatus.SWITCHING_PROTOCOLS, headers=UPGRADE_HEADERS)
+        key = generate_key()
+        headers = {**UPGRADE_HEADERS, KEY_HEADER: key.hex()}
+        response = web.StreamResponse(status=HTTPStatus.SWITCHING_PROTOCOLS, headers=headers)
         idle_timeout = IDLE_TIMEOUTS * self._live.config.heartbeat.timeout
         try:
             await response.prepare(request)
-            connection = _Receiver(head_uid, transport, authorize, idle_timeout, self._receive, self._on_closed)
-        except ConnectionError as err:
+            connection = _Receiver(
+                head_uid, transport, HeartbeatCipher(key), authorize, idle_timeout, self._receive, self._on_closed
+            )
+        except OSError as err:
             raise Unavailable("the other head disconnected") from err
         if (previous := self._connections.get(head_uid)) is not None:
             previous.close()

@@ -15,7 +15,7 @@ PROTOCOL = 1
 
 HEARTBEAT_PATH = "/head/heartbeat"
 UPGRADE_HEADERS = {"Connection": "Upgrade", "Upgrade": "tcp"}
-"""After this HTTP upgrade, the client sends one heartbeat on each line, and the server sends nothing."""
+"""After this HTTP upgrade, the client sends heartbeats (`HeartbeatCipher`), and the server sends nothing."""
 
 Age = Annotated[float, Meta(ge=0, le=1e9)]
 """Seconds ago."""
@@ -59,8 +59,8 @@ _core_decoder = msgspec.json.Decoder(_CoreMessage)
 
 
 def encode(heartbeat: HeartbeatMessage) -> bytes:
-    """Encode a heartbeat as one line of JSON."""
-    return msgspec.json.encode(heartbeat) + b"\n"
+    """Encode a heartbeat as JSON."""
+    return msgspec.json.encode(heartbeat)
 
 
 def decode(frame: bytes | str) -> HeartbeatMessage:

@@ -4,14 +4,17 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import http.client
+import socket
 import ssl
 from collections.abc import AsyncIterator, Callable, MutableMapping
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 import pytest
 
 from agent.errors import Unavailable
+from agent.heads.heartbeat_cipher import KEY_HEADER, HeartbeatCipher
 from agent.heads.heartbeat_message import HeartbeatMessage, encode
 from agent.model import Kind
 from agent.ports import Delete
@@ -72,24 +75,45 @@ async def remove(here: ConnectedHead, gone: ConnectedHead) -> None:
     await here.membership_cache.load()
 
 
+class ManualConnection(NamedTuple):
+    """A connection for heartbeats that the test has opened itself."""
+
+    writer: asyncio.StreamWriter
+    reader: asyncio.StreamReader
+    cipher: HeartbeatCipher
+
+    def write(self, frame: bytes) -> None:
+        self.writer.write(self.cipher.encrypt(frame))
+
+
 @contextlib.asynccontextmanager
 async def by_hand(
     at: ConnectedHead, shown: ConnectedHead, source: str = "127.0.0.1"
-) -> AsyncIterator[asyncio.StreamWriter]:
-    """A link that the test itself opens to a head, with another head's certificate."""
+) -> AsyncIterator[ManualConnection]:
+    """Connect to a head with another head's certificate."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
     context.load_cert_chain(shown.identity.certificate_path)
-    reader, writer = await asyncio.open_connection(*at.listener.getsockname(), ssl=context, local_addr=(source, 0))
+
+    def upgrade() -> tuple[socket.socket, bytes]:
+        with context.wrap_socket(socket.create_connection(at.listener.getsockname(), 30, (source, 0))) as tls:
+            tls.sendall(
+                b"GET /api/v1/head/heartbeat HTTP/1.1\r\nHost: x\r\nConnection: Upgrade\r\nUpgrade: tcp\r\n\r\n"
+            )
+            with http.client.HTTPResponse(tls) as response:
+                response.begin()
+            assert response.status == 101
+            return socket.socket(fileno=tls.detach()), bytes.fromhex(response.headers[KEY_HEADER])
+
+    sock, key = await asyncio.to_thread(upgrade)
+    reader, writer = await asyncio.open_connection(sock=sock)
     with contextlib.closing(writer):
-        writer.write(b"GET /api/v1/head/heartbeat HTTP/1.1\r\nHost: x\r\nConnection: Upgrade\r\nUpgrade: tcp\r\n\r\n")
-        assert (await reader.readuntil(b"\r\n\r\n")).startswith(b"HTTP/1.1 101 ")
-        yield writer
+        yield ManualConnection(writer, reader, HeartbeatCipher(key))
 
 
-async def ended(link: asyncio.StreamWriter) -> None:
+async def ended(link: ManualConnection) -> None:
     """Wait until the other end has closed it."""
-    await wait_for(link.is_closing, seconds=30)
+    await wait_for(lambda: link.reader.at_eof() or link.writer.is_closing(), seconds=30)
 
 
 async def test_a_head_that_announces_its_stop_is_down_at_once(heads: list[ConnectedHead]) -> None:
@@ -119,7 +143,7 @@ async def test_invalid_heartbeats_are_logged_once(visited: tuple[ConnectedHead, 
     async def send_no_beat() -> None:
         nonlocal sent
         async with by_hand(first, second) as link:
-            link.write(b"{no beat %d\n" % sent)
+            link.write(b"{no beat %d" % sent)
             sent += 1
             await ended(link)
 
@@ -143,7 +167,7 @@ async def test_a_head_with_a_newer_protocol_is_up(visited: tuple[ConnectedHead, 
         async with by_hand(first, newer) as link:
             while first.state_of(newer) != "up" or beats_of(first, newer) < 10:
                 count = beats_of(first, newer)
-                link.write((frame % (newer.uid, count)).encode() + b"\n")
+                link.write((frame % (newer.uid, count)).encode())
                 await wait_for(lambda: beats_of(first, newer) > count)  # noqa: B023  it ends before that changes
     output = [line for line in lines if line["event"] == "Head has a newer protocol"]
     assert [(line["head_uid"], line["version"], line["protocol"]) for line in output] == [(newer.uid, "9.0", 2)]
@@ -159,9 +183,7 @@ async def test_a_heartbeat_in_another_heads_name_is_refused(visited: tuple[Conne
     assert f"it sent a heartbeat of head {uid(4)}" in [line.get("reason") for line in lines]
 
 
-@pytest.mark.parametrize(
-    "frame", [b"\xff\n", b'{"head":"\xff"}\n', b"{}\n", b'{"head":7}\n', b"[" * 5000 + b"\n", b"x" * 70_000]
-)
+@pytest.mark.parametrize("frame", [b"\xff", b'{"head":"\xff"}', b"{}", b'{"head":7}', b"[" * 5000, b"x" * 65_000])
 async def test_invalid_frames_close_only_their_connection(heads: list[ConnectedHead], frame: bytes) -> None:
     first, second, third = heads
     async with by_hand(first, third) as link:
@@ -172,13 +194,33 @@ async def test_invalid_frames_close_only_their_connection(heads: list[ConnectedH
     assert first.state_of(second) == "up"
 
 
-async def test_heartbeats_may_arrive_in_any_pieces(visited: tuple[ConnectedHead, ConnectedHead]) -> None:
+@pytest.mark.parametrize("attack", ["plain text", "repeated", "of another connection"])
+async def test_heartbeats_from_the_network_are_refused(
+    visited: tuple[ConnectedHead, ConnectedHead], attack: str
+) -> None:
+    """An attacker between two heads can write into their TCP connection."""
     first, other = visited
-    lines = b"".join(encode(HeartbeatMessage(other.uid, "boot", seq)) for seq in range(3))
-    async with by_hand(first, other) as link:
-        for piece in (lines[:5], lines[5:-5], lines[-5:]):
-            link.write(piece)
-        await wait_for(lambda: [beat.seq for beat in first.beats] == [0, 1, 2])
+    frame = encode(HeartbeatMessage(other.uid, "boot", 1))
+    async with by_hand(first, other) as former:
+        former.cipher.encrypt(frame)
+        recorded = former.cipher.encrypt(frame)
+    with log_lines() as lines:
+        async with by_hand(first, other) as link:
+            genuine = link.cipher.encrypt(frame)
+            forged = {"plain text": frame, "repeated": genuine, "of another connection": recorded}[attack]
+            link.writer.write(genuine + forged)
+            await ended(link)
+    assert beats_of(first, other) == 1
+    assert [line for line in lines if "invalid heartbeat" in str(line.get("reason"))]
+
+
+async def test_a_head_that_reads_nothing_loses_its_connection(visited: tuple[ConnectedHead, ConnectedHead]) -> None:
+    first, other = visited
+    await other.know(first)
+    async with other.peers.open_heartbeat(first.uid) as connection:
+        for _ in range(1000):  # The receiver cannot run meanwhile.
+            connection.send(bytes(60_000))
+        assert "does not read the heartbeats" in (await connection.wait_closed()).reason
 
 
 async def test_a_new_connection_replaces_the_old_one(visited: tuple[ConnectedHead, ConnectedHead]) -> None:
@@ -270,7 +312,7 @@ async def test_reconnections_cause_no_warnings(tmp_path: Path) -> None:
                 second.reissue()
                 await first.know(third, description=f"turn {turn}")
                 for link in list(first.links._connections.values()):
-                    link._transport.close() if turn % 2 else link.close()
+                    link._socket.shutdown(socket.SHUT_RDWR) if turn % 2 else link.close()
                     link.close()
                 await asyncio.sleep(0.02)
             for other in (second, third):

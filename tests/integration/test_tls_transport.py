@@ -119,14 +119,14 @@ async def test_a_reset_ends_a_connection_that_waits_to_write(connection: Connect
 
 async def test_the_former_owner_cannot_close_a_detached_connection(connection: Connection) -> None:
     server, seen, _, writer = connection
-    detached = server.detach(new := Recorder())
-    server.pause_reading()
-    server.close()
-    server.abort()
-    writer.write(b"hello")
-    await wait_for(lambda: new.data == b"hello")
-    assert (seen.events, new.events) == (["lost"], [])
-    detached.abort()
+    with server.detach() as detached:
+        server.pause_reading()
+        server.close()
+        server.abort()
+        await wait_for(lambda: seen.events == ["lost"])
+        writer.write(b"hello")
+        assert await asyncio.get_running_loop().sock_recv(detached, 1) == b"\x17"  # The type of a TLS record.
+    assert not seen.data
 
 
 async def test_an_endless_handshake_is_ended() -> None:

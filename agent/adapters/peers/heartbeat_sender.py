@@ -17,6 +17,7 @@ from typing_extensions import override
 from agent.adapters.peers.client_errors import CLIENT_ERRORS, describe_error
 from agent.adapters.peers.http_client import CONNECT_TIMEOUT, api_url, client_session, read_response
 from agent.errors import Forbidden, Unavailable
+from agent.heads.heartbeat_cipher import KEY_HEADER, HeartbeatCipher
 from agent.heads.heartbeat_message import HEARTBEAT_PATH, UPGRADE_HEADERS
 from agent.ports import CREDENTIALS_CHANGED, HeartbeatConnection, PeerResponse
 from agent.tls_transport import TlsTransport
@@ -34,23 +35,32 @@ _SYN_SENT = 2
 """TCP_SYN_SENT of tcp_states.h. The first byte of tcp_info is the state."""
 
 
-class HeartbeatSender(asyncio.Protocol, HeartbeatConnection):
+class HeartbeatSender(HeartbeatConnection):
     """An open connection to another head."""
 
-    def __init__(self, uid: str, upgraded: TlsTransport, are_credentials_current: Callable[[], bool]) -> None:
-        """Take the connection from aiohttp. Raises ConnectionError."""
+    def __init__(
+        self, uid: str, sock: socket.socket, cipher: HeartbeatCipher, are_credentials_current: Callable[[], bool]
+    ) -> None:
+        """Take over a connected socket that does not block."""
         self._uid = uid
+        self._socket = sock
+        self._cipher = cipher
         self._are_credentials_current = are_credentials_current
         self._closed: asyncio.Future[Unavailable] = asyncio.get_running_loop().create_future()
-        self._transport = upgraded.detach(self)
+        asyncio.get_running_loop().add_reader(sock, self._on_readable)
 
     @override
     def send(self, frame: bytes) -> None:
-        """Send a frame."""
-        if self._are_credentials_current():
-            self._transport.write(frame)
-        else:
+        """Send a frame. If the kernel has no room for it, end the connection, because old heartbeats are useless."""
+        if not self._are_credentials_current():
             self._end(f"the credentials for the link to head {self._uid} changed", CREDENTIALS_CHANGED)
+            return
+        try:
+            self._socket.sendall(self._cipher.encrypt(frame))
+        except BlockingIOError:
+            self._end(f"head {self._uid} does not read the heartbeats")
+        except OSError as err:
+            self._fail(err)
 
     @override
     async def wait_closed(self) -> Unavailable:
@@ -59,22 +69,26 @@ class HeartbeatSender(asyncio.Protocol, HeartbeatConnection):
 
     def close(self) -> None:
         """Close the connection. The kernel still sends the last heartbeat."""
-        self._transport.abort()
+        if self._socket.fileno() >= 0:
+            asyncio.get_running_loop().remove_reader(self._socket)
+            self._socket.close()
 
-    @override
-    def data_received(self, data: bytes) -> None:
+    def _on_readable(self) -> None:
         """End the connection, because the other head must send nothing."""
-        self._end(f"head {self._uid} answers heartbeats with data")
+        try:
+            data = self._socket.recv(1)
+        except BlockingIOError:
+            return
+        except OSError as err:
+            self._fail(err)
+            return
+        if data:
+            self._end(f"head {self._uid} answers heartbeats with data")
+        else:
+            self._fail(ConnectionResetError())
 
-    @override
-    def pause_writing(self) -> None:
-        """End the connection, because old heartbeats are useless."""
-        self._end(f"head {self._uid} does not read the heartbeats")
-
-    @override
-    def connection_lost(self, exc: Exception | None) -> None:
-        """Pass the reason to `wait_closed`."""
-        self._end(f"the link to head {self._uid} broke: {describe_error(exc or ConnectionResetError())}")
+    def _fail(self, error: OSError) -> None:
+        self._end(f"the link to head {self._uid} broke: {describe_error(error)}")
 
     def _end(self, reason: str, code: str = "unreachable") -> None:
         if not self._closed.done():
@@ -84,9 +98,8 @@ class HeartbeatSender(asyncio.Protocol, HeartbeatConnection):
     @property
     def round_trip(self) -> float | None:
         """The kernel's smoothed round-trip time in seconds. None if the connection broke."""
-        sock: socket.socket = self._transport.get_extra_info("socket")
         try:
-            tcp_info = sock.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _RTT_END)
+            tcp_info = self._socket.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _RTT_END)
         except OSError:
             return None
         return int.from_bytes(tcp_info[_RTT_OFFSET:_RTT_END], sys.byteorder) / 1e6 or None
@@ -117,7 +130,8 @@ async def connect_sender(
                     raise _refusal_error(uid, await read_response(response, url))
                 if response.connection is None or not isinstance(response.connection.transport, TlsTransport):
                     raise ConnectionResetError
-                sender = HeartbeatSender(uid, response.connection.transport, are_credentials_current)
+                cipher = HeartbeatCipher(bytes.fromhex(response.headers.get(KEY_HEADER, "")))
+                sender = HeartbeatSender(uid, response.connection.transport.detach(), cipher, are_credentials_current)
                 unless_returned.callback(sender.close)
         except CLIENT_ERRORS as err:
             raise Unavailable(
