@@ -77,14 +77,15 @@ class TlsTransport(asyncio.Transport):
             raise self._take_error() or ConnectionAbortedError()
 
     def detach(self) -> socket.socket:
-        """End TLS without a message, and return the connected socket, after an HTTP upgrade. Raises OSError.
+        """End TLS without a message, and return the connected socket, after an HTTP upgrade.
 
-        For the protocol the connection is lost, so it releases its memory.
+        For the protocol the connection is lost, so it releases its memory. Raises ConnectionError.
         """
         if self._is_closing or self._unsent:
             raise ConnectionResetError
-        sock = self._socket.dup()
         self.abort()
+        sock = socket.socket(fileno=self._socket.detach())
+        sock.settimeout(0)
         return sock
 
     @override

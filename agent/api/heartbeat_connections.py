@@ -51,7 +51,7 @@ class _Receiver:
         on_heartbeat: Callable[[HeartbeatMessage], None],
         on_closed: Callable[[_Receiver, AgentError | None], None],
     ) -> None:
-        """Take over the socket of `upgraded`. Raises OSError."""
+        """Take over the socket of `upgraded`. Raises ConnectionError."""
         self.head_uid = head_uid
         self.local_address = normalize_address(upgraded.get_extra_info("sockname")[0])
         self.remote_address = normalize_address(upgraded.get_extra_info("peername")[0]) or ""
@@ -86,6 +86,9 @@ class _Receiver:
                 self._on_heartbeat(heartbeat)
         except AgentError as err:
             self.close(err)
+        except Exception:
+            self.close()
+            raise  # The event loop logs it.
 
     def recheck(self) -> None:
         """Raise Forbidden if the head was removed. While the database is unavailable, the connection stays."""
@@ -149,7 +152,7 @@ class HeartbeatConnections:
             connection = _Receiver(
                 head_uid, transport, HeartbeatCipher(key), authorize, idle_timeout, self._receive, self._on_closed
             )
-        except OSError as err:
+        except ConnectionError as err:
             raise Unavailable("the other head disconnected") from err
         if (previous := self._connections.get(head_uid)) is not None:
             previous.close()
@@ -192,7 +195,9 @@ class HeartbeatConnections:
         if self._connections.get(uid) is connection:
             del self._connections[uid]
         if isinstance(error, BadRequest) and self.should_log_refusal(uid, _INVALID_HEARTBEATS):
-            log.warning("Head sends invalid heartbeats", peer=uid, reason=error.reason)
+            log.warning(
+                "Head sends invalid heartbeats", peer=uid, address=connection.remote_address, reason=error.reason
+            )
         elif error is not None:
             log.debug("Heartbeat link closed", peer=uid, reason=error.reason)
 

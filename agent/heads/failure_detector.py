@@ -11,7 +11,7 @@ from agent.config import LiveConfig
 from agent.errors import Unavailable
 from agent.heads.cluster_members import ClusterMembers
 from agent.heads.head_status import ClusterView, HeadState, HeadStatus, QuorumState, quorum_state
-from agent.heads.heartbeat_message import PROTOCOL, HeartbeatMessage
+from agent.heads.heartbeat_message import MAX_AGE, PROTOCOL, HeartbeatMessage
 from agent.heads.monitored_peer import NEVER, MonitoredPeer
 from agent.heads.state_rules import ObserverState, is_silent, next_state
 from agent.log import run_outside_request
@@ -109,7 +109,7 @@ class FailureDetector:
         oldest = now - _MAX_REPORT_AGE * self._live.config.heartbeat.timeout
         heard = {peer.uid: round(now - peer.last_direct, 3) for peer in peers if peer.last_direct > oldest}
         stopped = {
-            peer.uid: (peer.run_id, round(now - peer.stopped_at, 3))
+            peer.uid: (peer.run_id, min(round(now - peer.stopped_at, 3), MAX_AGE))  # It may come from a hostile head.
             for peer in peers
             if peer.stopped_at is not None and peer.state is not HeadState.UP
         }

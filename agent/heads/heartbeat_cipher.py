@@ -19,6 +19,7 @@ _KEY_BYTES, _NONCE_BYTES, _TAG_BYTES, _LENGTH_BYTES = 32, 12, 16, 2
 _RECORD_TYPE = b"\x17\x03\x03"
 """TLS records begin with these bytes (RFC 8446, section 5.2). A firewall may check that a TLS connection has them."""
 _HEADER_BYTES = len(_RECORD_TYPE) + _LENGTH_BYTES
+_NOT_AUTHENTIC = "invalid heartbeat: it was changed in the network, or has the wrong key"
 
 
 def generate_key() -> bytes:
@@ -51,7 +52,7 @@ class HeartbeatCipher:
         self._received += data
         while len(header := self._received[:_HEADER_BYTES]) == _HEADER_BYTES:
             if not header.startswith(_RECORD_TYPE):
-                raise BadRequest("invalid heartbeat: it is not encrypted")
+                raise BadRequest(_NOT_AUTHENTIC)
             end = _HEADER_BYTES + int.from_bytes(header[-_LENGTH_BYTES:])
             if len(self._received) < end:
                 return
@@ -59,7 +60,7 @@ class HeartbeatCipher:
             try:
                 frame = self._aead.decrypt(self._next_nonce(), record, header)
             except InvalidTag:
-                raise BadRequest("invalid heartbeat: it was changed in the network, or has the wrong key") from None
+                raise BadRequest(_NOT_AUTHENTIC) from None
             yield frame
 
     def _next_nonce(self) -> bytes:

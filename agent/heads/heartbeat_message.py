@@ -17,7 +17,9 @@ HEARTBEAT_PATH = "/head/heartbeat"
 UPGRADE_HEADERS = {"Connection": "Upgrade", "Upgrade": "tcp"}
 """After this HTTP upgrade, the client sends heartbeats (`HeartbeatCipher`), and the server sends nothing."""
 
-Age = Annotated[float, Meta(ge=0, le=1e9)]
+MAX_AGE = 1e9
+"""Seconds. A heartbeat with a higher age is invalid."""
+Age = Annotated[float, Meta(ge=0, le=MAX_AGE)]
 """Seconds ago."""
 RunId = Annotated[str, Meta(max_length=64)]
 SequenceNumber = Annotated[int, Meta(ge=0, lt=2**53)]

@@ -214,6 +214,22 @@ async def test_heartbeats_from_the_network_are_refused(
     assert [line for line in lines if "invalid heartbeat" in str(line.get("reason"))]
 
 
+async def test_a_bug_in_the_receiver_closes_the_connection(visited: tuple[ConnectedHead, ConnectedHead]) -> None:
+    """Otherwise the unread records would fill the memory."""
+    first, other = visited
+    errors: list[BaseException] = []
+    asyncio.get_running_loop().set_exception_handler(lambda _loop, context: errors.append(context["exception"]))
+
+    def fail(*_args: object) -> None:
+        raise ZeroDivisionError
+
+    async with by_hand(first, other) as link:
+        first.detector.on_change(fail)
+        link.write(encode(HeartbeatMessage(other.uid, "boot", 1, stopping=True)))
+        await wait_for(lambda: errors)
+        assert not first.links
+
+
 async def test_a_head_that_reads_nothing_loses_its_connection(visited: tuple[ConnectedHead, ConnectedHead]) -> None:
     first, other = visited
     await other.know(first)

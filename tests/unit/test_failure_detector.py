@@ -15,7 +15,7 @@ from agent.heads.audit_log import log_state_change
 from agent.heads.cluster_members import ClusterMembers
 from agent.heads.failure_detector import JOIN_GRACE, FailureDetector
 from agent.heads.head_status import ClusterView, HeadState, HeadStatus, QuorumState
-from agent.heads.heartbeat_message import HeartbeatMessage, decode, encode
+from agent.heads.heartbeat_message import MAX_AGE, HeartbeatMessage, decode, encode
 from agent.heads.monitored_peer import MonitoredPeer
 from agent.log import CALLER, REQUEST_ID
 from tests.support.clock import StillClock
@@ -368,3 +368,11 @@ def test_the_journal_has_each_change_without_the_request_that_found_it(three: Ob
     assert ("info", "Head is up", OTHER) in logged
     assert logged[-1][1:] == ("Head has stopped", PEER)
     assert all(line.keys().isdisjoint(("request_id", "peer", "actor")) for line in lines)
+
+
+def test_a_hostile_report_does_not_make_own_heartbeats_invalid() -> None:
+    """This head passes the report on, and its age grows. The other heads would refuse all heartbeats of this head."""
+    observer = Observer(PEER, OTHER)
+    observer.receive(PEER, stopped={OTHER: ("any", MAX_AGE)})
+    observer.wait(2, PEER)
+    assert decode(encode(observer.detector.next_heartbeat())).stopped == {OTHER: ("any", MAX_AGE)}
