@@ -13,9 +13,9 @@ from typing_extensions import override
 from agent.adapters.clock import SystemClock
 from agent.adapters.etcd.bootstrap import bootstrap_etcd
 from agent.adapters.etcd.disk_copy import write_records
-from agent.adapters.etcd.etcd_client import EtcdClient, TlsProvider
+from agent.adapters.etcd.etcd_client import EtcdClient
 from agent.adapters.etcd.etcd_store import EtcdStore
-from agent.adapters.etcd.etcd_tls import HeadsTlsProvider, SiteTlsProvider
+from agent.adapters.etcd.etcd_tls import HeadsTlsProvider, SiteTlsProvider, TlsOptions, TlsProvider
 from agent.adapters.etcd.etcd_unit import EtcdUnit
 from agent.adapters.etcd.member_supervisor import MemberSupervisor
 from agent.adapters.sqlite.store import SqliteStore
@@ -160,5 +160,6 @@ async def open_database(
     )
 
 
-def _no_tls(_url: str) -> None:
+def _no_tls(_url: str) -> TlsOptions:
     """The TlsProvider for an etcd of the site without TLS."""
+    return {}

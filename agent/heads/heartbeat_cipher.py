@@ -37,7 +37,7 @@ class HeartbeatCipher:
         """Raises ValueError if the key has the wrong length."""
         if len(key) != _KEY_BYTES:
             raise ValueError(f"the key for heartbeats must have {_KEY_BYTES} bytes")
-        self._aead = AESGCM(key)
+        self._key = key  # An AESGCM object keeps 3 KB, and takes only microseconds to create.
         self._record_count = 0
         self._received = b""
         """The beginning of the next record. Its length field limits it to 64 KiB."""
@@ -45,7 +45,7 @@ class HeartbeatCipher:
     def encrypt(self, frame: bytes) -> bytes:
         """Return the next record. The frame must be shorter than 65,520 bytes; with 15 heads it has about 700."""
         header = _RECORD_TYPE + (len(frame) + _TAG_BYTES).to_bytes(_LENGTH_BYTES)
-        return header + self._aead.encrypt(self._next_nonce(), frame, header)
+        return header + AESGCM(self._key).encrypt(self._next_nonce(), frame, header)
 
     def decrypt(self, data: bytes) -> Iterator[bytes]:
         """Yield the frames that `data` completes. Raises BadRequest, and then the connection must end."""
@@ -58,7 +58,7 @@ class HeartbeatCipher:
                 return
             record, self._received = self._received[_HEADER_BYTES:end], self._received[end:]
             try:
-                frame = self._aead.decrypt(self._next_nonce(), record, header)
+                frame = AESGCM(self._key).decrypt(self._next_nonce(), record, header)
             except InvalidTag:
                 raise BadRequest(_NOT_AUTHENTIC) from None
             yield frame

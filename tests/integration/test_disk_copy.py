@@ -94,7 +94,7 @@ async def test_a_member_that_is_behind_does_not_replace_the_copy(tmp_path: Path)
 
 def _disk_copy(directory: Path) -> tuple[SlowCache, QuorumCheck, DiskCopy]:
     cache, clock = SlowCache(), SystemClock()
-    client = EtcdClient(("http://127.0.0.1:1",), lambda _url: None, clock)
+    client = EtcdClient(("http://127.0.0.1:1",), lambda _url: {}, clock)
     watcher = CacheWatcher(client, KeyLayout(), cache, lambda _kinds: None)
     check = QuorumCheck(client, KeyLayout(), cache, watcher, clock, lambda _kinds: None)
     return cache, check, DiskCopy(directory / "copy.db", cache, check, clock)

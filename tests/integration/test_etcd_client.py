@@ -6,6 +6,8 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
 import pytest
+from aiohttp import web
+from aiohttp.test_utils import RawTestServer
 
 from agent.adapters.etcd.etcd_client import DENIAL_TTL, EtcdClient
 from agent.adapters.etcd.etcd_errors import Compacted, NoQuorum
@@ -42,6 +44,17 @@ async def test_a_member_that_denies_access_is_asked_once_a_second(one_etcd: Etcd
         assert relay.denied == 1
         relay.denying = False
         await client.range(b"a")
+
+
+async def test_a_redirect_is_not_followed(one_etcd: Etcd) -> None:
+    """A hostile head could send the requests of other heads to any server."""
+
+    async def redirect(request: web.BaseRequest) -> web.Response:
+        return web.Response(status=307, headers={"Location": one_etcd.urls[0] + request.path})
+
+    async with RawTestServer(redirect) as hostile, client_of(one_etcd, str(hostile.make_url(""))) as client:
+        with pytest.raises(DependencyFailed, match="307"):
+            await client.range(b"a")
 
 
 async def test_no_quorum_names_the_reason_and_the_next_command(one_etcd: Etcd) -> None:

@@ -180,7 +180,7 @@ async def test_a_restore_between_two_steps_of_another_loses_nothing(
                 await replace_all_records(client, KeyLayout(root), rows)
             return await super().call(*args, **kwargs)
 
-    slow = Overtaken(one_etcd.urls, lambda _url: None, SystemClock())
+    slow = Overtaken(one_etcd.urls, lambda _url: {}, SystemClock())
     with suppress(Conflict):
         await replace_all_records(slow, KeyLayout(root), rows)
     await slow.close()

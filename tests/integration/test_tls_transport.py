@@ -142,9 +142,11 @@ async def test_an_endless_handshake_is_ended() -> None:
 async def test_the_wrong_server_does_not_get_the_certificate_of_this_head(identity: HeadIdentity) -> None:
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain(identity.certificate_path)
-    expecting_peer = member_context(identity, PEER, head(), lambda: datetime.now(UTC))
+    expecting_peer = member_context(identity, {PEER: head()}, lambda: datetime.now(UTC))
     with socket.create_server(("127.0.0.1", 0)) as listener:
-        client = TlsTransport(socket.create_connection(listener.getsockname()), expecting_peer, Recorder(), b"x")
+        client = TlsTransport(
+            socket.create_connection(listener.getsockname()), expecting_peer, Recorder(), PEER.encode()
+        )
         server = TlsTransport(listener.accept()[0], context, Recorder())
     with pytest.raises(WrongCertificate):
         await client.handshake()

@@ -26,6 +26,7 @@ from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 from agent.adapters.clock import SystemClock
 from agent.adapters.etcd.etcd_client import EtcdClient
 from agent.adapters.etcd.etcd_store import EtcdStore
+from agent.adapters.etcd.etcd_tls import TlsOptions
 from tests.support.pki import Holder, around_now, authority, client_context
 
 ETCD = "/usr/bin/etcd"
@@ -134,7 +135,8 @@ class Etcd:
 
     def client(self, urls: Sequence[str] | None = None, cluster_id: int | None = None) -> EtcdClient:
         """Return a client for all members, or for those at `urls`. The caller closes it."""
-        return EtcdClient(urls or self.urls, lambda _url: self.tls, SystemClock(), cluster_id=cluster_id)
+        options: TlsOptions = {"ssl": self.tls} if self.tls else {}
+        return EtcdClient(urls or self.urls, lambda _url: options, SystemClock(), cluster_id=cluster_id)
 
     def start(self, *members: EtcdMember, state: str = "new") -> None:
         """Start these, or all, and wait until they are healthy."""

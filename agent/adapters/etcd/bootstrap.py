@@ -7,8 +7,9 @@ from collections.abc import Sequence
 
 from msgspec.structs import replace
 
-from agent.adapters.etcd.etcd_client import EtcdClient, TlsProvider
+from agent.adapters.etcd.etcd_client import EtcdClient
 from agent.adapters.etcd.etcd_settings import make_local_member, render_settings
+from agent.adapters.etcd.etcd_tls import TlsProvider
 from agent.adapters.etcd.etcd_unit import EtcdUnit, run_in_thread
 from agent.adapters.etcd.generations import replace_all_records
 from agent.adapters.etcd.key_layout import KeyLayout

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import ssl
 from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from io import BytesIO
 from typing import Any, TypeVar
@@ -14,6 +13,7 @@ import msgspec
 
 from agent.adapters.etcd.endpoints import Endpoints
 from agent.adapters.etcd.etcd_errors import NoQuorum, RequestDenied, RetryElsewhere, error_from_response
+from agent.adapters.etcd.etcd_tls import TlsOptions, TlsProvider
 from agent.adapters.etcd.messages import (
     Alarm,
     AlarmsResponse,
@@ -55,9 +55,6 @@ PAGE_TIMEOUT = 10.0
 """Seconds for one page. All records together have about 16 MiB (`agent.adapters.change_checks`)."""
 _STREAMED_BODY_SIZE = 2**18
 """Bytes above which aiohttp gets the body as a file, because it sends a file in pieces."""
-
-TlsProvider = Callable[[str], ssl.SSLContext | None]
-"""Returns the TLS context for a URL at this moment, because certificates are renewed. None for plain HTTP."""
 
 A = TypeVar("A", bound=EtcdResponse)
 
@@ -197,7 +194,7 @@ class EtcdClient:
         with self._report_failure(url):
             async with (
                 asyncio.timeout(ATTEMPT_TIMEOUT),
-                self.session.get(f"{url}/version", ssl=self.ssl_context(url)) as response,
+                self.session.get(f"{url}/version", **self.tls_options(url)) as response,
             ):
                 return msgspec.json.decode(await response.read(), type=VersionResponse).cluster
 
@@ -229,7 +226,8 @@ class EtcdClient:
         if self._clock.monotonic() - denied_at < DENIAL_TTL:
             raise RequestDenied(reason, sent=False)
         content = BytesIO(data) if len(data) > _STREAMED_BODY_SIZE else data
-        async with self.session.post(f"{url}/v3/{path}", data=content, ssl=self.ssl_context(url)) as response:
+        options = self.tls_options(url)
+        async with self.session.post(f"{url}/v3/{path}", data=content, allow_redirects=False, **options) as response:
             if response.status != 200:
                 error = error_from_response(response.status, await response.read())
                 if isinstance(error, RequestDenied):
@@ -261,12 +259,12 @@ class EtcdClient:
                 sent=True,
             )
 
-    def ssl_context(self, url: str) -> ssl.SSLContext | bool:
-        """Return aiohttp's `ssl` argument. Raises RetryElsewhere if there is no URL or no valid certificate."""
+    def tls_options(self, url: str) -> TlsOptions:
+        """Return aiohttp's arguments for TLS. Raises RetryElsewhere if there is no URL or no valid certificate."""
         if not url:
             raise RetryElsewhere("no head that holds the database is known", sent=False)
         try:
-            return self._tls_provider(url) or True
+            return self._tls_provider(url)
         except Unavailable as err:
             raise RetryElsewhere(f"{url}: {err.reason}", sent=False) from err
 

@@ -3,23 +3,37 @@
 from __future__ import annotations
 
 import ssl
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from datetime import datetime
+from functools import lru_cache, partial
 from pathlib import Path
+from typing import TypedDict
 
-from agent.adapters.peers.ssl_contexts import member_context, own_etcd_context
+from agent.adapters.peers.ssl_contexts import member_context, own_etcd_context, server_name
 from agent.errors import Unavailable
 from agent.heads.cluster_members import ClusterMembers
 from agent.heads.identity import HeadIdentity
+from agent.model import Head
 
 PROXY_PATH = "/api/v1/database/etcd"
 """The path at which another head's agent forwards requests to its member (`agent.api.handlers.peers`)."""
 
 
-class HeadsTlsProvider:
-    """Returns the contexts for this head's member and for the agents of other heads.
+class TlsOptions(TypedDict, total=False):
+    """Arguments for a request of aiohttp. Empty for plain HTTP."""
 
-    A context is used until this head's certificate or the record of the other head changes.
+    ssl: ssl.SSLContext
+    server_hostname: str
+
+
+TlsProvider = Callable[[str], TlsOptions]
+"""Returns the options for a URL at this moment, because certificates are renewed. Raises Unavailable."""
+
+
+class HeadsTlsProvider:
+    """Has one context for this head's member, and one for the agents of all other heads.
+
+    If this head's certificate or a record changes, a new context makes aiohttp open and authenticate new connections.
     """
 
     def __init__(
@@ -28,21 +42,21 @@ class HeadsTlsProvider:
         self._identity = identity
         self._members = members
         self._now = now
-        self._contexts: dict[str, tuple[object, ssl.SSLContext]] = {}
+        self._own_context = lru_cache(maxsize=1)(partial(own_etcd_context, now=now))
+        self._heads_context: tuple[HeadIdentity, Mapping[str, Head], ssl.SSLContext] | None = None
 
-    def __call__(self, url: str) -> ssl.SSLContext:
-        """Return the context for a URL. Raises Unavailable."""
-        identity, head = self._identity(), None
-        if url.endswith(PROXY_PATH):
-            heads = self._members().heads.items()
-            head = next(((uid, head) for uid, head in heads if head.url and url == proxy_url(head.url)), None)
-            if head is None:
-                raise Unavailable("no head of this cluster has this URL any more")
-        known, context = self._contexts.get(url, (None, None))
-        if context is None or known != (identity, head):
-            context = member_context(identity, *head, self._now) if head else own_etcd_context(identity, self._now)
-            self._contexts[url] = (identity, head), context
-        return context
+    def __call__(self, url: str) -> TlsOptions:
+        """Return the options for a URL. Raises Unavailable."""
+        identity = self._identity()
+        if not url.endswith(PROXY_PATH):
+            return {"ssl": self._own_context(identity)}
+        heads = self._members().heads
+        uid = next((uid for uid, head in heads.items() if head.url and url == proxy_url(head.url)), None)
+        if uid is None:
+            raise Unavailable("no head of this cluster has this URL any more")
+        if self._heads_context is None or self._heads_context[:2] != (identity, heads):
+            self._heads_context = identity, heads, member_context(identity, heads, self._now)
+        return {"ssl": self._heads_context[2], "server_hostname": server_name(uid)}
 
 
 def proxy_url(url: str) -> str:
@@ -59,8 +73,8 @@ class SiteTlsProvider:
         self._file_stamps: tuple[tuple[int, int, int], ...] = ()
         self._context: ssl.SSLContext | None = None
 
-    def __call__(self, _url: str) -> ssl.SSLContext:
-        """Return the context. Raises Unavailable if a file cannot be used."""
+    def __call__(self, _url: str) -> TlsOptions:
+        """Return the options. Raises Unavailable if a file cannot be used."""
         try:
             files = [path for path in (self._ca_file, self._certificate_file) if path]
             stamps = tuple((s.st_ino, s.st_mtime_ns, s.st_size) for s in (path.stat() for path in files))
@@ -71,7 +85,7 @@ class SiteTlsProvider:
             raise Unavailable(
                 f"cannot connect to etcd: cannot load the certificates of [etcd]: {err.strerror or err}"
             ) from err
-        return self._context
+        return {"ssl": self._context}
 
     def _load_context(self) -> ssl.SSLContext:
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)

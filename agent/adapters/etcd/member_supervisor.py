@@ -130,7 +130,7 @@ class MemberSupervisor:
             raise Unavailable("this head has no member of the database", code="no-member")
         try:
             async with self._client.session.post(
-                f"{url}/v3/{path}", data=body, ssl=self._client.ssl_context(url)
+                f"{url}/v3/{path}", data=body, **self._client.tls_options(url)
             ) as response:
                 yield response.status, response.content.iter_any()
         except (RetryElsewhere, OSError, aiohttp.ClientError) as err:

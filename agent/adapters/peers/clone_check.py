@@ -27,9 +27,9 @@ async def check_not_cloned(identity: HeadIdentity, record: Head, run_id: str, cl
         url = https_url(record.addresses[0], urlsplit(url).port or 443) if record.addresses else None
     if url is None or urlsplit(url).hostname in own_addresses():
         return
-    context = await asyncio.to_thread(member_context, identity, identity.uid, record, clock.now)
+    context = await asyncio.to_thread(member_context, identity, {identity.uid: record}, clock.now)
     path = f"/head/peerurl?uid={identity.uid}"
-    async with client_session(context, _TIMEOUT) as client:
+    async with client_session(context, _TIMEOUT, identity.uid) as client:
         try:
             answer = await send_request(
                 client, "the original", url, "GET", path, None, timeout=_TIMEOUT, headers={}, largest=65536

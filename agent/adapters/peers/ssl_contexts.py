@@ -7,7 +7,7 @@ nothing is sent to another machine that answers at the URL of a head.
 from __future__ import annotations
 
 import ssl
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from datetime import datetime
 
 from typing_extensions import override
@@ -83,11 +83,9 @@ def cluster_context(identity: HeadIdentity, check: CertificateCheck) -> Verifyin
     return context
 
 
-def member_context(identity: HeadIdentity, uid: str, record: Head, now: Callable[[], datetime]) -> VerifyingContext:
-    """Return a context for connections to the head with this record. Raises Unavailable. Reads the disk."""
-    context = cluster_context(identity, lambda certificate, _uid: authenticate_server(certificate, uid, record, now()))
-    context.server_name = server_name(uid)
-    return context
+def member_context(identity: HeadIdentity, heads: Mapping[str, Head], now: Callable[[], datetime]) -> VerifyingContext:
+    """Return a context for connections to these heads, each with its `server_name`. Raises Unavailable. Blocks."""
+    return cluster_context(identity, lambda certificate, uid: authenticate_server(certificate, uid, heads[uid], now()))
 
 
 def own_etcd_context(identity: HeadIdentity, now: Callable[[], datetime]) -> VerifyingContext:
