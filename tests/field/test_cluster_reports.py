@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from uuid import uuid4
@@ -12,10 +13,18 @@ from tests.support.heads import Head, Heads
 from tests.support.heads.cluster import ETCD, PORT, STATE, Cluster, everywhere, stop_with_etcd
 from tests.support.heads.head import UNIT, wait_for
 from tests.support.heads.operations import member_directories, recovers, reports, set_address
+from tests.support.heads.writing import missing, writing
 
 
 def url_of(head: Head, asked: Head) -> str:
     return str(asked.api("GET", "/heads").data[head.uid]["url"])
+
+
+def member_events(heads: list[Head]) -> list[str]:
+    """Return the promotions, stops and starts of the members of these heads, in their order."""
+    command = ("journalctl", "-q", "-o", "short-unix", "-u", UNIT, "-u", ETCD)
+    lines = sorted(line for head in heads for line in head.run(*command).stdout.splitlines())
+    return re.findall(rf"promote|(?:Stopping|Started)(?= {ETCD})", "\n".join(lines))
 
 
 class TestThreeHeads:
@@ -154,6 +163,30 @@ class TestThreeHeads:
         wait_for(lambda: first.api("DELETE", f"/head/{dead}").status in (200, 404), "the eviction", 60, pause=1)
         head.run("sh", "-c", command)
         recovers(cluster)
+
+    def test_dead_voter_is_evicted_while_its_replacement_waits(self, cluster: Cluster) -> None:
+        """Seen in a trial: each of the two remaining voters restarted its member, and that cost the quorum.
+
+        The replacement gets its vote first. Then the members restart one at a time.
+        """
+        *rest, dead = cluster.heads
+        cluster.run.shut_down(dead)
+        cluster.heads.remove(dead)
+        wait_for(lambda: rest[0].api("GET", "/heads/down").data, "the head to be down", 60)
+        cluster.add([cluster.run.boot("rep4", state_size="600M")])
+        before = len(member_events(cluster.heads))
+
+        with writing(rest, 0.2) as written:
+            rest[0].run("cw-headctl", "heads", "evict", dead.uid, "--yes")
+            cluster.settled()
+            marker = f"{STATE}/etcd.needs-restart"
+            everywhere(cluster.heads, lambda head: not head.path(marker).exists(), "its restart", 90)
+            recovers(cluster)
+
+        events = " ".join(member_events(cluster.heads)[before:])
+        assert re.fullmatch(r"Started promote( Stopping Started){2,3}", events)
+        assert [one.refusals for one in written] == [[], []]
+        assert not missing(rest[0], written)
 
     def test_majority_returns_after_a_recovery(self, cluster: Cluster) -> None:
         """k3s-io/k3s#2467: one server was reset while the others were off. Both sides say that there are two."""

@@ -2,6 +2,7 @@
 
     ROOT/current                                   the generation of records in use (GenerationInfo)
     ROOT/restoring                                 the restore that began last; only that one may finish
+    ROOT/restarting                                the head that last restarted its member after an eviction
     ROOT/commit/<head uid>                         the last commit of each head; the newest is the newest change
     ROOT/generation/<name>/record/<kind>/<uid>     a record
     ROOT/generation/<name>/name/<kind>/<name>      the uid of the record with that name
@@ -63,6 +64,7 @@ class KeyLayout:
         self._commits_prefix = f"{root}commit/".encode()
         self.generation_info_key = f"{root}current".encode()
         self.restore_key = f"{root}restoring".encode()
+        self.restart_key = f"{root}restarting".encode()
         self.full_range = _prefix_range(root.encode())
         self.commits_range = _prefix_range(self._commits_prefix)
 

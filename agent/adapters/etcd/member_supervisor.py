@@ -98,7 +98,7 @@ class MemberSupervisor:
         self._unresponsive_since: float | None = None
         self._quick_passes_left = MAX_QUICK_PASSES
         self._revoked_at: float | None = None
-        """When a signature was revoked. None once this head's member has restarted."""
+        """When an eviction was complete. None once this head's member has restarted."""
         self._next_version_check = self._rest_until = 0.0
         self.cluster = MemberChanger(
             self._uid, client, lambda: self._client_url, self._signatures, membership_cache, store, cluster_view, clock
@@ -182,7 +182,8 @@ class MemberSupervisor:
         # Two heads without members need no signatures of each other.
         signers = heads.keys() if self._membership.member else {member.name for member in self.cluster.listed}
         needs_restart = await self._signatures.exchange(heads, signers)
-        self._revoked_at = (self._revoked_at or self._clock.monotonic()) if needs_restart else None
+        is_due = needs_restart and self._membership.member and not self._membership_cache.members.evicted
+        self._revoked_at = (self._revoked_at or self._clock.monotonic()) if is_due else None
         self._update_endpoints()
         listed = await self._read_members()
         have_members_changed, self.cluster.listed = listed != self.cluster.listed, listed
@@ -326,7 +327,7 @@ class MemberSupervisor:
         if status is not None and is_current:
             self._unresponsive_since, self.problem = None, None
             await self._unit.mark_initialized()
-            if self._revoked_at is not None and not self._membership_cache.members.evicted:
+            if self._revoked_at is not None:
                 await self._drop_connections(status, self._revoked_at)
             return
         if self._unresponsive_since is None:
@@ -348,6 +349,7 @@ class MemberSupervisor:
         if await self.cluster.prepare_restart(status.header.member_id, since):
             log.info("Database member restarted, to end the connections of an evicted head")
             await self._unit.restart()
+        asyncio.get_running_loop().call_later(QUICK_PASS_INTERVAL, self.wake_event.set)
 
     async def _save_etcd_version(self) -> None:
         """Save the cluster's version, for `EtcdUnit.start_problem`."""
