@@ -76,6 +76,7 @@ MESSAGE_IDS = {
     "Healing paused": "e407e984b0df5f1595e3330687f92fdf",
     "Health check failed": "68a349b431bb5124ae163ce4e6dca623",
     "Health check passed again": "5143e2f8dbbe5d50a293e95af0ed2dad",
+    "Heartbeats do not arrive from a head that answers": "359cb06362b44b0392454ef4fa188246",
     "Heartbeats do not reach a head": "602eb79c2e5e5ddda51a0582533f0e31",
     "Heartbeats reach a head again": "8c3a1771399d561f98cdeccf89f29972",
     "Interrupted request dropped": "bafcdba168545f5aa91dd8adfde925c6",

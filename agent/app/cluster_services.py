@@ -26,14 +26,14 @@ from agent.api.event_streams import EventStreams
 from agent.api.heartbeat_connections import HeartbeatConnections
 from agent.app.certificate import CertificateService
 from agent.app.database_manager import DatabaseManager, open_database
-from agent.config import LiveConfig
+from agent.config import Config, LiveConfig
 from agent.database.backups import BackupManager
 from agent.durable_files import write_atomically
 from agent.errors import Conflict, Unavailable
-from agent.heads.audit_log import log_state_change
 from agent.heads.ca_certificates import select_trusted_cas
 from agent.heads.cluster_members import ClusterMembers
 from agent.heads.failure_detector import FailureDetector
+from agent.heads.firewall_check import FirewallCheck
 from agent.heads.head_service import HeadService
 from agent.heads.heartbeat_service import HeartbeatService
 from agent.heads.join_client import JoinClient
@@ -55,6 +55,7 @@ class ClusterServices(Struct, frozen=True):
     database: DatabaseManager
     membership_cache: MembershipCache
     detector: FailureDetector
+    firewall: FirewallCheck
     verdicts: SharedFailureDetector
     head_service: HeadService
     certificate: CertificateService
@@ -87,8 +88,9 @@ async def open_cluster_services(
     detector = FailureDetector(
         lambda: membership_cache.members, config.head.uid, live, clock, can_write=lambda: store.staleness is None
     )
-    detector.on_change(log_state_change)
-    verdicts = SharedFailureDetector(store, lambda: membership_cache.members, detector, clock)
+    peers = HttpPeerClient(live, lambda: membership_cache.members, certificate.identity, clock)
+    firewall = FirewallCheck(detector, peers, _describe_ports(config))
+    verdicts = SharedFailureDetector(store, lambda: membership_cache.members, detector, clock, firewall.is_blocked)
     unverified_peers = HttpUnverifiedPeerClient(clock)
     if database.etcd_client is not None and not database.uses_site_etcd:
         database.etcd = MemberSupervisor(
@@ -132,8 +134,8 @@ async def open_cluster_services(
         live,
         database.etcd.cluster.settled_members if database.etcd is not None else None,
         database.etcd.cluster.has_member if database.etcd is not None else None,
+        firewall,
     )
-    peers = HttpPeerClient(live, lambda: membership_cache.members, certificate.identity, clock)
     heartbeat = HeartbeatService(live, membership_cache, peers, detector, loops, clock)
     heartbeat_connections, event_streams = HeartbeatConnections(live, heartbeat.receive), EventStreams()
     membership_cache.on_change(heartbeat_connections.recheck)
@@ -145,6 +147,7 @@ async def open_cluster_services(
         database=database,
         membership_cache=membership_cache,
         detector=detector,
+        firewall=firewall,
         verdicts=verdicts,
         head_service=head_service,
         certificate=certificate,
@@ -154,6 +157,13 @@ async def open_cluster_services(
         event_streams=event_streams,
         unverified_peers=unverified_peers,
     )
+
+
+def _describe_ports(config: Config) -> str:
+    """Return the ports at which other heads connect to this one, as words for a message."""
+    ports = dict.fromkeys(entry.rpartition(":")[2] for entry in config.api.listen)
+    names = [*ports, *([] if config.etcd.endpoints else [str(config.etcd.peer_port)])]
+    return f"{'port' if len(names) == 1 else 'ports'} {' and '.join(names)}"
 
 
 async def _check_not_cloned(

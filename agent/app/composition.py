@@ -246,6 +246,7 @@ async def build_agent(
 
     # The loops.
     background.run_forever(files.run_scans, files.run_trash, cluster.heartbeat.run, doctor.watch_ignored)
+    background.run_forever(cluster.firewall.run)
     background.repeat(loops.add("members", MEMBERS_INTERVAL), membership_cache.reconcile, wake=membership_cache.changed)
     background.repeat(
         loops.add("verdicts", DATABASE_INTERVAL), cluster.verdicts.reconcile, wake=cluster.verdicts.changed

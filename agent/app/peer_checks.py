@@ -104,7 +104,7 @@ class PeerChecks(Struct, frozen=True):
             if uid in asked and uid not in errors  # Other certificates may have been renewed since.
         ]
         findings = [
-            *head_findings.check_head_states(self_uid, facts, view.quorum_state),
+            *head_findings.check_head_states(self_uid, facts, view.quorum_state, self.cluster.firewall.todo),
             *head_findings.check_heartbeats(self_uid, facts, timeout, PROTOCOL),
             *head_findings.check_versions(self_uid, facts, PROTOCOL),
             *head_findings.check_signing_keys(self_uid, {uid: head.ssh_public for uid, head in heads.items()}),

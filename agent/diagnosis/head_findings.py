@@ -46,9 +46,12 @@ class HeadFacts(Struct, frozen=True):
     """True if its agent answered a request just now."""
 
 
-def check_head_states(self_uid: str, heads: Sequence[HeadFacts], quorum_state: str) -> list[Finding]:
-    """Find heads that are not up."""
+def check_head_states(
+    self_uid: str, heads: Sequence[HeadFacts], quorum_state: str, firewall_todo: str
+) -> list[Finding]:
+    """Find heads that are not up. `firewall_todo` is the advice if only this head may miss their heartbeats."""
     found = []
+    is_any_up = any(head.state == "up" for head in heads if head.uid != self_uid)
     if quorum_state == "minority":
         detail = "the database has no quorum here, so this head may be cut off from the others"
         found.append(failed("heads", THIS_HEAD, detail, "check its network with `ip -s link`, then the other heads"))
@@ -62,13 +65,13 @@ def check_head_states(self_uid: str, heads: Sequence[HeadFacts], quorum_state: s
             found.append(warning("heads", head.uid, detail, todo))
         elif head.state == "down" and head.answers:
             detail = "it is down: its agent answers, but no head receives its heartbeats"
-            found.append(failed("heads", head.uid, detail, "run `cw-headctl doctor` there"))
+            todo = "run `cw-headctl doctor` there" if is_any_up or quorum_state == "minority" else firewall_todo
+            found.append(failed("heads", head.uid, detail, todo))
         elif head.state == "down":
             found.append(failed("heads", head.uid, "it is down: no head receives its heartbeats", f"{_LOOK}; {_EVICT}"))
         elif head.state == "suspect" and head.answers:
             detail = "it is suspect: its agent answers, but its heartbeats do not arrive here"
-            todo = "if this does not change, check the firewall of this head, and run `cw-headctl doctor` there"
-            found.append(warning("heads", head.uid, detail, todo))
+            found.append(warning("heads", head.uid, detail, f"if this does not change, {firewall_todo}"))
         else:
             found.append(warning("heads", head.uid, f"its state is {head.state}", f"{_LOOK}, or wait for the verdict"))
     count = Counter(head.state for head in heads)

@@ -19,6 +19,7 @@ from agent.heads.eviction import (
     check_quorum,
     reason_to_keep,
 )
+from agent.heads.firewall_check import FirewallCheck
 from agent.heads.head_record import HEADS, record_warnings
 from agent.heads.head_status import (
     ClusterView,
@@ -54,8 +55,9 @@ class HeadService:
         live: LiveConfig,
         get_etcd_members: Callable[[], Awaitable[Sequence[EtcdMemberStatus]]] | None = None,
         has_etcd_member: Callable[[str], Awaitable[bool]] | None = None,
+        firewall: FirewallCheck | None = None,
     ) -> None:
-        """The last two functions ask the heads' own etcd. They are None if there is no such etcd."""
+        """`get_etcd_members` and `has_etcd_member` ask the heads' own etcd. They are None if there is no such etcd."""
         self._store = store
         self._membership_cache = membership_cache
         self._clock = clock
@@ -63,6 +65,7 @@ class HeadService:
         self._live = live
         self._get_etcd_members = get_etcd_members
         self._has_etcd_member = has_etcd_member
+        self._firewall = firewall
         self._tokens = TokenStore(store, membership_cache, clock)
         self._records = RecordCollection(store, HEADS, audit_log.log_changed)
 
@@ -260,6 +263,8 @@ class HeadService:
             if uid == self.self_uid or status.state is HeadState.UP:
                 continue
             reason = self._reason_to_keep(uid, view)
+            if self._firewall is not None and await self._firewall.is_blocked(uid):
+                reason = f"its agent answers, but no heartbeats arrive here: {self._firewall.todo}"
             if reason is not None:
                 result.kept.append({"uid": uid, "reason": reason})
             elif uid in down and (dry_run or await self._try_remove(uid, result)):

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Awaitable, Callable, Iterator, Mapping
 from datetime import datetime
 from typing import NamedTuple
 
@@ -61,13 +61,16 @@ class SharedFailureDetector:
         get_members: Callable[[], ClusterMembers],
         detector: FailureDetector,
         clock: Clock,
+        is_blocked: Callable[[str], Awaitable[bool]] | None = None,
     ) -> None:
+        """`is_blocked` returns whether a head runs, and its heartbeats only cannot reach this head."""
         self.changed = asyncio.Event()
         """Wakes the loop that calls `reconcile`."""
         self._store = store
         self._get_members = get_members
         self._detector = detector
         self._clock = clock
+        self._is_blocked = is_blocked
         self._records: Mapping[str, _CachedRecord] | None = None
         self._deleted: dict[str, tuple[float, float]] = {}
         """When another head deleted a record, and for how many seconds this head does not write it again."""
@@ -83,6 +86,8 @@ class SharedFailureDetector:
         if self._store.staleness is not None:
             return
         for change in self._pending_changes(self._get_members()):
+            if isinstance(change, Put) and self._is_blocked is not None and await self._is_blocked(change.uid):
+                continue
             try:
                 await self._store.commit(change)
             except (Conflict, PreconditionFailed, NotFound):

@@ -12,7 +12,7 @@ import pytest
 from tests.support.heads import Head, Heads
 from tests.support.heads.cluster import ETCD, PORT, STATE, Cluster, everywhere, stop_with_etcd
 from tests.support.heads.head import UNIT, wait_for
-from tests.support.heads.operations import member_directories, recovers, reports, set_address
+from tests.support.heads.operations import member_directories, problems, recovers, reports, set_address
 from tests.support.heads.writing import missing, writing
 
 
@@ -224,6 +224,27 @@ class TestTwoHeads:
             head.power_on()
         recovers(cluster)
         assert [len(member_directories(head)) for head in cluster.heads] == [1, 1]
+
+    def test_firewall_of_a_head_accepts_no_connections(self, cluster: Cluster) -> None:
+        """Seen in a trial. The head receives no heartbeats, and no third head can say that the other one is up."""
+        other, head = cluster.heads
+        with cluster.run.network.dropped(head.name, "-i eth0 -p tcp --syn"):
+            before = len(head.journal())
+            head.systemctl("restart", UNIT)
+            wait_for(lambda: re.search("Head is down|do not arrive", head.journal()[before:]), "the warning", 60)
+            assert head.api("DELETE", "/heads/down").data == []
+            reports(head, "ports 52390 and 52392 in the firewall of this head")
+            assert head.api("GET", "/heads").data[other.uid]["state"] == "suspect"
+            assert "ports 52390 and 52392 in the firewall of this head" in head.journal()[before:]
+            assert "evict" not in head.journal()[before:] + problems(head)
+
+            other.stop_agent()  # Now the database says that it is down, and no head can take that back.
+            wait_for(lambda: head.api("GET", "/heads/down").data, "the other head to be down", 60)
+            other.systemctl("start", "clusterware-head-agent.socket", UNIT)
+            removal = head.api("DELETE", "/heads/down")
+            assert removal.data == []
+            assert "firewall of this head" in removal.body["kept"][0]["reason"]
+        recovers(cluster)
 
     def test_one_head_gets_a_new_address(self, cluster: Cluster) -> None:
         """etcd-io/etcd#639. The change of the member's URL needs the vote of that member."""

@@ -23,6 +23,7 @@ from agent.diagnosis.head_findings import (
 ME, A, B, C = "me", "a", "b", "c"
 TIMEOUT = 5.0
 NOW = datetime(2026, 11, 24, tzinfo=UTC)
+FIREWALL = "open the ports"
 
 
 def head(uid: str, state: str = "up", heard_by: dict[str, float] | None = None, **more: Any) -> HeadFacts:
@@ -32,7 +33,7 @@ def head(uid: str, state: str = "up", heard_by: dict[str, float] | None = None, 
 
 
 def test_heads_that_are_up_are_counted() -> None:
-    (finding,) = check_head_states(ME, [head(ME), head(A), head(B)], "majority")
+    (finding,) = check_head_states(ME, [head(ME), head(A), head(B)], "majority", FIREWALL)
     assert (finding.level, finding.detail) == (Level.OK, "3 of 3 up")
 
 
@@ -40,30 +41,31 @@ def test_heads_that_are_up_are_counted() -> None:
     ("state", "level"), [("down", Level.FAILED), ("suspect", Level.WARNING), ("unknown", Level.WARNING)]
 )
 def test_a_head_that_is_not_up_is_named(state: str, level: Level) -> None:
-    (finding,) = check_head_states(ME, [head(ME), head(A), head(B, state)], "majority")
+    (finding,) = check_head_states(ME, [head(ME), head(A), head(B, state)], "majority", FIREWALL)
     assert (finding.subject, finding.level) == (B, level)
     assert "systemctl status clusterware-head-agent" in str(finding.todo)
 
 
-def test_a_firewall_of_this_head_is_named() -> None:
+@pytest.mark.parametrize("state", ["suspect", "down"])
+def test_a_firewall_of_this_head_is_named(state: str) -> None:
     """etcd-io/etcd#8377: this head accepts no connections. The others stay suspect here, although they are well."""
-    (finding,) = check_head_states(ME, [head(ME), head(A, "suspect", answers=True)], "majority")
-    assert "firewall of this head" in str(finding.todo)
+    (finding,) = check_head_states(ME, [head(ME), head(A, state, answers=True)], "majority", FIREWALL)
+    assert FIREWALL in str(finding.todo)
 
 
 def test_a_head_without_a_verdict_is_no_finding() -> None:
-    (finding,) = check_head_states(ME, [head(ME), head(A, "unknown", seconds_in_state=None)], "majority")
+    (finding,) = check_head_states(ME, [head(ME), head(A, "unknown", seconds_in_state=None)], "majority", FIREWALL)
     assert finding.level is Level.OK
 
 
 def test_a_head_without_quorum_may_be_cut_off() -> None:
-    first, *others = check_head_states(ME, [head(ME), head(A, "unknown"), head(B, "unknown")], "minority")
+    first, *others = check_head_states(ME, [head(ME), head(A, "unknown"), head(B, "unknown")], "minority", FIREWALL)
     assert (first.subject, first.level) == ("this head", Level.FAILED)
     assert [finding.level for finding in others] == [Level.WARNING, Level.WARNING]
 
 
 def test_a_head_registered_by_hand_is_only_a_warning() -> None:
-    (finding,) = check_head_states(ME, [head(ME), head(A, "down", has_agent=False)], "majority")
+    (finding,) = check_head_states(ME, [head(ME), head(A, "down", has_agent=False)], "majority", FIREWALL)
     assert finding.level is Level.WARNING
     assert "by hand" in finding.detail
 

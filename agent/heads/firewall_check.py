@@ -1,0 +1,59 @@
+"""Detects that this head accepts no connections. It then receives no heartbeats, although the other heads run."""
+
+from __future__ import annotations
+
+import asyncio
+
+import structlog
+
+from agent.errors import AgentError
+from agent.heads.audit_log import log_state_change
+from agent.heads.failure_detector import FailureDetector
+from agent.heads.head_status import HeadState
+from agent.heads.monitored_peer import MonitoredPeer
+from agent.ports import PeerClient
+
+log = structlog.get_logger()
+
+_TIMEOUT = 1.5
+"""Seconds that a silent head has to answer."""
+
+
+class FirewallCheck:
+    """Asks a silent head before it counts as down, if this head receives no heartbeats at all."""
+
+    def __init__(self, detector: FailureDetector, peers: PeerClient, ports: str) -> None:
+        self.todo = f"open the {ports} in the firewall of this head, or else run `cw-headctl doctor` there"
+        self._detector = detector
+        self._peers = peers
+        self._unlogged: asyncio.Queue[tuple[MonitoredPeer, HeadState]] = asyncio.Queue()
+        detector.on_change(self._on_state_change)
+
+    async def is_blocked(self, uid: str) -> bool:
+        """Return whether this head receives no heartbeats at all, and the agent of that head answers a request."""
+        if self._receives_heartbeats:
+            return False
+        try:
+            await self._peers.request(uid, "GET", "/healthz", timeout=_TIMEOUT)
+        except AgentError:
+            return False
+        return True
+
+    async def run(self) -> None:
+        """Log the heads that seem down, after asking them. Runs until cancelled."""
+        while True:
+            peer, before = await self._unlogged.get()
+            if await self.is_blocked(peer.uid):
+                log.warning("Heartbeats do not arrive from a head that answers", head_uid=peer.uid, todo=self.todo)
+            elif peer.state is HeadState.DOWN:
+                log_state_change(peer, before)
+
+    @property
+    def _receives_heartbeats(self) -> bool:
+        return any(map(self._detector.is_heard, self._detector.peers.values()))
+
+    def _on_state_change(self, peer: MonitoredPeer, before: HeadState) -> None:
+        if peer.state is HeadState.DOWN and peer.stopped_at is None and not self._receives_heartbeats:
+            self._unlogged.put_nowait((peer, before))
+        else:
+            log_state_change(peer, before)
