@@ -66,6 +66,8 @@ class AppContext(Struct, frozen=True):
     """Identifies this run of the agent."""
     staleness: Callable[[], float | None]
     """Returns the age of the records in seconds while the database has no quorum, otherwise None."""
+    clock_problem: Callable[[], str | None]
+    """Returns what to do if the database has no quorum and the clocks of the heads differ, otherwise None."""
     members: Callable[[], ClusterMembers]
     """Returns the members of the cluster. Raises Unavailable without a database."""
     identity: Callable[[], HeadIdentity]

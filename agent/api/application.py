@@ -60,6 +60,7 @@ class ApiApplication:
         entry = self._request_logger.start(request)
         after_response = None
         error: errors.AgentError | None = None
+        clock_problem = self._ctx.clock_problem()  # A later one must not hide that a change may have been made.
         self.http_metrics.in_flight += 1
         try:
             result, error = await self._handle(request, entry)
@@ -68,6 +69,8 @@ class ApiApplication:
             error = err
             if err.code == "no-quorum" and (removed := self._ctx.heads.problem):  # The quorum will not return.
                 error = errors.Unavailable(removed, code=err.code)
+            elif err.code in ("no-quorum", "two-heads") and clock_problem:
+                error = type(err)(clock_problem, code=err.code)  # The usual advice, a recovery, splits the cluster.
             response = error_response(error)
             if err.code == "bad-http":  # It is not certain where the next request begins.
                 response.force_close()

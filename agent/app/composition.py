@@ -35,6 +35,7 @@ from agent.api.metrics.sources import MetricSources
 from agent.api.openapi import cached_document
 from agent.api.routes import ROUTES
 from agent.app.certificate import find_addresses
+from agent.app.clock_check import ClockCheck
 from agent.app.cluster_services import (
     build_membership_services,
     open_cluster_services,
@@ -173,6 +174,8 @@ async def build_agent(
         Dependency("certificate", _as_async(lambda: certificate.problem)),
         Dependency("cluster", _as_async(lambda: membership_cache.problem)),
     )
+    peer_checks = PeerChecks(live, clock, cluster)
+    clock_check = ClockCheck(store, peer_checks.find_wrong_clock)
     checks = DoctorChecks(
         live=live,
         config_path=config_path,
@@ -185,7 +188,7 @@ async def build_agent(
         database=database,
         members=lambda: membership_cache.members,
         head_service=heads,
-        peer_checks=PeerChecks(live, clock, cluster),
+        peer_checks=peer_checks,
         supervisor=supervisor,
         health_checker=health_checker,
         files=files,
@@ -227,6 +230,7 @@ async def build_agent(
         etcd=etcd,
         run_id=cluster.detector.run_id,
         staleness=lambda: store.staleness,
+        clock_problem=lambda: clock_check.problem,
         peers=peers,
         heartbeat_connections=cluster.heartbeat_connections,
         event_streams=cluster.event_streams,
@@ -246,7 +250,7 @@ async def build_agent(
 
     # The loops.
     background.run_forever(files.run_scans, files.run_trash, cluster.heartbeat.run, doctor.watch_ignored)
-    background.run_forever(cluster.firewall.run)
+    background.run_forever(cluster.firewall.run, clock_check.run)
     background.repeat(loops.add("members", MEMBERS_INTERVAL), membership_cache.reconcile, wake=membership_cache.changed)
     background.repeat(
         loops.add("verdicts", DATABASE_INTERVAL), cluster.verdicts.reconcile, wake=cluster.verdicts.changed

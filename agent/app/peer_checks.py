@@ -18,7 +18,7 @@ from agent.diagnosis.doctor import DoctorCheckResult
 from agent.diagnosis.doctor_report import (
     HeadLine,
 )
-from agent.diagnosis.finding import Level
+from agent.diagnosis.finding import Finding, Level
 from agent.diagnosis.head_findings import HeadFacts
 from agent.errors import AgentError, Unavailable
 from agent.heads.head_status import HeadState, HeadStatus
@@ -112,6 +112,17 @@ class PeerChecks(Struct, frozen=True):
             *(finding for finding in certificates if finding.level is not Level.OK),
         ]
         return DoctorCheckResult(findings, fields)
+
+    async def find_wrong_clock(self) -> Finding | None:
+        """Return the finding for the first head whose clock differs much from this head's. Raises Unavailable."""
+        members = self.cluster.membership_cache.members
+        for uid, head in members.heads.items():
+            if head.url and uid != members.self_uid:
+                offsets, _ = await self._query_heads({uid: head.url}, ())
+                (finding,) = head_findings.check_clocks(members.self_uid, offsets)
+                if finding.level is Level.FAILED:
+                    return finding
+        return None
 
     def _head_facts(self, uid: str, head: Head, status: HeadStatus) -> HeadFacts:
         heartbeat, since = self.cluster.detector.last_heartbeat(uid), status.since

@@ -41,7 +41,7 @@ _HEAD_WAS_REMOVED = (
 )
 _LAST_RESORT = ". The heads are up, so use `cw-headctl database recover` only if their data are lost"
 _FIX_FIRST = {"names": "make the names of the other heads resolve", "clock": "correct the clock"}
-"""What to do first if this head fails one of these checks, which can cut it off from a working cluster."""
+"""What to do first if one of these checks fails. The fault can cut this head off from heads that run."""
 _PERIODIC_CHECKS = ("loops", "unused files", "heads")
 """Checks that repeat the last result of periodic work."""
 
@@ -185,7 +185,7 @@ def merge_quorum_findings(findings: Sequence[Finding]) -> list[Finding]:
         if finding.check == _MEMBERS and finding.level is Level.FAILED:
             merged = replace(lost, detail=f"{lost.detail}; no answer from {finding.subject}", todo=finding.todo)
     for finding in findings:
-        if finding.check in _FIX_FIRST and finding.level is Level.FAILED and finding.subject == THIS_HEAD:
+        if finding.check in _FIX_FIRST and finding.level is Level.FAILED:
             merged = replace(merged, todo=f"first {_FIX_FIRST[finding.check]}, because the other heads may still run")
     return [merged if finding is lost else finding for finding in findings if finding is lost or finding not in caused]
 

@@ -10,7 +10,7 @@ from uuid import uuid4
 import pytest
 
 from tests.support.heads import Head, Heads
-from tests.support.heads.cluster import ETCD, PORT, STATE, Cluster, everywhere, stop_with_etcd
+from tests.support.heads.cluster import ETCD, PORT, STATE, Cluster, everywhere, failing, stop_with_etcd
 from tests.support.heads.head import UNIT, wait_for
 from tests.support.heads.operations import member_directories, problems, recovers, reports, set_address
 from tests.support.heads.writing import missing, writing
@@ -244,6 +244,25 @@ class TestTwoHeads:
             removal = head.api("DELETE", "/heads/down")
             assert removal.data == []
             assert "firewall of this head" in removal.body["kept"][0]["reason"]
+        recovers(cluster)
+
+    def test_clock_of_one_head_is_wrong(self, cluster: Cluster) -> None:
+        """Seen in a trial. Nothing shows which of two clocks is wrong. A recovery would split a working cluster."""
+        head = cluster.heads[1]
+        head.set_clock("-400d")
+        try:
+            wait_for(lambda: "X-Stale" in head.api("GET", "/heads").headers, "the quorum to be lost")
+            wait_for(lambda: head.api("GET", "/heads/down").data, "the other head to be down")
+            reports(head, "correct the clock")
+            wait_for(lambda: "clock" in head.api("DELETE", "/heads/down").body["reason"], "the clocks to be compared")
+            assert not re.search("recover|evict", problems(head))
+            commands = (("leave", "--yes"), ("database", "clean", "--yes"), ("heads", "evict", "--down", "--yes"))
+            errors = [failing(head, "cw-headctl", *words).stderr for words in commands]
+            for error in (*errors, head.api("POST", "/images", {"name": "late"}).body["reason"]):
+                assert "clock" in error
+                assert not re.search("recover|--force", error)
+        finally:
+            head.set_clock("")
         recovers(cluster)
 
     def test_one_head_gets_a_new_address(self, cluster: Cluster) -> None:

@@ -59,7 +59,7 @@ async def test_a_redirect_is_not_followed(one_etcd: Etcd) -> None:
 
 async def test_no_quorum_names_the_reason_and_the_next_command(one_etcd: Etcd) -> None:
     async with client_of(one_etcd, NOBODY) as client:
-        with pytest.raises(NoQuorum, match=r"connection is refused.*database recover") as refused:
+        with pytest.raises(NoQuorum, match=r"connection is refused.*cw-headctl doctor") as refused:
             await client.call("kv/range", {"key": b"a"}, RangeResponse, deadline=0.2)
         assert refused.value.code == "no-quorum"
 

@@ -156,7 +156,7 @@ async def test_without_a_quorum_reads_are_stale_and_commits_are_refused(three: E
         with pytest.raises(Unavailable) as refused:
             await store.commit(Put(Kind.IMAGE, B, {}))
         assert refused.value.code == "no-quorum"
-        assert "database recover" in refused.value.reason
+        assert "cw-headctl doctor" in refused.value.reason
 
     async with opened(three, follower, A, "/quorum/", copy, wait=0.0) as store:  # The agent restarts.
         assert store.staleness is not None

@@ -104,6 +104,7 @@ class ClusterHead:
                 http_metrics=HttpMetrics(),
                 store=store,
                 staleness=lambda: store.staleness,
+                clock_problem=lambda: None,
                 members=lambda: membership_cache.members,
                 identity=cluster.certificate.identity,
                 peers=cluster.peers,

@@ -224,6 +224,7 @@ class ConnectedHeads:
             http_metrics=HttpMetrics(),
             store=head.store,
             staleness=lambda: head.age[-1],
+            clock_problem=lambda: None,
             etcd=None,
             run_id="a run",
             members=lambda: head.members,

@@ -72,6 +72,7 @@ async def served(
     attributes = {
         "live": live,
         "staleness": lambda: None,
+        "clock_problem": lambda: None,
         "heartbeat_connections": HeartbeatConnections(live, lambda _: None),
         "event_streams": EventStreams(),
         "http_metrics": HttpMetrics(),

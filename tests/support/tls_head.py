@@ -124,6 +124,7 @@ async def running_head(directory: Path) -> AsyncIterator[Head]:
         run_id="a run",
         token_store=TokenStore(store, MembershipCache(store, ME, clock), clock),
         staleness=lambda: None,
+        clock_problem=lambda: None,
         heartbeat_connections=HeartbeatConnections(running.live, lambda _: None),
         event_streams=EventStreams(),
         live=running.live,

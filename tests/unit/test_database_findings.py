@@ -83,9 +83,10 @@ def test_no_recovery_is_suggested_while_names_do_not_resolve() -> None:
     assert [finding.check for finding in findings if "recover" not in str(finding.todo)] == ["database", "names"]
 
 
-def test_no_recovery_is_suggested_while_the_clock_is_wrong() -> None:
+@pytest.mark.parametrize("others", ["a", "ab"])
+def test_no_recovery_is_suggested_while_the_clock_is_wrong(others: str) -> None:
     """k3s-io/k3s#6368: a head boots with a clock that is years behind. The other heads still have their quorum."""
-    clocks = check_clocks("me", {"a": 2000 * DAY, "b": 2000 * DAY})
+    clocks = check_clocks("me", dict.fromkeys(others, 2000 * DAY))
     findings = merge_quorum_findings([*check_database(NO_QUORUM), *clocks])
     assert [finding.check for finding in findings if "recover" not in str(finding.todo)] == ["database", "clock"]
 

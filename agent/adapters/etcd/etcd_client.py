@@ -286,5 +286,5 @@ def no_quorum_reason(reason: str) -> str:
     """Return the message for people: the last failure, and what to do."""
     return (
         f"cannot reach a quorum of the database's members ({reason}). The agent continues when they are back. "
-        "If they will not come back, see `cw-headctl database recover`"
+        "To see why, and what to do if they will not come back, run `cw-headctl doctor`"
     )

@@ -36,7 +36,7 @@ def test_without_a_quorum_reads_work_and_writes_fail(three: Cluster) -> None:
     wait_for(lambda: last.api("POST", "/images", {"name": "no"}).status == 503, "writes to be refused", SLACK)
     refused = last.api("POST", "/images", {"name": "no"})
     assert refused.body["code"] == "no-quorum"
-    assert "recover" in refused.body["reason"]
+    assert "cw-headctl doctor" in refused.body["reason"]
     assert last.api("GET", "/head/services").status == 200
     assert last.api("POST", "/head/services", {"status": "start", "services": ["clusterware-head-agent"]}).status < 504
     assert last.api("DELETE", "/heads/down").status in (409, 503)

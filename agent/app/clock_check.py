@@ -1,0 +1,42 @@
+"""Compares the clocks while the database has no quorum. A wrong clock makes the heads refuse each other."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import Awaitable, Callable
+
+from agent.diagnosis.finding import Finding
+from agent.errors import Unavailable
+from agent.ports import RecordStore
+
+INTERVAL = 5.0
+"""Seconds between two comparisons."""
+
+
+class ClockCheck:
+    """Does nothing while the database has its quorum."""
+
+    def __init__(self, store: RecordStore, find_wrong_clock: Callable[[], Awaitable[Finding | None]]) -> None:
+        self.problem: str | None = None
+        """The reason for requests that need a quorum, if a running head has another time."""
+        self._store = store
+        self._find_wrong_clock = find_wrong_clock
+        self._quorum_lost = asyncio.Event()
+        store.on_change(lambda _kinds: self._quorum_lost.set() if store.staleness is not None else None)
+
+    async def run(self) -> None:
+        """Keep `problem` up to date, until cancelled."""
+        while True:
+            while self._store.staleness is not None:
+                with contextlib.suppress(Unavailable):
+                    found = await self._find_wrong_clock()
+                    self.problem = (
+                        f"the database has no quorum. Head {found.subject} runs, but {found.detail}. First {found.todo}"
+                        if found
+                        else None
+                    )
+                await asyncio.sleep(INTERVAL)
+            self.problem = None
+            self._quorum_lost.clear()
+            await self._quorum_lost.wait()
