@@ -7,6 +7,7 @@ import contextlib
 import os
 from collections.abc import Callable
 from contextlib import AsyncExitStack
+from functools import partial
 from pathlib import Path
 
 import structlog
@@ -18,6 +19,7 @@ from agent.adapters.etcd.etcd_client import EtcdClient
 from agent.adapters.etcd.etcd_store import EtcdStore
 from agent.adapters.etcd.member_supervisor import MemberSupervisor
 from agent.adapters.peers.clone_check import check_not_cloned
+from agent.adapters.peers.event_loop import EventLoop
 from agent.adapters.peers.http_peer_client import HttpPeerClient
 from agent.adapters.peers.http_unverified_peer_client import HttpUnverifiedPeerClient
 from agent.adapters.sqlite.sqlite_errors import DatabaseDamaged
@@ -85,6 +87,8 @@ async def open_cluster_services(
     )  # fmt: skip
     store = database.store
     membership_cache = MembershipCache(store, config.head.uid, clock, shared=database.membership.engine == ETCD)
+    if isinstance(loop := asyncio.get_running_loop(), EventLoop):
+        loop.known_address = partial(_known_address, membership_cache)
     detector = FailureDetector(
         lambda: membership_cache.members, config.head.uid, live, clock, can_write=lambda: store.staleness is None
     )
@@ -157,6 +161,12 @@ async def open_cluster_services(
         event_streams=event_streams,
         unverified_peers=unverified_peers,
     )
+
+
+def _known_address(membership_cache: MembershipCache, host: str) -> str | None:
+    with contextlib.suppress(Unavailable):
+        return next(iter(membership_cache.members.addresses_by_host.get(host, ())), None)
+    return None
 
 
 def _describe_ports(config: Config) -> str:

@@ -6,11 +6,11 @@ import asyncio
 import contextlib
 from collections.abc import Mapping, Sequence
 from datetime import datetime
-from urllib.parse import urlsplit
 
 from msgspec import Struct
 from msgspec.structs import replace
 
+from agent.adapters.dns import start_lookup
 from agent.app.cluster_services import ClusterServices
 from agent.config import LiveConfig
 from agent.diagnosis import head_findings
@@ -55,11 +55,7 @@ class PeerChecks(Struct, frozen=True):
             members = self.cluster.membership_cache.members
         except Unavailable:
             return DoctorCheckResult([], is_complete=False)  # The finding about the database has the reason.
-        addresses = {
-            urlsplit(head.url).hostname or "": head.addresses
-            for uid, head in members.heads.items()
-            if head.url and uid != members.self_uid
-        }
+        addresses = members.addresses_by_host
         results = await asyncio.gather(*map(_resolves, addresses))
         unresolved = {name: addresses[name] for name, resolves in zip(addresses, results, strict=True) if not resolves}
         return DoctorCheckResult(head_findings.check_names(unresolved))
@@ -172,5 +168,5 @@ class PeerChecks(Struct, frozen=True):
 async def _resolves(host: str) -> bool:
     with contextlib.suppress(OSError, UnicodeError):  # TimeoutError is an OSError.
         async with asyncio.timeout(PEER_TIMEOUT):
-            return bool(await asyncio.get_running_loop().getaddrinfo(host, None))
+            return bool(await asyncio.wrap_future(start_lookup(host, None)))
     return False

@@ -83,7 +83,7 @@ def check_names(unresolved: Mapping[str, Sequence[str]]) -> list[Finding]:
     """Report the host names of other heads that do not resolve. The values are the addresses in their records."""
     if not unresolved:
         return []
-    detail = f"it cannot reach other heads, because their names do not resolve: {', '.join(unresolved)}"
+    detail = f"etcd needs the names of the other heads, and these do not resolve: {', '.join(unresolved)}"
     lines = ", ".join(f"`{addresses[0]} {name}`" for name, addresses in unresolved.items() if addresses)
     return [failed("names", THIS_HEAD, detail, "fix DNS" + (f", or add to /etc/hosts: {lines}" if lines else ""))]
 

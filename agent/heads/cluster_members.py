@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
+from urllib.parse import urlsplit
 
 from agent.model import Head
 
@@ -27,3 +28,9 @@ class ClusterMembers:
     def ca_pems(self) -> frozenset[tuple[str, str]]:
         """The uid and the `ca_pem` of each head."""
         return frozenset((uid, head.ca_pem) for uid, head in self.heads.items() if head.ca_pem)
+
+    @property
+    def addresses_by_host(self) -> dict[str, Sequence[str]]:
+        """The addresses of the other heads, by the host in their URL. A head is reached at its first address."""
+        others = (head for uid, head in self.heads.items() if uid != self.self_uid)
+        return {urlsplit(head.url).hostname or "": head.addresses for head in others if head.url}

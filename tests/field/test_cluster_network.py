@@ -9,7 +9,7 @@ from contextlib import contextmanager
 import pytest
 
 from tests.support.heads import Head, Heads
-from tests.support.heads.cluster import ETCD, ETCD_PORT, PORT, Cluster, ask_etcd, failing, stop_with_etcd
+from tests.support.heads.cluster import ETCD, ETCD_PORT, PORT, Cluster, ask_etcd, everywhere, failing, stop_with_etcd
 from tests.support.heads.head import UNIT, wait_for
 from tests.support.heads.operations import member_directories, problems, recovers, reports, set_address
 
@@ -127,7 +127,10 @@ def test_two_heads_swap_their_addresses(formed: Cluster) -> None:
 
 
 def test_dns_does_not_answer(formed: Cluster) -> None:
-    """etcd-io/etcd#7798, apprenda/kismatic#145. The head names the cause, and its lookups block no other work."""
+    """etcd-io/etcd#7798, apprenda/kismatic#145. The head names the cause, and its lookups block no other work.
+
+    It reaches the other heads at the addresses in their records. So it has the database, even without its own member.
+    """
     other, _, head = formed.heads
     for each in formed.heads:
         write_hosts(each, formed.heads)
@@ -138,10 +141,12 @@ def test_dns_does_not_answer(formed: Cluster) -> None:
     head.write("/etc/hosts", "127.0.0.1 localhost\n")
     head.write("/etc/resolv.conf", "nameserver 10.77.0.1\noptions timeout:15 attempts:1\n")
     with formed.run.network.dropped(head.name, "-p icmp"):
-        head.run("systemctl", "restart", ETCD, UNIT, timeout=14)
-        reports(other, "its agent answers, but no head receives its heartbeats")
-        assert "heads evict" not in problems(other)
+        head.kill_for_good(ETCD)
+        head.run("systemctl", "restart", UNIT, timeout=14)
+        wait_for(lambda: head.api("POST", "/images", {"name": "no-dns"}).status in (201, 409), "a write", 30)
+        everywhere(formed.heads, formed.well, "all heads to be up")
         assert f"`{other.address} {other.name}`" in head.run("cw-headctl", "doctor", check=False).stdout
         head.run("cw-headctl", "database", "backup", timeout=10)
+        head.revive(ETCD)
         write_hosts(head, formed.heads)
         recovers(formed)

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import asyncio
 import socket
 
 import pytest
 
 from agent.adapters.dns import start_lookup
+from agent.adapters.peers.event_loop import EventLoop
 
 
 def test_a_finished_lookup_is_not_reused() -> None:
@@ -18,3 +20,17 @@ def test_a_finished_lookup_is_not_reused() -> None:
 def test_a_failed_lookup_raises_its_error() -> None:
     with pytest.raises(socket.gaierror):
         start_lookup("no-address", None, flags=socket.AI_NUMERICHOST).result(10)
+
+
+async def test_the_address_of_a_record_counts_only_if_the_lookup_fails() -> None:
+    loop = asyncio.get_running_loop()
+    assert isinstance(loop, EventLoop)
+    loop.known_address = {"head": "192.0.2.1", "127.0.0.1": "192.0.2.2"}.get
+
+    async def resolve(host: str) -> set[object]:
+        return {address for *_, address in await loop.getaddrinfo(host, 1, flags=socket.AI_NUMERICHOST)}
+
+    assert await resolve("head") == {("192.0.2.1", 1)}
+    assert await resolve("127.0.0.1") == {("127.0.0.1", 1)}
+    with pytest.raises(socket.gaierror):
+        await resolve("stranger")

@@ -3,6 +3,9 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
+from collections.abc import Callable
+from concurrent.futures import Future
 from typing import Any
 
 from typing_extensions import override
@@ -11,14 +14,32 @@ from agent.adapters.dns import start_lookup
 from agent.adapters.peers.ssl_contexts import VerifyingContext
 from agent.tls_transport import TlsTransport
 
+DNS_TIMEOUT = 0.25
+"""Seconds that DNS has for the name of a head. A request to the database has one second."""
+
 
 class EventLoop(asyncio.SelectorEventLoop):
     """Uses `TlsTransport` for connections within the cluster, and asyncio's transports for all others."""
 
+    def __init__(self) -> None:
+        super().__init__()
+        self.known_address: Callable[[str], str | None] = lambda _name: None
+        """Returns the address in the record of the head with this name. None for other names."""
+        self._late_lookups: dict[object, Future[Any]] = {}
+
     @override
     async def getaddrinfo(self, host: Any, port: Any, **options: Any) -> Any:
-        """Resolve a name. Raises OSError."""
-        return await asyncio.wrap_future(start_lookup(host, port, **options))
+        """Resolve a name. If DNS fails or is slow, a head has the address in its record. Raises OSError."""
+        if (address := self.known_address(host)) is not None:
+            key = (host, port, *options.items())
+            late = self._late_lookups.pop(key, None)
+            lookup = late or start_lookup(host, port, **options)
+            with contextlib.suppress(OSError):  # TimeoutError is an OSError.
+                async with asyncio.timeout(DNS_TIMEOUT):
+                    return late.result(0) if late else await asyncio.wrap_future(lookup)
+            if not lookup.done():  # The next connection uses its result, because the head may have a new address.
+                self._late_lookups[key] = lookup
+        return await asyncio.wrap_future(start_lookup(address or host, port, **options))
 
     @override
     async def create_connection(self, protocol_factory: Any, *args: Any, **options: Any) -> Any:
