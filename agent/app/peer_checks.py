@@ -110,10 +110,10 @@ class PeerChecks(Struct, frozen=True):
         return DoctorCheckResult(findings, fields)
 
     async def find_wrong_clock(self) -> Finding | None:
-        """Return the finding for the first head whose clock differs much from this head's. Raises Unavailable."""
-        members = self.cluster.membership_cache.members
+        """Return the finding for the first silent head whose clock differs much from this head's. Raises Unavailable."""
+        members, detector = self.cluster.membership_cache.members, self.cluster.detector
         for uid, head in members.heads.items():
-            if head.url and uid != members.self_uid:
+            if head.url and uid in detector.peers and not detector.is_heard(detector.peers[uid]):
                 offsets, _ = await self._query_heads({uid: head.url}, ())
                 (finding,) = head_findings.check_clocks(members.self_uid, offsets)
                 if finding.level is Level.FAILED:

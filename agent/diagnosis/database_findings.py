@@ -184,8 +184,9 @@ def merge_quorum_findings(findings: Sequence[Finding]) -> list[Finding]:
     for finding in caused:
         if finding.check == _MEMBERS and finding.level is Level.FAILED:
             merged = replace(lost, detail=f"{lost.detail}; no answer from {finding.subject}", todo=finding.todo)
+    cut_off = {THIS_HEAD, *(finding.subject for finding in findings if finding.check in ("heads", "links"))}
     for finding in findings:
-        if finding.check in _FIX_FIRST and finding.level is Level.FAILED:
+        if finding.check in _FIX_FIRST and finding.level is Level.FAILED and finding.subject in cut_off:
             merged = replace(merged, todo=f"first {_FIX_FIRST[finding.check]}, because the other heads may still run")
     return [merged if finding is lost else finding for finding in findings if finding is lost or finding not in caused]
 

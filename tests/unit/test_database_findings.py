@@ -8,7 +8,7 @@ import pytest
 
 from agent.diagnosis.database_findings import DatabaseFacts, check_database, check_members, merge_quorum_findings
 from agent.diagnosis.finding import Level
-from agent.diagnosis.head_findings import DAY, check_clocks, check_names
+from agent.diagnosis.head_findings import DAY, HeadFacts, check_clocks, check_head_states, check_names
 from agent.ports import EtcdMemberStatus
 
 HEADS = ("a", "b", "c", "d", "e")
@@ -83,12 +83,18 @@ def test_no_recovery_is_suggested_while_names_do_not_resolve() -> None:
     assert [finding.check for finding in findings if "recover" not in str(finding.todo)] == ["database", "names"]
 
 
-@pytest.mark.parametrize("others", ["a", "ab"])
-def test_no_recovery_is_suggested_while_the_clock_is_wrong(others: str) -> None:
+def test_no_recovery_is_suggested_while_the_clock_is_wrong() -> None:
     """k3s-io/k3s#6368: a head boots with a clock that is years behind. The other heads still have their quorum."""
-    clocks = check_clocks("me", dict.fromkeys(others, 2000 * DAY))
+    clocks = check_clocks("me", {"a": 2000 * DAY, "b": 2000 * DAY})
     findings = merge_quorum_findings([*check_database(NO_QUORUM), *clocks])
     assert [finding.check for finding in findings if "recover" not in str(finding.todo)] == ["database", "clock"]
+
+
+@pytest.mark.parametrize(("state", "advice"), [("down", "first correct the clock"), ("up", "database recover")])
+def test_the_clock_of_another_head_explains_a_lost_quorum_if_that_head_is_cut_off(state: str, advice: str) -> None:
+    states = check_head_states("me", [HeadFacts("a", "", state, {}, answers=True)], "minority", "")
+    lost, *_ = merge_quorum_findings([*check_database(NO_QUORUM), *states, *check_clocks("me", {"a": 400 * DAY})])
+    assert advice in str(lost.todo)
 
 
 def test_a_lost_quorum_explains_why_this_head_has_no_member() -> None:
