@@ -191,6 +191,8 @@ class MemberSupervisor:
         status = await self.cluster.status(self._client_url)
         own = self._find_own(listed)
         await self._run_own_member(listed, own, heads.get(self._uid), status)
+        if self._revoked_at is not None:  # The member may have restarted, and given up the leadership.
+            status = await self.cluster.status(self._client_url)
         if status is not None:
             await self._save_etcd_version()
         change = await self.cluster.next_change(listed, status)
