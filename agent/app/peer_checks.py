@@ -110,7 +110,7 @@ class PeerChecks(Struct, frozen=True):
         return DoctorCheckResult(findings, fields)
 
     async def find_wrong_clock(self) -> Finding | None:
-        """Return the finding for the first silent head whose clock differs much from this head's. Raises Unavailable."""
+        """Return the finding for the first silent head with a very different clock. Raises Unavailable."""
         members, detector = self.cluster.membership_cache.members, self.cluster.detector
         for uid, head in members.heads.items():
             if head.url and uid in detector.peers and not detector.is_heard(detector.peers[uid]):
