@@ -23,7 +23,8 @@ def print_events(arguments: Namespace) -> None:
 
     Raises CliError if the first connection fails.
     """
-    has_started = is_connected = False
+    has_started = is_connected = has_table = False
+    names = {name.removesuffix(".service") for name in arguments.service}
     try:
         while True:
             try:
@@ -31,7 +32,15 @@ def print_events(arguments: Namespace) -> None:
                     if has_started and not is_connected:
                         eprint("cw-headctl: connected again")
                     has_started = is_connected = True
-                    _print_event(arguments, event, data)
+                    if event == "table":
+                        missing = sorted(names - {service["name"] for service in data})
+                        if missing and not has_table:
+                            reason = f"this head has no service {missing[0]}. To list the services: cw-headctl services"
+                            raise CliError(f"cannot {_ACTION}: {reason}", ExitStatus.USAGE)
+                        for name in missing:  # An upgrade can remove a unit file for a moment.
+                            _print_event(arguments, names, "removed", {"name": name, "unit": f"{name}.service"})
+                        has_table = True
+                    _print_event(arguments, names, event, data)
             except CliError as err:
                 if not has_started or err.exit_status in (ExitStatus.USAGE, ExitStatus.DENIED):
                     raise
@@ -66,9 +75,8 @@ def _read_events(agent: AgentEndpoint) -> Iterator[tuple[str, Any]]:
         connection.close()
 
 
-def _print_event(arguments: Namespace, event: str, data: Any) -> None:
-    """Print an event if it is about one of the named services. Raises CliError for an unknown service."""
-    names = {name.removesuffix(".service") for name in arguments.service}
+def _print_event(arguments: Namespace, names: set[str], event: str, data: Any) -> None:
+    """Print an event if it is about one of the named services, or if there are no names."""
     if event == "lost":
         if arguments.json:
             _print_json(event, reason=data["reason"])
@@ -76,9 +84,6 @@ def _print_event(arguments: Namespace, event: str, data: Any) -> None:
             eprint(f"cw-headctl: the agent has lost its connection to systemd: {data['reason']}")
         return
     services = [service for service in (data if event == "table" else [data]) if not names or service["name"] in names]
-    if event == "table" and (unknown := names - {service["name"] for service in services}):
-        reason = f"this head has no service {min(unknown)}. To list the services: cw-headctl services"
-        raise CliError(f"cannot {_ACTION}: {reason}", ExitStatus.USAGE)
     if not services:
         return
     if arguments.json and event == "table":

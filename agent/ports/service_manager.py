@@ -184,7 +184,10 @@ class ServiceManager(UnitManager, Protocol):
         ...
 
     async def wait_until_current(self) -> None:
-        """Wait a short time until the units that systemd has just loaded or reloaded are reported."""
+        """Wait a short time until the units that systemd has just loaded or reloaded are reported.
+
+        This covers the signals that have arrived. The answer to any call arrives after all earlier signals.
+        """
         ...
 
     async def read_details(self, unit: str) -> UnitDetails:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Collection, Mapping, Sequence
+from contextlib import suppress
 from datetime import UTC, datetime
 from typing import Any
 
@@ -11,7 +12,7 @@ import msgspec
 import structlog
 
 from agent.config import ConfigError, LiveConfig
-from agent.errors import Conflict, FieldError, InvalidValue, Unavailable
+from agent.errors import AgentError, Conflict, FieldError, InvalidValue, Unavailable
 from agent.loops import Loops, run_forever, run_periodically
 from agent.model import rfc3339
 from agent.ports import (
@@ -111,6 +112,19 @@ class Supervisor:
     async def wait_until_ready(self) -> None:
         """Wait until all units have been read once."""
         await self._first_snapshot.wait()
+
+    async def wait_until_current(self, *, ask_systemd: bool = False) -> None:
+        """Wait a short time while the units are read again, as after `systemctl daemon-reload`.
+
+        `ask_systemd` costs one call, and also covers the signals that have not arrived yet.
+        """
+        if self._outage is not None:
+            return
+        if ask_systemd:
+            with suppress(AgentError, TimeoutError):
+                async with asyncio.timeout(DISCONNECT_GRACE):
+                    await self._manager.system_state()
+        await self._manager.wait_until_current()
 
     async def run(self) -> None:
         """Follow systemd and apply the restart policy, until cancelled."""

@@ -10,7 +10,6 @@ import sys
 from collections.abc import AsyncIterator
 from dataclasses import replace
 from pathlib import Path
-from types import SimpleNamespace
 
 import pytest
 
@@ -19,6 +18,7 @@ from agent.api.routes import ROUTES
 from agent.ports import SystemdDisconnected, Unit, UnitChanged, UnitRemoved, UnitSnapshot
 from agent.services.service_events import ServiceEvents
 from tests.support.http import served
+from tests.support.service_events import supervisor_with
 from tests.support.waiting import wait_for
 
 ROWS = [row for row in ROUTES if row.path.startswith("/head/services")]
@@ -89,7 +89,7 @@ def path(tmp_path: Path) -> Path:
 
 
 def context(events: ServiceEvents) -> dict[str, object]:
-    return {"supervisor": SimpleNamespace(events=events), "event_streams": EventStreams()}
+    return {"supervisor": supervisor_with(events), "event_streams": EventStreams()}
 
 
 async def test_services_and_then_changes_are_printed_until_ctrl_c(path: Path, events: ServiceEvents) -> None:
@@ -144,6 +144,17 @@ async def test_an_unknown_service_is_a_wrong_argument(path: Path, events: Servic
         streams = ctx["event_streams"]
         assert isinstance(streams, EventStreams)
         await wait_for(lambda: not len(streams))
+
+
+async def test_the_watch_continues_if_a_service_is_missing_from_a_later_table(
+    path: Path, events: ServiceEvents
+) -> None:
+    async with served(path, ROWS, context=context(events)), watching(path, "clusterware-a") as watch:
+        await watch.line()
+        events.on_event(UnitSnapshot((OTHER,), 0))
+        assert (await watch.line()).split() == ["clusterware-a", "gone", "-"]
+        events.on_event(UnitSnapshot((UP, OTHER), 0))
+        assert (await watch.line()).split()[:2] == ["clusterware-a", "up"]
 
 
 async def test_control_characters_in_events_are_replaced(path: Path) -> None:

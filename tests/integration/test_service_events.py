@@ -7,7 +7,6 @@ import contextlib
 from collections.abc import AsyncIterator
 from dataclasses import replace
 from pathlib import Path
-from types import SimpleNamespace
 
 import aiohttp
 import pytest
@@ -18,6 +17,7 @@ from agent.ports import SystemdDisconnected, Unit, UnitChanged, UnitRemoved, Uni
 from agent.services.service_events import ServiceEvents
 from tests.support.events import PATH, events, next_of, rest_of
 from tests.support.http import client, served
+from tests.support.service_events import supervisor_with
 from tests.support.waiting import wait_for
 
 ROWS = [row for row in ROUTES if row.path.startswith("/head/services")]
@@ -39,7 +39,7 @@ class EventsSetup:
 
     @property
     def context(self) -> dict[str, object]:
-        return {"supervisor": SimpleNamespace(events=self.changes), "event_streams": self.streams}
+        return {"supervisor": supervisor_with(self.changes), "event_streams": self.streams}
 
 
 @pytest.fixture

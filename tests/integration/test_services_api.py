@@ -144,6 +144,16 @@ async def test_the_list_needs_no_call_to_systemd(setting: Setting) -> None:
     assert len(setting.systemd.calls) < asked + 20  # it may still look at a unit that was just loaded
 
 
+async def test_the_list_waits_while_the_units_are_read_after_a_reload(setting: Setting) -> None:
+    for number in range(50):
+        setting.systemd.install(f"clusterware-new{number}.service", Spec())
+    reading = asyncio.Event()
+    setting.systemd.next["ListUnitFilesByPatterns"] = reading.set
+    setting.systemd.reload()
+    await reading.wait()
+    assert "clusterware-new49" in await setting.table()
+
+
 async def test_actions_run_in_order_with_one_result_each(setting: Setting) -> None:
     status, body = await setting.act("enable, start,restart,stop,disable", "clusterware-b", "httpd.service")
     assert (status, body["success"]) == (200, True)

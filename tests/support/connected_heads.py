@@ -47,6 +47,7 @@ from tests.support.cluster_members import CLUSTER
 from tests.support.http import unix_listener
 from tests.support.memory_store import MemoryStore
 from tests.support.openapi_check import checking
+from tests.support.service_events import supervisor_with
 from tests.support.ssh import pair
 from tests.support.tls_head import TEST_ROUTES
 from tests.support.waiting import wait_for
@@ -232,7 +233,7 @@ class ConnectedHeads:
             peers=head.peers,
             heartbeat_connections=head.links,
             event_streams=head.streams,
-            supervisor=SimpleNamespace(events=head.changes),
+            supervisor=supervisor_with(head.changes),
             heads=head.heads,
         )
         authorizer = Authorizer(

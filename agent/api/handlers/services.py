@@ -66,12 +66,14 @@ class ServiceDetails(msgspec.Struct, frozen=True):
 @Route("GET", "/head/services", RouteAccess.KNOWN_HEAD, data=list[Service])
 async def list_services(request: RequestContext) -> Result:
     """List the services of this head, each up or down."""
+    await request.ctx.supervisor.wait_until_current()
     return Result(msgspec.Raw(request.ctx.supervisor.table_json))
 
 
 @Route("GET", "/head/services/events", RouteAccess.KNOWN_HEAD, media_types=(EVENT_STREAM_TYPE,))
 async def follow_services(request: RequestContext) -> Result:
     """Follow the services as Server-Sent Events: the whole table first, and then each change."""
+    await request.ctx.supervisor.wait_until_current(ask_systemd=True)
     reader = request.ctx.supervisor.events.subscribe()
     try:
         return await request.stream(
@@ -108,8 +110,9 @@ async def show_service(request: RequestContext) -> Result:
     unit_name = (await supervisor.resolve_names([name])).get(full_name(name))
     if unit_name is None:
         raise NotFound(f"this head has no service {name[:80]!r}. To list the services: cw-headctl services")
-    unit = supervisor.unit(unit_name) or Unit(unit_name)
     details = await supervisor.details(unit_name)
+    await supervisor.wait_until_current()
+    unit = supervisor.unit(unit_name) or Unit(unit_name)
     decision = supervisor.restarter.decisions.get(unit_name)
     return Result(
         ServiceDetails(
