@@ -22,7 +22,8 @@ from agent.adapters.sqlite import archive
 from agent.database.backup_directory import BackupDirectory
 from agent.errors import Unavailable
 from agent.model import Kind
-from agent.ports import Delete, Put
+from agent.ports import Clock, Delete, Put
+from tests.support.clock import StillClock
 from tests.support.etcd import Etcd, client, etcd, one_etcd, open_store, root
 from tests.support.etcd_relay import relaying
 from tests.support.logs import log_lines
@@ -35,11 +36,13 @@ LOST = {"history": "first"}
 
 
 @contextlib.asynccontextmanager
-async def open_head(cluster: Etcd, root: str, state: Path, url: str | None = None) -> AsyncIterator[EtcdStore]:
+async def open_head(
+    cluster: Etcd, root: str, state: Path, url: str | None = None, clock: Clock | None = None
+) -> AsyncIterator[EtcdStore]:
     client = cluster.client([url] if url else None)
     copy, backups = state / "records.db", state / "backups"
     try:
-        async with EtcdStore.open(client, A, SystemClock(), copy, root=root, backups=backups) as store:
+        async with EtcdStore.open(client, A, clock or SystemClock(), copy, root=root, backups=backups) as store:
             yield store
     finally:
         await client.close()
@@ -107,6 +110,26 @@ async def test_a_head_is_cut_off_while_a_longer_history_begins(root: str, tmp_pa
             await wait_for(lambda: "Database has no quorum" in str(lines))
             relay.target = cluster.urls[0]
             await wait_for(lambda: saved(tmp_path) == [[LOST]])
+
+
+async def test_an_agent_is_paused_while_a_longer_history_begins(root: str, tmp_path: Path) -> None:
+    """No check fails during a pause, so the agent does not see an outage. Here its clock stands still instead."""
+    clock = StillClock()
+    with etcd(heartbeat=20, election=200) as cluster:
+        async with relaying(cluster.urls[0]) as relay, open_head(cluster, root, tmp_path, relay.url, clock) as store:
+            revision = await store.commit(Put(Kind.IMAGE, A, LOST))
+            relay.target = "http://127.0.0.1:1"
+            reset(cluster)
+            async with open_store(cluster, root, owner=B) as other:
+                for _ in range(revision):
+                    await other.commit(Put(Kind.IMAGE, B, {}))
+            relay.target = cluster.urls[0]
+            await store.commit(Put(Kind.IMAGE, B, {}))
+            clock.move(60)
+            await wait_for(lambda: len(saved(tmp_path)) == 1)
+            assert LOST in saved(tmp_path)[0]
+            assert [record.uid for record in await store.list_records(Kind.IMAGE)] == [B]
+            await wait_for(lambda: bodies(tmp_path / "records.db") == [{}])
 
 
 async def test_changes_that_a_head_missed_need_no_backup(one_etcd: Etcd, root: str, tmp_path: Path) -> None:

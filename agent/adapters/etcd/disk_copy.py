@@ -90,7 +90,7 @@ class DiskCopy:
         path, revision = self._path, self._cache.revision
         if path is None or not revision or self._cache.damaged_keys:
             return
-        rows = self._cache.rows() if revision != self._written_revision else None
+        rows = self._cache.rows() if revision != self._written_revision or self._cache.discarded else None
         store_revision = self._cache.store_revision
         confirmed_at = self._clock.now().timestamp() - (self._quorum_check.age or 0.0)
 

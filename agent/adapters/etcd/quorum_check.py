@@ -86,7 +86,9 @@ class QuorumCheck:
         begin, end = self._layout.commits_range
         newest_commit = range_request(begin, end, limit=1, sort_order="DESCEND", sort_target="MOD", keys_only=True)
         found = await self._client.call("kv/range", newest_commit, RangeResponse, deadline=CONFIRM_TIMEOUT)
-        if found.header.revision < known:  # The site has restored its etcd from a snapshot.
+        # The site may have restored its etcd from a snapshot. A paused agent sees no outage, only a gap in its checks.
+        was_paused = self.lacks_quorum and not self._reported_no_quorum and not self._is_behind
+        if found.header.revision < known or was_paused:
             self._is_behind = True
             self._watcher.reload()
         await self.wait_for_revision(max((kv.mod_revision for kv in found.kvs), default=1))
