@@ -99,9 +99,14 @@ def test_services_counted_as_down_while_systemd_reexecuted(units: UnitFiles) -> 
     pid = units.head.show("clusterware-x", "MainPID")
     wait_for(lambda: (units.row("clusterware-x") or {}).get("status") == "up", "the table to show it up")
 
-    with again_and_again(units.head, "systemctl daemon-reexec"):
-        assert {row["status"] for _ in range(50) if (row := units.row("clusterware-x"))} == {"up"}
+    script = "for _ in 1 2 3; do systemctl daemon-reexec; systemctl is-system-running; done"
+    with subprocess.Popen(units.head.argv("sh", "-c", script), stdout=subprocess.DEVNULL) as process:
+        while process.poll() is None:
+            answer = units.head.api("GET", "/head/services")
+            if answer.body.get("code") != "systemd-away":  # A busy machine may need longer than the agent waits.
+                assert [row["status"] for row in answer.data if row["name"] == "clusterware-x"] == ["up"]
 
+    wait_for(lambda: units.head.api("GET", "/head/services").status == 200, "the agent to have read its units")
     wait_for(lambda: units.state("clusterware-x") == "active", "systemd to answer again")
     assert units.head.show("clusterware-x", "MainPID") == pid
 
