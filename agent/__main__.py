@@ -61,6 +61,8 @@ def main(argv: list[str] | None = None) -> int:
         status = runner.run(run(arguments.config, LiveConfig(config)))
     if status in (0, os.EX_TEMPFAIL):
         startup.clear_start_history()
+    elif journald.stderr_is_journal():
+        journald.flush()
     return status
 
 
@@ -75,6 +77,7 @@ def _log_invalid_configuration(reason: str) -> bool:
     logging = Logging("info", "journal")
     structlog.get_logger().error("Configuration refused", reason=reason, todo="fix this, then run `cw-headctl setup`")
     logging.close()
+    journald.flush()
     return True
 
 

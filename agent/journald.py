@@ -6,9 +6,12 @@ This module needs only the standard library: `cw-headctl` uses it, and the daemo
 from __future__ import annotations
 
 import contextlib
+import fcntl
 import os
 import socket
 import sys
+import termios
+import time
 from collections.abc import Iterable, Mapping
 from typing import Any
 
@@ -22,6 +25,8 @@ MAX_VALUES = 64
 """The maximum number of values from a list."""
 SEND_TIMEOUT = 1.0
 """Seconds that `send` waits for journald."""
+FLUSH_TIMEOUT = 5.0
+"""Seconds that `flush` waits for journald."""
 _FIELD_ONLY = frozenset({"audit", "object_systemd_unit"})
 """Facts that are not in the text of the message."""
 
@@ -77,6 +82,20 @@ def send(fields: Fields, path: str = SOCKET) -> None:
     with contextlib.suppress(OSError), socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as sock:
         sock.settimeout(SEND_TIMEOUT)
         sock.sendto(encode_datagram(fields), path)
+
+
+def flush(path: str = SOCKET) -> None:
+    """Wait until journald has processed all earlier lines, for `FLUSH_TIMEOUT` at most.
+
+    journald looks up the unit of a line in /proc. If the sender has exited by then, `journalctl -u` misses the line.
+    """
+    deadline = time.monotonic() + FLUSH_TIMEOUT
+    with contextlib.suppress(OSError), socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as sock:
+        sock.settimeout(FLUSH_TIMEOUT)
+        sock.sendto(b"", path)  # journald reads datagrams in order, and ignores an empty one.
+        # TIOCOUTQ returns the memory of the datagrams that the receiver has not read.
+        while any(fcntl.ioctl(sock, termios.TIOCOUTQ, bytes(4))) and time.monotonic() < deadline:
+            time.sleep(0.01)
 
 
 def _field_name(key: str) -> str:

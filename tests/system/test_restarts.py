@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import re
+import signal
 import subprocess
 import sys
 from collections.abc import Callable
@@ -46,15 +47,19 @@ def test_an_agent_that_keeps_crashing_under_load_holds_back_and_is_found_by_its_
 ) -> None:
     one = fresh()
     one.start_agent()
+
+    def delays() -> list[str]:
+        return re.findall(r"Start delayed starts=\d+ seconds=(\d+)", one.journal())
+
     calling = "while :; do curl -s --max-time 2 --unix-socket /run/clusterware-head-agent.sock http://h/healthz; done"
     with subprocess.Popen(one.argv("sh", "-c", calling), stdout=subprocess.DEVNULL) as caller:
         remembered = one.path("/run/clusterware-head-agent/starts")
         for number in range(1, 7):
             wait_for(lambda n=number: len(remembered.read_text().split()) == n, "the start to be noted")  # type: ignore[misc]
+            if number == 6:
+                wait_for(delays, "the first pause")
             one.systemctl("kill", "--signal=KILL", UNIT)
-        output = wait_for(
-            lambda: re.findall(r"Start delayed starts=\d+ seconds=(\d+)", one.journal())[1:], "the second pause"
-        )
+        output = wait_for(lambda: delays()[1:], "the second pause")
         caller.kill()
 
     assert one.api("GET", "/healthz").status == 200
@@ -115,6 +120,20 @@ def test_a_bad_configuration_is_one_clear_line_and_no_loop(fresh: Callable[[], H
     assert said.startswith(f"Configuration refused reason='{CONFIG}:2: [files] rot: is not a key; must be one of ")
     event = f"MESSAGE_ID={MESSAGE_IDS['Configuration refused']}"  # which the catalog explains
     assert said in one.run("journalctl", "-p", "err", "--output=cat", "-u", UNIT, event).stdout
+
+
+def test_a_slow_journal_knows_the_unit_of_an_agent_that_fails_to_start(fresh: Callable[[], Head]) -> None:
+    one, journald = fresh(), "systemd-journald.service"
+    one.configure()
+    one.write(CONFIG, "[files]\nrot = /x\n")
+    one.signal(signal.SIGSTOP, journald)
+    one.systemctl("start", "--no-block", UNIT)
+
+    # Give the agent time to exit. The same shell continues journald, well before the agent stops waiting for it.
+    ended = f"until systemctl -q is-failed {UNIT}; do sleep 0.1; done"
+    one.run("sh", "-c", f"timeout 1.5 sh -c '{ended}'; kill -CONT $(systemctl show -P MainPID {journald})")
+
+    wait_for(lambda: "Configuration refused" in one.journal(), "the line")
 
 
 def test_connections_do_not_start_a_badly_configured_agent_for_ever(fresh: Callable[[], Head]) -> None:
