@@ -102,12 +102,12 @@ def test_an_image_that_was_just_replaced_is_kept_for_min_age(store: Head) -> Non
     becomes_unused(store, "switch/old.squashfs", "switch/new.squashfs")
     uid = create(store, "/images", {"name": "switch", "content": {"filename": "switch/old.squashfs"}})
     store.write("/etc/clusterware-head-agent/head-agent.ini", f"[files]\nroot = {store.store}\nmin_age = 1h\n")
-    store.systemctl("reload", "clusterware-head-agent")
+    store.reload_agent()
     store.api("PATCH", f"/image/{uid}", {"content": {"filename": "switch/new.squashfs"}})
     assert "image switch" in kept(store)["switch/old.squashfs"]
     assert "image switch" in remove(store, "switch/old.squashfs")["switch/old.squashfs"]
     store.write("/etc/clusterware-head-agent/head-agent.ini", f"[files]\nroot = {store.store}\nmin_age = 1s\n")
-    store.systemctl("reload", "clusterware-head-agent")
+    store.reload_agent()
     becomes_unused(store, "switch/old.squashfs")
 
 
@@ -182,7 +182,7 @@ def test_files_to_keep_are_never_removed(store: Head) -> None:
     store.run("ln", "-s", "9.4.iso", place(store, "keep/rescue.iso"))
     config = f"[files]\nroot = {store.store}\nmin_age = 1s\nkeep = rescue*, compute-2026*\n"
     store.write("/etc/clusterware-head-agent/head-agent.ini", config)
-    store.systemctl("reload", "clusterware-head-agent")
+    store.reload_agent()
     becomes_unused(store, "keep/other.iso")
     assert not unused(store).keys() & {"rescue-7.iso", "keep/compute-2026-1.squashfs"}
     assert all("files.keep" in kept(store)[name] for name in ("rescue-7.iso", "keep/rescue/vmlinuz", "keep/9.4.iso"))
@@ -237,8 +237,9 @@ def test_an_image_with_a_time_in_the_future_can_be_removed(store: Head) -> None:
 
 def test_a_file_that_only_root_can_read_is_kept_with_the_command(store: Head) -> None:
     """dracut writes initramfs files with mode 0600."""
-    write(store, "private/initramfs-old.img", "private/other")
+    write(store, "private/initramfs-old.img")
     store.run("chmod", "600", place(store, "private/initramfs-old.img"))
+    write(store, "private/other")  # After the chmod, which resets the age of the first file.
     becomes_unused(store, "private/other")
     assert f"chmod g+r {place(store, 'private/initramfs-old.img')}" in kept(store)["private/initramfs-old.img"]
 

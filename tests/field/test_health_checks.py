@@ -44,8 +44,8 @@ WantedBy=multi-user.target
 SERVICES = {
     "hangs": (8001, "http = http://localhost:8001/"),
     "closed": (8002, "tcp = localhost:9002"),
-    "tls": (8003, "http = https://localhost:8003/\nrestart = yes"),
-    "slow": (8004, "http = http://localhost:8004/\nrestart = yes\nstart_period = 1min"),
+    "tls": (8003, "http = https://localhost:8003/\nrestart = yes\ntimeout = 10s"),
+    "slow": (8004, "http = http://localhost:8004/\nrestart = yes\nstart_period = 1min\ntimeout = 10s"),
     "hangs-once": (8005, "http = http://localhost:8005/\nrestart = yes"),
 }
 """By what is wrong with each service: its port, and its health check."""
@@ -64,9 +64,11 @@ def head(heads: Heads) -> Iterator[Head]:
     for name, (port, _) in SERVICES.items():
         one.write(f"/etc/systemd/system/clusterware-{name}.service", SERVICE.format(kind=name, port=port))
     one.systemctl("daemon-reload")
+    one.systemctl("enable", "--quiet", "--now", *(f"clusterware-{name}" for name in SERVICES))
+    # The agent would restart this service for a refused connection.
+    wait_for(lambda: answers(one, "https://localhost:8003/"), "the service with TLS to listen")
     sections = [section(name, target) for name, (_, target) in SERVICES.items()]
     one.start_agent("[services]\nheal_backoff = 1s\n" + "".join(sections))
-    one.systemctl("enable", "--quiet", "--now", *(f"clusterware-{name}" for name in SERVICES))
     yield one
     heads.shut_down(one)
 
@@ -78,6 +80,11 @@ def section(name: str, target: str) -> str:
     return "\n".join([line for line in defaults if line.partition(" ")[0] not in given] + [target, ""])
 
 
+def answers(head: Head, url: str) -> bool:
+    """Return whether a service answers a request."""
+    return head.run("curl", "-skf", "--max-time", "5", url, check=False).returncode == 0
+
+
 def finding(head: Head, name: str) -> dict[str, Any] | None:
     """The finding about a service's health check, if it has failed."""
     found = json.loads(head.run("cw-headctl", "status", "--json", check=False).stdout)["findings"]
@@ -85,9 +92,11 @@ def finding(head: Head, name: str) -> dict[str, Any] | None:
     return subjects.get(f"clusterware-{name}")
 
 
-def failed(head: Head, name: str) -> dict[str, Any]:
-    """The same, once there is one. The service is still up."""
-    found: dict[str, Any] = wait_for(lambda: finding(head, name), f"the check of {name} to fail")
+def failed(head: Head, name: str, error: str = "") -> dict[str, Any]:
+    """Wait for a finding with this error. A slow start can cause another error first. The service is still up."""
+    found: dict[str, Any] = wait_for(
+        lambda: (one := finding(head, name)) and error in one["detail"] and one, f"the check of {name} to fail: {error}"
+    )
     rows = {row["name"]: row["status"] for row in head.api("GET", "/head/services").data}
     assert rows[f"clusterware-{name}"] == "up"
     return found
@@ -96,21 +105,19 @@ def failed(head: Head, name: str) -> dict[str, Any]:
 def test_a_service_that_accepts_connections_and_never_answers_is_up_with_a_finding(head: Head) -> None:
     """`systemctl` calls such a service active, and so does the agent; the finding names the error and the command."""
     pid = head.show("clusterware-hangs", "MainPID")
-    found = failed(head, "hangs")
-    assert "(http://localhost:8001/): no answer within 1 s" in found["detail"]
+    found = failed(head, "hangs", "(http://localhost:8001/): no answer within 1 s")
     assert "`cw-headctl services restart clusterware-hangs`" in found["todo"]
     assert head.show("clusterware-hangs", "MainPID") == pid, "without `restart = yes` the agent restarts nothing"
 
 
 def test_a_service_that_does_not_listen_on_its_port(head: Head) -> None:
-    assert "the connection is refused: no process listens there" in failed(head, "closed")["detail"]
+    failed(head, "closed", "the connection is refused: no process listens there")
 
 
 def test_a_certificate_of_an_unknown_ca_is_told_and_causes_no_restart(head: Head) -> None:
     """A restart does not change who issued a certificate: the service would only be away again and again."""
     pid = head.show("clusterware-tls", "MainPID")
-    found = failed(head, "tls")
-    assert "its certificate is not valid here: unable to get local issuer certificate" in found["detail"]
+    found = failed(head, "tls", "its certificate is not valid here: unable to get local issuer certificate")
     assert "correct [check clusterware-tls]" in found["todo"]
     assert head.show("clusterware-tls", "MainPID") == pid
 
@@ -119,8 +126,7 @@ def test_a_service_that_starts_slowly_is_not_restarted_for_ever(head: Head) -> N
     """systemd calls a Type=simple service active before it listens. It has `start_period` to answer."""
     head.systemctl("restart", "clusterware-slow")
     pid = head.show("clusterware-slow", "MainPID")
-    answers = ("python3", "-c", "import urllib.request as r; r.urlopen('http://localhost:8004/')")
-    wait_for(lambda: head.run(*answers, check=False).returncode == 0, "the slow service to answer")
+    wait_for(lambda: answers(head, "http://localhost:8004/"), "the slow service to answer")
     assert head.show("clusterware-slow", "MainPID") == pid
     assert finding(head, "slow") is None
 
@@ -130,7 +136,8 @@ def test_a_service_that_hangs_is_restarted_where_the_configuration_says_so(head:
         lambda: "Restarting service that fails its health check unit=clusterware-hangs-once" in head.journal(),
         "the restart",
     )
-    wait_for(lambda: finding(head, "hangs-once") is None, "the service to answer")
+    wait_for(lambda: answers(head, "http://localhost:8005/"), "the service to answer")
+    wait_for(lambda: finding(head, "hangs-once") is None, "the check to pass")
 
 
 def test_an_ignored_finding_no_longer_makes_status_end_with_3(head: Head) -> None:
@@ -153,7 +160,7 @@ def test_a_check_is_removed_with_a_reload(head: Head) -> None:
     failed(head, "closed")
     config = head.path(CONFIG).read_text()
     head.write(CONFIG, config.replace(section("closed", SERVICES["closed"][1]), ""))
-    head.systemctl("reload", UNIT)
+    head.reload_agent()
     assert finding(head, "closed") is None
 
 

@@ -270,6 +270,12 @@ class Head:
         self.systemctl("enable", "--now", "clusterware-head-agent.socket", UNIT)
         wait_for(lambda: self.api("GET", "/head/services").status == 200, f"{self.name} to have read its units")
 
+    def reload_agent(self) -> None:
+        """Reload the agent, and wait until it uses the new configuration. `systemctl reload` only sends a signal."""
+        before = self.journal().count("Configuration reloaded")
+        self.systemctl("reload", UNIT)
+        wait_for(lambda: self.journal().count("Configuration reloaded") > before, f"{self.name} to reload")
+
     def stop_agent(self) -> None:
         """Stop the agent, if the head runs."""
         if self._leader:

@@ -179,7 +179,7 @@ def _remove_files(head: Head) -> None:
                "touch --date '2 hours ago' *")  # fmt: skip
     _set(head, "files", "min_age", "1s")
     assert "To do: systemctl reload" in types(head, INSTALL, "cw-headctl config apply")
-    said(head, f"systemctl reload {UNIT}")
+    head.reload_agent()
     assert said(head, "cw-headctl config apply") == "Nothing to write: the configuration is applied.\n"
     wait_for(lambda: "is only" not in said(head, "cw-headctl files unused"), "the file to be old enough")
     assert "kept" not in said(head, "cw-headctl files unused")
