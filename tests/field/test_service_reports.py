@@ -52,6 +52,7 @@ def test_a_restart_started_another_service_that_had_been_stopped(units: UnitFile
     """systemd/systemd#39429: the restart of a failed service pulls in what it wants, whoever had stopped that."""
     units.run("clusterware-a")
     units.run("clusterware-b", unit="Wants=clusterware-a.service")
+    units.wait_seen_up("clusterware-a")  # The agent records a stop only of a service that it knows.
     units.head.systemctl("stop", "clusterware-a")
 
     units.head.systemctl("kill", "--signal=KILL", "clusterware-b")
@@ -97,7 +98,7 @@ def test_services_counted_as_down_while_systemd_reexecuted(units: UnitFiles) -> 
     """ClusterLabs/pacemaker#3880: a missing reply was an error, and healthy services were restarted."""
     units.run("clusterware-x")
     pid = units.head.show("clusterware-x", "MainPID")
-    wait_for(lambda: (units.row("clusterware-x") or {}).get("status") == "up", "the table to show it up")
+    units.wait_seen_up("clusterware-x")
 
     script = "for _ in 1 2 3; do systemctl daemon-reexec; systemctl is-system-running; done"
     with subprocess.Popen(units.head.argv("sh", "-c", script), stdout=subprocess.DEVNULL) as process:
@@ -123,7 +124,7 @@ def test_a_start_hung_during_a_daemon_reload(units: UnitFiles) -> None:
 
 def test_a_start_was_canceled_without_a_reason(units: UnitFiles) -> None:
     """sonic-net/sonic-buildimage#7508: "Job canceled" says neither by what nor how the service is now."""
-    units.add("clusterware-x", f"ExecStartPre=/bin/sleep 5\n{SLEEP}")
+    units.add("clusterware-x", f"ExecStartPre=/bin/sleep infinity\n{SLEEP}")
     entry: list[dict[str, str]] = []
     asking = threading.Thread(target=lambda: entry.append(units.result("start", "clusterware-x")))
     asking.start()
@@ -138,7 +139,7 @@ def test_a_start_was_canceled_without_a_reason(units: UnitFiles) -> None:
 
 def test_a_reload_counted_as_a_failure(units: UnitFiles) -> None:
     """ClusterLabs/pacemaker#1191: a service that reloads its configuration is up."""
-    units.run("clusterware-x", f"{SLEEP}ExecReload=/bin/sleep 5")
+    units.run("clusterware-x", f"{SLEEP}ExecReload=/bin/sleep infinity")
     units.head.systemctl("reload", "--no-block", "clusterware-x")
     wait_for(lambda: (units.row("clusterware-x") or {}).get("active_state") == "reloading", "it to reload")
 
@@ -165,6 +166,7 @@ def test_a_service_that_ended_with_success_was_missed_by_nobody(units: UnitFiles
 def test_maintenance_raised_an_alert(units: UnitFiles) -> None:
     """SUSE/ha-sap-terraform-deployments#791: a service that is stopped for maintenance pages somebody."""
     units.run("clusterware-x")
+    units.wait_seen_up("clusterware-x")
     units.head.run("cw-headctl", "services", "pause", "clusterware-x", "--for", "2h")
     units.head.systemctl("stop", "clusterware-x")
 

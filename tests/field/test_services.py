@@ -8,7 +8,7 @@ from collections.abc import Iterator
 import pytest
 
 from tests.support.heads import Head, Heads
-from tests.support.heads.head import UNIT
+from tests.support.heads.head import UNIT, wait_for
 from tests.support.unit_files import SLEEP, UnitFiles
 
 CONFIG = "[services]\nheal_backoff = 1s\n"
@@ -32,9 +32,8 @@ def test_the_agent_stopped_the_replacement_of_a_failed_service(units: UnitFiles,
     units.run("clusterware-dhcpd", unit=dnsmasq if where == "failed" else "")
     units.add("clusterware-dnsmasq", unit="" if where == "failed" else "Conflicts=clusterware-dhcpd.service")
 
-    units.head.run(
-        "sh", "-c", "systemctl kill -s KILL clusterware-dhcpd; sleep 0.1; systemctl start clusterware-dnsmasq"
-    )
+    with units.crashed("clusterware-dhcpd"):
+        units.head.systemctl("start", "clusterware-dnsmasq")
 
     units.wait_finding("clusterware-dhcpd", "clusterware-dnsmasq")
     assert "clusterware-dnsmasq" in units.head.run("cw-headctl", "status", check=False).stdout
@@ -48,7 +47,8 @@ def test_the_agent_stopped_a_service_that_conflicts_with_a_requirement(units: Un
     units.add("clusterware-new")
     units.run("clusterware-web", unit="Wants=clusterware-old.service")
 
-    units.head.run("sh", "-c", "systemctl kill -s KILL clusterware-web; sleep 0.1; systemctl start clusterware-new")
+    with units.crashed("clusterware-web"):
+        units.head.systemctl("start", "clusterware-new")
 
     units.wait_finding("clusterware-web", "clusterware-new")
     assert units.state("clusterware-new") == "active"
@@ -57,7 +57,12 @@ def test_the_agent_stopped_a_service_that_conflicts_with_a_requirement(units: Un
 def test_an_upgrade_started_what_the_operator_had_stopped(units: UnitFiles) -> None:
     """A crashed service that was stopped stays failed for systemd: only the agent can remember the stop."""
     units.run("clusterware-x")
-    units.head.run("sh", "-c", "systemctl kill -s KILL clusterware-x; sleep 0.2; systemctl stop clusterware-x")
+    with units.crashed("clusterware-x"):
+        units.head.systemctl("stop", "clusterware-x")
+        wait_for(
+            lambda: units.head.api("GET", "/head/service/clusterware-x").data["decision"] == "an operator stopped it",
+            "the agent to see the stop",
+        )
 
     units.restart_agent()
 
@@ -93,12 +98,13 @@ def test_a_service_that_is_bound_to_another_stayed_down_after_its_restart(units:
     """`BindsTo=` stops it when the other fails, and nothing starts it again."""
     units.run("clusterware-db", SLEEP + restart)
     units.run("clusterware-bound", unit="BindsTo=clusterware-db.service\nAfter=clusterware-db.service")
+    units.wait_seen_up("clusterware-bound")
+    pids = {name: units.pid(name) for name in ("clusterware-db", "clusterware-bound")}
 
     units.head.systemctl("kill", "--signal=KILL", "clusterware-db")
 
-    units.wait("clusterware-bound", "inactive")
-    units.wait("clusterware-db", "active")
-    units.wait("clusterware-bound", "active")
+    for name, pid in pids.items():
+        units.wait_restarted(name, pid)
 
 
 def test_a_service_that_reached_its_time_limit_while_the_agent_was_away_stayed_down(units: UnitFiles) -> None:
@@ -135,10 +141,10 @@ def test_a_service_stayed_down_because_systemd_had_stopped_its_helper(units: Uni
     """Only what an operator stopped must not be started along with a failed service."""
     units.add("clusterware-helper", unit=how, install="")
     units.run("clusterware-web", unit="Wants=clusterware-helper.service")
-    units.wait("clusterware-helper", "active")
+    units.wait_seen_up("clusterware-helper")
 
-    units.head.systemctl("kill", "--signal=KILL", "clusterware-web")
-    units.wait("clusterware-helper", "inactive")
+    with units.crashed("clusterware-web"):
+        units.wait("clusterware-helper", "inactive")
 
     units.wait("clusterware-web", "active")
     units.wait("clusterware-helper", "active")

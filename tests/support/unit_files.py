@@ -47,6 +47,30 @@ class UnitFiles:
         """Wait until a service is in a state."""
         wait_for(lambda: self.state(name) == state, f"{name} to be {state}", 30)
 
+    def pid(self, name: str) -> str:
+        """The main process of a service, or "0"."""
+        return self.head.show(name, "MainPID")
+
+    def wait_restarted(self, name: str, pid: str) -> None:
+        """Wait until a service runs with another main process. Polling can miss the states in between."""
+        wait_for(lambda: self.pid(name) not in (pid, "0") and self.state(name) == "active", f"{name} to restart", 30)
+
+    def wait_seen_up(self, name: str) -> None:
+        """Wait until the agent knows that a service is up."""
+        wait_for(lambda: (self.row(name) or {}).get("status") == "up", f"the agent to see {name} up")
+
+    @contextmanager
+    def crashed(self, name: str) -> Iterator[None]:
+        """Kill a service. Its restarts are paused during the block, so the agent cannot act before the block."""
+        self.wait_seen_up(name)
+        self.head.run("cw-headctl", "services", "pause", name, "--for", "1h")
+        try:
+            self.head.systemctl("kill", "--signal=KILL", name)
+            self.wait_finding(name, "failed", "paused")
+            yield
+        finally:
+            self.head.run("cw-headctl", "services", "resume", name)
+
     def act(self, status: str, *names: str) -> Answer:
         """POST /head/services."""
         return self.head.api("POST", "/head/services", {"status": status, "services": list(names)})

@@ -199,10 +199,12 @@ def test_a_failed_service_is_restarted(fresh: Callable[[], Head]) -> None:
     one.systemctl("daemon-reload")
     one.systemctl("enable", "--now", NAME)
     one.start_agent("[services]\nheal_backoff = 1s\n")
+    pid = one.show(NAME, "MainPID")
 
     one.systemctl("kill", "--signal=KILL", NAME)
 
-    wait_for(lambda: one.systemctl("is-active", NAME, check=False) == "active", "it to be healed")
+    wait_for(lambda: one.show(NAME, "MainPID") not in (pid, "0"), "it to be healed")
+    assert one.systemctl("is-active", NAME) == "active"
     one.systemctl("stop", NAME)
     one.systemctl("restart", UNIT)
     assert one.systemctl("is-active", NAME, check=False) == "inactive", "what an operator stopped stays stopped"
