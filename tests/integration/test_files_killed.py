@@ -5,13 +5,14 @@ from __future__ import annotations
 import os
 import signal
 import tempfile
-import time
 from collections.abc import Iterator
 from pathlib import Path
+from urllib.parse import unquote
 
 import pytest
 
 from tests.support.file_trees import present, write
+from tests.support.killing import kill_at_first_removal
 from tests.support.removal_process import run, start
 
 NOBODY = 65534
@@ -19,22 +20,19 @@ FILES = 2000
 
 
 def _in_trash(root: Path) -> list[str]:
-    return [entry.name for slot in (root / ".trash").glob("[0-9]*") for entry in slot.iterdir()]
+    return [unquote(entry.name) for slot in (root / ".trash").glob("[0-9]*") for entry in slot.iterdir()]
 
 
 def test_a_killed_removal_loses_no_file(tmp_path: Path) -> None:
     root, references = tmp_path / "store", tmp_path / "references"
-    names = {f"{n:05d}" for n in range(FILES)}
+    names = {f"late/{n:05d}" if n % 2 else f"{n:05d}" for n in range(FILES)}
     write(root, names)
     kept = {f"{n:05d}" for n in range(0, FILES, 8)}
-    references.write_text("\n".join(sorted(kept)))
+    os.mkfifo(pipe := tmp_path / "pipe")  # The process waits for its references until the kill is prepared.
 
-    with start(root, references, "remove") as process:
-        limit = time.monotonic() + 30
-        while not (root / ".trash").exists() or len(_in_trash(root)) < 100:
-            assert time.monotonic() < limit
-            time.sleep(0.001)
-        process.send_signal(signal.SIGKILL)
+    with start(root, pipe, "remove") as process, kill_at_first_removal(process.pid, root / "late"):
+        pipe.write_text("\n".join(sorted(kept)))
+        assert process.wait() == -signal.SIGKILL
     trashed = _in_trash(root)
     assert present(root) | set(trashed) == names
     assert present(root) & set(trashed) == set()

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import contextlib
 import http.client
-import signal
 import threading
 from collections.abc import Callable
 
@@ -12,6 +11,7 @@ import pytest
 
 from tests.support.heads import Head
 from tests.support.heads.head import SOCKET, UNIT, wait_for
+from tests.support.killing import kill_at_first_removal
 
 FILES = 3000
 
@@ -30,7 +30,8 @@ def _refer(head: Head, filename: str) -> None:
 
 
 def _in_store(head: Head) -> set[str]:
-    return {p.name for p in head.path(head.store).iterdir() if not p.name.startswith(".")}
+    store = head.path(head.store)
+    return {str(path.relative_to(store)) for path in (*store.glob("*.img"), *store.glob("late/*.img"))}
 
 
 def _in_trash(head: Head) -> set[str]:
@@ -44,25 +45,20 @@ def _pid(head: Head) -> str:
 def test_a_removal_that_is_killed_loses_nothing_and_the_next_one_ends_it(fresh: Callable[[], Head]) -> None:
     one = fresh()
     one.start_agent()
-    names = _write_store(one, FILES)
+    _write_store(one, FILES)
+    one.run("sh", "-ec", f"cd {one.store}; mkdir -m 2775 late; mv 02*.img late")
+    names = _in_store(one)
     _refer(one, "00000.img")
     wait_for(lambda: len(one.api("GET", "/head/files/unused").data) == FILES - 1, "the files to be old enough")
     pid = _pid(one)
 
-    def remove() -> None:
-        with contextlib.suppress(OSError, http.client.HTTPException):
-            one.api("DELETE", "/head/files/unused?force=1")
-
-    removal = threading.Thread(target=remove)
-    removal.start()
-    wait_for(lambda: len(_in_store(one)) < FILES - 100, "the removal to be under way")
-    one.signal(signal.SIGKILL)  # at once: it does not take long
-    removal.join()
+    with kill_at_first_removal(one.processes()[0], one.path(f"{one.store}/late")), pytest.raises(ConnectionError):
+        one.api("DELETE", "/head/files/unused?force=1")
     left = _in_store(one)
     wait_for(lambda: _pid(one) not in (pid, "0"), "another process")
 
     assert "00000.img" in left
-    assert len(left) > 1, "it was over before it was killed"
+    assert 1 < len(left) < FILES, "it was not killed in the middle"
     assert left | _in_trash(one) == names
     assert left & _in_trash(one) == set()
     assert one.api("DELETE", "/head/files/unused?force=1").status == 200
@@ -186,6 +182,6 @@ def test_a_clean_that_is_killed_leaves_a_sound_database(fresh: Callable[[], Head
     cleaning.join()
     wait_for(lambda: _pid(one) not in (pid, "0"), "another process")
 
-    assert one.api("GET", "/readyz").status == 200
+    wait_for(lambda: one.api("GET", "/readyz").status == 200, "the agent to be ready")
     assert len(one.api("GET", "/images").data) == 30
     assert one.api("POST", "/database/clean").status == 200
