@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterator
 import pytest
 
 from tests.support.heads import Head
-from tests.support.heads.head import CONFIG, UNIT
+from tests.support.heads.head import CONFIG, UNIT, wait_for
 
 STATE = "/var/lib/clusterware-head-agent"
 MALLORY = ["setpriv", "--reuid=nobody", "--regid=clusterware-agent", "--clear-groups"]
@@ -75,7 +75,7 @@ def test_a_folder_that_is_a_link_at_times_leads_the_agent_nowhere(mallory: Head)
     assert kept(mallory) == before
     assert not mallory.path(f"{STATE}/new").exists()
     mallory.systemctl("restart", UNIT)
-    assert mallory.api("GET", "/readyz").status == 200
+    wait_for(lambda: mallory.api("GET", "/readyz").status == 200, "the agent to be ready")
 
 
 def test_root_gives_away_no_directory_that_another_user_pointed_at(fresh: Callable[[], Head]) -> None:

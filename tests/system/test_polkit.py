@@ -99,9 +99,11 @@ def test_a_unit_that_is_configured_by_its_alias_may_be_acted_on_once_that_was_ap
         assert refused.status == 502
         assert "cw-headctl config apply" in str(refused.data)
         sampled.run("cw-headctl", "config", "apply")
-        assert sampled.api("POST", "/head/services", request).status == 200
+        wait_for(lambda: sampled.api("POST", "/head/services", request).status == 200, "polkit to read the new rule")
     finally:
         alias.unlink()
         sampled.systemctl("daemon-reload")
         sampled.run("cw-headctl", "config", "apply")
+    # Unlike a restart, `start` cannot fail because of the start limit.
+    wait_for(lambda: _as_agent(sampled, "systemctl", "start", OTHER) != 0, "polkit to read the former rule")
     assert _as_agent(sampled, "systemctl", "restart", OTHER) != 0
