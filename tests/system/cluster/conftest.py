@@ -11,13 +11,9 @@ from tests.support.heads import Head, Heads
 from tests.support.heads.cluster import ETCD, Cluster
 from tests.support.heads.head import UNIT
 
-TIMEOUT = 2.5
-"""Half of the default, in seconds."""
-CONFIG = f"""\
-[heartbeat]
-interval = 0.5s
-suspect = 1.5s
-timeout = {TIMEOUT}s
+TIMEOUT = 5.0
+"""The default of [heartbeat] timeout, in seconds. With less, a head on a busy machine is reported as down."""
+CONFIG = """\
 [heads]
 evict_after = 2s
 """

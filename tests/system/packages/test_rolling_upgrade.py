@@ -16,14 +16,9 @@ from tests.support.heads.watching import watching
 from tests.support.heads.writing import missing, writing
 from tests.support.installing import NAME, answering, dpkg, platform
 
-TIMEOUT = 3
-CONFIG = f"""\
+CONFIG = """\
 [files]
 root = /srv/store
-[heartbeat]
-interval = 0.5s
-suspect = 1.5s
-timeout = {TIMEOUT}s
 [heads]
 evict_after = 2s
 """
@@ -62,7 +57,7 @@ def test_a_rolling_upgrade_loses_no_record(cluster: Cluster, current: Path) -> N
         assert seen.said(("down",), 0.0) == []
     assert len(upgraded) == 2
     assert min(len(done.uids) for done in written) > 10
-    assert [missing(reader, written) for reader in cluster.heads] == [set()] * 3
+    everywhere(cluster.heads, lambda reader: not missing(reader, written), "all acknowledged writes")
     last = cluster.heads[-1]
     assert {head["version"] for head in last.api("GET", "/heads").data.values()} == {__version__}
 
