@@ -65,9 +65,17 @@ def test_head_is_evicted_while_it_joins(cluster: Cluster) -> None:
     """Like rancher/rke2#347: a head that has not finished its join is removed. The join names the removal."""
     founder, head = cluster.heads
     head.run("cw-headctl", "leave", "--yes")
+    # The join ends with a restart of the agent. That restart waits for the eviction.
+    hold = "[Service]\nExecStartPre=+/bin/sh -c 'while test -e /run/hold; do sleep 0.1; done'\n"
+    head.write(f"/etc/systemd/system/{UNIT}.d/60-hold.conf", hold)
+    head.systemctl("daemon-reload")
     with ThreadPoolExecutor(1) as pool:
-        join = pool.submit(failing, head, "cw-headctl", "join", *cluster.invitation(founder), "--force")
-        wait_for(lambda: founder.api("DELETE", f"/head/{head.uid}").status == 200, "the eviction")
+        marker = head.write("/run/hold", "")
+        try:
+            join = pool.submit(failing, head, "cw-headctl", "join", *cluster.invitation(founder), "--force")
+            wait_for(lambda: founder.api("DELETE", f"/head/{head.uid}").status == 200, "the eviction")
+        finally:
+            marker.unlink()
         assert "was removed from its cluster" in join.result().stderr
     cluster.rejoin(head)
 

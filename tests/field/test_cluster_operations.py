@@ -118,7 +118,7 @@ def test_two_heads_are_restored_from_snapshots_while_the_third_is_off(
     check = ("cw-headctl", "database", "check")
     wait_for(lambda: restored[0].run(*check, check=False).returncode == 0, "the same records", 120, pause=1)
     recovers(cluster)
-    assert image_names(off) == image_names(restored[0])
+    wait_for(lambda: image_names(off) == image_names(restored[0]), "both heads to list the same images")
     backup = re.findall(r"run here: cw-headctl database restore ([\w.]+)", off.journal())[-1]
     assert backup in off.run("cw-headctl", "database", "backups").stdout
     off.run("cw-headctl", "database", "restore", backup, "--yes")

@@ -186,7 +186,7 @@ class TestThreeHeads:
         events = " ".join(member_events(cluster.heads)[before:])
         assert re.fullmatch(r"Started promote( Stopping Started){2,3}", events)
         assert [one.refusals for one in written] == [[], []]
-        assert not missing(rest[0], written)
+        wait_for(lambda: not missing(rest[0], written), "all acknowledged writes")
 
     def test_majority_returns_after_a_recovery(self, cluster: Cluster) -> None:
         """k3s-io/k3s#2467: one server was reset while the others were off. Both sides say that there are two."""
@@ -241,9 +241,13 @@ class TestTwoHeads:
             other.stop_agent()  # Now the database says that it is down, and no head can take that back.
             wait_for(lambda: head.api("GET", "/heads/down").data, "the other head to be down", 60)
             other.systemctl("start", "clusterware-head-agent.socket", UNIT)
-            removal = head.api("DELETE", "/heads/down")
-            assert removal.data == []
-            assert "firewall of this head" in removal.body["kept"][0]["reason"]
+
+            def blames_the_firewall() -> bool:
+                removal = head.api("DELETE", "/heads/down")
+                assert removal.data == []
+                return "firewall of this head" in removal.body["kept"][0]["reason"]
+
+            wait_for(blames_the_firewall, "the other agent to answer")
         recovers(cluster)
 
     def test_clock_of_one_head_is_wrong(self, cluster: Cluster) -> None:

@@ -20,6 +20,7 @@ from tests.support.heads.cluster import (
     failing,
     says_removed,
     stop_with_etcd,
+    wait_for_etcd,
 )
 from tests.support.heads.head import UNIT, wait_for
 from tests.support.heads.operations import copied_state, replace_state
@@ -147,7 +148,7 @@ def test_snapshot_of_a_member_is_restored(cluster: Cluster) -> None:
     cluster.settled()
     for name in range(50):
         assert other.api("POST", "/images", {"name": f"after-{name}"}).status == 201
-    revision = int(ask_etcd(other, "maintenance/status")["header"]["revision"])
+    revision = int(wait_for_etcd(other, "maintenance/status")["header"]["revision"])
     stop_with_etcd(head)
     replace_state(head, state)
     head.systemctl("start", UNIT)
@@ -320,9 +321,8 @@ def named(heads: Heads) -> Iterator[Cluster]:
 
 def test_six_heads_are_cut_into_three_and_three(named: Cluster) -> None:
     """Five heads hold the database, so one half can write. That half can remove the other heads."""
-    voters = {
-        one["name"] for one in ask_etcd(named.heads[0], "cluster/member/list")["members"] if "isLearner" not in one
-    }
+    members = wait_for_etcd(named.heads[0], "cluster/member/list")["members"]
+    voters = {one["name"] for one in members if "isLearner" not in one}
     other = next(head for head in named.heads if head.uid not in voters)
     lost = [other, *[head for head in named.heads if head.uid in voters][:2]]
     rest = named.others(*lost)

@@ -11,7 +11,7 @@ from uuid import uuid4
 import pytest
 
 from tests.support.heads import Head, Heads
-from tests.support.heads.cluster import ETCD, ETCD_PORT, STATE, ask_etcd
+from tests.support.heads.cluster import ETCD, ETCD_PORT, STATE, wait_for_etcd
 from tests.support.heads.head import UNIT, wait_for
 
 
@@ -83,7 +83,7 @@ def test_etcd_can_read_neither_the_key_of_the_ca_nor_the_backups(formed: Head) -
 def test_etcd_answers_nobody_without_this_heads_certificate(formed: Head) -> None:
     url = f"https://{formed.address}:{ETCD_PORT}/v3/maintenance/status"
     assert formed.run("curl", "-sk", "--max-time", "5", url, "-d", "{}", check=False).returncode != 0
-    assert "header" in ask_etcd(formed, "maintenance/status")
+    assert "header" in wait_for_etcd(formed, "maintenance/status")
 
 
 def test_a_restart_of_the_agent_does_not_touch_etcd(formed: Head) -> None:

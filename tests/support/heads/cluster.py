@@ -162,6 +162,14 @@ def ask_etcd(head: Head, path: str) -> dict[str, Any]:
     return dict(json.loads(output)) if output else {}
 
 
+def wait_for_etcd(head: Head, path: str) -> dict[str, Any]:
+    """Repeat `ask_etcd`, which waits only one second, until the member answers. Raises TimeoutError."""
+    answer: dict[str, Any] = wait_for(
+        lambda: "header" in (found := ask_etcd(head, path)) and found, f"the etcd of {head.name} to answer"
+    )
+    return answer
+
+
 def said(head: Head) -> object:
     """Return the states that a head reports, for error messages. Never raises."""
     try:

@@ -10,22 +10,30 @@ from tests.support.heads.cluster import ETCD, Cluster
 from tests.support.heads.head import Head, wait_for
 from tests.system.cluster.conftest import SLACK
 
+Problems = dict[tuple[str, str], dict[str, Any]]
 
-def amiss(head: Head) -> dict[tuple[str, str], dict[str, Any]]:
+
+def amiss(head: Head) -> Problems:
     """The problems that a head reports, by check and subject."""
     findings = json.loads(head.run("cw-headctl", "--json", "status", check=False).stdout)["findings"]
     return {(one["check"], one["subject"]): one for one in findings if one["level"] != "ok"}
 
 
-def finds(head: Head, condition: Callable[[dict[tuple[str, str], dict[str, Any]]], object], what: str) -> None:
-    """Wait until the head reports these problems."""
-    wait_for(lambda: condition(amiss(head)), f"{what} at {head.name}: {amiss(head)}", 3 * SLACK)
+def finds(head: Head, condition: Callable[[Problems], object], what: str) -> Problems:
+    """Wait until the head reports these problems. Returns that report: in the next one, a check may time out."""
+    found: Problems = wait_for(
+        lambda: condition(bad := amiss(head)) and bad, f"{what} at {head.name}: {amiss(head)}", 3 * SLACK
+    )
+    return found
 
 
 def test_status_reports_stopped_members_and_wrong_clocks(three: Cluster) -> None:
     first, second, third = three.heads
-    wait_for(lambda: not amiss(first), "a cluster that is well", 3 * SLACK)
-    output = first.run("cw-headctl", "status").stdout.splitlines()
+    output = wait_for(
+        lambda: (done := first.run("cw-headctl", "status", check=False)).returncode == 0 and done.stdout.splitlines(),
+        "a cluster that is well",
+        3 * SLACK,
+    )
     assert "Everything is well." in output
     assert max(map(len, output)) <= 80
     assert len(output) <= 24
@@ -34,16 +42,14 @@ def test_status_reports_stopped_members_and_wrong_clocks(three: Cluster) -> None
     second.set_clock("+1d")
     try:
         clock, members = ("clock", second.uid), ("database members", third.uid)
-        finds(first, lambda bad: {clock, members} <= bad.keys(), "both")
-        bad = amiss(first)
+        detail = "2 of 3 members answer; if another one fails, the database is down"
+        bad = finds(first, lambda bad: clock in bad and bad.get(members, {}).get("detail") == detail, "both")
         assert bad[clock]["detail"].startswith("its clock is 1 day ahead of the other heads'")
         assert "`timedatectl`" in bad[clock]["todo"]
-        assert bad[members]["detail"] == "2 of 3 members answer; if another one fails, the database is down"
         assert "`journalctl -u clusterware-head-agent-etcd`" in bad[members]["todo"]
 
         second.kill_for_good(ETCD)
-        finds(first, lambda bad: bad.get(("database", "etcd")), "that nothing can be written")
-        lost = amiss(first)["database", "etcd"]
+        lost = finds(first, lambda bad: ("database", "etcd") in bad, "that nothing can be written")["database", "etcd"]
         assert lost["level"] == "failed"
         assert "no quorum" in lost["detail"]
         assert "`cw-headctl database recover`" in lost["todo"]

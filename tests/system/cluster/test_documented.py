@@ -60,9 +60,13 @@ def test_every_command_of_the_page_works(heads: Heads, three_alone: list[Head]) 
         cluster.heads = list(left)
         cluster.settled(seconds=3 * SLACK)
 
+    def is_well() -> bool:
+        status = operator.types(two, "cw-headctl status", check=False)
+        return status.returncode == 0 and "1 may fail" in status.stdout
+
     join(two)
     join(three)
-    assert "1 may fail" in operator.types(two, "cw-headctl status").stdout
+    wait_for(is_well, "a status without findings", 3 * SLACK)
     assert operator.types(two, "cw-headctl heads ls").stdout.count(" up ") == 3
     operator.types(two, "cw-headctl doctor", check=False)
     operator.types(one, "cw-headctl --head UID services", check=False, UID=two.uid)

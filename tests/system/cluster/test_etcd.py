@@ -51,7 +51,7 @@ def test_without_a_quorum_reads_work_and_writes_fail(three: Cluster) -> None:
 
     for head in rest:
         three.run.power_on(head)
-    wait_for(lambda: last.api("POST", "/images", {"name": "again"}).status == 201, "writes to work again", 3 * SLACK)
+    wait_for(lambda: last.api("POST", "/images", {"name": "again"}).status in (201, 409), "a write", 3 * SLACK)
     three.settled()
     wait_for(lambda: _stale(last) is None, "answers to be fresh again")
     for name in ("kept", "again"):

@@ -5,6 +5,7 @@ from __future__ import annotations
 import signal
 import subprocess
 
+from agent.adapters.etcd.disk_copy import MAX_PAUSE
 from tests.support.heads import Head
 from tests.support.heads.cluster import ETCD, STATE, Cluster, everywhere
 from tests.support.heads.head import UNIT, wait_for
@@ -16,7 +17,7 @@ def test_a_killed_agent_finishes_to_leave_and_to_join(three: Cluster) -> None:
 
     _kill_during(head, "leave", "--yes")
     everywhere([head], lambda head: set(head.api("GET", "/heads").data) == {head.uid}, "to be alone", 3 * SLACK)
-    assert all(head.uid not in other.api("GET", "/heads").data for other in three.others(head))
+    everywhere(three.others(head), lambda other: head.uid not in other.api("GET", "/heads").data, "to see it leave")
 
     _kill_during(head, "join", *three.invitation(three.heads[0]), "--force")
     three.settled(seconds=3 * SLACK)
@@ -50,7 +51,7 @@ def test_a_killed_recovery_leaves_the_old_or_the_new_state(three: Cluster) -> No
     head, *others = three.heads
     image = head.api("POST", "/images", {"name": "recovered"}).data
     copy = head.path(f"{STATE}/current/records.db")
-    wait_for(lambda: image.encode() in copy.read_bytes(), "the copy on the disk", 3 * SLACK)
+    wait_for(lambda: image.encode() in copy.read_bytes(), "the copy on the disk", MAX_PAUSE + SLACK)
     for other in others:
         three.run.power_off(other)
     wait_for(lambda: "X-Stale" in head.api("GET", "/heads").headers, "the quorum to be lost", 2 * SLACK)
@@ -58,8 +59,9 @@ def test_a_killed_recovery_leaves_the_old_or_the_new_state(three: Cluster) -> No
     before = set(memberships.iterdir())
     command = head.argv("cw-headctl", "database", "recover", "--yes")
     with subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as process:
-        while set(memberships.iterdir()) <= before:  # No pause: the recovery takes milliseconds.
-            assert process.poll() is None
+        while process.poll() is None and set(memberships.iterdir()) <= before:
+            pass  # No pause: the recovery takes milliseconds.
+        assert not set(memberships.iterdir()) <= before, "the recovery has not begun"
         head.signal(signal.SIGKILL, UNIT)
 
     everywhere([head], lambda head: head.api("GET", f"/image/{image}").status == 200, "to answer", 3 * SLACK)

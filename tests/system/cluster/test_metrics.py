@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from functools import partial
+
 from tests.support.exposition import Scraped
 from tests.support.heads import Head
 from tests.support.heads.cluster import Cluster
@@ -16,18 +18,18 @@ def scrape(head: Head) -> Scraped:
     return Scraped.of(head.run("curl", "-sf", "--unix-socket", SOCKET, "http://head/metrics").stdout)
 
 
-def is_complete(head: Head) -> bool:
-    """Return whether all connections are open, and all members of etcd answer."""
+def scrape_if_complete(head: Head) -> Scraped | None:
+    """Return the metrics if all connections are open, and all members of etcd answer."""
     metrics = scrape(head)
-    return metrics.total("clusterware_head_heartbeat_links") == 4 and metrics.total(f"{MEMBER}healthy") == 3
+    is_complete = metrics.total("clusterware_head_heartbeat_links") == 4 and metrics.total(f"{MEMBER}healthy") == 3
+    return metrics if is_complete else None
 
 
 def test_each_head_reports_all_heads_and_etcd_members(three: Cluster) -> None:
     uids = {head.uid for head in three.heads}
     for head in three.heads:
         others = uids - {head.uid}
-        wait_for(lambda: is_complete(head), "all connections and members", 3 * SLACK)  # noqa: B023
-        metrics = scrape(head)
+        metrics: Scraped = wait_for(partial(scrape_if_complete, head), "all connections and members", 3 * SLACK)
         assert metrics.value("clusterware_head_heads", state="up") == 3
         assert metrics.value("clusterware_head_standing", standing="majority") == 1
         assert metrics.labels("clusterware_head_heartbeat_age_seconds", "head") == others

@@ -48,6 +48,7 @@ def test_a_revoked_token_is_refused_by_all_heads(three: Cluster) -> None:
         return issuer.run("curl", "-sko", "/dev/null", "-w", "%{http_code}", "-H", header, url).stdout
 
     assert {status(head) for head in three.heads} == {"200"}
+    wait_for(lambda: token_id in other.api("GET", "/tokens").data, "the other head to list the token")
     other.run("cw-headctl", "token", "revoke", token_id)
     everywhere(three.heads, lambda head: status(head) == "401", "to refuse the token")
 

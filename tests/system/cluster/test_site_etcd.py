@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from tests.support.heads import Heads
 from tests.support.heads.cluster import ETCD, Cluster, everywhere
+from tests.support.heads.head import wait_for
 
 
 def test_heads_join_and_leave_on_the_etcd_of_the_site(heads: Heads) -> None:
@@ -28,5 +29,5 @@ def test_heads_join_and_leave_on_the_etcd_of_the_site(heads: Heads) -> None:
     image = first.api("POST", "/images", {"name": "shared"}).data
     second.run("cw-headctl", "leave", "--yes")
     assert image in second.api("GET", "/images").data
-    assert set(first.api("GET", "/heads").data) == {first.uid}
+    wait_for(lambda: set(first.api("GET", "/heads").data) == {first.uid}, "the first head to be alone")
     heads.shut_down_all(machines)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import time
 
 from tests.support.heads.cluster import Cluster
-from tests.support.heads.head import UNIT
+from tests.support.heads.head import UNIT, Head, wait_for
 from tests.support.heads.watching import STANDING, watching
 from tests.system.cluster.conftest import SLACK, TIMEOUT
 
@@ -18,13 +18,17 @@ def test_a_head_without_power_is_down_until_it_returns(three: Cluster) -> None:
         three.run.power_off(lost)
         seen.took(rest, lost.uid, "down", since, TIMEOUT + SLACK)
         assert seen.said(["unknown"], since) == []
-        answers = [head.api("GET", "/heads/down").body for head in rest]
-        assert [answer["meta"]["verdict"] for answer in answers] == ["agreed", "agreed"]
-        assert answers[0]["data"] == answers[1]["data"]
+        wait_for(lambda: _agree(*rest), "both heads to give the same agreed answer")
 
         three.run.power_on(lost)
         seen.took(rest, lost.uid, "up", time.monotonic(), 2 * SLACK)
         assert seen.said(["down"], since, [head.uid for head in rest]) == []
+
+
+def _agree(one: Head, other: Head) -> bool:
+    answers = [head.api("GET", "/heads/down").body for head in (one, other)]
+    verdicts = {answer["meta"]["verdict"] for answer in answers}
+    return verdicts == {"agreed"} and bool(answers[0]["data"] == answers[1]["data"] != [])
 
 
 def test_a_restart_of_the_agent_changes_no_state(three: Cluster) -> None:

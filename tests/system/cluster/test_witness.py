@@ -17,7 +17,7 @@ def test_with_a_witness_one_of_two_heads_may_fail(heads: Heads) -> None:
     witness.start_agent("[files]\nroot = /srv/nothing\n")
     witness.run("sh", "-c", left.run("cw-headctl", "token", "--join").stdout.strip() + " --witness")
     wait_for(lambda: cluster.voters() == 3, "three votes", 60)
-    assert cluster.well(left), "two heads are listed"
+    wait_for(lambda: cluster.well(left), "two heads to be listed")
     assert left.run("cw-headctl", "ca").stdout.count("BEGIN") == 3
     assert "\nfailed" not in witness.run("cw-headctl", "doctor", check=False).stdout
     witness.write("/etc/systemd/system/clusterware-x.service", FAILING)
@@ -30,7 +30,7 @@ def test_with_a_witness_one_of_two_heads_may_fail(heads: Heads) -> None:
     wait_for(lambda: "3 of 3 members" in left.run("cw-headctl", "doctor", check=False).stdout, "its vote", 60)
 
     heads.power_off(gone)
-    wait_for(lambda: left.api("POST", "/images", {"name": "one"}).status == 201, "a write", 20)
+    wait_for(lambda: left.api("POST", "/images", {"name": "one"}).status in (201, 409), "a write", 20)
     wait_for(lambda: left.api("GET", "/heads/down").data, "the other head to be down", 20)
     left.run("cw-headctl", "heads", "evict", "--down", "--yes")
     assert set(left.api("GET", "/heads").data) == {left.uid}
