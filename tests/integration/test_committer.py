@@ -130,9 +130,11 @@ async def test_commit_without_any_response_has_an_unknown_outcome(store: EtcdSto
 
 async def test_cancelled_commit_does_not_block_the_next(store: EtcdStore, relay: Relay) -> None:
     relay.hold = 1
-    with pytest.raises(TimeoutError):
-        async with asyncio.timeout(0.1):
-            await store.commit(Put(Kind.IMAGE, A, {"v": 1}))
+    commit = asyncio.create_task(store.commit(Put(Kind.IMAGE, A, {"v": 1})))
+    await wait_for(lambda: relay.late)
+    commit.cancel()
+    with pytest.raises(asyncio.CancelledError):
+        await commit
     relay.release.set()
     await relay.late[0]
     revision = await store.commit(Put(Kind.IMAGE, B, {}))

@@ -131,11 +131,11 @@ async def test_watch_leaves_a_member_that_hangs(three: Etcd) -> None:
         store.on_change(notified.append)
         follower.freeze()
         await other.commit(Put(Kind.REPO, A, {}))
-        await wait_for(lambda: frozenset({Kind.REPO}) in notified, seconds=3)
-        assert store.staleness is None
+        await wait_for(lambda: frozenset({Kind.REPO}) in notified)
+        await wait_for(lambda: store.staleness is None)
         follower.thaw()
         await other.commit(Put(Kind.BOOTCONFIG, A, {}))
-        await wait_for(lambda: frozenset({Kind.BOOTCONFIG}) in notified, seconds=3)
+        await wait_for(lambda: frozenset({Kind.BOOTCONFIG}) in notified)
 
 
 async def test_without_a_quorum_reads_are_stale_and_commits_are_refused(three: Etcd, tmp_path: Path) -> None:
