@@ -220,12 +220,16 @@ class DoctorChecks(Struct, frozen=True, kw_only=True):
         return DoctorCheckResult(findings, {"members": line})
 
     async def _check_certificates(self) -> DoctorCheckResult:
-        now, expires = self.clock.now(), self.certificate.identity().expires_at
-        site = self.certificate.site_certificate
+        now, own = self.clock.now(), self.certificate.identity()
+        site, expires = self.certificate.site_certificate, own.expires_at
         findings = [
             head_findings.check_certificate("this head", expires, now),
             *head_findings.check_site_certificate(site.problem, site.expires_at, now),
         ]
+        if self.database.store.staleness is not None and not self.head_service.problem:
+            with contextlib.suppress(Unavailable):  # The finding about the database has the reason.
+                record = self.members().heads.get(own.uid)
+                findings += head_findings.check_own_keys(own.uid, own.ca_pem, own.key_sha256, record)
         return DoctorCheckResult(findings, {"certificate": CertificateLine(rfc3339(expires), (expires - now).days)})
 
     async def _check_ssh_key(self) -> DoctorCheckResult:

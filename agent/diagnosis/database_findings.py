@@ -40,7 +40,11 @@ _HEAD_WAS_REMOVED = (
     f"wait: the agents remove the member of a removed head within a minute; if not, see {_AGENT_JOURNAL}"
 )
 _LAST_RESORT = ". The heads are up, so use `cw-headctl database recover` only if their data are lost"
-_FIX_FIRST = {"names": "make the names of the other heads resolve", "clock": "correct the clock"}
+_FIX_FIRST = {
+    "names": "make the names of the other heads resolve",
+    "clock": "correct the clock",
+    "certificates": "fix the certificate of this head",
+}
 """What to do first if one of these checks fails. The fault can cut this head off from heads that run."""
 _PERIODIC_CHECKS = ("loops", "unused files", "heads")
 """Checks that repeat the last result of periodic work."""

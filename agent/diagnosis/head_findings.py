@@ -11,6 +11,7 @@ from statistics import median
 from msgspec import Struct
 
 from agent.diagnosis.finding import THIS_HEAD, Finding, failed, format_duration, head_name, ok, warning
+from agent.model import Head
 
 DAY = 86400.0
 WARN_CLOCK_OFFSET = 5.0
@@ -230,6 +231,17 @@ def check_certificate(owner: str, expires: datetime, now: datetime) -> Finding:
     if left < WARN_BEFORE_EXPIRY:
         return warning("certificates", subject, detail, todo)
     return ok("certificates", subject, f"valid for {format_duration(left)}")
+
+
+def check_own_keys(uid: str, ca_pem: str, key_sha256: str, record: Head | None) -> list[Finding]:
+    """Report that this head has other keys than its record. Without a quorum it cannot correct the record."""
+    if record is None or (ca_pem in (record.ca_pem or "") and key_sha256 == record.key_sha256):
+        return []
+    todo = (
+        "restore ca.key and head.pem in the state directory, and restart the agent. Or run on another head "
+        f"`cw-headctl heads evict {uid}` and `cw-headctl token --join`, and here the printed command with --force"
+    )
+    return [failed("certificates", THIS_HEAD, "it has a new key, and the other heads only know the old one", todo)]
 
 
 def check_site_certificate(problem: str | None, expires: datetime | None, now: datetime) -> list[Finding]:

@@ -67,6 +67,33 @@ def test_machine_was_copied_before_it_joined(cluster: Cluster) -> None:
     recovers(cluster)
 
 
+def test_key_file_is_empty_after_a_power_failure(cluster: Cluster) -> None:
+    """The agent crashed again and again, and suggested a recovery, which would have split the cluster."""
+    head = cluster.heads[1]
+    stop_with_etcd(head)
+    head.run("sh", "-ec", f": >{STATE}/head.pem; systemctl start {UNIT}")
+    assert "head.pem: it has no valid private key" in doctor(head)
+    assert "database recover" not in doctor(head)
+
+    head.run("sh", "-ec", f"rm {STATE}/head.pem; systemctl restart {UNIT}")
+    recovers(cluster)
+    assert "Traceback" not in head.journal()
+
+
+def test_ca_of_a_head_was_deleted(cluster: Cluster) -> None:
+    """The other heads refuse the new CA. The head says so, and its advice brings it back."""
+    other, head, _ = cluster.heads
+    stop_with_etcd(head)
+    head.run("sh", "-ec", f"rm {STATE}/ca.key; systemctl start {UNIT}")
+    report = doctor(head)
+    assert "database recover" not in report
+
+    (evict, token), *_ = re.findall(r"on another head `(.*?)` and `(.*?)`", report)
+    other.run(*evict.split(), "--yes")
+    head.run("sh", "-c", f"{other.run(*token.split()).stdout.strip()} --force")
+    recovers(cluster)
+
+
 @pytest.mark.parametrize("files", ["ca.key head.pem", "ca.pem etcd.data/"])
 def test_state_was_restored_as_root(cluster: Cluster, files: str) -> None:
     """rancher/rke2#6466. The agent crashed. Now one command repairs all files."""

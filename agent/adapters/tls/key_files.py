@@ -44,5 +44,5 @@ def damaged_file_error(path: Path, reason: str) -> Unavailable:
     """Return the error for a file that cannot be used."""
     return Unavailable(
         f"cannot use {path}: {reason}. Restore it from a backup. Or remove it: the next start creates a new one, and "
-        "the head must join its cluster again"
+        "the head may have to join its cluster again"
     )

@@ -46,7 +46,7 @@ class PeerTlsFiles:
         path = self._signature_path(uid, ca_pem)
         if not path.exists():
             path.parent.mkdir(mode=0o700, exist_ok=True)
-            signature = sign_ca(self._load_ca(), _select_head_ca(uid, ca_pem))
+            signature = sign_ca(self._load(CA_KEY_FILE), _select_head_ca(uid, ca_pem))
             durable_files.write_atomically(path, signature.public_bytes(Encoding.PEM))
             self._written_content = ()
         return path.read_text("ascii")
@@ -54,7 +54,7 @@ class PeerTlsFiles:
     def is_valid_signature(self, pem: str, uid: str, ca_pem: str) -> bool:
         """Return whether the PEM text is the signature of this head's CA by that head."""
         found = parse_cas(pem)
-        own = self._load_ca().certificate
+        own = self._load(CA_KEY_FILE).certificate
         return (
             len(found) == 1
             and found[0].public_key() == own.public_key()
@@ -67,11 +67,11 @@ class PeerTlsFiles:
 
         `received`: the signatures of this head's CA, by the uid of the signer. `heads`: the CAs of the other heads.
         """
-        head = (self._state_directory / HEAD_CERTIFICATE_FILE).read_text("ascii")
+        head = (self._state_directory / HEAD_CERTIFICATE_FILE).read_bytes()
         state = (head, dict(received), dict(heads))
         if state != self._written_content:
             self._write_crl(heads)
-            chain = head[head.index("-----BEGIN CERTIFICATE") :] + "".join(received.values())
+            chain = self._load(HEAD_CERTIFICATE_FILE).certificate_pem + "".join(received.values())
             durable_files.write_atomically(self._state_directory / PEER_CERTIFICATE_FILE, chain.encode())
             self._written_content = state
         return (self._state_directory / RESTART_FILE).exists()
@@ -86,12 +86,12 @@ class PeerTlsFiles:
             former = {entry.serial_number for entry in x509.load_der_x509_crl(file.read_bytes())}
         if any(signature.serial_number not in former for signature in revoked):
             durable_files.write_atomically(self._state_directory / RESTART_FILE, b"")
-        durable_files.write_atomically(file, make_crl(self._load_ca(), revoked).public_bytes(Encoding.DER))
+        durable_files.write_atomically(file, make_crl(self._load(CA_KEY_FILE), revoked).public_bytes(Encoding.DER))
 
-    def _load_ca(self) -> CertificateAndKey:
-        pair = read_key_file(self._state_directory / CA_KEY_FILE)
+    def _load(self, name: str) -> CertificateAndKey:
+        pair = read_key_file(self._state_directory / name)
         if pair is None:
-            raise Unavailable(f"{self._state_directory / CA_KEY_FILE} is missing. Restart the agent")
+            raise Unavailable(f"{self._state_directory / name} is missing. Restart the agent")
         return pair
 
     def _signature_path(self, uid: str, ca_pem: str) -> Path:
