@@ -124,11 +124,18 @@ class TestThreeHeads:
         stop_with_etcd(head)
         head.run("sh", "-c", f"rm {STATE}/etcd.data/member/wal/*.tmp; cat /dev/zero > {STATE}/filler", check=False)
         head.systemctl("start", UNIT)
-        for number in range(20):
-            image = {"name": f"full-{number}", "description": "x" * 1000}
-            wait_for(lambda: other.api("POST", "/images", image).status in (201, 409), "a write")  # noqa: B023
-        assert "the disk is full" in head.run("cw-headctl", "doctor", check=False).stdout
-        head.run("rm", f"{STATE}/filler")
+
+        def reports_full_disk() -> bool:
+            head.run("sh", "-c", f"cat /dev/zero >> {STATE}/filler", check=False)  # A failed start of etcd frees 64 MB.
+            return "the disk is full" in head.run("cw-headctl", "doctor", check=False).stdout
+
+        try:
+            for number in range(20):
+                image = {"name": f"full-{number}", "description": "x" * 1000}
+                wait_for(lambda: other.api("POST", "/images", image).status in (201, 409), "a write")  # noqa: B023
+            wait_for(reports_full_disk, "the finding about the disk", 60)
+        finally:
+            head.run("rm", f"{STATE}/filler")
         recovers(cluster, 150)
 
     def test_head_loses_the_key_of_its_ca(self, cluster: Cluster) -> None:
@@ -138,6 +145,9 @@ class TestThreeHeads:
         stop_with_etcd(head)
         head.run("rm", f"{STATE}/ca.key")
         head.systemctl("start", UNIT)
+        report = head.run("cw-headctl", "doctor", check=False).stdout
+        assert f"cw-headctl heads evict {head.uid}" in report
+        assert "database recover" not in report  # It would split the cluster.
         refused = head.run("cw-headctl", "join", *cluster.invitation(other), "--force", check=False)
         assert f"cw-headctl heads evict {head.uid}" in refused.stderr
         other.run("cw-headctl", "heads", "evict", head.uid, "--yes")
