@@ -80,18 +80,14 @@ def test_key_file_is_empty_after_a_power_failure(cluster: Cluster) -> None:
     assert "Traceback" not in head.journal()
 
 
-def test_ca_of_a_head_was_deleted(cluster: Cluster) -> None:
-    """The other heads refuse the new CA. The head says so, and its advice brings it back."""
-    other, head, _ = cluster.heads
+def test_generated_files_are_damaged(cluster: Cluster) -> None:
+    """The agent writes them again. It crashed at the settings of etcd, and etcd did not start without its CA."""
+    head = cluster.heads[1]
     stop_with_etcd(head)
-    head.run("sh", "-ec", f"rm {STATE}/ca.key; systemctl start {UNIT}")
-    report = doctor(head)
-    assert "database recover" not in report
-
-    (evict, token), *_ = re.findall(r"on another head `(.*?)` and `(.*?)`", report)
-    other.run(*evict.split(), "--yes")
-    head.run("sh", "-c", f"{other.run(*token.split()).stdout.strip()} --force")
+    files = "address uid etcd.yaml ca.pem client-ca.pem peer.pem peer.crl issued/* current/signatures.json"
+    head.run("sh", "-ec", f"cd {STATE}; for file in {files}; do printf '\\377' >$file; done; systemctl start {UNIT}")
     recovers(cluster)
+    assert "Traceback" not in head.journal()
 
 
 @pytest.mark.parametrize("files", ["ca.key head.pem", "ca.pem etcd.data/"])

@@ -218,3 +218,12 @@ async def test_renewer_checks_every_minute(tmp_path: Path) -> None:
     CertificateRenewer(files, files.load_or_issue(clock.now()), clock, loops, hear)
 
     assert [loop.name for loop in loops.all if loop.interval <= 60] == ["certificate"]
+
+
+@pytest.mark.parametrize("name", ["ca.pem", "client-ca.pem"])
+@pytest.mark.parametrize("content", [b"", b"\xff"])
+def test_damaged_files_without_a_key_are_written_again(tmp_path: Path, name: str, content: bytes) -> None:
+    ca = x509.load_pem_x509_certificate(opened(tmp_path).ca_pem.encode())
+    (tmp_path / name).write_bytes(content)
+    opened(tmp_path)
+    assert x509.load_pem_x509_certificate((tmp_path / name).read_bytes()).public_key() == ca.public_key()

@@ -101,3 +101,16 @@ def test_only_matching_signatures_are_valid(heads: list[OneHead]) -> None:
 def test_signature_of_a_ca_never_changes(heads: list[OneHead]) -> None:
     a, b, _ = heads
     assert a.sign(b) == a.sign(b)
+
+
+@pytest.mark.parametrize("content", [b"", b"\xff"])
+def test_a_damaged_signature_is_revoked_and_made_again(heads: list[OneHead], content: bytes) -> None:
+    """An empty answer would tell the other head that it was removed."""
+    a, b, _ = heads
+    serial_number = x509.load_pem_x509_certificate(a.sign(b).encode()).serial_number
+    (file,) = (a.state / "issued").iterdir()
+    file.write_bytes(content)
+    assert a.show({})
+    assert a.revoked() == {serial_number}
+    assert b.files.is_valid_signature(a.sign(b), a.uid, a.ca_pem)
+    assert x509.load_pem_x509_certificate(a.sign(b).encode()).serial_number == serial_number

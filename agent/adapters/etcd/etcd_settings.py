@@ -141,5 +141,12 @@ def render_settings(member: LocalMember, token: str, peers: Mapping[str, str] | 
 
 
 def permanent_settings(text: str) -> dict[str, object]:
-    """Return the settings that count at every start. etcd reads the others only at the first start of a member."""
-    return {name: value for name, value in json.loads(text).items() if not name.startswith("initial-cluster")}
+    """Return the settings that count at every start. etcd reads the others only at the first start of a member.
+
+    A damaged file has none.
+    """
+    try:
+        settings = msgspec.json.decode(text, type=dict[str, object])
+    except msgspec.MsgspecError:
+        return {}
+    return {name: value for name, value in settings.items() if not name.startswith("initial-cluster")}

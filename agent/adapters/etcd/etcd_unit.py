@@ -140,7 +140,7 @@ class EtcdUnit:
 
 def _read_text(path: Path) -> str | None:
     with contextlib.suppress(FileNotFoundError):
-        return path.read_text(encoding="utf-8")
+        return path.read_text(encoding="utf-8", errors="replace")
     return None
 
 

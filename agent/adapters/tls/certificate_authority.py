@@ -68,24 +68,22 @@ def make_ca(uid: str) -> CertificateAndKey:
     return CertificateAndKey(_ca_certificate(subject, key.public_key(), subject, key, path_length=1), key)
 
 
-def sign_ca(ca: CertificateAndKey, other: x509.Certificate) -> x509.Certificate:
+def sign_ca(ca: CertificateAndKey, other: x509.Certificate, serial_number: int | None = None) -> x509.Certificate:
     """Sign the name and key of another CA: a cross-certificate (RFC 5280, 3.2).
 
     Who trusts this CA then also trusts the certificates of the other one. With path length 0, the other CA cannot sign
-    further CAs.
+    further CAs. Without `serial_number`, the certificate gets a random one.
     """
     key = other.public_key()
-    return _ca_certificate(other.subject, key, ca.certificate.subject, ca.key, path_length=0)
+    return _ca_certificate(other.subject, key, ca.certificate.subject, ca.key, 0, serial_number)
 
 
-def make_crl(ca: CertificateAndKey, signatures: Iterable[x509.Certificate]) -> x509.CertificateRevocationList:
-    """Return the revocation list with these signatures."""
+def make_crl(ca: CertificateAndKey, serial_numbers: Iterable[int]) -> x509.CertificateRevocationList:
+    """Return the revocation list with these serial numbers."""
     begins, ends = CA_VALIDITY
     builder = x509.CertificateRevocationListBuilder(ca.certificate.subject, begins, ends)
-    for signature in signatures:
-        builder = builder.add_revoked_certificate(
-            x509.RevokedCertificateBuilder(signature.serial_number, begins).build()
-        )
+    for serial_number in serial_numbers:
+        builder = builder.add_revoked_certificate(x509.RevokedCertificateBuilder(serial_number, begins).build())
     return builder.sign(ca.key, hashes.SHA256())
 
 
@@ -105,6 +103,7 @@ def issue_certificate(
     issuer_id = ca.certificate.extensions.get_extension_for_class(x509.SubjectKeyIdentifier).value
     return (
         _builder(subject, ca.certificate.subject, key, now - NOT_BEFORE_MARGIN, now + CERTIFICATE_LIFETIME)
+        .serial_number(x509.random_serial_number())
         .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
         .add_extension(_key_usage(ca=False), critical=True)
         .add_extension(
@@ -123,10 +122,12 @@ def _ca_certificate(
     issuer: x509.Name,
     issuer_key: ec.EllipticCurvePrivateKey,
     path_length: int,
+    serial_number: int | None = None,
 ) -> x509.Certificate:
     authority = x509.AuthorityKeyIdentifier.from_issuer_public_key(issuer_key.public_key())
     return (
         _builder(subject, issuer, key, *CA_VALIDITY)
+        .serial_number(serial_number or x509.random_serial_number())
         .add_extension(x509.BasicConstraints(ca=True, path_length=path_length), critical=True)
         .add_extension(_key_usage(ca=True), critical=True)
         .add_extension(x509.SubjectKeyIdentifier.from_public_key(key), critical=False)
@@ -143,7 +144,6 @@ def _builder(
         .subject_name(subject)
         .issuer_name(issuer)
         .public_key(key)
-        .serial_number(x509.random_serial_number())
         .not_valid_before(begins)
         .not_valid_after(ends)
     )

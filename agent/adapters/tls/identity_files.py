@@ -119,8 +119,9 @@ class IdentityFiles:
         elif not can_issue(ca.certificate):
             raise damaged_file_error(self._directory / CA_KEY_FILE, "its certificate is not that of a CA")
         public, for_clients = self._directory / CA_FILE, self._directory / CLIENT_CA_FILE
-        with contextlib.suppress(OSError):
-            if for_clients.exists() and public.read_bytes() == ca.certificate_pem.encode():
+        with contextlib.suppress(OSError, ValueError):
+            x509.load_pem_x509_certificate(for_clients.read_bytes())
+            if public.read_bytes() == ca.certificate_pem.encode():
                 return ca
         write_atomically(for_clients, sign_ca(ca, ca.certificate).public_bytes(Encoding.PEM))
         write_atomically(public, ca.certificate_pem.encode())

@@ -44,12 +44,13 @@ class PeerTlsFiles:
     def sign(self, uid: str, ca_pem: str) -> str:
         """Sign another head's CA. Returns PEM, and for the same CA always the same signature."""
         path = self._signature_path(uid, ca_pem)
-        if not path.exists():
-            path.parent.mkdir(mode=0o700, exist_ok=True)
-            signature = sign_ca(self._load(CA_KEY_FILE), _select_head_ca(uid, ca_pem))
-            durable_files.write_atomically(path, signature.public_bytes(Encoding.PEM))
-            self._written_content = ()
-        return path.read_text("ascii")
+        with contextlib.suppress(FileNotFoundError, ValueError):
+            return x509.load_pem_x509_certificate(path.read_bytes()).public_bytes(Encoding.PEM).decode()
+        path.parent.mkdir(mode=0o700, exist_ok=True)
+        signature = sign_ca(self._load(CA_KEY_FILE), _select_head_ca(uid, ca_pem), _serial_number(path))
+        durable_files.write_atomically(path, pem := signature.public_bytes(Encoding.PEM))
+        self._written_content = ()
+        return pem.decode()
 
     def is_valid_signature(self, pem: str, uid: str, ca_pem: str) -> bool:
         """Return whether the PEM text is the signature of this head's CA by that head."""
@@ -80,11 +81,11 @@ class PeerTlsFiles:
         """Revoke the signatures of all CAs but these."""
         trusted = {self._signature_path(uid, ca_pem) for uid, ca_pem in heads.items()}
         paths = sorted(set((self._state_directory / SIGNATURES_DIRECTORY).glob("*.pem")) - trusted)
-        revoked = [x509.load_pem_x509_certificate(path.read_bytes()) for path in paths]
+        revoked = [_serial_number(path) for path in paths]
         file, former = self._state_directory / CRL_FILE, set[int]()
         with contextlib.suppress(FileNotFoundError, ValueError):
             former = {entry.serial_number for entry in x509.load_der_x509_crl(file.read_bytes())}
-        if any(signature.serial_number not in former for signature in revoked):
+        if not former.issuperset(revoked):
             durable_files.write_atomically(self._state_directory / RESTART_FILE, b"")
         durable_files.write_atomically(file, make_crl(self._load(CA_KEY_FILE), revoked).public_bytes(Encoding.DER))
 
@@ -97,6 +98,13 @@ class PeerTlsFiles:
     def _signature_path(self, uid: str, ca_pem: str) -> Path:
         digest = hashlib.sha256(_select_head_ca(uid, ca_pem).public_bytes(Encoding.DER)).hexdigest()[:16]
         return self._state_directory / SIGNATURES_DIRECTORY / f"{uid}.{digest}.pem"
+
+
+def _serial_number(path: Path) -> int:
+    """Return the serial number of a signature. It is made from the file's name, so a damaged file is revoked too."""
+    with contextlib.suppress(FileNotFoundError, ValueError):
+        return x509.load_pem_x509_certificate(path.read_bytes()).serial_number
+    return int.from_bytes(hashlib.sha256(path.name.encode()).digest()[:19]) | 1
 
 
 def _select_head_ca(uid: str, ca_pem: str) -> x509.Certificate:
