@@ -88,7 +88,7 @@ def test_copy_of_a_member_joins(cluster: Cluster, heads: Heads) -> None:
         pass
     cluster.rejoin(original)
     url = founder.api("GET", "/heads").data[original.uid]["url"]
-    copy = heads.boot("change3")
+    copy = heads.boot("change3", state_size="600M")
     copy.uid = original.uid
     copy.configure()
     replace_state(copy, state)
