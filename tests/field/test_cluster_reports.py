@@ -27,6 +27,12 @@ def member_events(heads: list[Head]) -> list[str]:
     return re.findall(rf"promote|(?:Stopping|Started)(?= {ETCD})", "\n".join(lines))
 
 
+def wait_for_member_restarts(cluster: Cluster) -> None:
+    """Wait until all members have restarted after an eviction, and the cluster is well."""
+    everywhere(cluster.heads, lambda head: not head.path(f"{STATE}/etcd.needs-restart").exists(), "its restart", 90)
+    recovers(cluster)
+
+
 class TestThreeHeads:
     @pytest.fixture(scope="class")
     @staticmethod
@@ -179,6 +185,7 @@ class TestThreeHeads:
 
         The replacement gets its vote first. Then the members restart one at a time.
         """
+        wait_for_member_restarts(cluster)  # An earlier case has evicted a head.
         *rest, dead = cluster.heads
         cluster.run.shut_down(dead)
         cluster.heads.remove(dead)
@@ -189,9 +196,7 @@ class TestThreeHeads:
         with writing(rest, 0.2) as written:
             rest[0].run("cw-headctl", "heads", "evict", dead.uid, "--yes")
             cluster.settled()
-            marker = f"{STATE}/etcd.needs-restart"
-            everywhere(cluster.heads, lambda head: not head.path(marker).exists(), "its restart", 90)
-            recovers(cluster)
+            wait_for_member_restarts(cluster)
 
         events = " ".join(member_events(cluster.heads)[before:])
         assert re.fullmatch(r"Started promote( Stopping Started){2,3}", events)
