@@ -88,6 +88,14 @@ def reset(cluster: Etcd) -> None:
     cluster.start()
 
 
+async def begin_history(cluster: Etcd, root: str, uid: str, changes: int) -> None:
+    """Reset etcd, and let another head write this image so many times."""
+    reset(cluster)
+    async with open_store(cluster, root, owner=B) as other:
+        for _ in range(changes):
+            await other.commit(Put(Kind.IMAGE, uid, {}))
+
+
 async def test_etcd_goes_back_while_the_agent_runs(root: str, tmp_path: Path) -> None:
     with etcd(heartbeat=20, election=200) as cluster:
         async with open_head(cluster, root, tmp_path) as store:
@@ -103,10 +111,7 @@ async def test_a_head_is_cut_off_while_a_longer_history_begins(root: str, tmp_pa
         async with relaying(cluster.urls[0]) as relay, open_head(cluster, root, tmp_path, relay.url) as store:
             revision = await store.commit(Put(Kind.IMAGE, A, LOST))
             relay.target = "http://127.0.0.1:1"
-            reset(cluster)
-            async with open_store(cluster, root, owner=B) as other:
-                for _ in range(revision):
-                    await other.commit(Put(Kind.IMAGE, A, {}))
+            await begin_history(cluster, root, A, revision)
             await wait_for(lambda: "Database has no quorum" in str(lines))
             relay.target = cluster.urls[0]
             await wait_for(lambda: saved(tmp_path) == [[LOST]])
@@ -119,10 +124,7 @@ async def test_an_agent_is_paused_while_a_longer_history_begins(root: str, tmp_p
         async with relaying(cluster.urls[0]) as relay, open_head(cluster, root, tmp_path, relay.url, clock) as store:
             revision = await store.commit(Put(Kind.IMAGE, A, LOST))
             relay.target = "http://127.0.0.1:1"
-            reset(cluster)
-            async with open_store(cluster, root, owner=B) as other:
-                for _ in range(revision):
-                    await other.commit(Put(Kind.IMAGE, B, {}))
+            await begin_history(cluster, root, B, revision)
             relay.target = cluster.urls[0]
             await store.commit(Put(Kind.IMAGE, B, {}))
             clock.move(60)
