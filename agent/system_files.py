@@ -142,7 +142,7 @@ def _render_polkit_rule(patterns: tuple[str, ...]) -> str:
             return verb === "restart" || verb === "reload";
         // Its etcd runs as the same user, in the sandbox of a unit file that belongs to root.
         if (unit === "{ETCD_UNIT}")
-            return ["start", "stop", "restart"].indexOf(verb) >= 0;
+            return ["start", "stop", "restart", "reload"].indexOf(verb) >= 0;
         // One-shot units of root enable and disable a service. Their instance is the name of this service.
         var change = /^{AGENT_UNIT}-(?:enable|disable)@(.+\\.service)$/.exec(unit);
         if (change)
@@ -197,7 +197,7 @@ def _render_socket_drop_in(config: Config) -> str:
 
 
 def _render_etcd_drop_in(config: Config) -> str:
-    """Return the drop-in of the agent's etcd. It has the paths of the program, the settings and the data."""
+    """Return the drop-in of the agent's etcd. It has the paths of the program and its files, and the peer port."""
     directory, binary = config.state.directory, config.etcd.binary
     lines = [f"# {_HEADER}"]
     has_other_directory = directory != StateConfig().directory
@@ -218,6 +218,8 @@ def _render_etcd_drop_in(config: Config) -> str:
         lines.append(f"ReadWritePaths={_quote_word(f'-{directory}')}")
     if has_other_directory or binary != EtcdConfig().binary:
         lines += ["ExecStart=", f"ExecStart={_quote_word(str(binary))} --config-file {settings}"]
+    if config.etcd.peer_port != EtcdConfig().peer_port:
+        lines.append(f"Environment=PEER_PORT={config.etcd.peer_port}")
     return "\n".join(lines) + "\n"
 
 

@@ -22,7 +22,7 @@ _MAX_ADDRESSES = 1024
 """The number of addresses for which the buffer has room."""
 
 _HOST_NAME = re.compile(r"[A-Za-z0-9_-]+(\.[A-Za-z0-9_-]+)*")
-_TCP_LISTEN = "0A"
+_TCP_ESTABLISHED, _TCP_LISTEN = "01", "0A"
 _IF_INET6 = Path("/proc/net/if_inet6")
 _UNUSABLE_FLAGS = 0x01 | 0x08 | 0x20 | 0x40
 """Temporary, duplicate, deprecated or tentative (linux/if_addr.h). Other heads should not use such addresses."""
@@ -78,10 +78,22 @@ def is_port_taken(address: str, port: int) -> bool:
             probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)  # So the probe does not disturb etcd's start.
             probe.bind((address, port))
     except OSError as err:
-        rows = (*_read_words(Path("/proc/net/tcp")), *_read_words(Path("/proc/net/tcp6")))
-        users = {int(row[7]) for row in rows if row[3] == _TCP_LISTEN and row[1].endswith(f":{port:04X}")}
+        users = {int(row[7]) for row in _tcp_sockets(port) if row[3] == _TCP_LISTEN}
         return err.errno == errno.EADDRINUSE and bool(users) and os.getuid() not in users
     return False
+
+
+def connected_clients(address: str, port: int) -> set[str]:
+    """Return an identifier of each client that is connected to this address and port. Blocks."""
+    packed = ipaddress.ip_address(address).packed
+    local = "".join(f"{word:08X}" for (word,) in struct.iter_unpack("I", packed))
+    return {row[2] for row in _tcp_sockets(port) if row[3] == _TCP_ESTABLISHED and row[1].startswith(f"{local}:")}
+
+
+def _tcp_sockets(port: int) -> list[list[str]]:
+    """Return the rows of the kernel's tables of TCP sockets (proc_net(5)) that have this local port."""
+    rows = (*_read_words(Path("/proc/net/tcp")), *_read_words(Path("/proc/net/tcp6")))
+    return [row for row in rows if row[1].endswith(f":{port:04X}")]
 
 
 def _is_routable(address: str) -> bool:

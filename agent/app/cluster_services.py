@@ -136,7 +136,7 @@ async def open_cluster_services(
         clock,
         verdicts.cluster_view,
         live,
-        database.etcd.cluster.settled_members if database.etcd is not None else None,
+        database.etcd.cluster.members if database.etcd is not None else None,
         database.etcd.cluster.has_member if database.etcd is not None else None,
         firewall,
     )

@@ -83,14 +83,10 @@ class DatabaseManager(HeadDatabase):
             self.config, self.etcd_unit, self.peer_files, self.tls, self.identity(), directory, records, self.clock
         )
 
+    @override
     async def members(self) -> Sequence[EtcdMemberStatus]:
         """Return the members of the etcd that the agents run."""
         return await self.etcd.cluster.members() if self.etcd is not None else ()
-
-    @override
-    async def settled_members(self) -> Sequence[EtcdMemberStatus]:
-        """Return the members, after waiting for a member that restarts."""
-        return await self.etcd.cluster.settled_members() if self.etcd is not None else ()
 
     @override
     async def remove_own_member(self) -> None:

@@ -34,8 +34,8 @@ class HeadDatabase(Protocol):
         """Start a new etcd cluster of one member with these records."""
         ...
 
-    async def settled_members(self) -> Sequence[EtcdMemberStatus]:
-        """Return the members of etcd, after waiting for a restarting one. Empty if the site runs the etcd."""
+    async def members(self) -> Sequence[EtcdMemberStatus]:
+        """Return the members of etcd. Empty if the site runs the etcd."""
         ...
 
     async def remove_own_member(self) -> None:

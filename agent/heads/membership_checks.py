@@ -76,7 +76,7 @@ class MembershipChecks(Struct, frozen=True):
                 )
             if self.store.problem:
                 raise Unavailable(f"cannot leave: {self.store.problem}")
-            if why := removal_refusal(await self.database.settled_members(), self.membership_cache.self_uid):
+            if why := removal_refusal(await self.database.members(), self.membership_cache.self_uid):
                 raise Conflict(f"cannot leave: {why}", code="quorum")
         except (Conflict, Unavailable):
             if await self.database.is_listed():

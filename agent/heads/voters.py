@@ -103,18 +103,6 @@ def quorum_size(voters: int) -> int:
     return voters // 2 + 1
 
 
-def should_delay_restart(members: Sequence[EtcdMemberStatus], member_id: int, candidates: Collection[str]) -> bool:
-    """Return whether a restart of this member would cost the quorum now, and may not cost it later.
-
-    A voter that does not answer may return, and one of the `candidates` (uids) may get a vote.
-    """
-    voters = [member for member in members if member.is_voter]
-    if sum(bool(voter.healthy) for voter in voters if voter.id != member_id) >= quorum_size(len(voters)):
-        return False
-    heads = {*candidates, *(voter.head_uid for voter in voters)}
-    return len(voters) < wanted_voters(len(heads)) or not all(voter.healthy for voter in voters)
-
-
 def removal_refusal(members: Sequence[EtcdMemberStatus], head: str) -> str | None:
     """Return why the etcd member of this head cannot be removed now, or None.
 

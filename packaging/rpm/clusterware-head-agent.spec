@@ -51,6 +51,7 @@ BuildRequires:  pkgconfig(libsystemd)
 Requires:       /usr/bin/python3.12
 Requires:       python(abi) = 3.12
 Requires:       dbus
+Requires:       iproute
 Requires:       polkit
 Requires:       systemd >= 252
 Requires(post): /usr/bin/python3.12

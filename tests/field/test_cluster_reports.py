@@ -20,19 +20,6 @@ def url_of(head: Head, asked: Head) -> str:
     return str(asked.api("GET", "/heads").data[head.uid]["url"])
 
 
-def member_events(heads: list[Head]) -> list[str]:
-    """Return the promotions, stops and starts of the members of these heads, in their order."""
-    command = ("journalctl", "-q", "-o", "short-unix", "-u", UNIT, "-u", ETCD)
-    lines = sorted(line for head in heads for line in head.run(*command).stdout.splitlines())
-    return re.findall(rf"promote|(?:Stopping|Started)(?= {ETCD})", "\n".join(lines))
-
-
-def wait_for_member_restarts(cluster: Cluster) -> None:
-    """Wait until all members have restarted after an eviction, and the cluster is well."""
-    everywhere(cluster.heads, lambda head: not head.path(f"{STATE}/etcd.needs-restart").exists(), "its restart", 90)
-    recovers(cluster)
-
-
 class TestThreeHeads:
     @pytest.fixture(scope="class")
     @staticmethod
@@ -157,7 +144,6 @@ class TestThreeHeads:
         refused = head.run("cw-headctl", "join", *cluster.invitation(other), "--force", check=False)
         assert f"cw-headctl heads evict {head.uid}" in refused.stderr
         other.run("cw-headctl", "heads", "evict", head.uid, "--yes")
-        everywhere(cluster.others(head), lambda one: not one.path(f"{STATE}/etcd.needs-restart").exists(), "etcd", 90)
         cluster.rejoin(head)
         recovers(cluster)
         tokens = other.api("GET", "/tokens").data.values()
@@ -183,23 +169,18 @@ class TestThreeHeads:
     def test_dead_voter_is_evicted_while_its_replacement_waits(self, cluster: Cluster) -> None:
         """Seen in a trial: each of the two remaining voters restarted its member, and that cost the quorum.
 
-        The replacement gets its vote first. Then the members restart one at a time.
+        The replacement gets the vote, and no change is refused meanwhile.
         """
-        wait_for_member_restarts(cluster)  # An earlier case has evicted a head.
         *rest, dead = cluster.heads
         cluster.run.shut_down(dead)
         cluster.heads.remove(dead)
         wait_for(lambda: rest[0].api("GET", "/heads/down").data, "the head to be down", 60)
         cluster.add([cluster.run.boot("rep4", state_size="600M")])
-        before = len(member_events(cluster.heads))
 
         with writing(rest, 0.2) as written:
             rest[0].run("cw-headctl", "heads", "evict", dead.uid, "--yes")
             cluster.settled()
-            wait_for_member_restarts(cluster)
 
-        events = " ".join(member_events(cluster.heads)[before:])
-        assert re.fullmatch(r"Started promote( Stopping Started){2,3}", events)
         assert [one.refusals for one in written] == [[], []]
         wait_for(lambda: not missing(rest[0], written), "all acknowledged writes")
 

@@ -13,7 +13,7 @@ from pathlib import Path
 import aiohttp
 import pytest
 
-from agent.adapters.tls.peer_tls_files import HEAD_CERTIFICATE_FILE, PEER_CERTIFICATE_FILE, RESTART_FILE
+from agent.adapters.tls.peer_tls_files import HEAD_CERTIFICATE_FILE, PEER_CERTIFICATE_FILE, RELOAD_FILE
 from agent.config.sections import EtcdConfig
 from agent.model import Kind
 from agent.ports import Put
@@ -66,14 +66,15 @@ async def test_certificates_of_an_evicted_head_are_refused(heads: list[ClusterHe
 
     assert {await ask_for_records(one, gone) for one in rest} == {None}
     for one in rest:
-        await wait_for(lambda: opens_port(one, gone) is False)  # noqa: B023  it ends before that changes
-        await wait_for(lambda: opens_port(one, gone, ETCD.client_port) is False)  # noqa: B023
-        await wait_for(lambda: not (one.state / RESTART_FILE).exists(), seconds=120)  # noqa: B023
+        await wait_for(lambda: not opens_port(one, gone))  # noqa: B023  it ends before that changes
+        await wait_for(lambda: not (one.state / RELOAD_FILE).exists())  # noqa: B023
+        assert not await to_thread(opens_port, one, gone)
+        assert not await to_thread(opens_port, one, gone, ETCD.client_port)
     await rest[1].write(IMAGE)
 
 
-def opens_port(at: ClusterHead, shown: ClusterHead, port: int = ETCD.peer_port) -> bool | None:
-    """Return whether a head's etcd accepts the certificate of another head's member. None while it restarts."""
+def opens_port(at: ClusterHead, shown: ClusterHead, port: int = ETCD.peer_port) -> bool:
+    """Return whether a head's etcd accepts the certificate of another head's member."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
     context.load_cert_chain(shown.state / PEER_CERTIFICATE_FILE, shown.state / HEAD_CERTIFICATE_FILE)
@@ -82,10 +83,8 @@ def opens_port(at: ClusterHead, shown: ClusterHead, port: int = ETCD.peer_port) 
         with socket.create_connection(address, timeout=5) as raw, context.wrap_socket(raw) as tls:
             tls.sendall(b"GET /version HTTP/1.1\r\nHost: etcd\r\n\r\n")
             return tls.recv(100).startswith(b"HTTP/1.1 200")
-    except ssl.SSLError:  # In TLS 1.3 the refusal comes with the first answer.
+    except (ssl.SSLError, ConnectionResetError, BrokenPipeError):  # In TLS 1.3 the refusal comes after the handshake.
         return False
-    except ConnectionError:
-        return None
 
 
 async def ask_for_records(at: ClusterHead, shown: ClusterHead | None, token: str = "") -> int | None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import json
 import signal
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
@@ -30,11 +31,14 @@ class EtcdProcess:
         await asyncio.Event().wait()
 
     async def run_job(self, verb: JobType, unit: str, timeout: float) -> str:
-        """Start or stop the process. A start does nothing if a condition of the unit fails."""
+        """Start, stop or reload the process. A start does nothing if a condition of the unit fails."""
         if unit != ETCD_UNIT:
             raise NotFound(f"there is no unit {unit}")
         if verb is JobType.STOP:
             await self.end(signal.SIGTERM)
+        elif verb is JobType.RELOAD:  # With the address, because the members of a test share one network.
+            source = json.loads(self.settings.read_text())["listen-peer-urls"].removeprefix("https://")
+            await (await asyncio.create_subprocess_exec("ss", "--kill", "--tcp", "--numeric", "src", source)).wait()
         elif (self.process is None or self.process.returncode is not None) and self._conditions():
             with self.settings.with_name("etcd.log").open("ab") as log:
                 command = ("setpriv", "--pdeathsig", "KILL", "/usr/bin/etcd", "--config-file", str(self.settings))

@@ -10,7 +10,7 @@ import pytest
 from cryptography import x509
 
 from agent.adapters.tls.identity_files import HeadAddresses, IdentityFiles
-from agent.adapters.tls.peer_tls_files import CA_FILE, CRL_FILE, PEER_CERTIFICATE_FILE, RESTART_FILE, PeerTlsFiles
+from agent.adapters.tls.peer_tls_files import CA_FILE, CRL_FILE, PEER_CERTIFICATE_FILE, RELOAD_FILE, PeerTlsFiles
 
 
 class OneHead:
@@ -85,9 +85,9 @@ def test_eviction_revokes_the_signature(heads: list[OneHead]) -> None:
     assert a.revoked() == {signatures[c.uid].serial_number}
     a.files = PeerTlsFiles(a.state)
     assert a.show({}, b), "also after a restart of the agent"
-    (a.state / RESTART_FILE).unlink()
+    (a.state / RELOAD_FILE).unlink()
     assert not a.show({}, b)
-    assert not a.show({}, b, c), "etcd needs no restart when that head joins again"
+    assert not a.show({}, b, c), "etcd needs no reload when that head joins again"
     assert a.revoked() == set()
 
 

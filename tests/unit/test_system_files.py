@@ -163,6 +163,10 @@ def test_by_default_the_drop_in_of_etcd_changes_nothing() -> None:
     assert render(Config())[ETCD_DROP_IN].splitlines()[1:] == ["[Service]"]
 
 
+def test_the_drop_in_of_etcd_has_another_peer_port() -> None:
+    assert render(Config(etcd=EtcdConfig(peer_port=2380)))[ETCD_DROP_IN].endswith("\nEnvironment=PEER_PORT=2380\n")
+
+
 def test_the_drop_in_of_etcd_has_configured_paths() -> None:
     config = Config(state=StateConfig(directory=Path("/srv/my state")), etcd=EtcdConfig(binary=Path("/opt/etcd")))
 

@@ -16,7 +16,6 @@ from agent.heads.voters import (
     next_member_change,
     quorum_size,
     removal_refusal,
-    should_delay_restart,
 )
 from agent.model import Head
 from agent.ports import EtcdMemberStatus
@@ -272,23 +271,3 @@ def test_members_get_the_urls_of_their_heads_although_etcd_refuses_a_url_in_use(
             assert url not in [member.peer_url for member in members.values()]
             members[change.head] = replace(members[change.head], peer_url=url)
     assert [member.peer_url for member in members.values()] == [head.peer_url for head in heads.values()]
-
-
-@pytest.mark.parametrize(
-    ("voters", "silent", "candidates", "expected"),
-    [
-        ("abc", "", "abcd", False),
-        ("abc", "b", "abc", True),
-        ("ab", "", "abd", True),
-        ("ab", "", "ab", False),
-        ("ab", "b", "ab", True),
-        ("abcde", "b", "acde", False),
-        ("abcde", "bc", "ade", True),
-        ("a", "", "a", False),
-    ],
-)
-def test_a_restart_waits_if_it_may_cost_no_quorum_later(
-    voters: str, silent: str, candidates: str, *, expected: bool
-) -> None:
-    members = [replace(voter, healthy=voter.head_uid not in silent) for voter in _voters(*voters)]
-    assert should_delay_restart(members, ord(A), list(candidates)) == expected

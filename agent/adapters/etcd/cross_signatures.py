@@ -43,7 +43,7 @@ class CrossSignatures:
         return set(self._received or ())
 
     async def exchange(self, heads: Mapping[str, Head], signers: Collection[str]) -> bool:
-        """Get missing signatures from `signers`, and write the files. Returns whether etcd needs a restart."""
+        """Get missing signatures from `signers`, and write the files. Returns whether etcd needs a reload."""
         if self._received is None:
             self._received = await run_in_thread(self._read)
         others = {uid: head for uid, head in heads.items() if uid != self._self_uid and head.ca_pem and head.url}

@@ -8,16 +8,21 @@ import json
 import os
 import re
 from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 from typing import TypeVar
 
+import structlog
+
 from agent import durable_files
-from agent.adapters.addresses import is_port_taken
+from agent.adapters.addresses import connected_clients, is_port_taken
 from agent.adapters.etcd.etcd_settings import DATA_LINK, DATABASE_FILE, NEW_MEMBER_FILE, SETTINGS_FILE, LocalMember
-from agent.adapters.tls.peer_tls_files import RESTART_FILE
+from agent.adapters.tls.peer_tls_files import RELOAD_FILE
 from agent.errors import DependencyFailed, Forbidden, NotFound, TimedOut, Unavailable
 from agent.ports import JobType, UnitManager
 from agent.system_files import ETCD_UNIT
+
+log = structlog.get_logger()
 
 _JOB_TIMEOUT = 15.0
 """Seconds for a start or stop. systemd kills an etcd that has not stopped after 5 s."""
@@ -53,10 +58,23 @@ class EtcdUnit:
         if await run_in_thread(mark.exists):  # On a frozen file system, unlink(2) blocks even without a file.
             await run_in_thread(lambda: mark.unlink(missing_ok=True))
 
-    async def restart(self) -> None:
-        """Stop and start the member. Raises Unavailable."""
-        await self._run_job(JobType.STOP)
-        await self._run_job(JobType.START)
+    async def close_peer_connections(self, member: LocalMember) -> None:
+        """End all connections to the peer port, unless the member has stopped since the last revocation.
+
+        A reload of the unit does this, and the other members connect again at once. Raises Unavailable.
+        """
+        mark = self._settings_file.with_name(RELOAD_FILE)
+        if not await run_in_thread(mark.exists):
+            return
+        list_clients = partial(connected_clients, member.address, member.peer_port)
+        clients = await run_in_thread(list_clients)
+        with contextlib.suppress(Unavailable):  # Only the result counts: `ss --kill` also fails without an error.
+            await self._run_job(JobType.RELOAD)
+        if clients & await run_in_thread(list_clients):
+            log.warning("Database member restarted, to end the connections of an evicted head")
+            await self._run_job(JobType.STOP)
+            await self._run_job(JobType.START)
+        await run_in_thread(lambda: mark.unlink(missing_ok=True))
 
     async def stop(self) -> None:
         """Stop the member, and remove its configuration so that nothing starts it. Raises Unavailable."""
@@ -102,7 +120,7 @@ class EtcdUnit:
             if await asyncio.to_thread(is_port_taken, member.address, port):
                 return (
                     f"another program uses port {port}, which etcd needs. Stop that program (`ss -ltnp sport {port}` "
-                    f"names it), or set another [etcd] {key} and restart the agent"
+                    f"names it), or set another [etcd] {key}, run `cw-headctl config apply` and restart the agent"
                 )
         with contextlib.suppress(OSError):
             command = (str(self._binary), "--version")
@@ -135,7 +153,7 @@ class EtcdUnit:
         if result != "done":
             raise Unavailable(f"{failure}: systemd says {result}: {look}")
         if verb is JobType.STOP:
-            await run_in_thread(lambda: self._settings_file.with_name(RESTART_FILE).unlink(missing_ok=True))
+            await run_in_thread(lambda: self._settings_file.with_name(RELOAD_FILE).unlink(missing_ok=True))
 
 
 def _read_text(path: Path) -> str | None:

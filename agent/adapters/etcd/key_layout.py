@@ -64,7 +64,6 @@ class KeyLayout:
         self._commits_prefix = f"{root}commit/".encode()
         self.generation_info_key = f"{root}current".encode()
         self.restore_key = f"{root}restoring".encode()
-        self.restart_key = f"{root}restarting".encode()
         self.full_range = _prefix_range(root.encode())
         self.commits_range = _prefix_range(self._commits_prefix)
 

@@ -16,25 +16,18 @@ from msgspec.structs import replace
 from agent.adapters.etcd.cross_signatures import CrossSignatures
 from agent.adapters.etcd.etcd_client import EtcdClient
 from agent.adapters.etcd.etcd_tls import proxy_url
-from agent.adapters.etcd.key_layout import KeyLayout
-from agent.adapters.etcd.messages import ListedMember, StatusResponse, compare_mod_revision, put_op
+from agent.adapters.etcd.messages import ListedMember, StatusResponse
 from agent.errors import AgentError
 from agent.heads.head_status import ClusterView, HeadState
 from agent.heads.membership_cache import MembershipCache
-from agent.heads.voters import MemberAction, MemberChange, next_member_change, should_delay_restart
+from agent.heads.voters import MemberAction, MemberChange, next_member_change
 from agent.model import Head, Kind
 from agent.ports import Clock, Delete, EtcdMemberStatus, RecordStore
 
 log = structlog.get_logger()
 
-RESTART_TIMEOUT, POLL_INTERVAL = 5.0, 0.5
-"""Seconds that `settled_members` waits for a member that restarts, and between two looks."""
 PROMOTION_TIMEOUT, LEARNER_TIMEOUT = 8.0, 60.0
 """Seconds after which other changes no longer wait for a learner, and after which another head gets its place."""
-MAX_RESTART_DELAY = 30.0
-"""Seconds that the restarts after an eviction wait for a member that does not answer, or for a new voter."""
-RESTART_SPACING = 3.0
-"""Seconds between the restarts of two members after an eviction. By then the first one does not answer, or is back."""
 
 
 class MemberChanger:
@@ -65,8 +58,6 @@ class MemberChanger:
         self._awaited: EtcdMemberStatus | None = None
         self._awaited_since = 0.0
         self._stalled: EtcdMemberStatus | None = None
-        self._last_restart: tuple[int, float] | None = None
-        """The revision of the restart key, and when this head first read it."""
         client.member_url = self._member_url
 
     async def members(self) -> Sequence[EtcdMemberStatus]:
@@ -78,20 +69,6 @@ class MemberChanger:
         listed = known or await self._client.members()
         statuses = await asyncio.gather(*(self.status(self._member_url(member)) for member in listed))
         return [self._describe(member, status) for member, status in zip(listed, statuses, strict=True)]
-
-    async def settled_members(self) -> Sequence[EtcdMemberStatus]:
-        """Return the members as `members` does, but first wait for members that may only restart.
-
-        These do not answer although their head is up.
-        """
-        members = await self.members()
-        for _ in range(round(RESTART_TIMEOUT / POLL_INTERVAL)):
-            up = _heads_in_state(self._cluster_view(), HeadState.UP)
-            if all(member.healthy or member.head_uid not in up for member in members):
-                break
-            await asyncio.sleep(POLL_INTERVAL)
-            members = await self.members()
-        return members
 
     async def status(self, url: str | None) -> StatusResponse | None:
         """Return the state of the member at `url`. None if it does not answer."""
@@ -156,40 +133,6 @@ class MemberChanger:
                         await self._store.commit(Delete(Kind.HEAD, change.head, record.revision))
         except AgentError as err:
             log.debug("Database members do not change yet", reason=err.reason)
-
-    async def prepare_restart(self, member_id: int, since: float) -> bool:
-        """Return whether this head's member may restart now. All members must restart since that monotonic second.
-
-        They restart one after the other, so the others keep the quorum. The leader is last, and first hands over.
-        """
-        waited = self._clock.monotonic() - since
-        if waited > 2 * MAX_RESTART_DELAY:  # An evicted head with open connections could keep the turn for ever.
-            return True
-        with contextlib.suppress(AgentError):
-            members, heads = await self.members(), self._membership_cache.members.heads
-            candidates = {uid for uid in _heads_in_state(self._cluster_view(), HeadState.UP) if heads[uid].peer_url}
-            if waited < MAX_RESTART_DELAY and should_delay_restart(members, member_id, candidates):
-                self._last_restart = None
-                return False
-            is_leader = any(member.is_leader and member.id == member_id for member in members)
-            if not await self._take_restart_turn(RESTART_SPACING * (2 if is_leader else 1)):
-                return False
-            successors = [member for member in members if member.is_voter and member.healthy and member.id != member_id]
-            if is_leader and successors:
-                await self._client.move_leader(self._client_url() or "", successors[0].id)
-            return True
-        return False
-
-    async def _take_restart_turn(self, spacing: float) -> bool:
-        """Write the restart key if no head has written it for `spacing` seconds. Only one head succeeds."""
-        key = KeyLayout().restart_key
-        revision = max((kv.mod_revision for kv in (await self._client.range(key)).kvs), default=0)
-        if self._last_restart is None or self._last_restart[0] != revision:
-            self._last_restart = revision, self._clock.monotonic()
-        if self._clock.monotonic() - self._last_restart[1] < spacing:
-            return False
-        put = put_op(key, self._self_uid.encode())
-        return (await self._client.txn([compare_mod_revision(key, revision)], [put])).succeeded
 
     def _time_learner(self, learner: EtcdMemberStatus | None) -> float:
         """Return for how many seconds the cluster has waited for this learner to start, or to catch up."""

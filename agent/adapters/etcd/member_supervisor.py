@@ -97,8 +97,6 @@ class MemberSupervisor:
         """There is no quorum, and the other heads say that they removed this one."""
         self._unresponsive_since: float | None = None
         self._quick_passes_left = MAX_QUICK_PASSES
-        self._revoked_at: float | None = None
-        """When an eviction was complete. None once this head's member has restarted."""
         self._next_version_check = self._rest_until = 0.0
         self.cluster = MemberChanger(
             self._uid, client, lambda: self._client_url, self._signatures, membership_cache, store, cluster_view, clock
@@ -181,9 +179,7 @@ class MemberSupervisor:
         heads = self._membership_cache.members.heads
         # Two heads without members need no signatures of each other.
         signers = heads.keys() if self._membership.member else {member.name for member in self.cluster.listed}
-        needs_restart = await self._signatures.exchange(heads, signers)
-        is_due = needs_restart and self._membership.member and not self._membership_cache.members.evicted
-        self._revoked_at = (self._revoked_at or self._clock.monotonic()) if is_due else None
+        has_revoked = await self._signatures.exchange(heads, signers)
         self._update_endpoints()
         listed = await self._read_members()
         have_members_changed, self.cluster.listed = listed != self.cluster.listed, listed
@@ -191,8 +187,9 @@ class MemberSupervisor:
         status = await self.cluster.status(self._client_url)
         own = self._find_own(listed)
         await self._run_own_member(listed, own, heads.get(self._uid), status)
-        if self._revoked_at is not None:  # The member may have restarted, and given up the leadership.
-            status = await self.cluster.status(self._client_url)
+        # The quorum may need the connections of an evicted head until its vote is removed.
+        if has_revoked and status is not None and all(member.name in heads for member in listed if not member.learner):
+            await self._unit.close_peer_connections(self._local_member())
         if status is not None:
             await self._save_etcd_version()
         change = await self.cluster.next_change(listed, status)
@@ -205,7 +202,7 @@ class MemberSupervisor:
             self._quick_passes_left -= 1
             asyncio.get_running_loop().call_later(QUICK_PASS_INTERVAL, self.wake_event.set)
         is_complete = sum(not member.learner for member in listed) == wanted_voters(len(heads))
-        has_work = change or self.problem or self._unresponsive_since or self._revoked_at
+        has_work = change or self.problem or self._unresponsive_since or (has_revoked and own)
         self._rest_until = self._clock.monotonic() + REST_INTERVAL if is_complete and not has_work else 0.0
 
     def _on_heads_changed(self) -> None:
@@ -329,8 +326,6 @@ class MemberSupervisor:
         if status is not None and is_current:
             self._unresponsive_since, self.problem = None, None
             await self._unit.mark_initialized()
-            if self._revoked_at is not None:
-                await self._drop_connections(status, self._revoked_at)
             return
         if self._unresponsive_since is None:
             self._unresponsive_since = self._clock.monotonic()
@@ -345,13 +340,6 @@ class MemberSupervisor:
             if is_late and self._store.staleness is None
             else None
         )
-
-    async def _drop_connections(self, status: StatusResponse, since: float) -> None:
-        """Restart this head's member after an eviction, because etcd checks certificates only at the handshake."""
-        if await self.cluster.prepare_restart(status.header.member_id, since):
-            log.info("Database member restarted, to end the connections of an evicted head")
-            await self._unit.restart()
-        asyncio.get_running_loop().call_later(QUICK_PASS_INTERVAL, self.wake_event.set)
 
     async def _save_etcd_version(self) -> None:
         """Save the cluster's version, for `EtcdUnit.start_problem`."""

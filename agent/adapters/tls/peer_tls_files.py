@@ -28,8 +28,8 @@ PEER_CERTIFICATE_FILE, CRL_FILE = "peer.pem", "peer.crl"
 """This head's certificate with the signatures by other heads, and the list of signatures that this head has revoked."""
 CLIENT_CA_FILE = "client-ca.pem"
 """This head's CA with path length 0, for etcd's client port. No signature of another head's CA leads to it."""
-RESTART_FILE = "etcd.needs-restart"
-"""Exists from a revocation until etcd stops, because etcd keeps connections that were opened before."""
+RELOAD_FILE = "etcd.needs-reload"
+"""Exists from a revocation until the connections that etcd accepted before it are closed."""
 SIGNATURES_DIRECTORY = "issued"
 
 
@@ -64,7 +64,7 @@ class PeerTlsFiles:
         )
 
     def write(self, received: Mapping[str, str], heads: Mapping[str, str]) -> bool:
-        """Write the files for etcd. Returns whether a signature was revoked since etcd last stopped.
+        """Write the files for etcd. Returns whether etcd may still have connections with a revoked signature.
 
         `received`: the signatures of this head's CA, by the uid of the signer. `heads`: the CAs of the other heads.
         """
@@ -75,7 +75,7 @@ class PeerTlsFiles:
             chain = self._load(HEAD_CERTIFICATE_FILE).certificate_pem + "".join(received.values())
             durable_files.write_atomically(self._state_directory / PEER_CERTIFICATE_FILE, chain.encode())
             self._written_content = state
-        return (self._state_directory / RESTART_FILE).exists()
+        return (self._state_directory / RELOAD_FILE).exists()
 
     def _write_crl(self, heads: Mapping[str, str]) -> None:
         """Revoke the signatures of all CAs but these."""
@@ -86,7 +86,7 @@ class PeerTlsFiles:
         with contextlib.suppress(FileNotFoundError, ValueError):
             former = {entry.serial_number for entry in x509.load_der_x509_crl(file.read_bytes())}
         if not former.issuperset(revoked):
-            durable_files.write_atomically(self._state_directory / RESTART_FILE, b"")
+            durable_files.write_atomically(self._state_directory / RELOAD_FILE, b"")
         durable_files.write_atomically(file, make_crl(self._load(CA_KEY_FILE), revoked).public_bytes(Encoding.DER))
 
     def _load(self, name: str) -> CertificateAndKey:

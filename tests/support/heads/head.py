@@ -88,6 +88,7 @@ class Head:
         nspawn = ["systemd-nspawn", "--quiet", f"--directory={self._inner_root}", "--boot", f"--machine={self.name}"]
         nspawn += ["--register=no", "--keep-unit", f"--network-namespace-path=/run/netns/{self.name}"]
         nspawn += ["--resolv-conf=off", "--timezone=off", "--link-journal=no", "--console=pipe"]
+        nspawn += ["--capability=CAP_NET_ADMIN"]  # As on a real machine. It applies to the head's own network.
         with open(self._console, "ab") as console:
             subprocess.run(
                 [*self._namespaces, "sh", "-c", script, "sh", *nspawn],

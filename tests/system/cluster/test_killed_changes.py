@@ -42,7 +42,6 @@ def test_the_others_finish_the_eviction_of_a_killed_agent(three: Cluster) -> Non
             leader.signal(signal.SIGKILL, unit)
 
     Cluster(three.run, [leader, other]).settled(seconds=6 * SLACK)
-    everywhere([leader, other], lambda head: not head.path(f"{STATE}/etcd.needs-restart").exists(), "restarts", 90)
     wait_for(lambda: leader.api("POST", "/repos", {"name": "evicted"}).status in (201, 409), "a write", 3 * SLACK)
     three.rejoin(evicted)
 
@@ -75,5 +74,4 @@ def test_a_killed_recovery_leaves_the_old_or_the_new_state(three: Cluster) -> No
         three.run.power_on(other)
     everywhere(others, lambda other: "X-Stale" not in other.api("GET", "/heads").headers, "a quorum", 3 * SLACK)
     others[0].run("cw-headctl", "heads", "evict", head.uid, "--yes")
-    everywhere(others, lambda other: not other.path(f"{STATE}/etcd.needs-restart").exists(), "restarts", 90)
     three.rejoin(head)

@@ -1,0 +1,80 @@
+"""The removal of a head must not disturb the other heads, and must end all its connections to their etcd."""
+
+from __future__ import annotations
+
+import subprocess
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
+
+import pytest
+
+from tests.support.heads import Head, Heads
+from tests.support.heads.cluster import ETCD, STATE, Cluster, everywhere
+from tests.support.heads.head import wait_for
+from tests.support.heads.writing import missing, writing
+
+PEER_PORT = 52392
+
+
+@pytest.fixture(scope="module")
+def cluster(heads: Heads) -> Iterator[Cluster]:
+    cluster = Cluster(heads)
+    machines = heads.boot_all("evict1", "evict2", "evict3", state_size="600M")
+    cluster.start(machines)
+    cluster.settled()
+    yield cluster
+    heads.shut_down_all(machines)
+
+
+@contextmanager
+def open_connection(head: Head, to: Head) -> Iterator[subprocess.Popen[bytes]]:
+    """Send requests to the peer port of another head over one connection. The process ends with the first refusal."""
+    tls = ("--insecure", "--cert", f"{STATE}/peer.pem", "--key", f"{STATE}/head.pem")
+    urls = f"https://{to.address}:{PEER_PORT}/version?[1-400]"
+    command = head.argv("curl", "-sS", "--http1.1", "--no-buffer", "--fail-early", "--rate", "2/s", *tls, urls)
+    with subprocess.Popen(command, stdout=subprocess.PIPE) as process:
+        try:
+            assert process.stdout is not None
+            assert b"etcdserver" in process.stdout.read(20)
+            yield process
+        finally:
+            process.kill()
+
+
+def evict_with_open_connections(cluster: Cluster, head: Head) -> None:
+    """Evict a head that keeps connections to the others, and wait until they have closed them."""
+    rest = cluster.others(head)
+    with ExitStack() as stack:
+        connections = [stack.enter_context(open_connection(head, other)) for other in rest]
+        rest[0].run("cw-headctl", "heads", "evict", head.uid, "--yes")
+        wait_for(lambda: all(one.poll() for one in connections), "the connections to be closed", 30)
+    everywhere(rest, lambda other: not other.path(f"{STATE}/etcd.needs-reload").exists(), "to finish the eviction")
+
+
+def test_changes_are_refused_after_one_of_three_heads_is_evicted(cluster: Cluster) -> None:
+    """The two other members were restarted to end their connections. Each restart cost the quorum."""
+    leader = cluster.etcd_leader()
+    head = cluster.others(leader)[0]
+    rest = cluster.others(head)
+    processes = [other.show(ETCD, "MainPID") for other in rest]
+
+    with writing(rest, 0.2) as written:
+        evict_with_open_connections(cluster, head)
+
+    assert [other.show(ETCD, "MainPID") for other in rest] == processes
+    assert [one.refusals for one in written] == [[], []]
+    wait_for(lambda: not missing(rest[0], written), "all acknowledged writes")
+    cluster.rejoin(head)
+
+
+def test_connections_cannot_be_closed_from_outside(cluster: Cluster) -> None:
+    """Without CONFIG_INET_DIAG_DESTROY, `ss --kill` does nothing, and succeeds. Then a restart of etcd ends them."""
+    restricted, other, head = cluster.heads
+    restricted.write(
+        f"/etc/systemd/system/{ETCD}.d/60-no-effect.conf", "[Service]\nExecReload=\nExecReload=/bin/true\n"
+    )
+    restricted.systemctl("daemon-reload")
+
+    evict_with_open_connections(cluster, head)
+
+    assert ["Database member restarted" in one.journal() for one in (restricted, other)] == [True, False]
