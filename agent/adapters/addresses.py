@@ -83,11 +83,15 @@ def is_port_taken(address: str, port: int) -> bool:
     return False
 
 
-def connected_clients(address: str, port: int) -> set[str]:
-    """Return an identifier of each client that is connected to this address and port. Blocks."""
+def accepted_connections(address: str, port: int) -> set[int]:
+    """Return the inodes of the open connections that a program has accepted at this address and port. Blocks.
+
+    A client can connect again from the same port, but then its socket has another inode.
+    """
     packed = ipaddress.ip_address(address).packed
     local = "".join(f"{word:08X}" for (word,) in struct.iter_unpack("I", packed))
-    return {row[2] for row in _tcp_sockets(port) if row[3] == _TCP_ESTABLISHED and row[1].startswith(f"{local}:")}
+    rows = (row for row in _tcp_sockets(port) if row[3] == _TCP_ESTABLISHED and row[1].startswith(f"{local}:"))
+    return {int(row[9]) for row in rows} - {0}  # A socket has no inode before accept(2).
 
 
 def _tcp_sockets(port: int) -> list[list[str]]:

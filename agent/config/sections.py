@@ -267,7 +267,12 @@ class EtcdConfig:
     client_port: int = key(
         52391, number(1, 65535), "The port of the agent's own etcd for this head's agent.", restart=True
     )
-    peer_port: int = key(52392, number(1, 65535), "The port of the agent's own etcd for its peers.", restart=True)
+    peer_port: int = key(
+        52392,
+        number(1, 65535),
+        "The port of the agent's own etcd for its peers. After a change, run `cw-headctl config apply`.",
+        restart=True,
+    )
     binary: Path = key(Path("/usr/bin/etcd"), PATH, "The etcd program, version 3.4 or newer.", restart=True)
     endpoints: tuple[str, ...] = key(
         (),

@@ -25,7 +25,7 @@ def check_dependency(name: str, problem: str | None) -> Finding:
     todo = _NEXT_STEPS.get(name, f"see `journalctl -u {AGENT_UNIT} -p warning`")
     if name == "database" and "quorum" in problem:
         todo = "start the other heads: `cw-headctl heads` shows which ones are down"
-    return failed(name, THIS_HEAD, problem, todo)
+    return failed(name, THIS_HEAD, problem.removesuffix(f": {todo}"), todo)
 
 
 def check_loops(all_loops: Sequence[Loop], now: float, reported: Collection[str | None] = ()) -> list[Finding]:

@@ -158,7 +158,6 @@ def _quorum_finding(voters: int, unhealthy: Sequence[str]) -> Finding:
     names, count = ", ".join(unhealthy) or "etcd", f"{healthy} of {voters} members answer"
     if healthy < quorum:
         detail = f"{count}, and {quorum} must: nothing can be written"
-        # The agents restart the members after the removal of a head.
         todo = f"wait a minute; if this does not change, start the others (see {_ETCD_JOURNAL}); {_RECOVER}"
         return failed(_MEMBERS, names, detail, todo)
     may_fail = healthy - quorum

@@ -276,7 +276,9 @@ class HeadService:
             await self.remove(uid, only_down=True)
         except NotFound:  # Another head was faster.
             return False
-        except (Conflict, TimedOut) as err:
+        except (Conflict, TimedOut, Unavailable) as err:
+            if isinstance(err, Unavailable) and not result.removed:  # Otherwise the caller must learn what was done.
+                raise
             result.kept.append({"uid": uid, "reason": err.reason})
             return False
         return True

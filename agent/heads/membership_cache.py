@@ -144,11 +144,12 @@ class MembershipCache:
             self.changed.set()
 
     def _must_write_own_record(self, own: Head, members: ClusterMembers) -> bool:
-        """Return whether the record is missing, is out of date, or lacks the CA by which heads trust this one."""
+        """Return whether the record is missing, is out of date, or lacks the CA or the URL that other heads need."""
         record = members.heads.get(self.self_uid)
         if record is None:
             return not self._shared
-        return own != self._written_head or (own.ca_pem or "") not in (record.ca_pem or "")
+        lacks_url = self._shared and bool(own.url) and not record.url
+        return own != self._written_head or lacks_url or (own.ca_pem or "") not in (record.ca_pem or "")
 
     async def _ensure_cluster_id(self) -> str:
         """Return the cluster's id. At the first start of a head, create it. Raises Unavailable."""

@@ -10,6 +10,9 @@ from typing import NamedTuple
 from agent.model import Head, wanted_voters
 from agent.ports import EtcdMemberStatus
 
+REMOVAL_TIMEOUT = 15.0
+"""Seconds in which etcd normally removes the vote of an evicted head."""
+
 
 class MemberAction(StrEnum):
     """The kinds of change."""
@@ -101,6 +104,16 @@ def _next_url_change(wanted: Mapping[str, str | None], members: Sequence[EtcdMem
 def quorum_size(voters: int) -> int:
     """Return how many of these voters must agree."""
     return voters // 2 + 1
+
+
+def may_close_connections(voters: Sequence[str], trusted: Collection[str], waited: float) -> bool:
+    """Return whether a member may close its connections, `waited` seconds after it revoked a head's signature.
+
+    Only the `trusted` heads can connect again, and the quorum may need another voter until its vote is removed. But
+    an evicted head could keep adding voters, so after REMOVAL_TIMEOUT it is enough that a majority is trusted.
+    """
+    needed = len(voters) if waited < REMOVAL_TIMEOUT else quorum_size(len(voters))
+    return sum(uid in trusted for uid in voters) >= needed
 
 
 def removal_refusal(members: Sequence[EtcdMemberStatus], head: str) -> str | None:

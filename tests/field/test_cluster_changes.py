@@ -8,7 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from tests.support.heads import Head, Heads
-from tests.support.heads.cluster import Cluster, failing, says_removed
+from tests.support.heads.cluster import ETCD, Cluster, failing, says_removed
 from tests.support.heads.head import UNIT, Done, wait_for
 from tests.support.heads.operations import copied_state, problems, recovers, replace_state, reports
 
@@ -48,6 +48,20 @@ def test_head_that_stopped_first_starts_first(cluster: Cluster) -> None:
     last.power_on()
     recovers(cluster)
     assert first.api("GET", f"/image/{image}").status == 200
+
+
+def test_record_of_a_head_is_replaced_without_its_url(cluster: Cluster) -> None:
+    """Found by a review. A client sent only the keys and a description. The other head revoked this one's member."""
+    head, other = cluster.heads
+    before = head.api("GET", "/heads").data[other.uid]
+    body = {"ssh_public": before["ssh_public"], "ca_pem": before["ca_pem"], "description": "rack 7"}
+
+    assert head.api("PUT", f"/head/{other.uid}", body).status == 200
+
+    wait_for(lambda: head.api("GET", "/heads").data[other.uid].get("url") == before["url"], "the URL to return")
+    recovers(cluster)
+    assert head.api("GET", "/heads").data[other.uid]["description"] == "rack 7"
+    assert "ESTAB" not in head.journal(ETCD), "its connections were closed"
 
 
 def test_two_heads_evict_each_other(cluster: Cluster) -> None:

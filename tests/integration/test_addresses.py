@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from agent.adapters.addresses import connected_clients, host_names, is_port_taken, own_addresses, reachable_addresses
+from agent.adapters.addresses import accepted_connections, host_names, is_port_taken, own_addresses, reachable_addresses
 
 
 def _by_netlink() -> list[dict[str, str]]:
@@ -20,13 +20,15 @@ def _by_netlink() -> list[dict[str, str]]:
 
 
 @pytest.mark.parametrize(("host", "family"), [("127.0.0.2", socket.AF_INET), ("::1", socket.AF_INET6)])
-def test_clients_are_listed_while_they_are_connected(host: str, family: socket.AddressFamily) -> None:
+def test_connections_are_listed_from_accept_until_they_end(host: str, family: socket.AddressFamily) -> None:
     with socket.create_server((host, 0), family=family) as server:
         port = server.getsockname()[1]
-        with socket.create_connection((host, port)), server.accept()[0]:
-            assert len(connected_clients(host, port)) == 1
-            assert not connected_clients("127.0.0.3", port)
-        assert not connected_clients(host, port)
+        with socket.create_connection((host, port)):
+            assert not accepted_connections(host, port)
+            with server.accept()[0] as accepted:
+                assert accepted_connections(host, port) == {os.fstat(accepted.fileno()).st_ino}
+                assert not accepted_connections("127.0.0.3", port)
+        assert not accepted_connections(host, port)
 
 
 def test_all_addresses_are_found() -> None:

@@ -58,10 +58,12 @@ def test_the_one_shots_are_for_the_supervised_only(sampled: Head, instance: str)
         assert _as_agent(sampled, "systemctl", "start", "--", f"clusterware-head-agent-{word}@{instance}.service") != 0
 
 
-def test_it_may_start_stop_and_restart_its_database_and_no_more(head: Head) -> None:
+def test_it_may_start_stop_restart_and_reload_its_database_and_no_more(head: Head) -> None:
     etcd = "clusterware-head-agent-etcd"  # without its configuration a start does nothing (ConditionPathExists)
     for verb in ("start", "stop", "restart"):
         assert _as_agent(head, "systemctl", verb, etcd) == 0
+    reload = head.run("runuser", "-u", "clusterware-agent", "--", "systemctl", "reload", etcd, check=False)
+    assert "is not active, cannot reload" in reload.stderr
     for words in (("kill", etcd), ("set-property", etcd, "CPUWeight=3"), ("enable", etcd), ("start", f"{etcd}@x")):
         assert _as_agent(head, "systemctl", *words) != 0
 

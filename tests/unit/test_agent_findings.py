@@ -24,6 +24,11 @@ def test_a_failure_that_another_finding_reports_is_not_repeated() -> None:
     assert finding.level is Level.OK
 
 
+def test_the_next_step_is_named_once() -> None:
+    todo = check_dependency("database member", "it fails").todo
+    assert check_dependency("database member", f"it does not answer: {todo}").detail == "it does not answer"
+
+
 def test_a_lost_quorum_needs_the_other_heads_and_no_backup() -> None:
     assert "restore a backup" in str(check_dependency("database", "it is malformed").todo)
     todo = str(check_dependency("database", "cannot reach a quorum of the database's members").todo)

@@ -143,6 +143,20 @@ async def test_a_head_that_returns_during_the_removal_is_kept() -> None:
     assert set(records.membership.members.heads) == {ME, OTHER}
 
 
+async def test_removed_heads_are_reported_if_the_quorum_is_lost_before_the_last_one() -> None:
+    async def members() -> Sequence[EtcdMemberStatus]:
+        if PEER not in records.membership.members.heads:
+            raise Unavailable("no quorum")
+        return [EtcdMemberStatus(ME, "https://me", healthy=True)]
+
+    records = await cluster(members)
+    records.see(QuorumState.MAJORITY, {ME: HeadStatus(HeadState.UP), PEER: DOWN, OTHER: DOWN})
+    done = await records.service.remove_down()
+    assert ([row["uid"] for row in done.removed], done.kept) == ([PEER], [{"uid": OTHER, "reason": "no quorum"}])
+    with pytest.raises(Unavailable):
+        await records.service.remove_down()
+
+
 async def offering(records: HeadRecords) -> None:
     """Give a head an etcd member. Its record then stays until the member is removed."""
     record = await records.service.get(PEER)

@@ -11,8 +11,10 @@ from hypothesis import strategies as st
 from msgspec.structs import replace
 
 from agent.heads.voters import (
+    REMOVAL_TIMEOUT,
     MemberAction,
     MemberChange,
+    may_close_connections,
     next_member_change,
     quorum_size,
     removal_refusal,
@@ -271,3 +273,12 @@ def test_members_get_the_urls_of_their_heads_although_etcd_refuses_a_url_in_use(
             assert url not in [member.peer_url for member in members.values()]
             members[change.head] = replace(members[change.head], peer_url=url)
     assert [member.peer_url for member in members.values()] == [head.peer_url for head in heads.values()]
+
+
+@pytest.mark.parametrize(
+    ("voters", "at_once", "later"),
+    [("a", True, True), ("ab", True, True), ("abx", False, True), ("ax", False, False), ("abxy", False, False)],
+)
+def test_connections_stay_open_while_the_quorum_may_need_them(voters: str, *, at_once: bool, later: bool) -> None:
+    assert may_close_connections(voters, {A, B}, 0.0) == at_once
+    assert may_close_connections(voters, {A, B}, REMOVAL_TIMEOUT) == later

@@ -46,7 +46,7 @@ class CrossSignatures:
         """Get missing signatures from `signers`, and write the files. Returns whether etcd needs a reload."""
         if self._received is None:
             self._received = await run_in_thread(self._read)
-        others = {uid: head for uid, head in heads.items() if uid != self._self_uid and head.ca_pem and head.url}
+        others = {uid: head for uid, head in heads.items() if uid != self._self_uid and head.ca_pem}
         cas = {uid: head.ca_pem or "" for uid, head in others.items()}
         received = {uid: pair for uid, pair in self._received.items() if pair[0] == cas.get(uid)}
         missing = [uid for uid, head in others.items() if uid in signers and uid not in received and head.peer_url]
@@ -73,7 +73,7 @@ class CrossSignatures:
         A single head that denies it does not count if another one confirms it. Two do: heads that were removed
         together still list each other. Heads that have left for another cluster count only if no head confirms it.
         """
-        answers = (await self._ask_all([uid for uid, head in heads.items() if head.url], heads)).values()
+        answers = (await self._ask_all(heads, heads)).values()
         confirming = {str(answer.get("cluster")) for answer in answers if answer.get("signature")}
         denying = [str(answer.get("cluster")) for answer in answers if answer and not answer.get("signature")]
         return sum(cluster in confirming for cluster in denying) < 2 if confirming else not denying
@@ -85,11 +85,13 @@ class CrossSignatures:
         return dict(zip(others, await asyncio.gather(*requests), strict=True))
 
     async def _ask(self, uid: str, head: Head, delay: float) -> Mapping[str, Any]:
+        if not head.url:
+            return {}
         await asyncio.sleep(delay)
         path = f"/head/peerurl?uid={self._self_uid}"
         try:
             answer = await self._peers.request(
-                head.url or "", head.ca_pem or "", None, "GET", path, head=uid, timeout=PEER_TIMEOUT
+                head.url, head.ca_pem or "", None, "GET", path, head=uid, timeout=PEER_TIMEOUT
             )
         except AgentError:
             return {}

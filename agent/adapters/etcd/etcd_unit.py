@@ -15,7 +15,7 @@ from typing import TypeVar
 import structlog
 
 from agent import durable_files
-from agent.adapters.addresses import connected_clients, is_port_taken
+from agent.adapters.addresses import accepted_connections, is_port_taken
 from agent.adapters.etcd.etcd_settings import DATA_LINK, DATABASE_FILE, NEW_MEMBER_FILE, SETTINGS_FILE, LocalMember
 from agent.adapters.tls.peer_tls_files import RELOAD_FILE
 from agent.errors import DependencyFailed, Forbidden, NotFound, TimedOut, Unavailable
@@ -66,11 +66,11 @@ class EtcdUnit:
         mark = self._settings_file.with_name(RELOAD_FILE)
         if not await run_in_thread(mark.exists):
             return
-        list_clients = partial(connected_clients, member.address, member.peer_port)
-        clients = await run_in_thread(list_clients)
+        list_connections = partial(accepted_connections, member.address, member.peer_port)
+        before = await run_in_thread(list_connections)
         with contextlib.suppress(Unavailable):  # Only the result counts: `ss --kill` also fails without an error.
             await self._run_job(JobType.RELOAD)
-        if clients & await run_in_thread(list_clients):
+        if before & await run_in_thread(list_connections):
             log.warning("Database member restarted, to end the connections of an evicted head")
             await self._run_job(JobType.STOP)
             await self._run_job(JobType.START)

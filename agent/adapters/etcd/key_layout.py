@@ -2,7 +2,6 @@
 
     ROOT/current                                   the generation of records in use (GenerationInfo)
     ROOT/restoring                                 the restore that began last; only that one may finish
-    ROOT/restarting                                the head that last restarted its member after an eviction
     ROOT/commit/<head uid>                         the last commit of each head; the newest is the newest change
     ROOT/generation/<name>/record/<kind>/<uid>     a record
     ROOT/generation/<name>/name/<kind>/<name>      the uid of the record with that name

@@ -31,6 +31,7 @@ from agent.heads.head_status import ClusterView
 from agent.heads.identity import HeadIdentity, https_url
 from agent.heads.membership_cache import REMOVED_MESSAGE, MembershipCache
 from agent.heads.membership_directories import Membership, MembershipDirectory
+from agent.heads.voters import may_close_connections
 from agent.model import Head, wanted_voters
 from agent.ports import Clock, RecordStore, UnverifiedPeerClient
 from agent.system_files import ETCD_UNIT
@@ -97,6 +98,8 @@ class MemberSupervisor:
         """There is no quorum, and the other heads say that they removed this one."""
         self._unresponsive_since: float | None = None
         self._quick_passes_left = MAX_QUICK_PASSES
+        self._revoked_at: float | None = None
+        """Since when this head's member may have connections with a revoked signature."""
         self._next_version_check = self._rest_until = 0.0
         self.cluster = MemberChanger(
             self._uid, client, lambda: self._client_url, self._signatures, membership_cache, store, cluster_view, clock
@@ -180,6 +183,7 @@ class MemberSupervisor:
         # Two heads without members need no signatures of each other.
         signers = heads.keys() if self._membership.member else {member.name for member in self.cluster.listed}
         has_revoked = await self._signatures.exchange(heads, signers)
+        self._revoked_at = (self._revoked_at or self._clock.monotonic()) if has_revoked else None
         self._update_endpoints()
         listed = await self._read_members()
         have_members_changed, self.cluster.listed = listed != self.cluster.listed, listed
@@ -187,9 +191,6 @@ class MemberSupervisor:
         status = await self.cluster.status(self._client_url)
         own = self._find_own(listed)
         await self._run_own_member(listed, own, heads.get(self._uid), status)
-        # The quorum may need the connections of an evicted head until its vote is removed.
-        if has_revoked and status is not None and all(member.name in heads for member in listed if not member.learner):
-            await self._unit.close_peer_connections(self._local_member())
         if status is not None:
             await self._save_etcd_version()
         change = await self.cluster.next_change(listed, status)
@@ -197,6 +198,10 @@ class MemberSupervisor:
             self._quick_passes_left = MAX_QUICK_PASSES
         if change is not None:
             await self.cluster.apply(change)
+        if status is not None and self._revoked_at is not None:
+            voters, trusted = [one.name for one in listed if not one.learner], {self._uid, *self._signatures.signers}
+            if may_close_connections(voters, trusted, self._clock.monotonic() - self._revoked_at):
+                await self._unit.close_peer_connections(self._local_member())
         is_waiting = change is not None or own is None or any(member.learner for member in listed)
         if is_waiting and self._quick_passes_left:
             self._quick_passes_left -= 1
