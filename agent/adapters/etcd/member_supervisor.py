@@ -207,7 +207,8 @@ class MemberSupervisor:
             self._quick_passes_left -= 1
             asyncio.get_running_loop().call_later(QUICK_PASS_INTERVAL, self.wake_event.set)
         is_complete = sum(not member.learner for member in listed) == wanted_voters(len(heads))
-        has_work = change or self.problem or self._unresponsive_since or (has_revoked and own)
+        must_close_connections = has_revoked and own is not None
+        has_work = change or self.problem or self._unresponsive_since or must_close_connections
         self._rest_until = self._clock.monotonic() + REST_INTERVAL if is_complete and not has_work else 0.0
 
     def _on_heads_changed(self) -> None:
