@@ -101,8 +101,8 @@ lock:
 
 lint: setup
 	$(say) 'Lint: style, types, layers'
-	@.venv/bin/ruff check --quiet agent tests
-	@.venv/bin/ruff format --quiet --check agent tests || { .venv/bin/ruff format --check agent tests; exit 1; }
+	@.venv/bin/ruff check --quiet .
+	@.venv/bin/ruff format --quiet --check . || { .venv/bin/ruff format --check .; exit 1; }
 	@.venv/bin/mypy
 	@.venv/bin/lint-imports | tail -n 3
 

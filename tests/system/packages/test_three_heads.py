@@ -11,6 +11,7 @@ from pathlib import Path
 
 import pytest
 
+from agent import __version__
 from tests.support.heads import Head, Heads
 from tests.support.heads.head import CONFIG, UNIT, Done, wait_for
 from tests.support.installing import NAME, QUIET, active, platform, put
@@ -88,7 +89,7 @@ def three(bare: Heads, current: Path) -> Iterator[list[Head]]:
 
 def install(head: Head) -> str:
     """As the page says; what it prints of the agent."""
-    output = types(head, INSTALL, "apt-get install ./clusterware-head-agent_0.2.0-1_amd64.deb", more=" --yes")
+    output = types(head, INSTALL, f"apt-get install ./{NAME}_{__version__}-1_amd64.deb", more=" --yes")
     return "\n".join(line for line in output.splitlines() if line.startswith(NAME))
 
 
