@@ -45,6 +45,8 @@ def main(argv: list[str] | None = None) -> int:
         return os.EX_CONFIG  # systemd does not restart the unit after this status.
     if arguments.check_config:
         print(f"Configuration OK: {arguments.config}. This head is {config.head.uid}")
+        for warning in config.retired.warnings():
+            print(f"clusterware-head-agent: warning: {warning}", file=sys.stderr)
         return 0
     startup.disable_core_dumps()
     startup.delay_frequent_starts()

@@ -23,6 +23,7 @@ MESSAGE_IDS = {
     "Cluster begun": "b24445946cf05f7481b4bde0a56b9706",
     "Cluster formed: the records are in etcd": "4cb16260b320561fae957cb9be4aa5c2",
     "Configuration applied": "7614db8235fa50f9b88461f2e090343a",
+    "Configuration has a retired key": "1d8547ced9344a2d8429b8990357f6f1",
     "Configuration not applied": "3bd55e6493b95dc99179e5f38c7b3834",
     "Configuration refused": "b785bda479855a8db1c6959eb913ed89",
     "Configuration reloaded": "0f3660676d7e5b21afc850586bd8575e",

@@ -169,7 +169,8 @@ class Authorizer:
                 raise
             connection.authenticated_peer = head
             connection.authenticated_members, connection.authenticated_modes = members, modes
-        check_method(head, route.method, addresses, members.self_uid)
+        if not self._live.config.retired.trusts_heads_without_ca or members.heads[head.uid].ca_pem:
+            check_method(head, route.method, addresses, members.self_uid)
         return replace(connection.caller, head_uid=head.uid, authenticated_by=head.mode)
 
 

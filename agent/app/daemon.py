@@ -67,6 +67,8 @@ async def run(config_path: Path, live: LiveConfig) -> int:
         async with AsyncExitStack() as stack, asyncio.TaskGroup() as group:
             background = BackgroundTasks(group)
             _log_static_file_differences(live)
+            for warning in live.config.retired.warnings():
+                log.warning("Configuration has a retired key", reason=warning)
             agent = await build_agent(
                 config_path, live, stack, background, loops, lambda: logging.lost_lines, signals.request_restart
             )

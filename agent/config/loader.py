@@ -10,6 +10,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
+from agent.config.compat import RETIRED_KEYS, RetiredKeys
 from agent.config.sections import REPEATED, SECTIONS, CheckConfig, Config, FilesConfig, keys
 from agent.config.values import PATH, SERVICE_NAME, UID, ValueType
 
@@ -125,6 +126,8 @@ def changed_keys(used: Config, fresh: Config) -> tuple[list[str], list[str]]:
         for name, spec in keys(section).items():
             if getattr(old, name) != getattr(new, name):
                 (later if spec.metadata["restart"] else changed).append(f"{section}.{name}")
+    if used.retired.trusts_heads_without_ca != fresh.retired.trusts_heads_without_ca:
+        changed.append("access.known_heads")
     names = sorted(used.checks.keys() | fresh.checks.keys())
     return changed + [f"check {name}" for name in names if used.checks.get(name) != fresh.checks.get(name)], later
 
@@ -136,11 +139,12 @@ def _parse_file(path: Path, text: str) -> ParsedFile:
             found[section] = {"": (where, None)}
             continue
         specs = keys(section.partition(" ")[0])
-        if name not in specs:
+        kind = specs[name].metadata["kind"] if name in specs else RETIRED_KEYS.get(section, {}).get(name)
+        if kind is None:
             raise ConfigError(f"{where}: [{section}] {name}: is not a key; must be one of {', '.join(specs)}")
         if re.search(r"\s[#;]", raw):
             raise ConfigError(f"{where}: [{section}] {name}: is followed by a comment; must be alone on its line")
-        value = _parse_value(specs[name].metadata["kind"], raw, where, f"[{section}] {name}")
+        value = _parse_value(kind, raw, where, f"[{section}] {name}")
         found[section][name] = (where, value)
     return found
 
@@ -190,13 +194,18 @@ def _parse_header(header: str, where: str) -> str:
 
 
 def _build_config(given: ParsedFile) -> Config:
-    made = {section: cls(**_without_header(given.get(section, {}))) for section, cls in SECTIONS.items()}
+    values = {section: _without_header(given.get(section, {})) for section in SECTIONS}
+    old = {name: values[section].pop(name, None) for section, names in RETIRED_KEYS.items() for name in names}
+    retired = RetiredKeys(**old, has_addresses=bool(old["known_heads"]) and "addresses" in values["access"])
+    if retired.addresses:
+        values["access"]["addresses"] = retired.addresses
+    made = {section: cls(**values[section]) for section, cls in SECTIONS.items()}
     checks = {}
     for section, settings in given.items():
         if section.startswith("check "):
             checks[section.removeprefix("check ")] = check = CheckConfig(**_without_header(settings))
             _check_target(check, section, settings[""][0])
-    return Config(**made, checks=checks)
+    return Config(**made, checks=checks, retired=retired)
 
 
 def _without_header(settings: dict[str, tuple[str, Any]]) -> dict[str, Any]:

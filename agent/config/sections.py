@@ -10,6 +10,7 @@ from dataclasses import Field, dataclass, field, fields
 from pathlib import Path
 from typing import Any, TypeVar
 
+from agent.config.compat import RetiredKeys
 from agent.config.values import (
     AGENT_URL,
     BOOLEAN,
@@ -332,6 +333,7 @@ class Config:
     etcd: EtcdConfig = field(default_factory=EtcdConfig)
     state: StateConfig = field(default_factory=StateConfig)
     log: LogConfig = field(default_factory=LogConfig)
+    retired: RetiredKeys = field(default_factory=RetiredKeys)
     peer_url: str = ""
     """`etcd.peer_url` of base.ini, or an empty string."""
     store_from_platform: bool = False

@@ -8,6 +8,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from typing import Any, cast
 
+import msgspec
 import pytest
 from aiohttp import web
 from multidict import CIMultiDict
@@ -19,6 +20,7 @@ from agent.api.request_context import RequestContext, Result
 from agent.api.router import Route, RouteAccess
 from agent.config import AccessConfig as AccessConfig
 from agent.config import Config, LiveConfig
+from agent.config.compat import RetiredKeys
 from agent.errors import Forbidden, Unauthorized, Unavailable
 from tests.support.clock import StillClock
 from tests.support.cluster_members import CLUSTER, ME, PEER, Roster, head, members
@@ -264,3 +266,11 @@ def test_without_a_database_token_and_head_routes_are_503(setup: AuthorizerSetup
 def test_a_closed_connection_is_refused(setup: AuthorizerSetup) -> None:
     with pytest.raises(Forbidden):
         setup.authorize(RouteAccess.PUBLIC, Request(None))
+
+
+def test_the_retired_known_heads_lets_only_heads_without_a_ca_send_changes(setup: AuthorizerSetup) -> None:
+    setup.live.config = replace(setup.live.config, retired=RetiredKeys(known_heads=("certificate", "address")))
+    assert setup.authorize(RouteAccess.KNOWN_HEAD, over_tcp(), method="POST").head_uid == PEER
+    setup.roster.now = members({PEER: msgspec.structs.replace(head(None, "192.0.2.9"), ca_pem="a CA")})
+    with pytest.raises(Forbidden, match="allows GET only"):
+        setup.authorize(RouteAccess.KNOWN_HEAD, over_tcp(), method="POST")
