@@ -87,13 +87,14 @@ build/api-tools/installed: packaging/requirements-api-tools.lock
 	@build/api-tools/bin/pip install --quiet --disable-pip-version-check --no-deps --require-hashes --requirement $<
 	@touch $@
 
+# The deb takes pydbus from the distribution, and the rpm from packaging/rpm/bindings.lock.
 lock:
-	uv pip compile --quiet --generate-hashes --no-header --python-version 3.11 pyproject.toml \
+	uv pip compile --quiet --generate-hashes --no-header --python-version 3.11 pyproject.toml --no-emit-package pydbus \
 	    --output-file packaging/requirements.lock
 	uv pip compile --quiet --generate-hashes --no-header --python-version 3.11 --group release \
 	    --constraint packaging/requirements.lock --output-file packaging/requirements-release.lock
 	uv pip compile --quiet --generate-hashes --no-header --python-version 3.11 pyproject.toml --extra dev \
-	    --constraint packaging/requirements.lock --output-file packaging/requirements-dev.lock
+	    --no-emit-package pydbus --constraint packaging/requirements.lock --output-file packaging/requirements-dev.lock
 	uv pip compile --quiet --generate-hashes --no-header --python-version 3.11 packaging/requirements-api-tools.in \
 	    --output-file packaging/requirements-api-tools.lock
 
@@ -187,4 +188,4 @@ etc: setup
 	@mv etc/head-agent.ini.new etc/head-agent.ini
 
 clean:
-	@rm -rf build .venv .coverage .coverage.* .mypy_cache .ruff_cache .import_linter_cache .hypothesis
+	@rm -rf build dist *.egg-info .venv .coverage .coverage.* .mypy_cache .ruff_cache .import_linter_cache .hypothesis

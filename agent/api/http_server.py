@@ -13,10 +13,10 @@ from pathlib import Path
 from typing import Any
 
 import structlog
-import systemd.daemon
 from aiohttp import StreamReader, web
 from aiohttp.http import RawRequestMessage
 
+from agent import sd_daemon
 from agent.api.application import ApiApplication
 from agent.api.connection_limits import ConnectionLimits
 from agent.api.connections import HttpConnection
@@ -37,7 +37,7 @@ REQUEST_TIMEOUT_AT_STOP = 20.0
 
 def open_sockets(config: Config) -> list[socket.socket]:
     """Return the sockets that systemd passed, or else bind those of the configuration. Raises Unavailable."""
-    passed = [socket.socket(fileno=fd) for fd in systemd.daemon.listen_fds()]
+    passed = [socket.socket(fileno=fd) for fd in sd_daemon.listen_fds()]
     if not passed:
         return [*(_bind_tcp(address) for address in config.api.listen), _bind_unix(config.api.socket)]
     addresses = {_socket_address(sock) for sock in passed}
@@ -65,7 +65,7 @@ def _normalise_wildcards(addresses: Collection[str]) -> set[str]:
 def systemd_socket_addresses() -> frozenset[str]:
     """Return the addresses of the sockets that systemd passed. Call it before `open_sockets`."""
     addresses = set()
-    for fd in systemd.daemon.listen_fds(unset_environment=False):
+    for fd in sd_daemon.listen_fds(unset_environment=False):
         with socket.socket(fileno=os.dup(fd)) as sock:
             addresses.add(_socket_address(sock))
     return frozenset(addresses)

@@ -167,7 +167,7 @@ async def build_agent(
 
     # The doctor.
     dependencies = (
-        Dependency("systemd", _as_async(lambda: supervisor.problem)),
+        Dependency("systemd", _as_async(lambda: supervisor.problem), units.todo),
         Dependency("database", _as_async(lambda: None if membership_cache.problem else store.problem)),
         Dependency("database member", _as_async(lambda: etcd.problem if etcd is not None else None)),
         Dependency("files", partial(_files_problem, membership_cache, files)),

@@ -16,9 +16,8 @@ from functools import partial
 from pathlib import Path
 
 import structlog
-import systemd.daemon
 
-from agent import __version__, system_files
+from agent import __version__, sd_daemon, system_files
 from agent.api.http_server import open_sockets, run_server
 from agent.app.composition import AgentComponents, build_agent
 from agent.config import ConfigError, LiveConfig, reload
@@ -105,10 +104,10 @@ async def _serve(agent: AgentComponents, live: LiveConfig, signals: Signals) -> 
         async with asyncio.timeout(MAX_READY_DELAY):
             await agent.supervisor.wait_until_ready()
     async with run_server(agent.api, listeners, context, lambda: live.config.api.drain):
-        systemd.daemon.notify("READY=1")
+        sd_daemon.notify("READY=1")
         log.info("Agent started", version=__version__, head_uid=live.config.head.uid)
         await signals.stop.wait()
-        systemd.daemon.notify("STOPPING=1")
+        sd_daemon.notify("STOPPING=1")
         log.info("Agent is stopping")
         agent.supervisor.begin_stop()
         if agent.etcd is not None and await agent.units.is_shutting_down():
@@ -124,7 +123,7 @@ async def _handle_reloads(
     while True:
         await signals.reload.wait()
         signals.reload.clear()
-        systemd.daemon.notify(f"RELOADING=1\nMONOTONIC_USEC={time.monotonic_ns() // 1000}")
+        sd_daemon.notify(f"RELOADING=1\nMONOTONIC_USEC={time.monotonic_ns() // 1000}")
         try:
             changed, later = await asyncio.to_thread(reload, live, config_path)
         except ConfigError as err:
@@ -135,7 +134,7 @@ async def _handle_reloads(
             agent.health_checker.config_changed.set()
             await asyncio.to_thread(_log_static_file_differences, live)
             log.info("Configuration reloaded", changed=changed, needs_restart=later)
-        systemd.daemon.notify("READY=1")
+        sd_daemon.notify("READY=1")
 
 
 def _log_static_file_differences(live: LiveConfig) -> None:
@@ -159,7 +158,7 @@ async def _run_watchdog(loops: Loops) -> None:
     while True:
         stuck = loops.stuck_names(time.monotonic())
         if not stuck:
-            systemd.daemon.notify("WATCHDOG=1")
+            sd_daemon.notify("WATCHDOG=1")
         elif not was_stuck:
             log.error("Loops are stuck", loops=stuck, todo="systemd will restart the agent; report this as a bug")
         was_stuck = bool(stuck)

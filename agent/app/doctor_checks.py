@@ -117,7 +117,8 @@ class DoctorChecks(Struct, frozen=True, kw_only=True):
 
     def _dependency_check(self, dependency: Dependency) -> Callable[[], Awaitable[DoctorCheckResult]]:
         async def check() -> DoctorCheckResult:
-            return DoctorCheckResult([agent_findings.check_dependency(dependency.name, await dependency.problem())])
+            problem = await dependency.problem()
+            return DoctorCheckResult([agent_findings.check_dependency(dependency.name, problem, dependency.todo)])
 
         return check
 

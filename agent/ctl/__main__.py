@@ -51,7 +51,12 @@ def _run() -> int:
     return ExitStatus.FAILED
 
 
-if __name__ == "__main__":
+def run() -> int:
+    """Run the program, and return its exit status."""
     _open_closed_streams()
     sys.stdout.reconfigure(errors="replace")  # type: ignore[union-attr]  # Not every terminal uses UTF-8.
-    sys.exit(_run())
+    return _run()
+
+
+if __name__ == "__main__":
+    sys.exit(run())

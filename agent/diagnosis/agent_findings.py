@@ -18,11 +18,11 @@ _NEXT_STEPS = {
 }
 
 
-def check_dependency(name: str, problem: str | None) -> Finding:
+def check_dependency(name: str, problem: str | None, todo: str | None = None) -> Finding:
     """Check one dependency of GET /readyz."""
     if problem is None:
         return ok(name, THIS_HEAD, "usable")
-    todo = _NEXT_STEPS.get(name, f"see `journalctl -u {AGENT_UNIT} -p warning`")
+    todo = todo or _NEXT_STEPS.get(name, f"see `journalctl -u {AGENT_UNIT} -p warning`")
     if name == "database" and "quorum" in problem:
         todo = "start the other heads: `cw-headctl heads` shows which ones are down"
     return failed(name, THIS_HEAD, problem.removesuffix(f": {todo}"), todo)

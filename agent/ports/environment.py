@@ -29,3 +29,5 @@ class Dependency(Struct, frozen=True):
 
     name: str
     problem: Callable[[], Awaitable[str | None]]
+    todo: str | None = None
+    """The next step if it does not work, in place of the usual one."""

@@ -110,6 +110,8 @@ class SystemdDisconnected:
     """The connection to systemd is lost, until the next UnitSnapshot. `reason` is one sentence."""
 
     reason: str
+    todo: str | None = None
+    """What the operator must do, if the agent cannot connect by itself."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -110,7 +110,7 @@ class Supervisor:
         return self._units.values() if self.problem is None else ()
 
     async def wait_until_ready(self) -> None:
-        """Wait until all units have been read once."""
+        """Wait until all units have been read once, or until it is clear that they cannot be read."""
         await self._first_snapshot.wait()
 
     async def wait_until_current(self, *, ask_systemd: bool = False) -> None:
@@ -278,8 +278,8 @@ class Supervisor:
                 self._update_unit(unit)
             case UnitRemoved(name):
                 self._remove_unit(name)
-            case SystemdDisconnected(reason):
-                self._on_disconnected(reason)
+            case SystemdDisconnected(reason, todo):
+                self._on_disconnected(reason, todo)
             case JobEnded(name, result):
                 self._on_job_ended(name, result)
                 return
@@ -339,15 +339,17 @@ class Supervisor:
         if new is not None:
             self._primary_names.update(dict.fromkeys((new.name, *new.aliases), new.name))
 
-    def _on_disconnected(self, reason: str) -> None:
+    def _on_disconnected(self, reason: str, todo: str | None) -> None:
         since = self._outage[0] if self._outage is not None else self._clock.monotonic()
-        self._outage = (since, reason)
+        self._outage = (since, f"{reason}: {todo}" if todo else reason)
+        if todo:
+            self._first_snapshot.set()
         if not self._outage_logged:
             self._outage_logged = True
             log.warning(
                 "Systemd not reachable",
                 reason=reason,
-                todo="run `systemctl status dbus`. The agent reconnects automatically",
+                todo=todo or "run `systemctl status dbus`. The agent reconnects automatically",
             )
 
 

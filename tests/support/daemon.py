@@ -70,7 +70,9 @@ def configure(directory: Path, extra: str = "") -> Path:
 
 
 @contextlib.contextmanager
-def started(config: Path, *, bus: str = "unix:path=/nonexistent", **environment: str) -> Iterator[Daemon]:
+def started(
+    config: Path, *, bus: str = "unix:path=/nonexistent", python: Path | str = sys.executable, **environment: str
+) -> Iterator[Daemon]:
     """The daemon on this configuration; killed at the end if it still runs."""
     directory = config.parent
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as notify:
@@ -79,7 +81,7 @@ def started(config: Path, *, bus: str = "unix:path=/nonexistent", **environment:
         notify.bind(str(path))
         notify.settimeout(TIMEOUT)
         process = subprocess.Popen(
-            [sys.executable, "-m", "agent", "--config", str(config)],
+            [python, "-m", "agent", "--config", str(config)],
             cwd=ROOT,
             env={**os.environ, "NOTIFY_SOCKET": str(path), "DBUS_SYSTEM_BUS_ADDRESS": bus, **environment},
             stderr=subprocess.PIPE,

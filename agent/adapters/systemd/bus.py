@@ -13,12 +13,15 @@ from collections import deque
 from collections.abc import Callable, Iterable
 from typing import Any, TypeVar
 
-import pydbus
-from gi.repository import Gio, GLib, GObject
+IMPORT_ERROR: str | None = None
+"""Why the libraries cannot be used. PyGObject has no wheels, so an installation by pip may lack it."""
+try:
+    import pydbus
+    from gi.repository import Gio, GLib, GObject
+except ImportError as err:
+    IMPORT_ERROR = str(err)
 
 T = TypeVar("T")
-
-Variant = GLib.Variant
 
 CLOSED = "closed"
 """The name of a BusError without a connection."""
@@ -246,6 +249,11 @@ class BusConnection:
         del self._con._pydbus  # a reference cycle
         self._con = self._gobject_reference = None
         self._send_queued()
+
+
+def pack_values(signature: str, *values: Any) -> Any:
+    """The arguments of a call, as a GVariant."""
+    return GLib.Variant(signature, values)
 
 
 def unpack_values(dictionary: Any, names: Iterable[str]) -> dict[str, Any]:

@@ -11,7 +11,7 @@ from typing import Any
 import structlog
 
 from agent.adapters.systemd import dbus_interface
-from agent.adapters.systemd.bus import CLOSED, NO_REPLY, BusConnection, BusError, Variant, unpack_values
+from agent.adapters.systemd.bus import CLOSED, NO_REPLY, BusConnection, BusError, pack_values, unpack_values
 from agent.adapters.systemd.dbus_interface import (
     DBUS_NAME,
     DBUS_PATH,
@@ -47,7 +47,7 @@ class SystemdProxy:
 
     async def is_on_bus(self) -> bool:
         """Return whether systemd is on the bus. Raises BusError if the bus does not answer."""
-        arguments = Variant("(s)", (SYSTEMD_NAME,))
+        arguments = pack_values("(s)", SYSTEMD_NAME)
         try:
             await self._bus.call(DBUS_NAME, DBUS_PATH, DBUS_NAME, "GetNameOwner", arguments, timeout=CALL_TIMEOUT)
         except BusError as err:
@@ -128,7 +128,7 @@ class SystemdProxy:
             dbus_interface.unit_path(unit),
             PROPERTIES_INTERFACE,
             "GetAll",
-            Variant("(s)", ("",)),
+            pack_values("(s)", ""),
             timeout=CALL_TIMEOUT,
             decode=lambda reply: unpack_values(reply.get_child_value(0), names),
         )
@@ -163,7 +163,7 @@ class SystemdProxy:
 
     async def clock_is_synchronized(self) -> bool:
         """Return whether NTP sets the machine's clock, as `timedatectl` shows it."""
-        arguments = Variant("(ss)", (_TIMEDATE, "NTPSynchronized"))
+        arguments = pack_values("(ss)", _TIMEDATE, "NTPSynchronized")
         path = "/org/freedesktop/timedate1"
         (answer,) = await self._bus.call(
             _TIMEDATE, path, PROPERTIES_INTERFACE, "Get", arguments, timeout=CALL_TIMEOUT, start=True
@@ -175,7 +175,7 @@ class SystemdProxy:
     ) -> asyncio.Future[Any]:
         """Call a method of systemd's Manager."""
         return self._bus.call(
-            SYSTEMD_NAME, SYSTEMD_PATH, MANAGER_INTERFACE, method, Variant(signature, arguments), timeout=timeout
+            SYSTEMD_NAME, SYSTEMD_PATH, MANAGER_INTERFACE, method, pack_values(signature, *arguments), timeout=timeout
         )
 
     async def _call_for_list(self, method: str, signature: str, *arguments: Any) -> list[Any]:
@@ -192,7 +192,7 @@ class SystemdProxy:
         ]
 
     async def _get(self, path: str, interface: str, name: str) -> Any:
-        arguments = Variant("(ss)", (interface, name))
+        arguments = pack_values("(ss)", interface, name)
         (value,) = await self._bus.call(
             SYSTEMD_NAME, path, PROPERTIES_INTERFACE, "Get", arguments, timeout=CALL_TIMEOUT
         )

@@ -11,7 +11,7 @@ from dataclasses import replace
 from typing import Any, TypeVar
 
 from agent.adapters.systemd import unit_details
-from agent.adapters.systemd.bus import BusConnection, BusError, GLibThread
+from agent.adapters.systemd.bus import IMPORT_ERROR, BusConnection, BusError, GLibThread
 from agent.adapters.systemd.dbus_interface import (
     DBUS_NAME,
     MANAGER_INTERFACE,
@@ -32,6 +32,7 @@ from agent.adapters.systemd.dbus_interface import (
 )
 from agent.adapters.systemd.jobs import UNKNOWN_RESULT, JobResults
 from agent.adapters.systemd.proxy import CALL_TIMEOUT, SystemdProxy
+from agent.distribution import local_bindings_command
 from agent.errors import DependencyFailed, NotFound, TimedOut, Unavailable
 from agent.ports import (
     JobEnded,
@@ -73,6 +74,8 @@ class SystemdUnitManager:
 
     def __init__(self, address: str | None = None) -> None:
         self._address = address or os.environ.get("DBUS_SYSTEM_BUS_ADDRESS") or SYSTEM_BUS
+        self.todo = IMPORT_ERROR and f"run `{local_bindings_command()}`, then restart the agent"
+        """What the operator must do before the agent can connect at all."""
         self._selection = UnitFilter(())
         self._on_event: Callable[[UnitEvent], None] = lambda _event: None
         self._systemd: SystemdProxy | None = None
@@ -102,6 +105,9 @@ class SystemdUnitManager:
     async def run(self, on_event: Callable[[UnitEvent], None]) -> None:
         """See ServiceManager."""
         self._on_event = on_event
+        if self.todo:
+            on_event(SystemdDisconnected(f"services need PyGObject ({IMPORT_ERROR})", self.todo))
+            await asyncio.Event().wait()
         thread = GLibThread()
         pause = MIN_RECONNECT_DELAY
         try:
