@@ -15,12 +15,13 @@ from aiohttp.typedefs import Handler
 from agent import errors
 from agent.api.app_context import AppContext
 from agent.api.authorization import Authorizer
+from agent.api.cluster_scope import answer_in_scope
 from agent.api.connections import HttpConnection
 from agent.api.envelope import error_response, internal_error_response, success_response
 from agent.api.forwarding import forward
 from agent.api.request_context import RequestContext, Result
 from agent.api.request_log import DENIED_STATUSES, RequestLog, RequestLogger
-from agent.api.router import Route, add_routes, find_route
+from agent.api.router import SCOPE, Route, add_routes, find_route
 from agent.log import REQUEST_ID
 
 log = structlog.get_logger()
@@ -116,6 +117,8 @@ class ApiApplication:
         head = request.headers.get("X-Head", "self")
         if head not in ("self", self._ctx.live.config.head.uid):
             return await forward(route, context, head)
+        if SCOPE in route.parameters:
+            return await answer_in_scope(route, context), None
         return await route.handler(context), None
 
     def handle_protocol_error(

@@ -32,9 +32,7 @@ async def forward(route: Route, request: RequestContext, uid: str) -> tuple[Resu
     http, config = request.http, request.ctx.live.config
     raw = await read_body(http, config.api.max_body)
     headers = {name: http.headers[name] for name in _REQUEST_HEADERS if name in http.headers}
-    headers["X-Request-Id"] = REQUEST_ID.get() or ""
-    if request.caller.uid is not None:
-        headers[OPERATOR_HEADER] = f"uid {request.caller.uid} on head {config.head.uid}"
+    headers |= operator_headers(request)
     path = http.rel_url.raw_path_qs.removeprefix(API_PREFIX)
     if EVENT_STREAM_TYPE in route.media_types and http.method == "GET":
         return await _forward_stream(request, uid, path, headers)
@@ -48,6 +46,14 @@ async def forward(route: Route, request: RequestContext, uid: str) -> tuple[Resu
         largest=MAX_LIST_RESPONSE_BYTES,
     )
     return _peer_result(response)
+
+
+def operator_headers(request: RequestContext) -> dict[str, str]:
+    """Return the headers with which another head logs the request's id, and who sent it."""
+    headers = {"X-Request-Id": REQUEST_ID.get() or ""}
+    if request.caller.uid is not None:
+        headers[OPERATOR_HEADER] = f"uid {request.caller.uid} on head {request.ctx.live.config.head.uid}"
+    return headers
 
 
 async def _forward_stream(

@@ -11,8 +11,9 @@ from typing import Any
 import msgspec
 
 from agent import __version__
+from agent.api.cluster_scope import SCOPES, ClusterScopeMeta
 from agent.api.request_context import RequestContext, Result
-from agent.api.router import Route, RouteAccess
+from agent.api.router import SCOPE, Route, RouteAccess
 
 _DESCRIPTION = (
     "The agent's Unix socket opens every route except those with x-access `other-head`. Routes with `local` answer "
@@ -117,6 +118,7 @@ def build_document(routes: Sequence[Route]) -> dict[str, Any]:
         for kind in (route.body, route.data, route.meta, *route.extra_fields.values())
         if kind is not None
     ]
+    types.append(ClusterScopeMeta)
     schemas, components = msgspec.json.schema_components(types, ref_template="#/components/schemas/{name}")
     schema_of = dict(zip(types, schemas, strict=True))
     paths: dict[str, dict[str, Any]] = {}
@@ -164,6 +166,7 @@ def _operation(route: Route, schema_of: dict[Any, Any]) -> dict[str, Any]:
 def _parameters(route: Route) -> list[dict[str, Any]]:
     text = {"type": "string"}
     flag = {"type": "string", "enum": ["0", "1", "true", "false"], "default": "0"}
+    scope = {"type": "string", "enum": list(SCOPES), "default": "head"}
     headers = ["RequestId", "IfMatch"] if route.accepts_if_match else ["RequestId"]
     return [
         *(
@@ -171,7 +174,7 @@ def _parameters(route: Route) -> list[dict[str, Any]]:
             for name in re.findall(r"\{(\w+)\}", route.path)
         ),
         *({"name": name, "in": "query", "schema": flag} for name in route.flags),
-        *({"name": name, "in": "query", "schema": text} for name in route.parameters),
+        *({"name": name, "in": "query", "schema": scope if name == SCOPE else text} for name in route.parameters),
         *({"$ref": f"#/components/parameters/{name}"} for name in headers),
     ]
 
@@ -196,5 +199,17 @@ def _success_response(route: Route, schema_of: dict[Any, Any]) -> dict[str, Any]
         envelope = {"type": "object", "required": list(properties), "properties": properties}
         if route.meta is not None:
             envelope["properties"] = {**properties, "meta": schema_of[route.meta]}
+        if SCOPE in route.parameters:
+            envelope = _with_cluster_scope(envelope, schema_of[ClusterScopeMeta])
         response["content"] = {"application/json": {"schema": envelope}}
     return response
+
+
+def _with_cluster_scope(envelope: dict[str, Any], meta: dict[str, Any]) -> dict[str, Any]:
+    """Let an envelope also be that of `?scope=cluster`, whose data has each head's envelope or error by uid."""
+    own = envelope["properties"]
+    of_head = {name: schema for name, schema in own.items() if name != "success"}
+    of_head |= {"reason": {"type": "string"}, "code": {"type": "string"}}
+    by_uid = {"type": "object", "additionalProperties": {"type": "object", "properties": of_head}}
+    properties = {**own, "data": {"anyOf": [own["data"], by_uid]}, "meta": {"anyOf": [own["meta"], meta]}}
+    return {**envelope, "required": ["success", "data"], "properties": properties}

@@ -16,6 +16,8 @@ from agent.errors import MethodNotAllowed, NotFound
 
 API_PREFIX = "/api/v1"
 """The canonical prefix. The same routes answer without it, as the specification prints them."""
+SCOPE = "scope"
+"""A route with this query parameter can answer for all heads (`agent.api.cluster_scope`)."""
 
 Handler = Callable[[RequestContext], Awaitable[Result]]
 

@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 from agent.api import openapi
+from agent.api.compat import with_old_names
 from agent.api.handlers import database, doctor, files, heads, health, join, objects, peers, services, tokens
 from agent.api.metrics import endpoint
 from agent.api.router import Route
 
 _MODULES = (heads, join, services, files, database, tokens, doctor, health, endpoint, openapi, peers)
 
-ROUTES: tuple[Route, ...] = (
+ROUTES: tuple[Route, ...] = with_old_names(
     *(route for module in _MODULES for route in vars(module).values() if isinstance(route, Route)),
     *objects.ROUTES,
     *peers.ETCD_ROUTES,

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from pathlib import Path
 
-from agent.api.router import Route, RouteAccess
+from agent.api.router import SCOPE, Route, RouteAccess
 from agent.api.routes import ROUTES
 
 DOCUMENT = Path(__file__).parents[2] / "docs" / "api.md"
@@ -25,7 +25,7 @@ def table(routes: Sequence[Route]) -> str:
     lines = ["| endpoint | who | what |", "|---|---|---|"]
     for route in routes:
         query = "".join(f" `?{switch}=1`" for switch in route.flags)
-        query += "".join(f" `?{name}=TEXT`" for name in route.parameters)
+        query += "".join(" `?scope=cluster`" if name == SCOPE else f" `?{name}=TEXT`" for name in route.parameters)
         who = f"token `{route.permission}`" if route.access is RouteAccess.TOKEN else _WHO[route.access]
         lines.append(f"| `{route.method} {route.path}`{query} | {who} | {route.summary} |")
     return "\n".join(lines)

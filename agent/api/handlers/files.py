@@ -9,7 +9,7 @@ from msgspec import Struct
 
 from agent.api.forwarding import OPERATOR_HEADER
 from agent.api.request_context import RequestContext, Result
-from agent.api.router import Route, RouteAccess
+from agent.api.router import SCOPE, Route, RouteAccess
 from agent.database.file_referrers import FileReferrer
 from agent.errors import InvalidValue
 from agent.files.finder import escape_non_utf8, format_timestamp
@@ -80,7 +80,7 @@ class MissingMeta(TypedDict):
     missing_everywhere: int
 
 
-@Route("GET", "/head/files/unused", RouteAccess.KNOWN_HEAD, data=list[StoredFile], meta=UnusedMeta)
+@Route("GET", "/head/files/unused", RouteAccess.KNOWN_HEAD, parameters=(SCOPE,), data=list[StoredFile], meta=UnusedMeta)
 async def list_unused(request: RequestContext) -> Result:
     """List the files that no object refers to and no process uses."""
     scan = await request.ctx.files.find_unused()
@@ -92,6 +92,7 @@ async def list_unused(request: RequestContext) -> Result:
     "/head/files/unused",
     RouteAccess.KNOWN_HEAD,
     flags=("dry_run", "force"),
+    parameters=(SCOPE,),
     data=list[StoredFile],
     meta=RemovalMeta,
 )
@@ -160,7 +161,7 @@ async def accept_empty(request: RequestContext) -> Result:
     return Result(body.kind)
 
 
-@Route("GET", "/head/files/trash", RouteAccess.KNOWN_HEAD, data=list[TrashEntry], meta=Totals)
+@Route("GET", "/head/files/trash", RouteAccess.KNOWN_HEAD, parameters=(SCOPE,), data=list[TrashEntry], meta=Totals)
 async def list_trash(request: RequestContext) -> Result:
     """List the files in the trash, the oldest first."""
     trash = await request.ctx.files.trash.list_files()

@@ -1,0 +1,77 @@
+"""`?scope=cluster`: every head answers the request for itself, and this head collects the answers."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import Any, TypedDict
+
+from agent.api.forwarding import operator_headers
+from agent.api.request_context import RequestContext, Result
+from agent.api.router import API_PREFIX, SCOPE, Route
+from agent.errors import AgentError, InvalidValue
+from agent.heads.head_status import HeadState
+from agent.ports import MAX_LIST_RESPONSE_BYTES
+
+SCOPES = ("head", "cluster")
+_CONCURRENT_READS = 4
+_READ_TIMEOUT = 120.0
+"""Seconds for the answer of another head, which may scan its store."""
+_WRITE_TIMEOUT = 900.0
+"""Seconds for a change on another head."""
+
+
+class ClusterScopeMeta(TypedDict):
+    """With `scope=cluster`: the number of heads, and the uids of those whose answer is an error."""
+
+    scope: str
+    heads: int
+    failed: list[str]
+
+
+async def answer_in_scope(route: Route, request: RequestContext) -> Result:
+    """Answer for this head, or for all heads by uid. If this head fails, its error is raised and no other is asked."""
+    scope = request.query_param(SCOPE, "head")
+    if scope not in SCOPES:
+        raise InvalidValue(f"?{SCOPE}={scope[:20]} must be head or cluster")
+    if scope == "head":
+        return await route.handler(request)
+    heads, self_uid = await request.ctx.heads.all(), request.ctx.heads.self_uid
+    own = await route.handler(request)
+    # A change takes the cluster's maintenance lock, so the heads make it one after the other.
+    turn = asyncio.Semaphore(1 if route.is_write else _CONCURRENT_READS)
+
+    async def ask(uid: str) -> dict[str, Any]:
+        if heads[uid]["state"] == HeadState.DOWN:
+            return _failure(AgentError(f"head {uid} is down", code="down"))
+        async with turn:
+            return await _ask_head(request, uid, _WRITE_TIMEOUT if route.is_write else _READ_TIMEOUT)
+
+    others = sorted(heads.keys() - {self_uid})
+    answers = dict(zip(others, await asyncio.gather(*map(ask, others)), strict=True))
+    failed = [uid for uid, answer in answers.items() if "code" in answer]
+    data = {self_uid: {"data": own.data, **own.extra_fields, "meta": own.meta}, **answers}
+    return Result(data, meta=ClusterScopeMeta(scope=scope, heads=len(data), failed=failed))
+
+
+async def _ask_head(request: RequestContext, uid: str, timeout: float) -> dict[str, Any]:
+    """Return another head's envelope without `success`. An error keeps `data` only if that lists what was done."""
+    path = request.http.rel_url.without_query_params(SCOPE).raw_path_qs.removeprefix(API_PREFIX)
+    try:
+        response = await request.ctx.peers.request(
+            uid,
+            "GET" if request.http.method == "HEAD" else request.http.method,
+            path,
+            timeout=timeout,
+            headers=operator_headers(request),
+            largest=MAX_LIST_RESPONSE_BYTES,
+        )
+    except AgentError as err:
+        return _failure(err)
+    if response.status < 400 and "data" in response.envelope:
+        return {name: value for name, value in response.envelope.items() if name != "success"}
+    done = {"data": response.data} if isinstance(response.data, list) else {}
+    return done | _failure(AgentError(response.reason, code=response.code or "failed"))
+
+
+def _failure(err: AgentError) -> dict[str, Any]:
+    return {"reason": err.reason, "code": err.code}

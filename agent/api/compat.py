@@ -1,0 +1,179 @@
+"""Parameters, fields and routes that only programs for the first build of 0.2.0 use. docs/upgrade.md lists them."""
+
+from __future__ import annotations
+
+import dataclasses
+from collections.abc import Callable
+from functools import cache
+from typing import Annotated, Any, TypedDict
+
+import msgspec
+from msgspec import Meta, Struct
+from typing_extensions import override
+
+from agent.api.handlers.heads import HEADS_BY_UID, WarningsMeta
+from agent.api.request_context import RequestContext, Result
+from agent.api.router import Route, RouteAccess
+from agent.database.file_referrers import FileReferrer
+from agent.errors import Conflict, InvalidValue
+from agent.heads.head_record import HEADS
+from agent.model import KeptFile
+
+_DEPRECATED = Meta(extra_json_schema={"deprecated": True})
+_HEAD_CONSTANTS: dict[str, Any] = {"generation": 1, "edition": 0, "joined_with": ()}
+_HEAD_CONSTANT_TYPES = {"generation": int, "edition": int, "joined_with": tuple[str, ...]}
+_PEER_URL_IGNORED = "peer_url is ignored: the agent of that head sets it"
+_MAX_PAGE = 10_000
+
+
+class FilenamesRequest(Struct, frozen=True, forbid_unknown_fields=True):
+    """Paths in the file store."""
+
+    filenames: frozenset[str]
+
+
+class PageMeta(TypedDict):
+    """With `after` or `limit`: the number of names in this page."""
+
+    files: int
+
+
+def with_old_names(*routes: Route) -> tuple[Route, ...]:
+    """Return the routes with their former parameters and fields, and the routes that only old programs use."""
+    extended = []
+    for route in routes:
+        if route.data == HEADS_BY_UID:
+            route = _with_head_constants(route)
+        extend = _EXTENSIONS.get((route.method, route.path))
+        extended.append(extend(route) if extend else route)
+    return (*extended, filter_referenced)
+
+
+@Route("POST", "/head/files/references", RouteAccess.KNOWN_HEAD, body=FilenamesRequest, data=list[str], read_only=True)
+async def filter_referenced(request: RequestContext) -> Result:
+    """List those of some files to which an object refers. Deprecated: use GET with `filename`."""
+    body, references = await request.body_as(FilenamesRequest), request.ctx.file_references
+    return Result(sorted(await references.filter_matching(body.filenames, await references.names())))
+
+
+def _with_pages_of_names(route: Route) -> Route:
+    async def handler(request: RequestContext) -> Result:
+        if not {"after", "limit"} & request.http.query.keys():
+            return await route.handler(request)
+        after, limit = request.query_param("after").split("/"), request.query_param("limit", str(_MAX_PAGE))
+        if not (limit.isascii() and limit.isdigit() and len(limit) < 10 and 1 <= int(limit) <= _MAX_PAGE):
+            raise InvalidValue(f"?limit={limit[:20]} must be a number from 1 to {_MAX_PAGE}")
+        paths = sorted({tuple(use.filename.split("/")) for use in (await route.handler(request)).data})
+        names = ["/".join(path) for path in paths if path > tuple(after)][: int(limit)]
+        return Result(names, meta=PageMeta(files=len(names)))
+
+    parameters = (*route.parameters, "after", "limit")
+    return dataclasses.replace(route, parameters=parameters, data=list[FileReferrer | str], meta=PageMeta)(handler)
+
+
+def _with_kept(route: Route) -> Route:
+    async def handler(request: RequestContext) -> Result:
+        result = await route.handler(request)
+        result.extra_fields = {**result.extra_fields, "kept": (result.meta or {})["kept"]}
+        return result
+
+    return dataclasses.replace(route, extra_fields={**route.extra_fields, "kept": list[KeptFile]})(handler)
+
+
+def _with_ignored_force(route: Route) -> Route:
+    return dataclasses.replace(route, flags=(*route.flags, "force"))(route.handler)
+
+
+def _with_head_constants(route: Route) -> Route:
+    async def handler(request: RequestContext) -> Result:
+        result = await route.handler(request)
+        result.data = {uid: {**head, **_HEAD_CONSTANTS} for uid, head in result.data.items()}
+        return result
+
+    return dataclasses.replace(route, data=_heads_with_constants())(handler)
+
+
+@cache
+def _heads_with_constants() -> Any:
+    fields = [(name, Annotated[kind, _DEPRECATED]) for name, kind in _HEAD_CONSTANT_TYPES.items()]
+    head = msgspec.defstruct(HEADS.response_type.__name__, fields, bases=(HEADS.response_type,))
+    return dict[str, head]  # type: ignore[valid-type]
+
+
+def _with_described_constants(route: Route) -> Route:
+    async def handler(request: RequestContext) -> Result:
+        result = await route.handler(request)
+        for name, kind in _HEAD_CONSTANT_TYPES.items():
+            schema = msgspec.json.schema(Annotated[kind, _DEPRECATED])
+            result.data[name] = {**schema, "required": False, "read_only": True, "default": _HEAD_CONSTANTS[name]}
+        return result
+
+    return dataclasses.replace(route)(handler)
+
+
+class _HeadRequest(RequestContext):
+    """A request whose body has lost the former fields of a head. `peer_url` is the value that the client sent."""
+
+    peer_url: object = None
+
+    @override
+    async def body(self) -> dict[str, Any]:
+        body = await super().body()
+        self.peer_url = body.pop("peer_url", None)
+        return {name: value for name, value in body.items() if name not in _HEAD_CONSTANTS}
+
+
+def _with_ignored_head_fields(route: Route) -> Route:
+    async def handler(request: RequestContext) -> Result:
+        old = _HeadRequest(**{field.name: getattr(request, field.name) for field in dataclasses.fields(request)})
+        result = await route.handler(old)
+        stored = [head["peer_url"] for head in result.data.values()] if isinstance(result.data, dict) else []
+        if old.peer_url not in (None, *stored):
+            meta = result.meta or {}
+            result.meta = {**meta, **WarningsMeta(warnings=[*meta.get("warnings", ()), _PEER_URL_IGNORED])}
+        return result
+
+    assert route.body is not None
+    field = ("peer_url", Annotated[str | None, _DEPRECATED], None)
+    namespace = {"__doc__": route.body.__doc__}
+    body = msgspec.defstruct(route.body.__name__, [field], bases=(route.body,), namespace=namespace, kw_only=True)
+    return dataclasses.replace(route, body=body)(handler)
+
+
+def _with_tombstone_count(route: Route) -> Route:
+    async def handler(request: RequestContext) -> Result:
+        result = await route.handler(request)
+        result.data.records.setdefault("tombstone", 0)
+        return result
+
+    return dataclasses.replace(route)(handler)
+
+
+def _with_never_joined(route: Route) -> Route:
+    async def handler(request: RequestContext) -> Result:
+        try:
+            return await route.handler(request)
+        except Conflict as err:
+            if err.code != "alone" or len(request.ctx.members().heads) < 2:
+                raise
+            raise Conflict(
+                "cannot leave: this head shares no database with the other heads in its list. "
+                "To remove one from the list: cw-headctl heads evict HEAD",
+                code="never-joined",
+            ) from err
+
+    return dataclasses.replace(route)(handler)
+
+
+_EXTENSIONS: dict[tuple[str, str], Callable[[Route], Route]] = {
+    ("GET", "/head/files/references"): _with_pages_of_names,
+    ("DELETE", "/head/files/unused"): _with_kept,
+    ("POST", "/head/files/remove"): _with_kept,
+    ("DELETE", "/head/{uid}"): _with_ignored_force,
+    ("GET", "/heads/meta"): _with_described_constants,
+    ("POST", "/heads"): _with_ignored_head_fields,
+    ("PUT", "/head/{uid}"): _with_ignored_head_fields,
+    ("PATCH", "/head/{uid}"): _with_ignored_head_fields,
+    ("GET", "/database/check"): _with_tombstone_count,
+    ("POST", "/database/leave"): _with_never_joined,
+}

@@ -1,0 +1,72 @@
+"""`?scope=cluster` on real daemons, each with its own file store."""
+
+from __future__ import annotations
+
+import os
+
+import pytest
+
+from tests.support import head_daemons
+from tests.support.ssh import pair
+
+UNUSED, TRASH = "/head/files/unused", "/head/files/trash"
+ABSENT = "9" * 32
+
+
+@pytest.fixture
+async def heads(tmp_path):
+    """Two heads that know each other. Each has one unused file."""
+    one, two = made = [head_daemons.head(tmp_path, number) for number in (1, 2)]
+    for head in made:
+        head.config.write_text(head.config.read_text().replace("[files]\n", "[files]\nmin_age = 1s\n"))
+        file = head.directory / "store" / f"old{head.number}"
+        file.write_text("old")
+        os.utime(file, (0, 0))
+    with one.running(), two.running():
+        await one.know(two)
+        await two.know(one)
+        await head_daemons.eventually(
+            lambda: ask(one, "GET", f"{UNUSED}?scope=cluster"), lambda got: all(names(got).values())
+        )
+        yield made
+
+
+async def ask(head, method, path):
+    status, envelope = await head.ask(method, path)
+    assert status == 200, envelope
+    return envelope
+
+
+def names(envelope):
+    return {uid: [file["filename"] for file in answer.get("data", ())] for uid, answer in envelope["data"].items()}
+
+
+async def test_every_head_lists_and_removes_its_own_files(heads):
+    one, two = heads
+    both = {one.uid: ["old1"], two.uid: ["old2"]}
+    assert [file["filename"] for file in await one.data("GET", f"{UNUSED}?scope=head")] == ["old1"]
+
+    assert names(await ask(one, "DELETE", f"{UNUSED}?scope=cluster&dry_run=1")) == both
+    listed = await ask(one, "GET", f"{UNUSED}?scope=cluster")
+    assert (names(listed), listed["meta"]) == (both, {"scope": "cluster", "heads": 2, "failed": []})
+    removed = await ask(one, "DELETE", f"{UNUSED}?force=1&scope=cluster")
+
+    assert names(removed) == both
+    assert [(answer["kept"], answer["meta"]["files"]) for answer in removed["data"].values()] == [([], 1)] * 2
+    assert names(await ask(two, "GET", f"{TRASH}?scope=cluster")) == both
+
+
+async def test_a_head_that_fails_is_named_and_hides_no_other(heads):
+    one, two = heads
+    await one.data("POST", "/heads", {"uid": ABSENT, "ssh_public": pair("ed25519", 9).public})
+    (two.directory / "store").rename(two.directory / "gone")
+
+    listed = await ask(one, "GET", f"{UNUSED}?scope=cluster")
+
+    assert listed["meta"] == {"scope": "cluster", "heads": 3, "failed": [two.uid, ABSENT]}
+    assert names(listed)[one.uid] == ["old1"]
+    assert set(listed["data"][two.uid]) == set(listed["data"][ABSENT]) == {"reason", "code"}
+    assert (await two.ask("DELETE", f"{UNUSED}?scope=cluster&force=1"))[0] == 503
+    for query in ("scope=all", "scope=", "scope=head&scope=cluster"):
+        assert (await one.ask("DELETE", f"{UNUSED}?force=1&{query}"))[0] == 422
+    assert (one.directory / "store/old1").exists()

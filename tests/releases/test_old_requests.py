@@ -1,0 +1,85 @@
+"""Requests that programs for 674b54b send, to a real daemon."""
+
+from __future__ import annotations
+
+import pytest
+
+from tests.support import head_daemons
+from tests.support.ssh import pair
+
+OTHER = "9" * 32
+KEY = {"ssh_public": pair("ed25519", 9).public}
+CONSTANTS = {"generation": 1, "edition": 0, "joined_with": []}
+REFERENCES = "/head/files/references"
+
+
+@pytest.fixture(scope="module")
+def head(tmp_path_factory):
+    with head_daemons.running(tmp_path_factory.mktemp("old"), 1) as (one,):
+        yield one
+
+
+@pytest.fixture
+async def other(head):
+    await head.data("POST", "/heads", {"uid": OTHER, **KEY})
+    yield f"/head/{OTHER}"
+    assert await head.data("DELETE", f"/head/{OTHER}?force=1") == OTHER
+
+
+async def test_references_come_in_pages_of_names(head):
+    for number, name in enumerate(("a.iso", "a/b.iso", "z.iso", "z.iso")):
+        await head.data("POST", "/repos", {"name": f"r{number}", "iso": {"filename": name}})
+
+    _, first = await head.ask("GET", f"{REFERENCES}?limit=2")
+
+    assert (first["data"], first["meta"]) == (["a/b.iso", "a.iso"], {"files": 2})
+    assert await head.data("GET", f"{REFERENCES}?after=a.iso") == ["z.iso"]
+    assert await head.data("GET", f"{REFERENCES}?after=z.iso&limit=2") == []
+    assert len([use["field"] for use in await head.data("GET", REFERENCES)]) == 4
+    assert await head.data("POST", REFERENCES, {"filenames": ["z.iso", "other", "a.iso"]}) == ["a.iso", "z.iso"]
+
+
+@pytest.mark.parametrize("limit", ["0", "10001", "-1", "x", "", "²", "9" * 5000])
+async def test_a_wrong_limit_is_refused(head, limit):
+    assert (await head.ask("GET", f"{REFERENCES}?limit={limit}"))[0] == 422
+
+
+async def test_a_removal_has_kept_beside_data(head):
+    (head.directory / "store/new").write_text("new")
+
+    for method, path, body in (("DELETE", "unused", None), ("POST", "remove", {"filenames": ["new"]})):
+        _, answer = await head.ask(method, f"/head/files/{path}", body)
+        assert [file["filename"] for file in answer["kept"]] == ["new"]
+
+
+async def test_the_former_fields_of_a_head_can_be_read_and_sent_back(head, other):
+    read = (await head.data("GET", other))[OTHER]
+
+    _, answer = await head.ask("PUT", other, {**read, "description": "changed", "edition": 7})
+
+    assert answer["data"][OTHER] == {**read, "description": "changed"}
+    assert "peer_url" not in str(answer["meta"])
+    assert CONSTANTS.items() <= read.items()
+    assert CONSTANTS.items() <= (await head.heads())[head.uid].items()
+    assert CONSTANTS.keys() <= (await head.data("GET", "/heads/meta")).keys()
+
+
+async def test_peer_url_is_ignored_with_a_warning(head, other):
+    await head.data("DELETE", other)
+
+    for method, path in (("POST", "/heads"), ("PUT", other), ("PATCH", other)):
+        _, answer = await head.ask(method, path, {"uid": OTHER, **KEY, "peer_url": "https://192.0.2.9:2380"})
+        assert answer["meta"]["warnings"][1].startswith("peer_url is ignored")
+        assert (await head.heads())[OTHER]["peer_url"] is None
+
+
+async def test_a_head_with_registered_heads_has_never_joined(head, other):
+    assert (await head.ask("POST", "/database/leave"))[1]["code"] == "never-joined"
+
+
+async def test_a_single_head_is_alone(head):
+    assert (await head.ask("POST", "/database/leave"))[1]["code"] == "alone"
+
+
+async def test_a_check_counts_tombstones(head):
+    assert (await head.data("GET", "/database/check"))["records"]["tombstone"] == 0
