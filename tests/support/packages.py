@@ -1,4 +1,4 @@
-"""Packages of this version, the previous version, and invented versions, built as with `make deb`.
+"""Packages of this version, the previous release, and an invented next version, built as with `make deb`.
 
 They are kept below build/, and built again if a source file has changed.
 """
@@ -11,23 +11,20 @@ import os
 import re
 import shutil
 import subprocess
+import sys
 import tempfile
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from agent import __version__
 from agent.heads.heartbeat_message import PROTOCOL
 from tests.support.heads.layers import CHECKOUT
 
-_BUILDER = CHECKOUT / "packaging/deb/build"
 _PREVIOUS = CHECKOUT / "packaging/previous-version"
 _KEPT = CHECKOUT / "build/packages/tests"
 _SOURCES = ("agent", "systemd", "etc", "packaging", "docs", "CHANGELOG.md", "build/man")
 _LIBRARIES = "build/lib/installed"
-_MAJOR, _MINOR = (int(part) for part in __version__.split(".")[:2])
-PREVIOUS = f"{_MAJOR}.{_MINOR - 1}.0"
-"""The version number of `previous` and `neighbour`."""
+_LOCK = "packaging/requirements.lock"
 NEXT = "0.99.0"
 """The version number of `following`."""
 
@@ -39,18 +36,13 @@ def current() -> Path:
 
 
 def previous() -> Path:
-    """Return the package of the previous version. Raises RuntimeError if it is not in the history of git."""
-    with tempfile.TemporaryDirectory() as directory:
-        return _built(_named(previous_tree(Path(directory)), PREVIOUS), "previous")
+    """Return the package of the previous release, with its own scripts and libraries.
 
-
-def neighbour() -> Path:
-    """Return this checkout with the previous version number, for clusters of two versions.
-
-    The real previous version forms clusters in another way. The next release can use `previous` here.
+    Raises RuntimeError if its commit is not in the history of git.
     """
     with tempfile.TemporaryDirectory() as directory:
-        return _built(_named(current_tree(Path(directory)), PREVIOUS), "neighbour")
+        tree = previous_tree(Path(directory))
+        return _built(tree, "previous", packaging=tree)
 
 
 def following() -> Path:
@@ -98,16 +90,16 @@ def _edit(path: Path, old: str, new: str) -> None:
     path.write_text(text)
 
 
-def _built(tree: Path, which: str) -> Path:
-    """Build the package of a tree, if it has changed. The libraries and the packaging are those of this checkout."""
+def _built(tree: Path, which: str, packaging: Path = CHECKOUT) -> Path:
+    """Build the package of a tree, if it has changed, with the scripts and libraries of the tree `packaging`."""
     with _alone():
         subprocess.run(["make", "--no-print-directory", "-s", _LIBRARIES], cwd=CHECKOUT, check=True)
-        place = _KEPT / which / _digest(tree)
+        place = _KEPT / which / _digest(tree, packaging)
         if not (packages := list(place.glob("*.deb"))):
             shutil.rmtree(place.parent, ignore_errors=True)
             # Compression would take most of the time, and no test needs it.
-            environment = {**os.environ, "compression": "none"}
-            argv = [str(_BUILDER), str(tree), str(place)]
+            environment = {**os.environ, "compression": "none", "libraries": str(_libraries(packaging))}
+            argv = [str(packaging / "packaging/deb/build"), str(tree), str(place)]
             done = subprocess.run(argv, capture_output=True, text=True, check=False, cwd=CHECKOUT, env=environment)
             if done.returncode:
                 raise RuntimeError(f"cannot build a package: {done.stderr}")
@@ -116,9 +108,18 @@ def _built(tree: Path, which: str) -> Path:
     return package
 
 
-def _digest(tree: Path) -> str:
+def _libraries(tree: Path) -> Path:
+    """Return the directory with the libraries that a tree has locked. Fetch them if this checkout has others."""
+    if (tree / _LOCK).read_bytes() == (CHECKOUT / _LOCK).read_bytes():
+        return (CHECKOUT / _LIBRARIES).parent
+    argv = ["packaging/fetch-libraries", "lib", "--require-hashes", "--requirement", _LOCK]
+    subprocess.run(argv, cwd=tree, env={**os.environ, "python": sys.executable}, check=True)
+    return tree / "lib"
+
+
+def _digest(tree: Path, packaging: Path) -> str:
     digest = hashlib.sha256()
-    trees = [(tree, _SOURCES), (CHECKOUT, ("packaging",))]
+    trees = [(tree, _SOURCES), (packaging, ("packaging",))]
     for base, names in trees:
         for path in sorted(path for name in names for path in _files(base / name)):
             digest.update(f"{path.relative_to(base)}\0{path.stat().st_mode:o}\0".encode() + path.read_bytes())

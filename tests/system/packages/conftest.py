@@ -64,12 +64,6 @@ def previous() -> Path:
 
 
 @pytest.fixture(scope="session")
-def neighbour() -> Path:
-    """This checkout with the version number of the previous version."""
-    return packages.neighbour()
-
-
-@pytest.fixture(scope="session")
 def following() -> Path:
     """The package of an invented next version, with a new database schema and heartbeat protocol."""
     return packages.following()

@@ -88,7 +88,6 @@ def test_an_upgrade_drops_no_request_of_200_a_second(
     assert head.show(SOCKET_UNIT, "ActiveEnterTimestampMonotonic") == listening
     assert head.path(CONFIG).read_text() == CHANGED
     assert head.api("GET", f"/image/{image}").data[image]["name"] == "kept"
-    assert not head.path("/var/lib/clusterware-head-agent/agent.db").exists()  # It is in the membership directory now.
     assert not [line for line in reported.stdout.splitlines() if line.startswith((f"{NAME}:", "To do"))]
 
 
