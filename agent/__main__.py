@@ -7,6 +7,7 @@ import asyncio
 import gc
 import os
 import sys
+from collections.abc import Callable
 from pathlib import Path
 
 from agent import __version__, journald, startup
@@ -28,13 +29,25 @@ def build_parser() -> argparse.ArgumentParser:
         action="store_true",
         help="check the configuration and exit; as root, also check that the agent can read it",
     )
+    parser.add_argument(
+        "--dev",
+        nargs="?",
+        const="",
+        metavar="DIR",
+        help="try the agent as any user: run it in the foreground with everything in DIR (default: a temporary one)",
+    )
     parser.add_argument("--version", action="version", version=f"%(prog)s {__version__}")
     return parser
 
 
 def main(argv: list[str] | None = None) -> int:
     """Run the daemon until a signal stops it. Returns the exit status."""
-    arguments = build_parser().parse_args(argv)
+    parser = build_parser()
+    arguments = parser.parse_args(argv)
+    if arguments.dev is not None:
+        if arguments.check_config or arguments.config is not CONFIG_PATH:
+            parser.error("--dev makes its own configuration: leave out --config and --check-config")
+        return _run_dev(arguments.dev)
     try:
         config = load(arguments.config)
         if arguments.check_config:
@@ -48,24 +61,45 @@ def main(argv: list[str] | None = None) -> int:
         for warning in config.retired.warnings():
             print(f"clusterware-head-agent: warning: {warning}", file=sys.stderr)
         return 0
-    startup.disable_core_dumps()
     startup.delay_frequent_starts()
-    # aiohttp loads the CAs of the system when it is imported. The agent does not trust them, and they take a third of
-    # the start and some megabytes.
-    os.environ["SSL_CERT_FILE"] = os.environ["SSL_CERT_DIR"] = os.devnull
-    gc.disable()  # The imports create many objects that stay. To collect garbage meanwhile takes a fifth of the start.
-    from agent.adapters.peers.event_loop import EventLoop
-    from agent.app.daemon import run
-
-    gc.freeze()
-    gc.enable()
-    with asyncio.Runner(loop_factory=EventLoop) as runner:
-        status = runner.run(run(arguments.config, LiveConfig(config)))
+    _prepare_daemon()
+    status = _run_daemon(arguments.config, LiveConfig(config))
     if status in (0, os.EX_TEMPFAIL):
         startup.clear_start_history()
     elif journald.stderr_is_journal():
         journald.flush()
     return status
+
+
+def _prepare_daemon() -> None:
+    """Protect the memory of this process, and import the daemon."""
+    startup.disable_core_dumps()
+    # aiohttp loads the CAs of the system when it is imported. The agent does not trust them, and they take a third of
+    # the start and some megabytes.
+    os.environ["SSL_CERT_FILE"] = os.environ["SSL_CERT_DIR"] = os.devnull
+    gc.disable()  # The imports create many objects that stay. To collect garbage meanwhile takes a fifth of the start.
+    import agent.app.daemon  # noqa: F401
+
+    gc.freeze()
+    gc.enable()
+
+
+def _run_daemon(config_path: Path, live: LiveConfig, on_ready: Callable[[], None] = lambda: None) -> int:
+    from agent.adapters.peers.event_loop import EventLoop
+    from agent.app.daemon import run
+
+    with asyncio.Runner(loop_factory=EventLoop) as runner:
+        return runner.run(run(config_path, live, on_ready))
+
+
+def _run_dev(directory: str) -> int:
+    try:
+        _prepare_daemon()
+        from agent.app.dev import run_dev
+
+        return run_dev(Path(directory) if directory else None, _run_daemon)
+    except KeyboardInterrupt:  # Before the daemon has handlers for signals.
+        return 0
 
 
 def _log_invalid_configuration(reason: str) -> bool:

@@ -7,6 +7,7 @@ import re
 import subprocess
 from pathlib import Path
 
+from agent.config.mode import DEV_LOG, DEV_MARKER
 from agent.system_files import AGENT_UNIT, ETCD_UNIT
 
 _MAX_JOURNAL_BYTES = 2 * 2**20
@@ -55,7 +56,9 @@ def collect_files(configuration: Path) -> dict[str, str]:
         text = configuration.read_text("utf-8", "replace")
     except OSError as err:
         text = f"cannot read {configuration}: {err.strerror}\n"
-    return {"head-agent.ini": redact_secrets(text), "journal.txt": redact_secrets(_read_journal())}
+    is_dev = os.path.exists(configuration.with_name(DEV_MARKER))
+    journal = _read_end(configuration.with_name(DEV_LOG)) if is_dev else _read_journal()
+    return {"head-agent.ini": redact_secrets(text), "journal.txt": redact_secrets(journal)}
 
 
 def redact_secrets(text: str) -> str:
@@ -69,6 +72,17 @@ def _redact_line(line: str) -> str:
         for secret in _SECRETS:
             line = re.sub(secret, r"\1***", line, flags=re.IGNORECASE)
     return line
+
+
+def _read_end(log: Path) -> str:
+    """Return the newest whole lines of a file."""
+    try:
+        with log.open("rb") as file:
+            if file.seek(max(0, log.stat().st_size - _MAX_JOURNAL_BYTES)):
+                file.readline()
+            return file.read(_MAX_JOURNAL_BYTES).decode("utf-8", "replace")
+    except OSError as err:
+        return f"cannot read {log}: {err.strerror}\n"
 
 
 def _read_journal() -> str:

@@ -18,7 +18,7 @@ from agent.api.listener import peer_uid
 from agent.api.request_context import Caller
 from agent.api.router import Route, RouteAccess
 from agent.config import LiveConfig
-from agent.errors import Forbidden, Unauthorized, Unavailable
+from agent.errors import Conflict, Forbidden, Unauthorized, Unavailable
 from agent.heads.cluster_members import ClusterMembers
 from agent.heads.peer_authentication import (
     AuthenticatedPeer,
@@ -82,6 +82,8 @@ class Authorizer:
         connection = self._connection_identity(request)
         if connection is None:
             raise Forbidden("the connection is closed", code="closed")
+        if reason := self._live.mode.refused_routes.get(f"{route.method} {route.path}"):
+            raise Conflict(reason, code="unsupported")
         return partial(self._authorize, route, request.headers.getall("Authorization", []), connection)
 
     def _authorize(self, route: Route, credentials: Sequence[str], connection: _ConnectionIdentity) -> Caller:
@@ -122,7 +124,9 @@ class Authorizer:
     def _identify_connection(self, transport: asyncio.BaseTransport) -> _ConnectionIdentity:
         sock = transport.get_extra_info("socket")
         if sock.family == socket.AF_UNIX:
-            return _ConnectionIdentity(Caller(local=True, address="local", uid=peer_uid(sock)))
+            uid = peer_uid(sock)
+            is_owner = uid == self._live.mode.owner
+            return _ConnectionIdentity(Caller(local=True, address="local", uid=uid, is_owner=is_owner))
         address = transport.get_extra_info("peername")[0]
         der = transport.get_extra_info("peer_certificate")
         certificate = self._read_certificate(der) if der is not None else None
@@ -178,7 +182,7 @@ def _authorize_unix_socket(route: Route, caller: Caller) -> Caller:
     """Check what the socket's mode and group do not decide."""
     if route.access is RouteAccess.OTHER_HEAD:
         raise Forbidden("only the agents of other heads may send this request", code="heads-only")
-    if route.access is RouteAccess.ROOT and caller.uid != 0:
+    if route.access is RouteAccess.ROOT and not caller.has_root_rights:
         raise Forbidden(f"only root may send this request, not uid {caller.uid}. Use sudo", code="root-only")
     return caller
 

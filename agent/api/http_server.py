@@ -23,6 +23,7 @@ from agent.api.connections import HttpConnection
 from agent.api.listener import Listener
 from agent.config import Config
 from agent.errors import Unavailable
+from agent.unix_socket import call_with_address
 
 log = structlog.get_logger()
 
@@ -99,14 +100,14 @@ def _bind_unix(path: Path) -> socket.socket:
     try:
         if path.is_socket():
             with contextlib.suppress(ConnectionRefusedError, FileNotFoundError):
-                sock.connect(str(path))
+                call_with_address(sock.connect, str(path))
                 raise OSError(0, "another process listens on it", str(path))
             path.unlink(missing_ok=True)
             sock.close()
             sock = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
         mask = os.umask(0o117)
         try:
-            sock.bind(str(path))
+            call_with_address(sock.bind, str(path))
         finally:
             os.umask(mask)
         with contextlib.suppress(KeyError, PermissionError):

@@ -43,6 +43,13 @@ class Caller(msgspec.Struct, frozen=True):
     """The uid of the known head that calls."""
     authenticated_by: str | None = None
     """The proof of a known head: "certificate" or "address"."""
+    is_owner: bool = False
+    """The client is the user who runs this agent with --dev."""
+
+    @property
+    def has_root_rights(self) -> bool:
+        """Return whether the client may do what only root may do."""
+        return self.uid == 0 or self.is_owner
 
 
 @dataclass(slots=True)

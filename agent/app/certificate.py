@@ -95,10 +95,13 @@ class CertificateService:
         )
 
 
-def find_addresses(config: Config) -> HeadAddresses:
-    """Return the names and addresses of this head for its certificate. Blocks if it asks DNS."""
+def find_addresses(config: Config, fixed: tuple[str, ...] = ()) -> HeadAddresses:
+    """Return the names and addresses of this head for its certificate. Blocks if it asks DNS.
+
+    `fixed` are addresses in place of those of the machine.
+    """
     network: tuple[str, ...] | None = None
-    addresses = reachable_addresses()
+    addresses = fixed or reachable_addresses()
     names = [*host_names(socket.gethostname()), *config.api.names]
     listening = [ipaddress.ip_address(entry.rpartition(":")[0].strip("[]")) for entry in config.api.listen]
     if not any(address.is_unspecified for address in listening):

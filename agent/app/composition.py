@@ -23,6 +23,7 @@ from agent.adapters.platform_client import PlatformClient
 from agent.adapters.sqlite.store import SqliteStore
 from agent.adapters.ssh_keys import signing_key_path
 from agent.adapters.state_file import JsonStateFile
+from agent.adapters.systemd.dev_managers import UNIT_MANAGERS
 from agent.adapters.systemd.unit_manager import SystemdUnitManager
 from agent.adapters.tls.peer_certificate import PeerCertificate
 from agent.adapters.tls.server_tls import ServerTls
@@ -43,6 +44,7 @@ from agent.app.cluster_services import (
     restart_if_diverged,
 )
 from agent.app.doctor_checks import DoctorChecks
+from agent.app.mode_checks import adapt_checks
 from agent.app.peer_checks import PeerChecks
 from agent.app.peer_status import PeerStatus
 from agent.config import LiveConfig, load
@@ -108,12 +110,12 @@ async def build_agent(
 
     Raises Unavailable if the agent cannot do anything useful.
     """
-    config, clock = live.config, SystemClock()
+    config, mode, clock = live.config, live.mode, SystemClock()
     state = config.state.directory
     _create_directory(state)
 
     # Services. They start first, so that systemd answers while the database opens.
-    units = SystemdUnitManager()
+    units = UNIT_MANAGERS[mode.systemd](mode.bus_address)
     health_checker = HealthChecker(
         live, HealthProbe().connect, clock, paused=lambda unit: bool(supervisor.restarter.pause_reason(unit))
     )
@@ -132,13 +134,15 @@ async def build_agent(
     # The cluster: certificate, database, list of heads, heartbeats.
     ssh_key_path = signing_key_path(config.auth, os.environ)
     cluster = await open_cluster_services(
-        live, stack, units, clock, loops, ssh_key_path, partial(find_addresses, config)
+        live, stack, units, clock, loops, ssh_key_path, partial(find_addresses, config, mode.addresses)
     )
     database, membership_cache, heads = cluster.database, cluster.membership_cache, cluster.head_service
     certificate, peers, store, etcd = cluster.certificate, cluster.peers, database.store, database.etcd
     if etcd is not None:
         membership_cache.check_write = partial(restart_if_cloned, cluster, clock, restart)
-    supervisor.restarter.head_pause_reason = partial(_head_pause_reason, membership_cache, heads)
+    supervisor.restarter.head_pause_reason = lambda: (
+        mode.no_restart_reason or _head_pause_reason(membership_cache, heads)
+    )
 
     # The file store and the maintenance of the database.
     file_store, state_disk = LocalFileStore(config.files.root), Disk(state)
@@ -166,7 +170,7 @@ async def build_agent(
     membership, join_server = build_membership_services(cluster, backups, clock, restart)
 
     # The doctor.
-    dependencies = (
+    all_dependencies = (
         Dependency("systemd", _as_async(lambda: supervisor.problem), units.todo),
         Dependency("database", _as_async(lambda: None if membership_cache.problem else store.problem)),
         Dependency("database member", _as_async(lambda: etcd.problem if etcd is not None else None)),
@@ -174,6 +178,7 @@ async def build_agent(
         Dependency("certificate", _as_async(lambda: certificate.problem)),
         Dependency("cluster", _as_async(lambda: membership_cache.problem)),
     )
+    dependencies = tuple(one for one in all_dependencies if one.name not in mode.absent_parts)
     peer_checks = PeerChecks(live, clock, cluster)
     clock_check = ClockCheck(store, peer_checks.find_wrong_clock)
     checks = DoctorChecks(
@@ -198,7 +203,10 @@ async def build_agent(
         lost_log_lines=lost_log_lines,
     )
     doctor = Doctor(
-        checks.all(), checks.head_info, clock, IgnoredFindings(JsonStateFile(state / "ignored-findings.json"))
+        adapt_checks(checks.all(), mode),
+        checks.head_info,
+        clock,
+        IgnoredFindings(JsonStateFile(state / "ignored-findings.json")),
     )
 
     # The API.

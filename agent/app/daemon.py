@@ -10,7 +10,7 @@ import signal
 import socket
 import sys
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import AsyncExitStack
 from functools import partial
 from pathlib import Path
@@ -34,7 +34,7 @@ TRIM_INTERVAL = 30.0
 
 
 class Signals:
-    """SIGTERM and SIGINT set `stop`, SIGHUP sets `reload`.
+    """SIGTERM and SIGINT set `stop`. SIGHUP sets `reload`, or `stop` if the agent's terminal was closed.
 
     Create this first: before the handlers exist, SIGTERM ends the process without cleanup.
     """
@@ -46,9 +46,18 @@ class Signals:
         loop = asyncio.get_running_loop()
         for number in (signal.SIGTERM, signal.SIGINT):
             loop.add_signal_handler(number, self.stop.set)
-        loop.add_signal_handler(signal.SIGHUP, self.reload.set)
+        self._had_terminal = sys.stderr.isatty()
+        loop.add_signal_handler(signal.SIGHUP, self._on_hangup)
         # The kernel sends SIGIO when a process opens a file on which we hold a lease. The default action ends us.
         signal.signal(signal.SIGIO, signal.SIG_IGN)
+
+    def _on_hangup(self) -> None:
+        if self._had_terminal and not sys.stderr.isatty():
+            with open(os.devnull, "wb") as null:  # Each write to the closed terminal would fail.
+                os.dup2(null.fileno(), sys.stderr.fileno())
+            self.stop.set()
+        else:
+            self.reload.set()
 
     def request_restart(self) -> None:
         """Stop the agent in order. systemd starts it again."""
@@ -56,10 +65,12 @@ class Signals:
         self.stop.set()
 
 
-async def run(config_path: Path, live: LiveConfig) -> int:
+async def run(config_path: Path, live: LiveConfig, on_ready: Callable[[], None]) -> int:
     """Run the daemon until a signal stops it. Returns the exit status."""
     status = 0
-    logging = Logging(live.config.log.level, live.config.log.format, head_uid=live.config.head.uid)
+    logging = Logging(
+        live.config.log.level, live.config.log.format, head_uid=live.config.head.uid, copy=live.mode.log_file
+    )
     sys.unraisablehook = _ignore_invalid_server_name
     signals, loops = Signals(), Loops()
     try:
@@ -74,7 +85,7 @@ async def run(config_path: Path, live: LiveConfig) -> int:
             background.run_forever(partial(_handle_reloads, config_path, live, signals, logging, agent))
             background.run_once(partial(_run_watchdog, loops))
             background.run_forever(_trim_heap)
-            await _serve(agent, live, signals)
+            await _serve(agent, live, signals, on_ready)
             background.stop()
             if signals.restart_requested:
                 status = os.EX_TEMPFAIL
@@ -94,7 +105,7 @@ async def run(config_path: Path, live: LiveConfig) -> int:
     return status
 
 
-async def _serve(agent: AgentComponents, live: LiveConfig, signals: Signals) -> None:
+async def _serve(agent: AgentComponents, live: LiveConfig, signals: Signals, on_ready: Callable[[], None]) -> None:
     """Answer requests until a signal stops the agent."""
     listeners = open_sockets(live.config)
     if agent.tls is None:
@@ -106,6 +117,7 @@ async def _serve(agent: AgentComponents, live: LiveConfig, signals: Signals) -> 
     async with run_server(agent.api, listeners, context, lambda: live.config.api.drain):
         sd_daemon.notify("READY=1")
         log.info("Agent started", version=__version__, head_uid=live.config.head.uid)
+        on_ready()
         await signals.stop.wait()
         sd_daemon.notify("STOPPING=1")
         log.info("Agent is stopping")
@@ -139,6 +151,8 @@ async def _handle_reloads(
 
 def _log_static_file_differences(live: LiveConfig) -> None:
     """Log which of root's files do not match the configuration. The agent cannot write them."""
+    if "static files" in live.mode.absent_parts:
+        return
     group = system_files.store_group_name(live.config.files.root)
     differing = system_files.find_differences(live.config, lambda path: path.read_text(encoding="utf-8"), group)
     if differing:

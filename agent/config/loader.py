@@ -6,11 +6,12 @@ import contextlib
 import os
 import re
 from collections.abc import Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
 from agent.config.compat import RETIRED_KEYS, RetiredKeys
+from agent.config.mode import Mode
 from agent.config.sections import REPEATED, SECTIONS, CheckConfig, Config, FilesConfig, keys
 from agent.config.values import PATH, SERVICE_NAME, UID, ValueType
 
@@ -43,6 +44,7 @@ class LiveConfig:
     """The present configuration. A reload replaces `config`, so read it at each use."""
 
     config: Config
+    mode: Mode = field(default_factory=Mode)
 
 
 def load(path: Path, environ: Mapping[str, str] | None = None, text: str | None = None) -> Config:

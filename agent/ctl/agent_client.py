@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import http.client
 import json
+import os
 import socket
 import sys
 import time
@@ -11,6 +12,7 @@ from collections.abc import Collection
 
 from agent.ctl.output import eprint
 from agent.ctl.result import CliError, ExitStatus
+from agent.unix_socket import call_with_address
 
 TYPE_CHECKING = False  # Importing typing would delay every command.
 if TYPE_CHECKING:
@@ -123,7 +125,7 @@ def send_request(
         headers["Authorization"] = f"Bearer {agent.token}"
     connection.sock = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
     connection.sock.settimeout(agent.timeout or timeout)
-    connection.sock.connect(agent.socket)
+    call_with_address(connection.sock.connect, agent.socket)
     content = body if body is None or isinstance(body, bytes) else json.dumps(body)
     connection.request(method, f"/api/v1{route}", content, headers)
     return connection.getresponse()
@@ -140,7 +142,8 @@ def connection_error(
         reason = f"no answer within {agent.timeout or timeout:g} s. The agent may continue. To wait longer: --timeout"
     else:
         why = getattr(err, "strerror", None) or str(err) or "no answer"
-        reason = f"no agent answers on {agent.socket} ({why})"
+        origin = ", which CW_HEADCTL_SOCKET names" if agent.socket == os.environ.get("CW_HEADCTL_SOCKET") else ""
+        reason = f"no agent answers on {agent.socket}{origin} ({why})"
     return CliError(f"cannot {doing}: {reason}{DOCTOR_HINT}", ExitStatus.UNREACHABLE)
 
 

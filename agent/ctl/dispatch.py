@@ -8,11 +8,16 @@ from argparse import Namespace
 
 from agent.ctl.agent_client import AgentEndpoint
 from agent.ctl.output import print_result
+from agent.ctl.parser import DEFAULT_SOCKET
 from agent.ctl.result import CliError, CommandResult, ExitStatus
 
 
 def run_command(arguments: Namespace) -> ExitStatus:
     """Run the command and print its result. Raises CliError."""
+    if arguments.socket != DEFAULT_SOCKET:
+        from agent.ctl.dev_agent import adapt_arguments
+
+        adapt_arguments(arguments)
     _check_options(arguments)
     agent = AgentEndpoint(arguments.socket, token=_read_token(arguments.token_file), timeout=arguments.timeout)
     if arguments.all_heads:

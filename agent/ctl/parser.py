@@ -10,6 +10,7 @@ To add a command, write a function that takes the parsed arguments and returns a
 from __future__ import annotations
 
 import argparse
+import os
 import sys
 from collections.abc import Callable, Collection, Iterator, Sequence
 from importlib import import_module
@@ -59,8 +60,9 @@ def parse_arguments(words: Sequence[str]) -> argparse.Namespace:
         token_file=None,
         timeout=None,
         yes=False,
-        socket=DEFAULT_SOCKET,
+        socket=os.environ.get("CW_HEADCTL_SOCKET") or DEFAULT_SOCKET,
         config=DEFAULT_CONFIG,
+        dev_directory=None,
     )
     return build_parser(words).parse_args(words, defaults)
 
@@ -181,7 +183,9 @@ def _make_common_options() -> argparse.ArgumentParser:
     )
     options.add_argument("--timeout", metavar="SECONDS", type=_seconds, help="how long to wait for each answer")
     options.add_argument("--yes", action="store_true", help="do not ask")
-    options.add_argument("--socket", metavar="PATH", help=f"the agent's socket (default: {DEFAULT_SOCKET})")
+    options.add_argument(
+        "--socket", metavar="PATH", help=f"the agent's socket (default: $CW_HEADCTL_SOCKET, or {DEFAULT_SOCKET})"
+    )
     return parser
 
 

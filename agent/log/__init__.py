@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
+import contextlib
+import json
 import logging
 import os
 import sys
 from collections.abc import Callable, Mapping, MutableMapping
 from contextvars import Context, ContextVar
+from functools import partial
+from pathlib import Path
 from typing import Any, ParamSpec, TypeVar
 
 import structlog
@@ -46,6 +50,12 @@ def add_request_fields(_: Any, __: str, event: MutableMapping[str, Any]) -> Muta
     return event
 
 
+def _append_json(path: Path, _: Any, __: str, event: MutableMapping[str, Any]) -> MutableMapping[str, Any]:
+    with contextlib.suppress(OSError), path.open("a", encoding="ascii") as file:
+        file.write(json.dumps({"peer": CALLER.get().get("peer"), **event}, default=str) + "\n")
+    return event
+
+
 class _JournalRenderer:
     """Converts an event to fields of the journal, and adds HEAD_UID and PEER."""
 
@@ -82,8 +92,17 @@ class _StructlogHandler(logging.Handler):
 class Logging:
     """The logging of the process. Create it once."""
 
-    def __init__(self, level: str, style: str, journal: str = journald.SOCKET, *, head_uid: str | None = None) -> None:
-        """Lines without a `head_uid` get this one."""
+    def __init__(
+        self,
+        level: str,
+        style: str,
+        journal: str = journald.SOCKET,
+        *,
+        head_uid: str | None = None,
+        copy: Path | None = None,
+    ) -> None:
+        """Lines without a `head_uid` get this one. The file `copy` also gets the lines of the terminal."""
+        self._copy = copy
         self._head_uid = head_uid
         self._writer: JournalWriter | None = None
         if style == "journal" or (style == "auto" and journald.stderr_is_journal()):
@@ -106,7 +125,8 @@ class Logging:
         else:
             colors = sys.stderr.isatty() and "NO_COLOR" not in os.environ
             stamp = structlog.processors.TimeStamper(fmt="%H:%M:%S", utc=False)
-            output = [stamp, structlog.dev.ConsoleRenderer(colors=colors, pad_event_to=0)]
+            copies = [partial(_append_json, self._copy)] if self._copy else []
+            output = [stamp, *copies, structlog.dev.ConsoleRenderer(colors=colors, pad_event_to=0)]
         structlog.configure(
             processors=[*shared, *output],
             wrapper_class=structlog.make_filtering_bound_logger(level),

@@ -139,7 +139,7 @@ async def delete_down_heads(request: RequestContext) -> Result:
     """
     heads = request.ctx.heads
     dry_run, force = request.flag("dry_run"), request.flag("force")
-    if force and request.caller.uid != 0:
+    if force and not request.caller.has_root_rights:
         raise Forbidden("?force=1 needs root on this head's Unix socket. Use sudo", code="root-only")
     try:
         removed, kept = await heads.remove_down(dry_run=dry_run)
@@ -251,7 +251,7 @@ async def _set_maintenance(request: RequestContext, seconds: float) -> Result:
 
 def _select_guard(request: RequestContext) -> Guard:
     """On the Unix socket, only root may change a head's identity."""
-    return check_identity_unchanged if request.caller.local and request.caller.uid != 0 else allow_change
+    return check_identity_unchanged if request.caller.local and not request.caller.has_root_rights else allow_change
 
 
 def _head_result(request: RequestContext, record: Record) -> Result:

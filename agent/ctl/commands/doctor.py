@@ -42,7 +42,12 @@ def run_doctor(arguments: Namespace) -> CommandResult:
             raise
         problem_status = err.exit_status
         findings = [make_finding("failed", "connection", "this head", str(err).removesuffix(DOCTOR_HINT))]
-    if not agent.head:
+    if arguments.dev_directory:  # It has no units and no files on this machine.
+        from agent.ctl.dev_agent import start_command
+
+        if problem_status is ExitStatus.UNREACHABLE:
+            findings[0]["todo"] = f"`{start_command(arguments.dev_directory)}`"
+    elif not agent.head:
         from agent.ctl.host_checks import run_host_checks
         from agent.ctl.host_findings import hung_agent_hint
 

@@ -1,0 +1,64 @@
+"""The service managers of --dev: the user's own systemd, the system's without changes, or none."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from typing import Any
+
+from typing_extensions import override
+
+from agent.adapters.systemd.proxy import SystemdProxy
+from agent.adapters.systemd.unit_manager import SystemdUnitManager
+from agent.config.mode import SystemdAccess
+from agent.errors import Forbidden
+from agent.ports import SystemdDisconnected, UnitEvent
+
+NO_SYSTEMD = "there is no systemd on this machine"
+READ_ONLY = "with --dev, the agent only shows the system's units"
+
+
+class UserUnitManager(SystemdUnitManager):
+    """A user may change the files of their own units, so no helper unit is needed."""
+
+    @override
+    async def _run_helper(self, doing: str, word: str, unit: str, timeout: float) -> str:
+        async def change(systemd: SystemdProxy) -> str:
+            runtime = force = False
+            if word == "enable":
+                await systemd.call_manager("EnableUnitFiles", "(asbb)", [unit], runtime, force, timeout=timeout)
+            else:
+                await systemd.call_manager("DisableUnitFiles", "(asb)", [unit], runtime, timeout=timeout)
+            await systemd.call_manager("Reload", timeout=timeout)
+            return await systemd.file_state(unit)
+
+        state = await self._query(doing, change)
+        await self.wait_until_current()
+        self._apply_change(unit, {"file_state": state})
+        return state
+
+
+class ReadOnlyUnitManager(SystemdUnitManager):
+    """Refuses every change, also for root."""
+
+    @override
+    async def _call_manager(self, doing: str, method: str, signature: str, *arguments: Any, timeout: float) -> Any:
+        raise Forbidden(f"cannot {doing}: {READ_ONLY}", code="not-allowed")
+
+
+class AbsentUnitManager(SystemdUnitManager):
+    """Connects to no bus."""
+
+    @override
+    async def run(self, on_event: Callable[[UnitEvent], None]) -> None:
+        todo = "for services, use a machine with systemd"
+        on_event(SystemdDisconnected(NO_SYSTEMD, f"{todo}, and {self.todo}" if self.todo else todo))
+        await asyncio.Event().wait()
+
+
+UNIT_MANAGERS: dict[SystemdAccess, type[SystemdUnitManager]] = {
+    SystemdAccess.SYSTEM: SystemdUnitManager,
+    SystemdAccess.USER: UserUnitManager,
+    SystemdAccess.READ_ONLY: ReadOnlyUnitManager,
+    SystemdAccess.NONE: AbsentUnitManager,
+}

@@ -1,0 +1,162 @@
+"""`clusterware-head-agent --dev`: the real agent in the foreground, as any user, with everything in one directory."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import shlex
+import shutil
+import signal
+import socket
+import sys
+from collections.abc import Callable
+from pathlib import Path
+
+from agent.adapters.systemd.bus import IMPORT_ERROR
+from agent.adapters.systemd.dev_managers import NO_SYSTEMD, READ_ONLY
+from agent.adapters.systemd.unit_manager import SYSTEM_BUS
+from agent.adapters.tls.peer_tls_files import CLIENT_CA_FILE
+from agent.app import dev_directory
+from agent.config import Config, ConfigError, LiveConfig
+from agent.config.mode import DEV_CONFIG, DEV_LOG, DEV_MARKER, NO_CLUSTER, Mode, SystemdAccess
+from agent.distribution import local_bindings_command
+from agent.errors import AgentError
+from agent.system_files import AGENT_UNIT
+
+_INHERITED_VARIABLES = ("CREDENTIALS_DIRECTORY", "LISTEN_FDS")
+"""With these, the agent would use the base.ini, the SSH key or the sockets of a unit that has started it."""
+_CLUSTER_ROUTES = ("POST /head/join", "POST /heads/join", "POST /database/migrate")
+_SERVICES = {
+    SystemdAccess.USER: "those of your own systemd (systemctl --user)",
+    SystemdAccess.READ_ONLY: "those of the system, read-only: you have no systemd of your own on D-Bus",
+    SystemdAccess.NONE: f"none: {NO_SYSTEMD}",
+}
+
+RunDaemon = Callable[[Path, LiveConfig, Callable[[], None]], int]
+
+
+def run_dev(given: Path | None, run_daemon: RunDaemon) -> int:
+    """Run the agent in that directory, or in a temporary one, until a signal stops it. Returns the exit status."""
+    for name in _INHERITED_VARIABLES:
+        os.environ.pop(name, None)
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
+    try:
+        with dev_directory.open_directory(given) as directory, _reserve_port() as reserved:
+            mode = dev_mode(directory, *find_systemd())
+            (directory / DEV_MARKER).write_text(f"{mode.systemd}\n")
+            (directory / DEV_LOG).write_text("")
+            status = os.EX_TEMPFAIL
+            while status == os.EX_TEMPFAIL:  # On a head, systemd starts the agent again.
+                live = LiveConfig(dev_directory.configure(directory, reserved.getsockname()[1]), mode)
+                text = format_introduction(live.config, mode, is_temporary=given is None)
+                status = run_daemon(directory / DEV_CONFIG, live, lambda: _show(text))  # noqa: B023
+            signal.signal(signal.SIGINT, signal.SIG_IGN)  # A second Ctrl-C must not leave half of the directory.
+    except (AgentError, ConfigError, OSError) as err:
+        print(f"clusterware-head-agent: {err}", file=sys.stderr)
+        return os.EX_CONFIG if isinstance(err, ConfigError) else 1
+    return status
+
+
+def dev_mode(directory: Path, systemd: SystemdAccess, bus_address: str | None) -> Mode:
+    """Return how an agent with --dev differs from an installed one. `dev_directory` has the keys that differ."""
+    has_services = systemd is not SystemdAccess.NONE and IMPORT_ERROR is None
+    agent_unit = rf"{AGENT_UNIT}(?:\.service)?(?![\w.@-])"
+    commands = {
+        rf"systemctl reload {agent_unit}": f"kill -HUP {os.getpid()}",
+        rf"`systemctl restart {agent_unit}`": "stop the agent, and start it again",
+        rf"journalctl -u {agent_unit}": "cw-headctl logs",
+    }
+    if systemd is SystemdAccess.USER:
+        commands |= {r"\bsystemctl ": "systemctl --user ", r"\b(journalctl (?:-n \d+ )?)-u ": r"\1--user-unit "}
+    is_read_only = systemd is SystemdAccess.READ_ONLY
+    return Mode(
+        owner=os.geteuid(),
+        systemd=systemd,
+        bus_address=bus_address,
+        no_restart_reason=READ_ONLY if is_read_only else "",
+        trusts_every_filesystem=True,
+        absent_parts=frozenset(
+            ("static files", *(() if has_services else ("systemd",)), *(("services",) if is_read_only else ()))
+        ),
+        notes={"services": _describe_services(systemd)},
+        addresses=(dev_directory.ADDRESS,),
+        refused_routes=dict.fromkeys(_CLUSTER_ROUTES, NO_CLUSTER),
+        commands=commands,
+        log_file=directory / DEV_LOG,
+    )
+
+
+def find_systemd() -> tuple[SystemdAccess, str | None]:
+    """Return the systemd to use, and the address of its bus if that is not the system bus."""
+    uid = os.geteuid()
+    for runtime in filter(None, (os.environ.get("XDG_RUNTIME_DIR"), f"/run/user/{uid}")):
+        bus, private = Path(runtime, "bus"), Path(runtime, "systemd/private")
+        with contextlib.suppress(OSError):
+            if bus.stat().st_uid == uid and private.is_socket():  # After `su`, the variable is another user's.
+                return SystemdAccess.USER, "unix:path=" + "".join(f"%{byte:02x}" for byte in bytes(bus))
+    is_booted = os.path.isdir("/run/systemd/system") and os.path.exists(SYSTEM_BUS.removeprefix("unix:path="))
+    return SystemdAccess.READ_ONLY if is_booted else SystemdAccess.NONE, None
+
+
+def format_introduction(config: Config, mode: Mode, *, is_temporary: bool) -> str:
+    """Return what this agent has, and commands to try."""
+    sample, ca = (shlex.quote(str(path)) for path in (config.files.root / "old.iso", _ca_path(config)))
+    commands = [
+        *_path_command(),
+        f"export CW_HEADCTL_SOCKET={shlex.quote(str(config.api.socket))}",
+        "cw-headctl status",
+        *(() if "systemd" in mode.absent_parts else ("cw-headctl services",)),
+        f"echo example > {sample} && sleep {config.files.min_age + 1:g}",
+        "cw-headctl files unused",
+        "cw-headctl files rm --yes --force old.iso",
+        "cw-headctl files restore old.iso",
+        "cw-headctl database backup",
+        "token=$(cw-headctl token --lifespan 1h --permissions HeadsRead)",
+        f'curl -s --cacert {ca} -H "Authorization: Bearer $token" {config.api.url}/api/v1/heads',
+    ]
+    end = "removes the directory" if is_temporary else "keeps the directory"
+    return "\n".join(
+        [
+            "The agent runs.",
+            f"directory  {config.api.socket.parent}",
+            f"API        {config.api.url}",
+            f"services   {mode.notes['services']}",
+            "",
+            "Try these commands in another terminal:",
+            *(f"  {command}" for command in commands),
+            "",
+            f"Ctrl-C stops the agent, and {end}.",
+        ]
+    )
+
+
+def _describe_services(systemd: SystemdAccess) -> str:
+    if IMPORT_ERROR and systemd is not SystemdAccess.NONE:
+        return f"none: they need PyGObject. Run: {local_bindings_command()}"
+    return _SERVICES[systemd]
+
+
+def _ca_path(config: Config) -> Path:
+    return config.state.directory / CLIENT_CA_FILE
+
+
+def _path_command() -> list[str]:
+    """Return the command after which a shell finds the cw-headctl of this installation, if it does not yet."""
+    beside = Path(sys.argv[0]).absolute().with_name("cw-headctl")
+    found = shutil.which("cw-headctl")
+    if not beside.exists() or (found and beside.samefile(found)):
+        return []
+    return [f'export PATH={shlex.quote(str(beside.parent))}:"$PATH"']
+
+
+def _reserve_port() -> socket.socket:
+    """Bind a free port. Without `listen`, the agent can bind it too, but the kernel gives it to nobody else."""
+    reserved = socket.socket()
+    reserved.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+    reserved.bind((dev_directory.ADDRESS, 0))
+    return reserved
+
+
+def _show(text: str) -> None:
+    with contextlib.suppress(OSError):  # As after `| head`.
+        print(f"\n{text}\n", flush=True)

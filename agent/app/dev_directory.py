@@ -1,0 +1,147 @@
+"""The directory of `clusterware-head-agent --dev`: its lock, its SSH key, and its configuration."""
+
+from __future__ import annotations
+
+import contextlib
+import fcntl
+import os
+import shlex
+import shutil
+import tempfile
+from collections.abc import Iterator, Mapping
+from pathlib import Path
+from uuid import uuid4
+
+from cryptography.hazmat.primitives.asymmetric import ed25519
+from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
+
+from agent.config import Config, ConfigError, load
+from agent.config.editor import set_key
+from agent.config.loader import saved_uid
+from agent.config.mode import DEV_CONFIG, DEV_LOG, DEV_MARKER
+from agent.durable_files import write_atomically
+from agent.errors import Conflict, Unavailable
+
+ADDRESS = "127.0.0.1"
+SOCKET, STORE, STATE, SSH_KEY = "agent.sock", "store", "state", "ssh_key"
+_OWN_NAMES = frozenset((DEV_MARKER, DEV_CONFIG, DEV_LOG, SOCKET, STORE, STATE, SSH_KEY))
+_DRAFT_NAMES = frozenset(f".{name}.new" for name in _OWN_NAMES)
+"""What `write_atomically` leaves if the process is killed."""
+
+_FIRST_CONFIG = """\
+# The configuration of `clusterware-head-agent --dev`. You may change it: SIGHUP reloads it.
+# Each start sets the paths and the addresses again.
+
+[head]
+uid = {uid}
+
+[api]
+drain = 0s
+
+[access]
+addresses = none
+
+[services]
+patterns = *.service
+
+[files]
+min_age = 2s
+"""
+
+
+@contextlib.contextmanager
+def open_directory(given: Path | None) -> Iterator[Path]:
+    """Lock the directory, and yield its absolute path. Without one, make a temporary one, and remove it afterwards.
+
+    Raises Conflict if it is not the agent's to use, or Unavailable.
+    """
+    with contextlib.ExitStack() as stack:
+        try:
+            if given is None:
+                given = Path(tempfile.mkdtemp(prefix="clusterware-dev-"))
+                stack.callback(shutil.rmtree, given, ignore_errors=True)
+            directory = Path(os.path.realpath(given))
+            _check_name(directory)
+            with contextlib.suppress(FileExistsError):  # `open` says what it is.
+                directory.mkdir(mode=0o700, parents=True)
+            descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY)
+            stack.callback(os.close, descriptor)
+            _lock(descriptor, directory)
+            _check_contents(directory)
+            directory.chmod(0o700)
+            (directory / DEV_MARKER).touch()
+            (directory / STORE).mkdir(exist_ok=True)
+        except OSError as err:
+            raise Unavailable(f"cannot use {given or 'a temporary directory'}: {err.strerror}") from err
+        stack.callback((directory / SOCKET).unlink, missing_ok=True)
+        yield directory
+
+
+def configure(directory: Path, port: int) -> Config:
+    """Write the SSH key and the configuration, and return it. Raises ConfigError, Unavailable."""
+    if not (directory / SSH_KEY).exists():
+        key = ed25519.Ed25519PrivateKey.generate()
+        write_atomically(directory / SSH_KEY, key.private_bytes(Encoding.PEM, PrivateFormat.OpenSSH, NoEncryption()))
+    path = directory / DEV_CONFIG
+    try:
+        text = path.read_text("utf-8-sig", "replace") if path.exists() else _first_config(directory)
+    except OSError as err:
+        raise ConfigError(f"{path}: cannot be read: {err.strerror}") from err
+    text = _set_keys(text, _fixed_keys(directory, port))
+    config = load(path, {}, text)
+    write_atomically(path, text.encode())
+    return config
+
+
+def _first_config(directory: Path) -> str:
+    return _FIRST_CONFIG.format(uid=saved_uid(directory / STATE) or uuid4().hex)
+
+
+def _fixed_keys(directory: Path, port: int) -> dict[tuple[str, str], object]:
+    """Return the values that keep the agent in its directory and on this machine, by section and key."""
+    return {
+        ("head", "base_ini"): "/nonexistent",
+        ("api", "listen"): f"{ADDRESS}:{port}",
+        ("api", "url"): f"https://{ADDRESS}:{port}",
+        ("api", "names"): "localhost",
+        ("api", "socket"): directory / SOCKET,
+        ("auth", "ssh_key"): directory / SSH_KEY,
+        ("files", "root"): directory / STORE,
+        ("etcd", "endpoints"): "",
+        ("state", "directory"): directory / STATE,
+    }
+
+
+def _set_keys(text: str, values: Mapping[tuple[str, str], object]) -> str:
+    for (section, key), value in values.items():
+        text = set_key(text, section, key, str(value))
+    return text
+
+
+def _check_name(directory: Path) -> None:
+    """Raise Conflict if the configuration would read the path as another one, as it does with ` #`."""
+    with contextlib.suppress(ConfigError):
+        text = _set_keys(_FIRST_CONFIG.format(uid="0" * 32), _fixed_keys(directory, 1))
+        if load(directory / DEV_CONFIG, {}, text).files.root == directory / STORE:
+            return
+    raise Conflict(f"cannot use {str(directory)!r}: a configuration file cannot have this path. Use a simpler name")
+
+
+def _lock(descriptor: int, directory: Path) -> None:
+    try:
+        fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
+    except BlockingIOError:
+        status = shlex.join(["cw-headctl", "--socket", str(directory / SOCKET), "status"])
+        raise Conflict(f"cannot use {directory}: another agent runs in it. To see it: {status}") from None
+
+
+def _check_contents(directory: Path) -> None:
+    """Raise Conflict unless the directory is this user's, and is empty or has only what an earlier start made."""
+    todo = "Name a new or empty directory, or none"
+    if directory.stat().st_uid != os.geteuid():
+        raise Conflict(f"cannot use {directory}: it belongs to another user. {todo}")
+    own = _OWN_NAMES | _DRAFT_NAMES if (directory / DEV_MARKER).is_file() else frozenset()
+    foreign = sorted(path.name for path in directory.iterdir() if path.name not in own or path.is_symlink())
+    if foreign:
+        names = ", ".join(map(repr, foreign[:3])) + (f" and {len(foreign) - 3} more" if foreign[3:] else "")
+        raise Conflict(f"cannot use {directory}: it has files that --dev did not make: {names}. {todo}")

@@ -1,0 +1,33 @@
+"""The doctor's checks as they apply in the agent's mode."""
+
+from __future__ import annotations
+
+import dataclasses
+from collections.abc import Iterable
+from functools import partial
+
+from msgspec.structs import replace
+
+from agent.config.mode import Mode
+from agent.diagnosis.doctor import DoctorCheck, DoctorCheckResult
+from agent.diagnosis.finding import THIS_HEAD, ok
+
+
+def adapt_checks(checks: Iterable[DoctorCheck], mode: Mode) -> list[DoctorCheck]:
+    """Return checks that have no finding about what the mode lacks, and that name commands which work in it."""
+    adapted = [dataclasses.replace(check, run=partial(_run, check, mode)) for check in checks]
+    return [*(DoctorCheck(name, partial(_note, name, text)) for name, text in mode.notes.items()), *adapted]
+
+
+async def _note(name: str, text: str) -> DoctorCheckResult:
+    return DoctorCheckResult([ok(name, THIS_HEAD, text)])
+
+
+async def _run(check: DoctorCheck, mode: Mode) -> DoctorCheckResult:
+    result = await check.run()
+    findings = [
+        replace(finding, todo=finding.todo and mode.adapt_commands(finding.todo))
+        for finding in result.findings
+        if finding.check not in mode.absent_parts
+    ]
+    return dataclasses.replace(result, findings=findings)

@@ -1,0 +1,55 @@
+"""How commands differ for an agent that runs with --dev. Its directory is that of the socket."""
+
+from __future__ import annotations
+
+import os
+import shlex
+from argparse import Namespace
+from pathlib import Path
+
+from agent.config import ConfigError, load
+from agent.config.mode import DEV_CONFIG, DEV_MARKER, NO_CLUSTER
+from agent.ctl.dev_logs import show_logs
+from agent.ctl.parser import DEFAULT_CONFIG
+from agent.ctl.result import CliError, CommandResult
+
+
+def adapt_arguments(arguments: Namespace) -> None:
+    """Change the arguments if the socket is that of an agent with --dev. Raises CliError for a refused command."""
+    directory = Path(os.path.realpath(arguments.socket)).parent
+    if not os.path.isfile(directory / DEV_MARKER):
+        return
+    command = "token --join" if getattr(arguments, "join", False) else arguments.command
+    if reason := _REFUSED.get(command):
+        raise CliError(f"cannot run `{command}`: {reason}")
+    arguments.dev_directory = directory
+    arguments.root = False  # The agent knows its owner.
+    arguments.run = _REPLACED.get(command, arguments.run)
+    if arguments.config == DEFAULT_CONFIG:
+        arguments.config = str(directory / DEV_CONFIG)
+
+
+def start_command(directory: Path) -> str:
+    """Return the command that starts the agent of a directory."""
+    return f"clusterware-head-agent --dev {shlex.quote(str(directory))}"
+
+
+def _check_config(arguments: Namespace) -> CommandResult:
+    """Check the configuration. There are no files of root that depend on it."""
+    try:
+        uid = load(Path(arguments.config), {}).head.uid
+    except ConfigError as err:
+        raise CliError(str(err)) from None
+    data = {"config": arguments.config, "uid": uid, "todo": []}
+    return CommandResult(data, lines=[f"Configuration OK: {arguments.config}. This head is {uid}"])
+
+
+_REFUSED = {
+    "setup": "the socket is that of an agent with --dev, which needs no setup. To set up this machine as a head, "
+    "run it without CW_HEADCTL_SOCKET and --socket",
+    "config apply": "an agent with --dev has no units and no polkit rule. To see what makes it use a changed "
+    "configuration: cw-headctl status",
+    "join": NO_CLUSTER,
+    "token --join": NO_CLUSTER,
+}
+_REPLACED = {"logs": show_logs, "config": _check_config, "config check": _check_config}

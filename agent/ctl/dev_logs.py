@@ -1,0 +1,73 @@
+"""cw-headctl logs for an agent with --dev, which has a file of JSON lines in place of the journal."""
+
+from __future__ import annotations
+
+import json
+import time
+from argparse import Namespace
+from collections import deque
+from collections.abc import Iterator
+from typing import Any, TextIO
+
+from agent.config.mode import DEV_LOG
+from agent.ctl.result import CliError, ExitStatus
+
+_LEVELS = ("error", "warning", "info", "debug")
+_JOURNAL_OPTIONS = ("since", "explain", "engine")
+_POLL_INTERVAL = 0.2
+"""Seconds."""
+
+
+def show_logs(arguments: Namespace) -> None:
+    """Print the lines since the start of the agent."""
+    count = _check_options(arguments)
+    with open(arguments.dev_directory / DEV_LOG, encoding="utf-8", errors="replace") as file:
+        while True:
+            for line in deque((line for line in _read_lines(file) if _matches(line, arguments)), count):
+                print(json.dumps(line) if arguments.json else _format_line(line), flush=True)
+            if not arguments.follow:
+                return
+            count = None
+            time.sleep(_POLL_INTERVAL)
+
+
+def _check_options(arguments: Namespace) -> int | None:
+    """Return the number of lines to show, None for all. Raises CliError."""
+    lines = arguments.lines or "100"
+    if option := next((name for name in _JOURNAL_OPTIONS if getattr(arguments, name)), None):
+        problem = f"--{option} needs the journal, and an agent with --dev does not log to it"
+    elif arguments.priority not in (None, "err", *_LEVELS):
+        problem = f"--priority must be one of {', '.join(_LEVELS)}"
+    elif lines != "all" and not (lines.isdecimal() and len(lines) < 10):
+        problem = "--lines must be a number, or all"
+    else:
+        return None if lines == "all" else int(lines)
+    raise CliError(f"cannot show the log: {problem}", ExitStatus.USAGE)
+
+
+def _read_lines(file: TextIO) -> Iterator[dict[str, Any]]:
+    for text in iter(file.readline, ""):
+        try:
+            yield json.loads(text)
+        except ValueError:  # The disk was full.
+            continue
+
+
+def _matches(line: dict[str, Any], arguments: Namespace) -> bool:
+    unit = arguments.unit
+    wanted = {
+        "unit": unit if unit is None or "." in unit else f"{unit}.service",
+        "request_id": arguments.request,
+        "peer": arguments.peer,
+        "head_uid": arguments.head_uid,
+        "audit": 1 if arguments.audit else None,
+    }
+    least = "error" if arguments.priority == "err" else arguments.priority or "debug"
+    is_severe = line["level"] not in _LEVELS[_LEVELS.index(least) + 1 :]
+    return is_severe and all(line.get(name) == value for name, value in wanted.items() if value is not None)
+
+
+def _format_line(line: dict[str, Any]) -> str:
+    fields = dict(line)
+    start = f"{fields.pop('timestamp')} {fields.pop('level'):<7} {fields.pop('event')}"
+    return " ".join([start, *(f"{name}={value!r}" for name, value in fields.items() if value is not None)])
