@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import json
+
 import pytest
 
 from agent.adapters.etcd.etcd_errors import Compacted, NoSpace, RequestDenied, RetryElsewhere, error_from_response
@@ -42,3 +44,52 @@ def test_error_of_each_response(status: int, body: bytes, kind: type[AgentError]
 
 def test_an_etcd_before_3_4_is_refused_with_the_needed_version() -> None:
     assert "install etcd 3.4 or newer" in error_from_response(404, b"404 page not found\n").reason
+
+
+HTTP_STATUS = {1: 408, 2: 500, 3: 400, 4: 504, 5: 404, 7: 403, 8: 429, 9: 400, 11: 400, 14: 503, 15: 500, 16: 401}
+ERRORS = [
+    # The message, its gRPC codes in etcd 3.4 to 3.7, and our error.
+    ("etcdserver: rpc not supported for learner", (14, 9), RetryElsewhere),
+    ("etcdserver: not capable", (14, 9), RetryElsewhere),
+    ("etcdserver: no leader", (14,), RetryElsewhere),
+    ("etcdserver: not leader", (9,), RetryElsewhere),
+    ("etcdserver: leader changed", (14,), RetryElsewhere),
+    ("etcdserver: server stopped", (14,), RetryElsewhere),
+    ("etcdserver: request timed out, possibly due to connection lost", (14,), RetryElsewhere),
+    ("etcdserver: request timed out, waiting for the applied index took too long", (14,), RetryElsewhere),
+    ("etcdserver: request timed out, leader transfer took too long", (2,), RetryElsewhere),
+    ("etcdserver: context deadline exceeded", (4,), RetryElsewhere),
+    ("etcdserver: request canceled", (1,), RetryElsewhere),
+    ("etcdserver: request cancelled", (2,), RetryElsewhere),
+    ("etcdserver: watch canceled", (1,), RetryElsewhere),
+    ("etcdserver: too many requests", (2, 8), RetryElsewhere),
+    ("raft proposal dropped", (2,), RetryElsewhere),
+    ("raft: stopped", (2,), RetryElsewhere),
+    ("etcdserver: unhealthy cluster", (14,), Unavailable),
+    ("etcdserver: mvcc: required revision has been compacted", (11,), Compacted),
+    ("etcdserver: mvcc: database space exceeded", (8,), NoSpace),
+    ("etcdserver: request is too large", (3,), ContentTooLarge),
+    ("etcdserver: too many operations in txn request", (3,), ContentTooLarge),
+    ("etcdserver: permission denied", (7,), RequestDenied),
+    ("etcdserver: invalid auth token", (16,), RequestDenied),
+    ("etcdserver: corrupt cluster", (15,), DependencyFailed),
+    ("etcdserver: member not found", (5,), DependencyFailed),
+    ("etcdserver: Peer URLs already exists", (9,), DependencyFailed),
+    ("etcdserver: too many learner members in cluster", (9,), DependencyFailed),
+    ("etcdserver: can only promote a learner member which is in sync with leader", (9,), DependencyFailed),
+    ("etcdserver: re-configuration failed due to not enough started members", (2, 9), DependencyFailed),
+    ("etcdserver: bad leader transferee", (9,), DependencyFailed),
+]
+
+
+@pytest.mark.parametrize(("message", "codes", "kind"), ERRORS)
+def test_error_is_the_same_in_every_version(message, codes, kind):
+    for code in codes:
+        since_3_6 = {"code": code, "message": message}
+        in_stream = {"error": {"grpc_code": code, "message": message}}
+        for body in ({**since_3_6, "error": message}, in_stream, since_3_6, {"error": since_3_6}):
+            assert type(error_from_response(HTTP_STATUS[code], json.dumps(body).encode())) is kind
+
+
+def test_request_that_a_learner_refuses_was_not_executed():
+    assert not error_from_response(400, b'{"code":9,"message":"etcdserver: rpc not supported for learner"}').sent

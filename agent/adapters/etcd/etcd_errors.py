@@ -44,9 +44,13 @@ class _ErrorBody(msgspec.Struct):
     code: int | str = 0
 
 
-_DEADLINE_EXCEEDED, _UNAVAILABLE = 4, 14
-"""gRPC status codes (https://grpc.github.io/grpc/core/md_doc_statuscodes.html)."""
+_RETRYABLE_CODES = (1, 4, 14)
+"""gRPC's Canceled, DeadlineExceeded and Unavailable (https://grpc.github.io/grpc/core/md_doc_statuscodes.html)."""
 
+# etcd keeps its messages from version to version, but not their codes (api/v3rpc/rpctypes/error.go). Errors that it
+# does not translate, such as those of raft, have the code Unknown.
+_NOT_EXECUTED_MESSAGES = ("not supported for learner", "not capable")
+"""A member refuses with these before it looks at the request: Unavailable until 3.5, FailedPrecondition since 3.6."""
 _RETRYABLE_MESSAGES = (
     "no leader",
     "request timed out",
@@ -55,6 +59,8 @@ _RETRYABLE_MESSAGES = (
     "stopped",
     "context deadline exceeded",
     "context canceled",
+    "request cancelled",
+    "raft proposal dropped",  # The leader changes.
     "connection",
     "too many requests",
     "missing content-type",  # The gateway says this while etcd stops.
@@ -82,11 +88,9 @@ def error_from_response(status: int, body: bytes) -> AgentError:
         return Unavailable("etcd changes no members while one of them does not answer", code="unhealthy")
     if status in (401, 403):
         return RequestDenied(f"etcd refuses this head: {short}", sent=False)
-    if (
-        code in (_DEADLINE_EXCEEDED, _UNAVAILABLE)
-        or status in (502, 503, 504)
-        or any(part in message for part in _RETRYABLE_MESSAGES)
-    ):
+    if any(part in message for part in _NOT_EXECUTED_MESSAGES):
+        return RetryElsewhere(f"etcd answers: {short}", sent=False)
+    if code in _RETRYABLE_CODES or status in (502, 503, 504) or any(part in message for part in _RETRYABLE_MESSAGES):
         return RetryElsewhere(f"etcd answers: {short}", sent=True)
     if "compacted" in message:
         return Compacted(f"etcd no longer has that revision: {short}")
@@ -94,6 +98,8 @@ def error_from_response(status: int, body: bytes) -> AgentError:
         return NoSpace("etcd has reached its quota and refuses writes: clean the database")
     if "too large" in message or "larger than max" in message:
         return ContentTooLarge("the request is too large for etcd")
+    if "too many operations" in message:
+        return ContentTooLarge("the change has too many records for etcd: raise its --max-txn-ops")
     if code == 0 and status == 404:
         return DependencyFailed("this etcd has no v3 API: install etcd 3.4 or newer", code="etcd")
     return DependencyFailed(f"etcd refuses the request: {short}", code="etcd")
