@@ -106,14 +106,13 @@ def read_claims(payload: Mapping[str, Any], cluster: str) -> Claims:
     expires = _read_time(payload, "exp")
     if expires is None:
         raise Unauthorized("the token has no expiry time (exp)")
-    begins = [moment for name in ("nbf", "iat") if (moment := _read_time(payload, name)) is not None]
     token_id = payload.get("jti")
     return Claims(
         issuer=payload["iss"],
         subject=subject,
         permissions=frozenset(permissions),
         expires=expires,
-        not_before=max(begins, default=None),
+        not_before=_read_time(payload, "nbf"),  # Not `iat`: the issuer's clock may have been ahead.
         token_id=token_id if isinstance(token_id, str) else None,
     )
 

@@ -79,7 +79,6 @@ def test_tokens_of_other_heads_are_valid() -> None:
         ("exp is not a time", {"exp": [AT]}),
         ("has expired", {"exp": AT - 60}),
         ("not valid yet", {"nbf": AT + 61}),
-        ("not valid yet", {"iat": AT + 61}),
         ("(sub)", {"sub": None}),
         ("(sub)", {"sub": ""}),
         ("(sub)", {"sub": 7}),
@@ -102,9 +101,14 @@ def test_refusal_names_the_wrong_claim(why: str, changes: dict[str, Any]) -> Non
     assert why in refusal(token)
 
 
-@pytest.mark.parametrize("changes", [{"exp": AT - 59}, {"nbf": AT + 60}, {"iat": AT + 60}, {"exp": AT + 0.5}])
+@pytest.mark.parametrize("changes", [{"exp": AT - 59}, {"nbf": AT + 60}, {"exp": AT + 0.5}])
 def test_clocks_may_differ_by_a_minute(changes: dict[str, Any]) -> None:
     assert verify(signed(payload(**changes), ED.key, "EdDSA")).subject == "alice"
+
+
+def test_token_that_was_made_while_the_clock_was_ahead_works_after_the_correction():
+    made = AT + 5 * 3600
+    assert verify(signed(payload(iat=made, exp=made + 3600), ED.key, "EdDSA")).subject == "alice"
 
 
 def _hs256(secret: bytes, headers: dict[str, Any] | None = None) -> str:
