@@ -69,6 +69,9 @@ class ClusterInfo(Struct, frozen=True):
     run: str = ""
     """Identifies the run of the agent. Two runs at the same time are two machines with one uid."""
     peer_url: str | None = None
+    """The URL at which a new head joins. If the platform's base.ini has an `etcd.peer_url`, it is that one."""
+    etcd_peer_url: str | None = None
+    """The URL of this head's etcd member for other members. None without a member."""
     signature: str | None = None
     """A certificate for the caller's CA, signed by this head, PEM. None if the caller is no head of the cluster."""
     signed_by: tuple[str, ...] = ()

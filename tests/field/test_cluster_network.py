@@ -67,7 +67,9 @@ def test_agent_listens_only_on_its_second_address(heads: Heads) -> None:
     head.configure(listen)
     head.systemctl("restart", UNIT)
     head.run("cw-headctl", "token", "--join")
-    assert head.api("GET", "/head/peerurl").data["peer_url"] == f"https://{head.address}:{PEER_PORT}"
+    info = head.api("GET", "/head/peerurl").data
+    assert info["peer_url"] == f"https://{head.address}:52390"
+    assert info["etcd_peer_url"] == f"https://{head.address}:{PEER_PORT}"
     heads.shut_down(head)
 
 

@@ -61,7 +61,7 @@ class TestThreeHeads:
         try:
             recovers(cluster)
             assert url_of(head, other) == f"https://{head.address}:{PORT}"
-            assert head.api("GET", "/head/peerurl").data["peer_url"] == f"https://{head.address}:52392"
+            assert head.api("GET", "/head/peerurl").data["etcd_peer_url"] == f"https://{head.address}:52392"
         finally:
             head.run("ip", "link", "del", "bmc")
 

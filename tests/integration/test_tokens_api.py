@@ -152,6 +152,7 @@ async def test_peerurl_has_no_secret(here: Head) -> None:
     status, body = await ask(client, "/api/v1/head/peerurl")
     assert status == 200
     data = body["data"]
+    assert data.pop("etcd_peer_url") is None
     assert set(data) == {"peer_url", "uid", "cluster", "store", "version", "ca_pem", "run", "signature", "signed_by"}
     assert (data["uid"], data["cluster"], data["store"]) == (ME, CLUSTER, "sqlite")
     assert data["ca_pem"] == here.identity.ca_pem

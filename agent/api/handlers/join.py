@@ -50,7 +50,8 @@ async def show_cluster_info(request: RequestContext) -> Result:
             version=__version__,
             ca_pem=identity.ca_pem,
             run=ctx.run_id,
-            peer_url=ctx.live.config.peer_url or (etcd.peer_url if etcd is not None else None) or identity.url,
+            peer_url=ctx.live.config.peer_url or identity.url,
+            etcd_peer_url=etcd.peer_url if etcd is not None else None,
             signature=signature,
             signed_by=tuple(etcd.accepted_by) if etcd is not None else (),
         )
