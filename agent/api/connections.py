@@ -7,7 +7,7 @@ import contextlib
 import socket
 from collections.abc import Callable
 
-from aiohttp import web
+from aiohttp import StreamReader, web
 from typing_extensions import override
 
 from agent.api.connection_limits import ConnectionLimiter, ConnectionLimits
@@ -15,6 +15,12 @@ from agent.errors import Unavailable
 
 KEEPALIVE_TIMEOUT = 75.0
 """Seconds after which an idle connection is closed."""
+LINGERING_TIME = 120.0
+"""Seconds for which the rest of a refused body is read and dropped.
+
+Many clients send their whole body before they read. If the connection closed earlier, they would never see the answer.
+The connection of an unauthenticated client still ends after `connection_limits.TIMEOUT`.
+"""
 MAX_BYTES_AHEAD = 32 * 1024
 """Bytes that a client may send ahead of the request in progress, or for the header of one request."""
 
@@ -25,7 +31,7 @@ class HttpConnection(web.RequestHandler):
     """One connection. It counts in one of the limiters."""
 
     __slots__ = (
-        "_body_ended",
+        "_body",
         "_bytes_ahead",
         "_handle_protocol_error",
         "_limiter",
@@ -48,7 +54,7 @@ class HttpConnection(web.RequestHandler):
             loop=asyncio.get_running_loop(),
             keepalive_timeout=KEEPALIVE_TIMEOUT,
             access_log=None,  # type: ignore[arg-type]  # documented, and missing in its annotation
-            lingering_time=1.0,
+            lingering_time=LINGERING_TIME,
             auto_decompress=False,  # A compressed body could expand to any size. It is refused as malformed JSON.
         )
         self._handle_protocol_error = handle_protocol_error
@@ -58,7 +64,8 @@ class HttpConnection(web.RequestHandler):
         """Counts the connection while its client does not read. None without a limit."""
         self._bytes_ahead = 0
         """Bytes that came since the latest request began, without its body."""
-        self._body_ended: Callable[[], bool] = lambda: True
+        self._body: StreamReader | None = None
+        """The body of the latest request."""
         self.is_answering = False
         self.idle_since = 0.0
         """The event loop's time of the last response, or of the connection's start."""
@@ -118,7 +125,7 @@ class HttpConnection(web.RequestHandler):
     def begin_request(self, request: web.BaseRequest) -> None:
         """Begin a request. aiohttp calls this before it reads more from the client."""
         self.is_answering, self._bytes_ahead = True, 0
-        self._body_ended = request.content.is_eof
+        self._body = request.content
 
     def end_request(self) -> None:
         """End a request: its response is ready."""
@@ -133,7 +140,7 @@ class HttpConnection(web.RequestHandler):
     @override
     def data_received(self, data: bytes) -> None:
         """Parse the data. More than `MAX_BYTES_AHEAD` bytes ahead of a request end the connection."""
-        is_ahead = self._body_ended()
+        is_ahead = self._body is None or self._body.is_eof()
         super().data_received(data)
         if is_ahead:
             self._bytes_ahead += len(data)
@@ -166,8 +173,10 @@ class HttpConnection(web.RequestHandler):
         super().connection_lost(exc)
         if self.on_lost is not None:
             self.on_lost()
+        if self._body is not None and not self.is_answering and not self._body.is_eof():
+            self._body.feed_eof()  # Otherwise aiohttp would wait for the rest of a refused body.
         # Both refer to this object, which would then wait for the garbage collector.
-        self._body_ended, self.on_lost = lambda: True, None
+        self._body = self.on_lost = None
 
     @override
     def handle_error(

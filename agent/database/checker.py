@@ -57,7 +57,7 @@ def _check_records(schema: RecordSchema, records: Sequence[Record]) -> Iterator[
     for record in records:
         known = {name: value for name, value in record.body.items() if name in schema.fields}
         try:
-            schema.read_new({"uid": record.uid, **known})
+            schema.read_replacement(known, record)
         except InvalidValue as err:
             for fault in err.field_errors:
                 yield RecordFinding(record.kind, record.uid, fault.field, "", fault.reason)

@@ -22,6 +22,11 @@ Guard = Callable[[Body, Body | None], None]
 FieldCheck = Callable[[Any], Any]
 """Returns a field's value, perhaps normalized. Raises ValueError, whose text says how the value must be."""
 
+MAX_ERRORS = 100
+"""The most faults of one body that an error lists."""
+_MAX_MESSAGE_LENGTH = 200
+"""Characters of msgspec's message on a value. It repeats an unknown name or choice, however long that is."""
+
 _UID = re.compile(UID_PATTERN)
 _ERROR_LOCATION = re.compile(r"(.*) - at `\$([^`]*)`", re.DOTALL)
 
@@ -63,6 +68,8 @@ class RecordSchema:
     """Fields that the API shows and that are not stored."""
     checks: Mapping[str, FieldCheck] = field(default_factory=dict)
     """Further checks by field."""
+    limits: Mapping[str, Callable[[Any], None]] = field(default_factory=dict)
+    """Checks by field that only a new value must pass, because an earlier release may have stored a larger one."""
     normalize: Callable[[RecordStore, Body, Body], Awaitable[Body]] = _keep_body
     """Gets the body before and after a change, and returns the body to store. Raises InvalidValue."""
     guard: Guard = allow_change
@@ -159,9 +166,11 @@ class RecordSchema:
             try:
                 self._check_settable(name, value, record)
                 if name in self.fields:
-                    fields[name] = self._convert(name, value)
+                    fields[name] = self._convert(name, value, record)
             except FieldError as err:
                 errors.append(err)
+                if len(errors) >= MAX_ERRORS:
+                    raise invalid_body(self.noun, errors) from err
         if not partial:
             missing = [n for n, info in self.fields.items() if info.required and n not in body]
             errors += [FieldError(name, "is required") for name in missing]
@@ -182,7 +191,7 @@ class RecordSchema:
             raise FieldError(name, "is set by the agent. Leave it out")
         raise FieldError(name[:100], f"is not a field of {self.noun}, which has {', '.join(self.fields)}")
 
-    def _convert(self, name: str, value: Any) -> Any:
+    def _convert(self, name: str, value: Any, record: Record | None) -> Any:
         info = self.fields[name]
         if value is None:
             if info.required:
@@ -192,11 +201,14 @@ class RecordSchema:
             converted = msgspec.convert(value, info.type)
             if name in self.checks:
                 converted = self.checks[name](converted)
+            stored_form = json_roundtrip(converted)
+            if name in self.limits and (record is None or record.body.get(name) not in (value, stored_form)):
+                self.limits[name](converted)
         except msgspec.ValidationError as err:
             raise _field_error(name, str(err)) from err
         except ValueError as err:
             raise FieldError(name, str(err)) from err
-        return json_roundtrip(converted)
+        return stored_form
 
 
 def invalid_body(noun: str, errors: Iterable[FieldError]) -> InvalidValue:
@@ -212,7 +224,7 @@ def _field_error(name: str, message: str) -> FieldError:
     if match := _ERROR_LOCATION.fullmatch(message):
         message, inner = match.groups()
         name += inner
-    return FieldError(name, message[:1].lower() + message[1:])
+    return FieldError(name, message[:1].lower() + message[1:_MAX_MESSAGE_LENGTH])
 
 
 def _fields(struct: type[Struct]) -> dict[str, FieldInfo]:

@@ -13,8 +13,16 @@ from agent.errors import Conflict, FieldError
 from agent.model import FileReference, Kind
 from agent.ports import RecordStore
 
-Name = Annotated[str, Meta(min_length=1, max_length=255, description="Unique among its kind")]
-Text = Annotated[str, Meta(max_length=65536)]
+MAX_NAME_LENGTH = 255
+MAX_TEXT_LENGTH = 65536
+MAX_FILENAME_BYTES = 4095
+MAX_FILE_DETAIL_LENGTH = 1024
+"""Characters of a file's `chksum` or `mtime`. A SHA-512 with its prefix has 135."""
+MAX_LIST_LENGTH = 50_000
+"""Entries in each list of a repository."""
+
+Name = Annotated[str, Meta(min_length=1, max_length=MAX_NAME_LENGTH, description="Unique among its kind")]
+Text = Annotated[str, Meta(max_length=MAX_TEXT_LENGTH)]
 Frozen = Annotated[bool, Meta(description="Guards against change and deletion; only unfreezing is allowed then")]
 File = FileReference | None
 
@@ -60,8 +68,8 @@ class RepoFields(Struct):
 
 def check_filename(filename: str) -> None:
     """Raise ValueError unless the name is a normalized path below the store's root."""
-    if "\0" in filename or len(filename.encode()) > 4095:
-        raise ValueError("filename must be a path of at most 4095 bytes without NUL")
+    if "\0" in filename or len(filename.encode()) > MAX_FILENAME_BYTES:
+        raise ValueError(f"filename must be a path of at most {MAX_FILENAME_BYTES} bytes without NUL")
     for part in filename.split("/"):
         if not part:
             raise ValueError("filename must be relative to the store, without empty parts: a name, or folder/name")
@@ -76,6 +84,17 @@ def _check_file(reference: FileReference) -> FileReference:
     if reference.size is not None and not 0 <= reference.size < 2**63:
         raise ValueError("size must be a number of bytes, 0 or more")
     return reference
+
+
+def _limit_file(reference: FileReference) -> None:
+    for name, text in (("chksum", reference.chksum), ("mtime", reference.mtime)):
+        if len(text or "") > MAX_FILE_DETAIL_LENGTH:
+            raise ValueError(f"{name} must have at most {MAX_FILE_DETAIL_LENGTH} characters")
+
+
+def _limit_list(entries: tuple[str, ...]) -> None:
+    if len(entries) > MAX_LIST_LENGTH:
+        raise ValueError(f"must have at most {MAX_LIST_LENGTH} entries")
 
 
 def _check_name(name: str) -> str:
@@ -125,6 +144,7 @@ IMAGES = RecordSchema(
     ImageFields,
     name="name",
     checks={"name": _check_name, "content": _check_file, "distro": _check_uid},
+    limits={"content": _limit_file},
     guard=_check_not_frozen,
 )
 BOOTCONFIGS = RecordSchema(
@@ -133,11 +153,17 @@ BOOTCONFIGS = RecordSchema(
     BootConfigFields,
     name="name",
     checks={"name": _check_name, "kernel": _check_file, "initramfs": _check_file},
+    limits={"kernel": _limit_file, "initramfs": _limit_file},
     normalize=_resolve_image,
     guard=_check_not_frozen,
 )
 REPOS = RecordSchema(
-    Kind.REPO, "a repository", RepoFields, name="name", checks={"name": _check_repo_name, "iso": _check_file}
+    Kind.REPO,
+    "a repository",
+    RepoFields,
+    name="name",
+    checks={"name": _check_repo_name, "iso": _check_file},
+    limits={"iso": _limit_file, "urls": _limit_list, "mirrors": _limit_list, "keys": _limit_list},
 )
 # To add a kind of object, define its fields above, its RecordSchema here, and its routes in `agent/api/`.
 

@@ -1,0 +1,75 @@
+"""The table in docs/limits.md has the limits of the code."""
+
+from __future__ import annotations
+
+import re
+
+from agent.adapters.change_checks import MAX_OBJECTS_SIZE
+from agent.adapters.etcd.etcd_settings import QUOTA_BYTES
+from agent.api import connection_limits, connections, event_streams, request_context
+from agent.api.handlers import heads, services, tokens
+from agent.config import Config
+from agent.database.cleaner import MAX_FINDINGS
+from agent.database.record_schema import MAX_ERRORS
+from agent.files import object_types
+from agent.files.finder import MAX_KEPT_LISTED
+from agent.heads.head_record import HEADS
+from agent.heads.join_server import MAX_HEADS
+from agent.heads.token_claims import MAX_TOKEN_BYTES
+from agent.journald import MAX_VALUE_LENGTH
+from agent.ports.peer_client import MAX_LIST_RESPONSE_BYTES
+from tests.support.documents import ROOT
+
+UNITS = {"KiB": 2**10, "MiB": 2**20, "GiB": 2**30, "hours": 3600, "days": 86400}
+
+
+def head_field(name):
+    return int(re.search(r"'max(?:Length|Items)': (\d+)", str(HEADS.describe_fields()[name]))[1])
+
+
+def longest(duration):
+    """Return the most seconds that a type of durations accepts."""
+    return duration.parse(duration.allowed.split()[-1])
+
+
+LIMITS = {
+    "body of a request": Config().api.max_body,
+    "backup in the body of a request": MAX_LIST_RESPONSE_BYTES,
+    "bodies that clients with tokens send at the same time": request_context.MAX_CONCURRENT_BODY_BYTES,
+    "header of a request": connections.MAX_BYTES_AHEAD,
+    "time for a body to arrive": request_context.BODY_TIMEOUT,
+    "time for the rest of a refused body": connections.LINGERING_TIME,
+    "time for a client without credentials to send a request": connection_limits.TIMEOUT,
+    "connections of each kind: local, with a token, without credentials": connection_limits.MAX_CONNECTIONS,
+    "connections of one address or user": connection_limits.MAX_CONNECTIONS_PER_ORIGIN,
+    "streams of events": event_streams.MAX_STREAMS,
+    "streams of events of one address or user": event_streams.MAX_STREAMS_PER_ORIGIN,
+    "all images, boot configurations and repositories together": MAX_OBJECTS_SIZE,
+    "name of an object": object_types.MAX_NAME_LENGTH,
+    "other text of an object, such as `description`, `cmdline` or one URL": object_types.MAX_TEXT_LENGTH,
+    "`urls`, `mirrors` or `keys` of a repository": object_types.MAX_LIST_LENGTH,
+    "`filename` of a file": object_types.MAX_FILENAME_BYTES,
+    "`chksum` or `mtime` of a file": object_types.MAX_FILE_DETAIL_LENGTH,
+    **{f"`{name}` of a head": head_field(name) for name in ("description", "ssh_public", "ca_pem", "addresses")},
+    "heads of a cluster": MAX_HEADS,
+    "database of etcd, with its history": QUOTA_BYTES,
+    "length of a token": MAX_TOKEN_BYTES,
+    "lifespan of a token": longest(tokens.LIFESPAN),
+    "lifespan of a token that adds a head": tokens.MAX_JOIN_LIFESPAN.total_seconds(),
+    "maintenance of a head": longest(heads.MAINTENANCE_DURATION),
+    "pause of the restart policy": longest(services.PAUSE_DURATION),
+    "invalid fields of a record that one error lists": MAX_ERRORS,
+    "kept files that one answer lists": MAX_KEPT_LISTED,
+    "findings that a check or clean of the database lists": MAX_FINDINGS,
+    "value in a line of the journal": MAX_VALUE_LENGTH,
+}
+"""By the first cell of each row."""
+
+
+def test_table_has_the_limits_of_the_code():
+    rows = re.findall(r"^\| (.+?) \| (.+?) \|", (ROOT / "docs/limits.md").read_text(), re.MULTILINE)[1:]
+    documented = {}
+    for what, limit in rows:
+        number, _, unit = limit.partition(" ")
+        documented[what] = int(number.replace(",", "")) * UNITS.get(unit, 1)
+    assert documented == LIMITS
