@@ -5,8 +5,10 @@
 
 from __future__ import annotations
 
+import fnmatch
 import grp
 import hashlib
+import os
 import re
 import stat
 from collections.abc import Callable, Iterable, Sequence
@@ -32,26 +34,28 @@ _HEADER = "This follows the agent's configuration. Written by `cw-headctl config
 """As in version 0.1: if the socket's file changes, an upgrade asks for a restart of the socket."""
 _UNIT_NAME_CHARACTER = r"[A-Za-z0-9_.:@\\-]"
 """The characters that a unit's name can have (systemd.unit(5))."""
+_MAX_SOCKET_PATH = 107
+"""Bytes (unix(7))."""
 
 
-def render(config: Config, store_group: str | None = None, primaries: Sequence[str] = ()) -> dict[Path, str]:
+def render(config: Config, store_gid: int | None = None, primaries: Sequence[str] = ()) -> dict[Path, str]:
     """Return the text of each file.
 
-    `store_group` is the group that owns the file store. `primaries` are the primary names of units that the
+    `store_gid` is the result of `store_group_id`. `primaries` are the primary names of units that the
     configuration names by an alias, because polkit gets the primary name (chronyd is chrony on Debian).
     """
     patterns = config.services.patterns
     rule = _render_polkit_rule((*patterns, *primaries))
     return {
         POLKIT_RULE: rule,
-        SERVICE_DROP_IN: _render_service_drop_in(config, _render_polkit_rule(patterns), store_group),
+        SERVICE_DROP_IN: _render_service_drop_in(config, _render_polkit_rule(patterns), store_gid),
         SOCKET_DROP_IN: _render_socket_drop_in(config),
         ETCD_DROP_IN: _render_etcd_drop_in(config),
     }
 
 
 def find_differences(
-    config: Config, read: Callable[[Path], str], store_group: str | None = None, primaries: Sequence[str] = ()
+    config: Config, read: Callable[[Path], str], store_gid: int | None = None, primaries: Sequence[str] = ()
 ) -> dict[Path, str | None]:
     """Return the files that differ from `render`, each with its present text, or None if it is missing.
 
@@ -60,7 +64,7 @@ def find_differences(
     the rule.
     """
     differences: dict[Path, str | None] = {}
-    for path, text in render(config, store_group, primaries).items():
+    for path, text in render(config, store_gid, primaries).items():
         present: str | None
         try:
             present = read(path)
@@ -87,39 +91,75 @@ def read_drop_ins() -> dict[str, str | None]:
     return {SERVICE_UNIT: read(SERVICE_DROP_IN), ETCD_UNIT: read(ETCD_DROP_IN)}
 
 
+def is_booted() -> bool:
+    """Return whether systemd runs (sd_booted(3))."""
+    return Path("/run/systemd/system").is_dir()
+
+
+def find_unusable_value(config: Config) -> str | None:
+    """Return why a unit file cannot have a value of the configuration. systemd has no quotes in these settings."""
+    for key, path in (
+        ("[head] base_ini", config.head.base_ini),
+        ("[auth] ssh_key", config.auth.ssh_key),
+        ("[api] socket", config.api.socket),
+    ):
+        if str(path).endswith(("\\", " ")):
+            return f"{key}: systemd cannot use {str(path)!r}, which ends with a space or a backslash. Use another path"
+    if (length := len(os.fsencode(config.api.socket))) > _MAX_SOCKET_PATH:
+        return f"[api] socket: the path has {length} bytes, and Linux allows {_MAX_SOCKET_PATH}. Use a shorter one"
+    if problem := program_problem(config.etcd.binary):
+        return f"[etcd] binary: {problem}. Use another path"
+    return None
+
+
+def program_problem(program: Path) -> str | None:
+    """Return why systemd refuses a path in ExecStart=, even in quotes."""
+    if str(program).isprintable() and not set(str(program)) & set("\"'\\"):
+        return None
+    return f"systemd cannot run {str(program)!r}, which has a quote, a backslash or a control character"
+
+
 def restart_command(units: Iterable[str]) -> str:
     """Return the command that restarts some of the agent's units. The socket comes first."""
     return f"systemctl restart {' '.join(sorted(set(units), reverse=True))}"
 
 
-def store_group_name(root: Path) -> str | None:
-    """Return the name of the group that owns the file store, or None if there is no store or the group has no name.
+def store_group_id(root: Path) -> int | None:
+    """Return the number of the group that the agent needs for the file store. Never that of root, or its own.
 
-    Also None if the path is a symbolic link. Another user could create one to give the agent a group.
+    None if the group has no name: systemd then refuses its number too. Also None if the path is a symbolic link.
+    Another user could create one to give the agent a group.
     """
     try:
         status = root.lstat()
-        return grp.getgrgid(status.st_gid).gr_name if stat.S_ISDIR(status.st_mode) else None
+        name = grp.getgrgid(status.st_gid).gr_name
     except (OSError, KeyError):
         return None
+    return status.st_gid if stat.S_ISDIR(status.st_mode) and status.st_gid != 0 and name != AGENT_USER else None
 
 
 def unit_pattern_regex(pattern: str) -> str:
     """Convert a shell pattern for units to an anchored regular expression for JavaScript and Python."""
     parts: list[str] = []
-    rest = pattern if pattern.endswith((".service", "*")) else f"{pattern}.service"
+    rest = pattern if pattern.endswith(".service") else f"{pattern}.service"
     while rest:
         if rest[0] == "*":
             part, rest = f"{_UNIT_NAME_CHARACTER}*", rest[1:]
         elif rest[0] == "?":
             part, rest = _UNIT_NAME_CHARACTER, rest[1:]
-        elif match := re.match(r"\[([^\]]+)\]", rest):
-            members = match[1].replace("\\", r"\\").replace("[", r"\[")
-            part, rest = f"[{members}]", rest[match.end() :]
+        elif match := re.match(r"\[!?+\]?+[^\]]*\]", rest):
+            part, rest = _bracket_regex(match[0]), rest[match.end() :]
         else:
             part, rest = re.escape(rest[0]), rest[1:]
         parts.append(part)
     return f"^{''.join(parts)}$"
+
+
+def _bracket_regex(bracket: str) -> str:
+    """List the characters that a bracket expression matches. One range that polkit refuses would end the whole rule."""
+    characters = re.findall(_UNIT_NAME_CHARACTER, "".join(map(chr, range(128))))
+    members = "".join(character for character in characters if fnmatch.fnmatchcase(character, bracket))
+    return f"[{re.escape(members)}]" if members else r"[^\s\S]"
 
 
 def _render_polkit_rule(patterns: tuple[str, ...]) -> str:
@@ -166,17 +206,17 @@ def _render_polkit_rule(patterns: tuple[str, ...]) -> str:
 """
 
 
-def _render_service_drop_in(config: Config, rule: str, store_group: str | None) -> str:
+def _render_service_drop_in(config: Config, rule: str, store_gid: int | None) -> str:
     writable = dict.fromkeys([config.files.root])
     if not config.state.directory.is_relative_to(StateConfig().directory):
         writable[config.state.directory] = None
     lines = [f"# {_HEADER}", f"# polkit rule: {hashlib.sha256(rule.encode()).hexdigest()}", "[Service]"]
     # With the dash, the agent starts even if the path is missing, and reports it.
-    lines += [f"ReadWritePaths={_quote_word(f'-{path}')}" for path in writable]
-    if store_group not in (None, "root", AGENT_USER):
-        lines.append(f"SupplementaryGroups={store_group}")
-    lines.append(f"LoadCredential=ssh_host_key:{_escape_specifiers(config.auth.ssh_key)}")
-    lines.append(f"LoadCredential=base.ini:{_escape_specifiers(config.head.base_ini)}")
+    lines += [f"ReadWritePaths={quote_word(f'-{path}')}" for path in writable]
+    if store_gid is not None:  # A name from Active Directory can have spaces and backslashes.
+        lines.append(f"SupplementaryGroups={store_gid}")
+    lines.append(f"LoadCredential=ssh_host_key:{escape_specifiers(config.auth.ssh_key)}")
+    lines.append(f"LoadCredential=base.ini:{escape_specifiers(config.head.base_ini)}")
     return "\n".join(lines) + "\n"
 
 
@@ -186,10 +226,13 @@ def _render_socket_drop_in(config: Config) -> str:
     # A port alone means all addresses of both families, and works without IPv6 in the kernel.
     is_dual_stack = not any(address.startswith("0.0.0.0:") for address in addresses)
     for address in addresses:
-        lines.append(f"ListenStream={address.removeprefix('[::]:') if is_dual_stack else address}")
+        host, _, port = address.rpartition(":")
+        host, _, interface = host.partition("%")  # systemd wants the interface of [fe80::1%eth0] after the port.
+        stream = f"{host}]:{int(port)}%{interface[:-1]}" if interface else f"{host}:{int(port)}"
+        lines.append(f"ListenStream={escape_specifiers(stream.removeprefix('[::]:') if is_dual_stack else stream)}")
     if not is_dual_stack:
         lines.append("BindIPv6Only=ipv6-only")
-    lines.append(f"ListenStream={_escape_specifiers(config.api.socket)}")
+    lines.append(f"ListenStream={escape_specifiers(config.api.socket)}")
     if config.api.socket.parent.resolve() / config.api.socket.name != (default := Config().api.socket):
         # cw-headctl connects to the default path. systemd replaces an old socket there only with RemoveOnStop=.
         lines += [f"Symlinks={default}", "RemoveOnStop=yes"]
@@ -205,30 +248,30 @@ def _render_etcd_drop_in(config: Config) -> str:
         lines += [
             "[Unit]",
             "ConditionPathExists=",
-            f"ConditionPathExists={_escape_specifiers(directory / 'etcd.yaml')}",
+            f"ConditionPathExists={escape_specifiers(directory / 'etcd.yaml')}",
         ]
     lines.append("[Service]")
     settings, data, new_member = (
-        _quote_word(str(directory / name)).replace("$", "$$")
+        quote_word(str(directory / name)).replace("$", "$$")
         for name in ("etcd.yaml", "etcd.data/member/snap/db", "etcd.begins")
     )
     if has_other_directory:
         lines += ["ExecCondition=", f"ExecCondition=/usr/bin/test -e {data} -o -e {new_member}"]
     if has_other_directory and not directory.is_relative_to(StateConfig().directory):
-        lines.append(f"ReadWritePaths={_quote_word(f'-{directory}')}")
+        lines.append(f"ReadWritePaths={quote_word(f'-{directory}')}")
     if has_other_directory or binary != EtcdConfig().binary:
-        lines += ["ExecStart=", f"ExecStart={_quote_word(str(binary))} --config-file {settings}"]
+        lines += ["ExecStart=", f"ExecStart={quote_word(str(binary))} --config-file {settings}"]
     if config.etcd.peer_port != EtcdConfig().peer_port:
         lines.append(f"Environment=PEER_PORT={config.etcd.peer_port}")
     return "\n".join(lines) + "\n"
 
 
-def _escape_specifiers(path: Path) -> str:
-    """Escape a path for a unit file, in which % begins a specifier."""
-    return str(path).replace("%", "%%")
+def escape_specifiers(path: Path | str) -> str:
+    """Escape a path for a unit file, in which % begins a specifier. systemd ignores a credential with two slashes."""
+    return re.sub("^//", "/", str(path)).replace("%", "%%")
 
 
-def _quote_word(text: str) -> str:
+def quote_word(text: str) -> str:
     """Quote one word of a list (systemd.syntax(7))."""
     escaped = text.replace("\\", "\\\\").replace('"', '\\"').replace("%", "%%")
     return f'"{escaped}"' if re.search(r"[\s\"'\\]", text) else escaped

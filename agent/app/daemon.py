@@ -153,7 +153,7 @@ def _log_static_file_differences(live: LiveConfig) -> None:
     """Log which of root's files do not match the configuration. The agent cannot write them."""
     if "static files" in live.mode.absent_parts:
         return
-    group = system_files.store_group_name(live.config.files.root)
+    group = system_files.store_group_id(live.config.files.root)
     differing = system_files.find_differences(live.config, lambda path: path.read_text(encoding="utf-8"), group)
     if differing:
         log.warning(

@@ -305,7 +305,7 @@ class DoctorChecks(Struct, frozen=True, kw_only=True):
         units = [unit for unit, text in self.drop_ins.items() if drop_ins[unit] != text]
         if not are_sockets_configured(config, self.sockets):
             units.append(system_files.SOCKET_UNIT)
-        group = system_files.store_group_name(config.files.root)
+        group = system_files.store_group_id(config.files.root)
         differing = system_files.find_differences(config, lambda path: path.read_text("utf-8"), group)
         return [
             agent_findings.check_static_files([f"{path.parent.name}/{path.name}" for path in differing]),

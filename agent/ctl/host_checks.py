@@ -5,16 +5,20 @@ from __future__ import annotations
 import argparse
 import grp
 import os
+import shlex
+import shutil
 import subprocess
+import sys
 from pathlib import Path
 
 from agent import __version__
 from agent.config import Config, ConfigError, check_readable, load
-from agent.ctl import host_findings
+from agent.ctl import host_findings, pip_files, pip_setup
 from agent.ctl.commands import config as config_command
 from agent.ctl.findings import Finding, make_finding
 from agent.ctl.result import CliError
-from agent.system_files import AGENT_USER, SERVICE_UNIT
+from agent.installation import IS_PIP
+from agent.system_files import AGENT_USER, SERVICE_UNIT, is_booted
 
 _COMMAND_TIMEOUT = 5.0
 
@@ -23,7 +27,7 @@ def run_host_checks(socket: str, config_path: str, running_version: str | None) 
     """Return the findings of all checks. `running_version` is None if no agent answers."""
     config, config_error = _load_config(config_path)
     findings: list[Finding] = []
-    if Path("/run/systemd/system").is_dir():
+    if is_booted():
         units = _show_units()
         findings += (
             _check_units(units, config_error, socket, config) if units else host_findings.systemctl_unavailable()
@@ -32,11 +36,21 @@ def run_host_checks(socket: str, config_path: str, running_version: str | None) 
         detail = "this machine was not booted with systemd"
         findings.append(make_finding("failed", "systemd", "this head", detail, "run the agent on a head"))
     findings += host_findings.check_versions(running_version, __version__)
+    if IS_PIP and pip_files.read_written():
+        findings += _check_pip_installation()
     pending = _pending_config_changes(config_path) if config_error is None else []
     findings += host_findings.check_configuration(config_error, pending, config_path)
     if config is not None:
         findings += host_findings.check_ssh_key(_ssh_key_problem(config.auth.ssh_key), str(config.auth.ssh_key))
     return findings + host_findings.check_clock_sync(synchronized=_clock_is_synchronized())
+
+
+def _check_pip_installation() -> list[Finding]:
+    """pip upgrades the code without the units, and installs no programs of the distribution."""
+    setup = shlex.join([sys.executable, "-I", "-m", "agent.ctl", "setup"])
+    missing = [name for name in ("kill", "ss") if not shutil.which(name, path="/usr/sbin:/usr/bin:/sbin:/bin")]
+    is_current = not pip_setup.find_changes()
+    return host_findings.check_pip_installation(sys.prefix, setup, is_current=is_current, missing=missing)
 
 
 def _show_units() -> dict[str, dict[str, str]]:

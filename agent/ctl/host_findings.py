@@ -69,7 +69,8 @@ def check_service(units: UnitProperties, config_error: str | None, errors: Seque
     subject = SERVICE_UNIT
     todo = f"`journalctl -u {SERVICE_UNIT} -p warning -n 50`, then {start}"
     if unit.get("LoadState") in (None, "not-found"):
-        detail, todo = "the unit is not installed", "install the package clusterware-head-agent"
+        detail = "the unit is not installed"
+        todo = "install the package clusterware-head-agent. If pip has installed it, run `cw-headctl setup` as root"
     elif unit.get("LoadState") == "masked":
         detail, todo = "the unit is masked: nothing can start it", f"`systemctl unmask {SERVICE_UNIT}`, then {start}"
     elif state == "active":
@@ -175,6 +176,19 @@ def check_versions(running: str | None, installed: str) -> list[Finding]:
         return []
     detail = f"version {running} runs, and {installed} is installed"
     return [make_finding("warning", "version", SERVICE_UNIT, detail, f"`systemctl restart {SERVICE_UNIT}`")]
+
+
+def check_pip_installation(prefix: str, setup: str, *, is_current: bool, missing: Sequence[str]) -> list[Finding]:
+    """Check an installation by pip. `setup` is the command for it, `missing` are programs that the units need."""
+    findings = []
+    if not is_current:
+        detail = "the units are those of another version or directory"
+        findings.append(make_finding("warning", "installation", prefix, detail, f"`{setup}`"))
+    if missing:
+        detail = f"there is no {' and no '.join(missing)}: systemd cannot reload the agent or its etcd"
+        todo = "install the packages procps and iproute2, which some distributions call procps-ng and iproute"
+        findings.append(make_finding("warning", "installation", "this head", detail, todo))
+    return findings or [make_finding("ok", "installation", prefix, "the units run this installation")]
 
 
 def check_configuration(error: str | None, pending: Sequence[str], path: str) -> list[Finding]:

@@ -6,6 +6,7 @@ import errno
 import grp
 import os
 import pwd
+import re
 import shlex
 import stat
 from pathlib import Path
@@ -55,10 +56,11 @@ def find_problems(config: Config) -> list[str]:
 def _find_state_problems(config: Config) -> list[str]:
     state = StateConfig().directory
     if state.is_symlink():
-        entry = f"{state.resolve()} {state} none bind 0 0"
+        target = re.sub(r"[\t\n \\]", lambda found: f"\\{ord(found[0]):03o}", str(state.resolve()))  # fstab(5)
+        entry = shlex.quote(f"{target} {state} none bind 0 0")
         return [
             f"the agent cannot start: {state} is a symbolic link, and systemd needs a directory there. Run: "
-            f"rm {state} && mkdir {state} && echo {shlex.quote(entry)} >> /etc/fstab && mount {state}"
+            f"rm {state} && mkdir {state} && printf '%s\\n' {entry} >> /etc/fstab && mount {state}"
         ]
     state, user = config.state.directory, _user_uid(AGENT_USER)
     if (uid := saved_uid(state)) not in ("", config.head.uid):
@@ -104,6 +106,11 @@ def _find_store_problems(config: Config) -> list[str]:
         return []
     if status.st_gid == 0:
         return [f"the agent may not remove files of {root}: chgrp {AGENT_USER} {place} && chmod g+rwxs {place}"]
+    if not status.st_mode & stat.S_IWOTH and not _has_name(status.st_gid):
+        return [
+            f"the agent cannot get the group {status.st_gid} of {root}, which has no name. If it comes from a "
+            f"directory service, start that. Otherwise run: groupadd --gid {status.st_gid} clusterware-store"
+        ]
     if status.st_mode & stat.S_ISVTX or not (status.st_mode & stat.S_IWGRP and status.st_mode & stat.S_ISGID):
         return [f"the agent may not remove files of {root}: chmod g+rwxs,-t {place}"]
     return []
@@ -149,6 +156,14 @@ def is_root_controlled(directory: Path) -> bool:
         else:
             part = parts.pop(0)
             place = place.parent if part == ".." else place / part
+
+
+def _has_name(gid: int) -> bool:
+    try:
+        grp.getgrgid(gid)
+    except KeyError:
+        return False
+    return True
 
 
 def _user_uid(user: str) -> int | None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Sequence
 
 from agent.diagnosis.finding import THIS_HEAD, Finding, failed, ok, warning
+from agent.installation import DOCUMENTS
 from agent.loops import Loop
 from agent.system_files import AGENT_UNIT, ETCD_UNIT, SERVICE_UNIT, restart_command
 
@@ -80,6 +81,6 @@ def check_signing_key(path: str, *, has_changed: bool) -> list[Finding]:
     detail = "the file has changed since the agent started. At the next restart, all tokens of this head become invalid"
     todo = (
         f"`systemctl restart {AGENT_UNIT}`, then make new tokens. To keep the old ones, see "
-        '"New SSH host keys" in /usr/share/doc/clusterware-head-agent/docs/operations.md'
+        f'"New SSH host keys" in {DOCUMENTS}/operations.md'
     )
     return [warning("SSH key", path, detail, todo)]

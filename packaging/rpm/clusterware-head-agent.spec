@@ -156,7 +156,7 @@ if [ $1 -eq 0 ]; then
     rm -f /etc/polkit-1/rules.d/60-%{name}.rules
     if %{booted}; then
         sed -n 's/^ListenStream=\(\/.*\)/\1/p' /etc/systemd/system/%{name}.socket.d/50-config.conf 2> /dev/null |
-            while read -r path; do rm -f "$path"; done
+            sed 's/%%%%/%%/g' | while read -r path; do rm -f "$path"; done
         rm -f /run/%{name}.sock
     fi
     for unit in %{name}.service %{name}.socket %{name}-etcd.service; do

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import fnmatch
+import os
 import re
 from dataclasses import replace
 from pathlib import Path
@@ -9,15 +11,16 @@ from pathlib import Path
 import pytest
 
 from agent.config import ApiConfig, Config, FilesConfig, ServicesConfig, StateConfig
-from agent.config.sections import EtcdConfig
+from agent.config.sections import AuthConfig, EtcdConfig
 from agent.system_files import (
     ETCD_DROP_IN,
     POLKIT_RULE,
     SERVICE_DROP_IN,
     SOCKET_DROP_IN,
     find_differences,
+    find_unusable_value,
     render,
-    store_group_name,
+    store_group_id,
     unit_pattern_regex,
 )
 
@@ -55,6 +58,35 @@ def test_a_pattern_matches_nothing_else(pattern: str, unit: str) -> None:
     assert not re.search(unit_pattern_regex(pattern).replace("$", r"\Z"), unit)
 
 
+@pytest.mark.parametrize(
+    "bracket", ["[a-Z]", "[z-a]", "[]a]", "[a-]", "[--9]", r"[a\]", "[[a]", "[]", "[", "[a--]", "[*]"]
+)
+def test_polkit_reads_a_bracket_as_the_agent_does(bracket: str) -> None:
+    regex = unit_pattern_regex(f"svc{bracket}")
+    for character in "aZz09-._:@\\":
+        unit = f"svc{character}.service"
+        assert bool(re.search(regex, unit)) == fnmatch.fnmatchcase(unit, f"svc{bracket}.service")
+
+
+@pytest.mark.parametrize(
+    ("config", "key"),
+    [
+        (Config(auth=AuthConfig(ssh_key=Path("/etc/key\\"))), "[auth] ssh_key"),
+        (Config(api=ApiConfig(socket=Path("/run/socket "))), "[api] socket"),
+        (Config(api=ApiConfig(socket=Path("/run/" + "ü" * 52))), "[api] socket"),
+        (Config(etcd=EtcdConfig(binary=Path("/opt/bob's/etcd"))), "[etcd] binary"),
+    ],
+)
+def test_a_value_that_a_unit_file_cannot_have_is_named(config: Config, key: str) -> None:
+    assert str(find_unusable_value(config)).startswith(key)
+
+
+def test_addresses_are_written_as_systemd_reads_them() -> None:
+    drop_in = render(Config(api=ApiConfig(listen=("[fe80::1%eth0]:1", "10.0.0.1:01234"))))[SOCKET_DROP_IN]
+
+    assert "ListenStream=[fe80::1]:1%%eth0\nListenStream=10.0.0.1:1234\n" in drop_in
+
+
 def test_the_rule_names_the_configured_units_only() -> None:
     rule = render(Config(services=ServicesConfig(patterns=("chronyd.service",))))[POLKIT_RULE]
 
@@ -63,22 +95,26 @@ def test_the_rule_names_the_configured_units_only() -> None:
 
 
 def test_the_agent_may_write_to_the_store_with_its_group() -> None:
-    drop_in = render(Config(files=FilesConfig(root=Path("/srv/images of 50%"))), store_group="apache")[SERVICE_DROP_IN]
+    drop_in = render(Config(files=FilesConfig(root=Path("/srv/images of 50%"))), store_gid=48)[SERVICE_DROP_IN]
 
     assert 'ReadWritePaths="-/srv/images of 50%%"\n' in drop_in
-    assert "SupplementaryGroups=apache\n" in drop_in
+    assert "SupplementaryGroups=48\n" in drop_in
 
 
-@pytest.mark.parametrize("group", [None, "root", "clusterware-agent"])
-def test_the_agent_does_not_get_the_group_of_root(group: str | None) -> None:
-    assert "SupplementaryGroups" not in render(Config(), group)[SERVICE_DROP_IN]
+@pytest.mark.parametrize("gid", [0, 2_000_000_001], ids=["root", "without a name"])
+def test_the_agent_does_not_get_every_group(gid: int, tmp_path: Path) -> None:
+    os.chown(tmp_path, -1, gid)
+
+    assert "SupplementaryGroups" not in render(Config(), store_group_id(tmp_path))[SERVICE_DROP_IN]
 
 
 def test_the_agent_does_not_get_the_group_of_a_link(tmp_path: Path) -> None:
     (tmp_path / "link").symlink_to(tmp_path)
+    os.chown(tmp_path, -1, 1)
+    os.lchown(tmp_path / "link", -1, 1)
 
-    assert store_group_name(tmp_path) == tmp_path.group()
-    assert store_group_name(tmp_path / "link") is None
+    assert store_group_id(tmp_path) == 1
+    assert store_group_id(tmp_path / "link") is None
 
 
 def test_the_agent_may_write_to_another_state_directory() -> None:

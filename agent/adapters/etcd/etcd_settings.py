@@ -137,7 +137,8 @@ def render_settings(member: LocalMember, token: str, peers: Mapping[str, str] | 
         # etcd 3.4 logs a warning for each JSON request whose certificate has no common name.
         "log-level": "error",
     }
-    return msgspec.json.format(json.dumps(settings), indent=1) + "\n"
+    # YAML refuses the surrogate pairs with which JSON escapes some characters.
+    return msgspec.json.format(json.dumps(settings, ensure_ascii=False), indent=1) + "\n"
 
 
 def permanent_settings(text: str) -> dict[str, object]:

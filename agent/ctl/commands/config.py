@@ -12,7 +12,7 @@ from pathlib import Path
 
 from agent import __version__, system_files
 from agent.config import Config, ConfigError, check_readable, load
-from agent.ctl import storage_directories
+from agent.ctl import pip_setup, storage_directories
 from agent.ctl.agent_client import AgentEndpoint
 from agent.ctl.command_journal import CommandJournal
 from agent.ctl.commands.doctor import get_doctor_report
@@ -20,11 +20,10 @@ from agent.ctl.parser import add_command, add_config_option, add_subcommands, se
 from agent.ctl.result import CliError, CommandResult, ExitStatus, degraded_if
 from agent.durable_files import write_atomically
 from agent.errors import Unavailable
+from agent.installation import IS_PIP
 
 log = CommandJournal()
 
-SYSTEMD_RUNTIME_DIRECTORY = Path("/run/systemd/system")
-"""Exists if systemd runs (sd_booted(3))."""
 _DROP_IN_UNITS = {
     system_files.SERVICE_DROP_IN: system_files.SERVICE_UNIT,
     system_files.SOCKET_DROP_IN: system_files.SOCKET_UNIT,
@@ -64,15 +63,18 @@ def apply(arguments: Namespace) -> CommandResult:
     try:
         done += storage_directories.create_directories(config)
         changed = _find_differences(config)
-        group = system_files.store_group_name(config.files.root)
+        group = system_files.store_group_id(config.files.root)
         files = system_files.render(config, group, _primary_unit_names(config))
         for path in changed:
             replace_file(path, files[path])
             done.append(f"Wrote {path}")
+        taken_over = [] if IS_PIP else pip_setup.give_way()
+        done += taken_over
     except (OSError, LookupError, CliError) as err:
         uid = config.head.uid
         why = f"{err.filename}: {err.strerror}" if isinstance(err, OSError) else str(err)
-        why += ". Run: systemd-sysusers" if isinstance(err, LookupError) else ""
+        if isinstance(err, LookupError):
+            why += ". Run: cw-headctl setup" if IS_PIP else ". Run: systemd-sysusers"
         log.warning("Configuration not applied", audit=1, result="failed", head_uid=uid, reason=why, done=done)
         raise CliError(f"cannot apply the configuration: {why}") from err
     if done:
@@ -81,7 +83,7 @@ def apply(arguments: Namespace) -> CommandResult:
     if units:
         _reload_units()
     problems = storage_directories.find_problems(config)
-    todo = [*_restart_commands(arguments.agent, units), *problems]
+    todo = [*_restart_commands(arguments.agent, units, has_new_code=bool(taken_over)), *problems]
     lines = [*(done or ["Nothing to write: the configuration is applied."]), *(f"To do: {line}" for line in todo)]
     return CommandResult({"done": done, "todo": todo}, lines=lines, exit_status=degraded_if(problems))
 
@@ -90,15 +92,17 @@ def _load_config(path: Path) -> Config:
     try:
         config = load(path, {})
         check_readable(path, system_files.AGENT_USER)
-        return config
     except ConfigError as err:
         if os.geteuid() != 0 and os.strerror(errno.EACCES) in str(err):
             raise CliError(f"{err}: use sudo", ExitStatus.DENIED) from None
         raise CliError(str(err)) from None
+    if problem := system_files.find_unusable_value(config):
+        raise CliError(f"{path}: {problem}")
+    return config
 
 
 def _find_differences(config: Config) -> dict[Path, str | None]:
-    group = system_files.store_group_name(config.files.root)
+    group = system_files.store_group_id(config.files.root)
     return system_files.find_differences(config, Path.read_text, group, _primary_unit_names(config))
 
 
@@ -106,7 +110,7 @@ def _primary_unit_names(config: Config) -> list[str]:
     """Return the primary names of units that the configuration names by an alias. Empty if systemd does not run."""
     names = [name if name.endswith(".service") else f"{name}.service" for name in config.services.patterns]
     names = [name for name in names if not set(name) & set("*?[")]
-    if not names or not SYSTEMD_RUNTIME_DIRECTORY.is_dir():
+    if not names or not system_files.is_booted():
         return []
     command = ["systemctl", "--no-ask-password", "show", "--property=Id", "--value", "--", *names]
     units = subprocess.run(command, capture_output=True, text=True, check=False).stdout.split()
@@ -127,7 +131,7 @@ def replace_file(path: Path, text: str) -> None:
 
 def _reload_units() -> None:
     """Load the drop-ins into systemd. Raises CliError."""
-    if not SYSTEMD_RUNTIME_DIRECTORY.is_dir():
+    if not system_files.is_booted():
         return
     command = ["systemctl", "--no-ask-password", "daemon-reload"]
     done = subprocess.run(command, capture_output=True, text=True, check=False)
@@ -135,7 +139,7 @@ def _reload_units() -> None:
         raise CliError(f"cannot load the new drop-ins: {done.stderr.strip()}. Run: systemctl daemon-reload")
 
 
-def _restart_commands(agent: AgentEndpoint, changed_units: Sequence[str]) -> list[str]:
+def _restart_commands(agent: AgentEndpoint, changed_units: Sequence[str], *, has_new_code: bool) -> list[str]:
     """Return the command after which the agent uses the configuration, as the agent itself says.
 
     If it cannot say this, or has another version, it needs a restart, together with the changed units.
@@ -146,11 +150,13 @@ def _restart_commands(agent: AgentEndpoint, changed_units: Sequence[str]) -> lis
         report = get_doctor_report(agent, "ask what the agent uses")
         findings = [finding for finding in report["findings"] if finding["check"] == "configuration"]
         if findings and report["version"] == __version__:
-            return [finding["todo"].strip("`") for finding in findings if finding["todo"]]
+            commands = [finding["todo"].strip("`") for finding in findings if finding["todo"]]
+            if not has_new_code or any(command.startswith("systemctl restart") for command in commands):
+                return commands
     return [system_files.restart_command([system_files.SERVICE_UNIT, *filter(is_active, changed_units)])]
 
 
 def is_active(unit: str) -> bool:
     """Return whether a unit is active."""
     command = ["systemctl", "--quiet", "is-active", unit]
-    return SYSTEMD_RUNTIME_DIRECTORY.is_dir() and subprocess.run(command, check=False).returncode == 0
+    return system_files.is_booted() and subprocess.run(command, check=False).returncode == 0

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import shlex
 import subprocess
 import sys
@@ -14,12 +15,14 @@ from agent.config import Config, ConfigError, StateConfig, load
 from agent.config.editor import set_key
 from agent.config.loader import UidMissing, saved_uid
 from agent.config.sections import keys, template
+from agent.ctl import pip_checks, pip_files, pip_setup
 from agent.ctl.commands import config as config_command
 from agent.ctl.commands.doctor import run_doctor, summarize
 from agent.ctl.findings import format_findings
 from agent.ctl.output import confirm, eprint
 from agent.ctl.parser import add_config_option, set_command
 from agent.ctl.result import CliError, CommandResult, ExitStatus
+from agent.installation import IS_PIP
 
 _OPTION_KEYS = {
     "uid": ("head", "uid"),
@@ -44,28 +47,42 @@ def add_arguments(parser: ArgumentParser) -> None:
     parser.add_argument("--store", metavar="DIRECTORY", help="the directory for images, kernels and ISOs")
     parser.add_argument("--services", metavar="PATTERNS", help="services to supervise, such as 'clusterware*, httpd'")
     parser.add_argument("--platform-url", metavar="URL", help="the platform's REST API, which knows the needed files")
+    parser.add_argument(
+        "--remove", action="store_true", help="stop the agent of an installation by pip, and remove its units"
+    )
     add_config_option(parser)
 
 
 def setup(arguments: Namespace) -> CommandResult:
     """Write the configuration, apply it, start the agent, and check the head."""
     path = Path(arguments.config)
+    if arguments.remove:
+        return _remove(arguments)
+    if IS_PIP and (problem := pip_checks.find_problem()):
+        raise CliError(f"cannot set up this installation: {problem}")
     before = _read_config_text(path)
     text = _edit_config(arguments, path, before)
     done = []
+    os.umask(0o022)  # With a stricter one, the agent could not read new directories.
+    if IS_PIP:
+        pip_setup.create_accounts()
     if not path.exists() or text != path.read_text("utf-8"):
         config_command.replace_file(path, text)
         done.append(f"Wrote {path}")
     applied = config_command.apply(arguments)
     done += applied.data["done"]
+    commands = [todo for todo in applied.data["todo"] if todo.startswith("systemctl ")]
+    if IS_PIP and (installed := pip_setup.install()):
+        done.append(f"Wrote the units and the commands of {sys.prefix} to {pip_files.PREFIX}")
+        is_restarted = any(command.startswith("systemctl restart") for command in commands)
+        if pip_files.UNITS / system_files.SERVICE_UNIT in installed and not is_restarted:
+            commands = [system_files.restart_command([system_files.SERVICE_UNIT])]
     units = system_files.SOCKET_UNIT, system_files.SERVICE_UNIT
     _run_command("systemctl", "enable", "--quiet", *units)
-    if not config_command.SYSTEMD_RUNTIME_DIRECTORY.is_dir():
+    if not system_files.is_booted():
         done.append("Enabled the agent. It starts when this system boots")
         return CommandResult({"done": done, "findings": []}, lines=done)
-    if config_command.is_active(system_files.SERVICE_UNIT):
-        commands = [todo for todo in applied.data["todo"] if todo.startswith("systemctl ")]
-    else:
+    if not config_command.is_active(system_files.SERVICE_UNIT):
         _run_command("systemctl", "daemon-reload")  # Resets the start limit of the socket.
         commands = [system_files.restart_command(units)]
     for command in commands:
@@ -80,6 +97,27 @@ def setup(arguments: Namespace) -> CommandResult:
         # The setup succeeded if the agent answers, even if the head has other problems.
         exit_status=ExitStatus.OK if checked.data["answers"] else checked.exit_status,
     )
+
+
+def _remove(arguments: Namespace) -> CommandResult:
+    """Undo the setup of an installation by pip. The configuration, the keys, the records and the store stay."""
+    if any(getattr(arguments, option) is not None for option in _OPTION_KEYS):
+        raise CliError("--remove sets no values. Leave out the other options", ExitStatus.USAGE)
+    if unit := pip_files.find_packaged_unit():
+        raise CliError(f"cannot remove the agent: pip has not installed {unit}. Remove the package that has it")
+    if not pip_files.read_written():
+        return CommandResult({"done": [], "findings": []}, lines=["Nothing to remove: the agent is not set up."])
+    try:
+        config = load(Path(arguments.config), {})
+    except ConfigError:
+        config = Config()
+    plan = ["This stops the agent, and removes its units and its polkit rule."]
+    if (config.state.directory / "etcd.yaml").exists():
+        plan.append("This head is in a cluster, which may lose its quorum. To leave it first, run: cw-headctl leave")
+    confirm(arguments, "remove the agent", CommandResult(None, lines=plan))
+    done = [f"Removed {path}" for path in pip_setup.remove(config.api.socket)]
+    kept = f"Kept {arguments.config}, {config.state.directory}, {config.files.root}, the user and the groups"
+    return CommandResult({"done": done, "findings": []}, lines=[*done, kept])
 
 
 def _edit_config(arguments: Namespace, path: Path, text: str) -> str:
@@ -101,7 +139,8 @@ def _edit_config(arguments: Namespace, path: Path, text: str) -> str:
     for option, (section, key) in _OPTION_KEYS.items():
         if given[option] is not None:
             text = set_key(text, section, key, given[option])
-    _parse_config(path, text)
+    if problem := system_files.find_unusable_value(_parse_config(path, text)):
+        raise CliError(f"{path}: {problem}")
     old, new = before.splitlines(), text.splitlines()
     removed = [f"- {line}" for line in old if line not in new]
     if removed:

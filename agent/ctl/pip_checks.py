@@ -1,0 +1,158 @@
+"""Whether an installation by pip can be this machine's agent. Each problem is a reason with the next command."""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+import shlex
+import shutil
+import stat
+import subprocess
+import sys
+from collections.abc import Iterable, Iterator
+from contextlib import suppress
+from importlib import metadata
+from pathlib import Path
+
+from agent import __version__
+from agent.config.read_permission import sandbox_problem
+from agent.ctl import pip_files
+from agent.ctl.storage_directories import is_root_controlled
+from agent.installation import PACKAGE
+from agent.system_files import AGENT_UNIT, AGENT_USER, program_problem
+
+MIN_SYSTEMD = 252
+"""As for the deb and the rpm."""
+_SUGGESTED_ENVIRONMENT = f"/opt/{AGENT_UNIT}"
+_PRINT_PATHS = "import agent.app.daemon, json, sys; print(json.dumps([agent.__path__[0], *sys.path]))"
+
+
+def find_problem() -> str | None:
+    """Return why `setup` must not install units for this installation."""
+    return _package_problem() or _systemd_problem() or _location_problem() or _code_problem()
+
+
+def _package_problem() -> str | None:
+    if (unit := pip_files.find_packaged_unit()) is None:
+        return None
+    prefix = pip_files.PREFIX if unit.is_relative_to(pip_files.PREFIX) else "/usr"
+    return (
+        f"a package or `make install` has installed the agent too, with {unit}. "
+        f"Remove one of the two. To use the other one, run: {prefix}/bin/cw-headctl setup"
+    )
+
+
+def _systemd_problem() -> str | None:
+    if shutil.which("systemctl") is None:
+        return f"this machine has no systemd. To try the agent without it, run: {AGENT_UNIT} --dev"
+    if shutil.which("systemd-sysusers") is None:
+        return "there is no systemd-sysusers, which makes the agent's user. Install the package that has it"
+    said = subprocess.run(["systemctl", "--version"], capture_output=True, text=True, check=False).stdout
+    if (version := re.match(r"systemd (\d+)", said)) and int(version[1]) < MIN_SYSTEMD:
+        return f"the agent's units need systemd {MIN_SYSTEMD}, and this machine has {version[1]}"
+    return None
+
+
+def _location_problem() -> str | None:
+    places = (Path(sys.prefix), PACKAGE, Path(sys.executable), Path(sys.base_prefix))
+    problem = _first(map(sandbox_problem, places)) or program_problem(Path(sys.executable))
+    return problem and _with_reinstall_command(problem)
+
+
+def _code_problem() -> str | None:
+    """Check all code that the unit would load. Its Python ignores PYTHONPATH and the packages of a user."""
+    command = [sys.executable, "-I", "-B", "-c", _PRINT_PATHS]
+    done = subprocess.run(command, capture_output=True, text=True, errors="replace", check=False)
+    if done.returncode:
+        why = done.stderr.strip().rpartition("\n")[2]
+        return _with_reinstall_command(f"{sys.executable} alone cannot load the agent ({why})")
+    package, *search_path = map(Path, json.loads(done.stdout.splitlines()[-1]))
+    if package.resolve() != PACKAGE.resolve():
+        return _with_reinstall_command(f"{sys.executable} alone loads {package}, not {PACKAGE}")
+    if problem := _first(map(sandbox_problem, search_path)):
+        return _with_reinstall_command(problem)
+    own = [Path(sys.executable), PACKAGE]
+    if sys.prefix != sys.base_prefix:
+        own += [Path(sys.prefix, "pyvenv.cfg"), Path(sys.executable).parent]
+        own += [path for path in search_path if path.is_relative_to(sys.prefix)]
+    return _first(map(change_problem, dict.fromkeys([*own, *search_path]))) or _first(map(read_problem, own))
+
+
+def change_problem(top: Path) -> str | None:
+    """Return a problem if another user than root can change, create or replace a file or a tree."""
+    for path in (*reversed(top.parents), *_walk(top)):
+        if not path.exists():
+            continue
+        status, place = path.stat(), shlex.quote(str(path.resolve()))
+        if status.st_uid != 0 or status.st_mode & (stat.S_IWGRP | stat.S_IWOTH):
+            tree = _tree_to_repair(path, top)
+            run = (
+                f"chown -R root: {tree} && chmod -R go-w {tree}"
+                if tree
+                else f"chown root {place} && chmod go-w {place}"
+            )
+            todo = f"Install it where only root can write, such as {_SUGGESTED_ENVIRONMENT}"
+            todo += "" if status.st_mode & stat.S_ISVTX else f". Or, if you trust what is there, run: {run}"
+            return f"other users can change {path}, and so the code that root and the agent run. {todo}"
+        if path.is_symlink() and not is_root_controlled(path):
+            return f"other users can replace {path.resolve()}, the target of {path}. Replace the link by a copy"
+    return None
+
+
+def read_problem(top: Path) -> str | None:
+    """Return a problem if other users cannot read a file or a tree, as after an installation with umask 077."""
+    for path in (*reversed(top.parents), *reversed(top.resolve().parents), *_walk(top)):
+        is_inside = path.is_relative_to(top)
+        needed = (stat.S_IROTH if is_inside else 0) | (stat.S_IXOTH if path.is_dir() else 0)
+        if "__pycache__" not in path.parts and path.exists() and path.stat().st_mode & needed != needed:
+            tree = _tree_to_repair(path, top)
+            run = f"chmod -R go+rX {tree}" if tree else f"chmod go+x {shlex.quote(str(path))}"
+            return f"the user {AGENT_USER} cannot read {path}. Run: {run}"
+    return None
+
+
+def _tree_to_repair(path: Path, top: Path) -> str | None:
+    """Return the quoted tree of which `path` is a part. None for a directory above, which has other things too."""
+    if sys.prefix != sys.base_prefix and path.resolve().is_relative_to(Path(sys.prefix).resolve()):
+        return shlex.quote(sys.prefix)
+    return shlex.quote(str(top.resolve())) if path.is_relative_to(top) else None
+
+
+def _walk(top: Path) -> Iterator[Path]:
+    """Yield a file, or a directory and everything in it. Links to directories are followed, each target once."""
+    yield top
+    seen = {os.path.realpath(top)}
+    for directory, names, files in os.walk(top, followlinks=True):
+        yield from (Path(directory, name) for name in (*names, *files))
+        targets = {os.path.realpath(os.path.join(directory, name)): name for name in names}
+        names[:] = [name for target, name in targets.items() if target not in seen]
+        seen.update(targets)
+
+
+def _with_reinstall_command(problem: str) -> str:
+    python = Path(sys.base_prefix, "bin", f"python{sys.version_info.major}.{sys.version_info.minor}")
+    place = _SUGGESTED_ENVIRONMENT
+    commands = [
+        ["/usr/bin/python3" if sandbox_problem(python) else str(python), "-m", "venv", "--system-site-packages", place],
+        [f"{place}/bin/pip", "install", _source()],
+        [f"{place}/bin/cw-headctl", "setup"],
+    ]
+    return f"{problem}. Install it for the whole machine, as root: {' && '.join(map(shlex.join, commands))}"
+
+
+def _source() -> str:
+    """Return what was given to `pip install` (packaging.python.org, "Recording the Direct URL Origin")."""
+    try:
+        origin = metadata.distribution(AGENT_UNIT).read_text("direct_url.json")
+    except metadata.PackageNotFoundError:
+        return str(PACKAGE.parent)  # A checkout.
+    with suppress(KeyError, TypeError, ValueError):
+        found = json.loads(origin or "")
+        vcs = found.get("vcs_info")
+        return f"{vcs['vcs']}+{found['url']}@{vcs['commit_id']}" if vcs else str(found["url"])
+    return f"{AGENT_UNIT}=={__version__}"
+
+
+def _first(problems: Iterable[str | None]) -> str | None:
+    return next(filter(None, problems), None)
