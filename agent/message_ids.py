@@ -103,6 +103,7 @@ MESSAGE_IDS = {
     "Platform references not saved": "ebe366ee02d259ad84a45e9e0816f684",
     "Private key was readable by others: its mode is 0600 now": "0e432bc0522e5d97895a45edfdfd8020",
     "Record unreadable": "cb878fa286ea567e9079a5d5f74c8577",
+    "Records loaded": "271e10ee752451a5973daebe0ac1df52",
     "Records saved in a backup: the database no longer has them": "2b49291b29304185b17aa3417cde1366",
     "Removal undone: the references cannot be read": "10d14bd74d115173bb647ed641cabf7b",
     "Replaced database removed": "80a52e44cddf5f6d8b42d5c56da8dee0",

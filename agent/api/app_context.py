@@ -16,6 +16,7 @@ from agent.database import RecordCollection
 from agent.database.backups import BackupManager
 from agent.database.checker import DatabaseChecker
 from agent.database.cleaner import DatabaseCleaner
+from agent.database.record_transfer import RecordTransfer
 from agent.diagnosis.doctor import Doctor
 from agent.files.file_service import FileService
 from agent.files.platform_objects import PlatformObjects
@@ -56,6 +57,7 @@ class AppContext(Struct, frozen=True):
     """Empty without files.platform_url."""
     database_cleaner: DatabaseCleaner
     backups: BackupManager
+    record_transfer: RecordTransfer
     database_checker: DatabaseChecker
     membership: MembershipManager
     join_server: JoinServer

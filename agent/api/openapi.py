@@ -115,7 +115,7 @@ def build_document(routes: Sequence[Route]) -> dict[str, Any]:
     types = [
         kind
         for route in routes
-        for kind in (route.body, route.data, route.meta, *route.extra_fields.values())
+        for kind in (route.body, route.data, route.dry_run_data, route.meta, *route.extra_fields.values())
         if kind is not None
     ]
     types.append(ClusterScopeMeta)
@@ -196,6 +196,8 @@ def _success_response(route: Route, schema_of: dict[Any, Any]) -> dict[str, Any]
     elif route.status >= 200:
         fields = {"data": route.data, **route.extra_fields}
         properties = {"success": {"const": True}, **{name: schema_of[kind] for name, kind in fields.items()}}
+        if route.dry_run_data is not None:
+            properties["data"] = {"anyOf": [properties["data"], schema_of[route.dry_run_data]]}
         envelope = {"type": "object", "required": list(properties), "properties": properties}
         if route.meta is not None:
             envelope["properties"] = {**properties, "meta": schema_of[route.meta]}

@@ -60,6 +60,8 @@ class Route:
     """An empty body counts as {}."""
     data: Any = Any
     """The type of `data` in the response, or of the whole response with `media_types`."""
+    dry_run_data: Any = None
+    """The type of `data` with `?dry_run=1`, if it is another one."""
     meta: Any = None
     extra_fields: Mapping[str, Any] = field(default_factory=dict)
     """The types of further fields beside `data`."""

@@ -52,6 +52,7 @@ from agent.database.backups import BackupManager
 from agent.database.checker import DatabaseChecker
 from agent.database.cleaner import DatabaseCleaner
 from agent.database.maintenance_lock import MaintenanceLock
+from agent.database.record_transfer import RecordTransfer
 from agent.diagnosis.doctor import Doctor
 from agent.diagnosis.ignored_findings import IgnoredFindings
 from agent.errors import Unavailable
@@ -231,6 +232,7 @@ async def build_agent(
         openapi_json=cached_document(ROUTES),
         database_cleaner=cleaner,
         backups=backups,
+        record_transfer=RecordTransfer(store, schemas, backups, config.head.uid, clock),
         database_checker=DatabaseChecker(store, cleaner, schemas),
         membership=membership,
         join_server=join_server,

@@ -170,7 +170,7 @@ def parse_envelope(
         hint, exit_status = _UNREACHABLE_HINT, ExitStatus.UNREACHABLE
     if "cw-headctl" not in reason:  # Otherwise the agent has named the next command.
         reason = reason.removesuffix(".") + hint
-    raise CliError(reason, exit_status, status)
+    raise CliError(reason, exit_status, status, code)
 
 
 def get_cluster_info(agent: AgentEndpoint, doing: str) -> dict[str, Any]:

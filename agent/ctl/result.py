@@ -29,9 +29,13 @@ def degraded_if(problem: object) -> ExitStatus:
 class CliError(Exception):
     """A command failed. The text is one line: what failed, why, and the next command."""
 
-    def __init__(self, text: str, exit_status: ExitStatus = ExitStatus.FAILED, http_status: int = 0) -> None:
+    def __init__(
+        self, text: str, exit_status: ExitStatus = ExitStatus.FAILED, http_status: int = 0, code: str = ""
+    ) -> None:
         super().__init__(text)
         self.http_status = http_status
+        self.code = code
+        """The code of the agent's error."""
         self.exit_status = exit_status
 
 

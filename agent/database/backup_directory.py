@@ -15,7 +15,7 @@ import structlog
 from msgspec import Struct
 
 from agent.disk_usage import read_disk_usage
-from agent.durable_files import fsync_path
+from agent.durable_files import fsync_path, write_atomically
 from agent.errors import Unavailable
 from agent.model import format_bytes, rfc3339
 
@@ -28,6 +28,9 @@ _UNFINISHED_NAME = ".unfinished"
 _DAYS, _WEEKS = 7, 4
 """The numbers of daily and weekly backups that are kept."""
 
+KEEP_SECONDS = 30 * 86400.0
+"""How long a backup stays that was made by hand, or before the agent replaced records."""
+
 BackupCheck = Callable[[Path], bool]
 """Reads a whole backup, and returns whether it can be restored."""
 
@@ -39,6 +42,8 @@ class Backup(Struct, frozen=True):
     bytes: int
     made: str
     path: str
+    kept_until: str | None = None
+    """Newer backups do not replace it before this time."""
 
 
 def backup_name(moment: datetime) -> str:
@@ -55,7 +60,7 @@ def select_surplus(backups: Sequence[Backup], newest: int, made: str = "") -> li
     """Return the backups to remove, the oldest first.
 
     The `newest` are kept, the last one of each of seven days, and the last one of each of four earlier weeks. Days and
-    weeks without a backup do not count, so a wrong clock removes no backup.
+    weeks without a backup do not count, so a wrong clock removes no backup. A backup with `kept_until` is kept too.
 
     `made` is the name of the backup that was just written. Backups with a later date come from a wrong clock, then or
     now. They are counted separately.
@@ -63,7 +68,8 @@ def select_surplus(backups: Sequence[Backup], newest: int, made: str = "") -> li
     names = sorted((backup.name for backup in backups), reverse=True)
     later = [name for name in names if name > made]
     kept = _select_kept(later, newest) | _select_kept(names[len(later) :], newest)
-    return sorted((backup for backup in backups if backup.name not in kept), key=lambda backup: backup.name)
+    surplus = (backup for backup in backups if backup.name not in kept and not backup.kept_until)
+    return sorted(surplus, key=lambda backup: backup.name)
 
 
 def _select_kept(names: Sequence[str], newest: int) -> set[str]:
@@ -87,10 +93,10 @@ def _week(name: str) -> tuple[int, int]:
 def select_oldest_to_free_space(backups: Sequence[Backup], missing: int, valid: Backup | None) -> list[Backup]:
     """Return the fewest oldest backups that have `missing` bytes together. Empty if all of them are too small.
 
-    `valid`, the newest valid backup, is never among them.
+    Backups with `kept_until` come last. `valid`, the newest valid backup, is never among them.
     """
     selected: list[Backup] = []
-    for backup in sorted(backups, key=lambda backup: backup.name):
+    for backup in sorted(backups, key=lambda backup: (backup.kept_until is not None, backup.name)):
         if missing <= 0:
             break
         if backup != valid:
@@ -105,6 +111,8 @@ class BackupDirectory:
     def __init__(self, path: Path, now: Callable[[], datetime]) -> None:
         self.path = path
         self._now = now
+        self._marks = path.with_name(f"{path.name}.kept")
+        """Has a file for each backup with `kept_until`, with that time. `path` has only backups, for scripts."""
         self.unfinished_path = path / _UNFINISHED_NAME
         """The file for the next backup."""
 
@@ -125,10 +133,12 @@ class BackupDirectory:
         with open(os.open(self.unfinished_path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "wb") as file:
             file.write(content)
 
-    def select_to_free_space(self, needed: int, is_valid: BackupCheck, free_share: float = 0.0) -> list[Backup]:
+    def select_to_free_space(
+        self, needed: int, is_valid: BackupCheck, free_share: float = 0.0, *, also_kept: bool = False
+    ) -> list[Backup]:
         """Return the backups to remove so that a new one of `needed` bytes has room, and this share stays free.
 
-        Raises Unavailable if there is not enough room even then.
+        Backups with `kept_until` are among them only with `also_kept`. Raises Unavailable if there is not enough room.
         """
         disk = read_disk_usage(self.path)
         reserve = int(free_share * disk.size)
@@ -136,7 +146,8 @@ class BackupDirectory:
             return []
         backups = self.list_backups()
         valid = next((backup for backup in backups if is_valid(self.path / backup.name)), None)
-        selected = select_oldest_to_free_space(backups, needed + reserve - disk.free, valid)
+        removable = [backup for backup in backups if also_kept or not backup.kept_until]
+        selected = select_oldest_to_free_space(removable, needed + reserve - disk.free, valid)
         if not selected:
             occupied = sum(backup.bytes for backup in backups)
             raise Unavailable(
@@ -147,20 +158,29 @@ class BackupDirectory:
             )
         return selected
 
-    def publish(self) -> Backup:
-        """Give the finished file its final name."""
+    def publish(self, *, keep: bool = False) -> Backup:
+        """Give the finished file its final name. With `keep`, newer backups do not replace it for `KEEP_SECONDS`."""
         self.unfinished_path.chmod(0o600)
         moment = self._now()
         while (target := self.path / backup_name(moment)).exists():
             moment += timedelta(microseconds=1)
+        kept_until = self.keep(target.name) if keep else None
         self.unfinished_path.rename(target)
         fsync_path(self.path)
         fsync_path(self.path.parent)  # The first backup creates the directory.
-        return Backup(target.name, target.stat().st_size, rfc3339(moment), str(target))
+        return Backup(target.name, target.stat().st_size, rfc3339(moment), str(target), kept_until)
+
+    def keep(self, name: str) -> str:
+        """Keep a backup for `KEEP_SECONDS` from now. Returns the end of that time. Also raises Unavailable."""
+        until = rfc3339(self._now() + timedelta(seconds=KEEP_SECONDS))
+        self._marks.mkdir(mode=0o700, exist_ok=True)
+        write_atomically(self._marks / name, until.encode())
+        return until
 
     def remove(self, backup: Backup, reason: str) -> None:
         """Remove a backup, and log the reason."""
         (self.path / backup.name).unlink(missing_ok=True)
+        (self._marks / backup.name).unlink(missing_ok=True)
         log.info("Old backup removed", backup=backup.name, bytes=backup.bytes, reason=reason)
 
     def _scan(self) -> Iterator[Backup]:
@@ -171,7 +191,15 @@ class BackupDirectory:
         with entries:
             for entry in entries:
                 if entry.is_file(follow_symlinks=False) and (made := _parse_time(entry.name)):
-                    yield Backup(entry.name, entry.stat(follow_symlinks=False).st_size, made, entry.path)
+                    size = entry.stat(follow_symlinks=False).st_size
+                    yield Backup(entry.name, size, made, entry.path, self._kept_until(entry.name))
+
+    def _kept_until(self, name: str) -> str | None:
+        try:
+            until = (self._marks / name).read_text(errors="replace")
+        except FileNotFoundError:
+            return None
+        return until if until > rfc3339(self._now()) else None
 
 
 def _parse_time(name: str) -> str | None:

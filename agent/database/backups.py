@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Iterator, Sequence, Set
-from contextlib import contextmanager, suppress
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence, Set
+from contextlib import asynccontextmanager, contextmanager, suppress
 from datetime import timedelta
 from functools import partial
 from pathlib import Path
@@ -15,8 +15,9 @@ from msgspec import Struct
 
 from agent.config import LiveConfig
 from agent.database.backup_directory import Backup, BackupDirectory, is_due, select_surplus
+from agent.database.object_changes import ObjectChange, compare_objects, read_objects
 from agent.database.released_names import build_restore_releases, is_like_filename
-from agent.errors import AgentError, Conflict, NotFound, Unavailable
+from agent.errors import AgentError, Conflict, InvalidValue, NotFound, Unavailable
 from agent.model import OBJECT_KINDS, rfc3339
 from agent.ports import Clock, Put, RecordStore
 
@@ -42,6 +43,18 @@ class RestoreResult(Struct, frozen=True):
     total: int
     until: str
     everything: bool
+
+
+class RestorePlan(Struct, frozen=True):
+    """What a restore would do. `same` counts the objects that stay as they are.
+
+    `unreadable` is why the present objects are not known. Then `steps` adds all objects of the backup.
+    """
+
+    name: str
+    steps: list[ObjectChange]
+    same: int
+    unreadable: str | None = None
 
 
 class BackupManager:
@@ -80,31 +93,36 @@ class BackupManager:
         return await self._run_in_thread("list the backups", self._directory.list_backups)
 
     async def create(self) -> Backup:
-        """Write a backup. Raises Conflict or Unavailable."""
+        """Write a backup that newer ones do not replace for a time. Raises Conflict or Unavailable."""
         with self.exclusive("make a backup"):
-            return await self.write()
+            kept = sum(backup.kept_until is not None for backup in await self.list_backups())
+            # A script that makes many backups must not take the space that the database needs.
+            return await self.write(_MIN_FREE_SHARE if kept >= self._live.config.database.backups else 0.0)
 
     async def create_daily(self) -> None:
         """Write the backup of this day if it is missing and the database works. Raises Unavailable."""
         if self._store.problem is None and is_due(await self.list_backups(), self._clock.now()):
             with suppress(Conflict), self.exclusive("make the daily backup"):  # The next call tries again.
-                await self.write(_MIN_FREE_SHARE)
+                await self.write(_MIN_FREE_SHARE, keep=False)
 
-    async def write(self, free_share: float = 0.0) -> Backup:
-        """Write a backup, and sync it to the disk. The caller is in `exclusive`. Raises Unavailable.
+    async def write(self, free_share: float = 0.0, *, keep: bool = True, removable: Set[str] = frozenset()) -> Backup:
+        """Write a backup, sync it, and read it back. The caller is in `exclusive`. Raises Unavailable.
 
-        If the disk has no room, the fewest possible old backups are removed first. This share of the disk stays free.
-        Surplus backups are removed afterwards.
+        With `keep`, it gets `kept_until`. If the disk has no room, the fewest possible old backups are removed first,
+        those with `kept_until` only if they are `removable`. This share of the disk stays free. Surplus backups are
+        removed afterwards.
         """
         directory = self._directory
         try:
             await self._run_in_thread("write a backup", directory.prepare)
-            for old in await self.select_to_free_space(free_share):
+            for old in await self.select_to_free_space(free_share, also_kept=bool(removable)):
+                if old.kept_until and old.name not in removable:
+                    raise Unavailable("cannot write a backup: the disk has less room than the plan expected")
                 await self.remove_file(old, "the disk has no room for a new backup")
             await self._store.backup(directory.unfinished_path)
             if not await self._any_valid([directory.unfinished_path]):
                 raise Unavailable("cannot write a backup: the database is damaged. Run: cw-headctl database check")
-            backup = await self._run_in_thread("write a backup", directory.publish)
+            backup = await self._run_in_thread("write a backup", partial(directory.publish, keep=keep))
         except AgentError as err:
             with suppress(AgentError):
                 await self._run_in_thread("remove an unfinished backup", directory.prepare)
@@ -118,10 +136,10 @@ class BackupManager:
                 log.warning("Old backup not removed", backup=old.name, reason=err.reason)
         return backup
 
-    async def select_to_free_space(self, free_share: float = 0.0) -> list[Backup]:
+    async def select_to_free_space(self, free_share: float = 0.0, *, also_kept: bool = False) -> list[Backup]:
         """Return the backups that `write` would remove first. Raises Unavailable if they do not free enough space."""
         needed = await self._store.backup_size()
-        select = partial(self._directory.select_to_free_space, needed, self._store.is_valid_backup, free_share)
+        select = partial(self._directory.select_to_free_space, needed, self._is_valid, free_share, also_kept=also_kept)
         return await self._run_in_thread("write a backup", select)
 
     async def remove_file(self, backup: Backup, reason: str) -> None:
@@ -143,25 +161,42 @@ class BackupManager:
             await self.remove_file(backup, "an operator removed it")
             return backup
 
-    async def restore(self, name: str) -> RestoreResult:
+    async def plan_restore(self, name: str, content: bytes | None = None) -> RestorePlan:
+        """Return what `restore` would change. Raises its errors."""
+        async with self._source(name, content) as source:
+            wanted = await self._run_in_thread(f"read {name}", partial(self._store.read_backup, source))
+        try:
+            present = await read_objects(self._store)
+        except Unavailable as err:
+            return RestorePlan(name, compare_objects([], wanted).steps, 0, err.reason)
+        comparison = await asyncio.to_thread(compare_objects, present, wanted)
+        return RestorePlan(name, [*comparison.steps, *comparison.removals], comparison.same)
+
+    async def restore(self, name: str, content: bytes | None = None) -> RestoreResult:
         """Replace the images, boot configurations and repositories with those of a backup.
+
+        With `content`, that is the backup. It does not become a backup of this head.
 
         The cluster's records stay, unless the database is damaged: so removed heads do not return, and new heads stay.
         Files to which only the old database refers count as referenced for `files.trash_ttl`.
 
         Raises NotFound, InvalidValue (not a valid backup), Conflict or Unavailable. Then nothing has changed.
         """
-        with self.exclusive("restore a backup"):
-            await self._get(name)
-            return await self._restore(name, self._directory.path / name)
+        async with self._source(name, content) as source:
+            return await self._restore(name, source)
 
-    async def restore_file(self, name: str, content: bytes) -> RestoreResult:
-        """Restore a backup from its content, as `restore` does. The file does not become a backup of this head."""
+    @asynccontextmanager
+    async def _source(self, name: str, content: bytes | None) -> AsyncIterator[Path]:
+        """Yield the file of the backup with this name, or a temporary file with this content."""
         directory = self._directory
         with self.exclusive("restore a backup"):
+            if content is None:
+                await self._get(name)
+                yield directory.path / name
+                return
             try:
-                await self._run_in_thread(f"restore {name}", lambda: directory.write_unfinished(content))
-                return await self._restore(name, directory.unfinished_path)
+                await self._run_in_thread(f"restore {name}", partial(directory.write_unfinished, content))
+                yield directory.unfinished_path
             finally:
                 with suppress(Unavailable):  # The next backup removes it.
                     await self._run_in_thread("remove an unfinished backup", directory.prepare)
@@ -194,7 +229,14 @@ class BackupManager:
         )
 
     async def _any_valid(self, paths: Sequence[Path]) -> bool:
-        return await self._run_in_thread("read a backup", lambda: any(map(self._store.is_valid_backup, paths)))
+        return await self._run_in_thread("read a backup", lambda: any(map(self._is_valid, paths)))
+
+    def _is_valid(self, path: Path) -> bool:
+        try:
+            self._store.read_backup(path)
+        except (InvalidValue, Unavailable):
+            return False
+        return True
 
     async def _run_in_thread(self, action: str, function: Callable[[], T]) -> T:
         try:

@@ -115,6 +115,8 @@ def _backup_actions(state: PlanInput, *, writes_backup: bool) -> Iterator[CleanA
         for backup in state.removed_for_space:
             if backup not in surplus:
                 reason = "the disk has no room for the new backup of this clean"
+                if backup.kept_until:
+                    reason += f"; otherwise it would be kept until {backup.kept_until}"
                 yield CleanAction("remove", CleanKind.BACKUP, backup.name, reason, backup.bytes)
 
 

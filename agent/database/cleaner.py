@@ -136,7 +136,8 @@ class DatabaseCleaner:
         for number, action in enumerate(actions):
             if action.kind not in FILE_KINDS and state.backup is None and changes_database(actions):
                 self.progress = Progress(number, len(actions), "write a backup")
-                state.backup = await self._backups.write()
+                planned = {each.target for each in actions if each.kind == CleanKind.BACKUP}
+                state.backup = await self._backups.write(keep=False, removable=planned)
             self.progress = Progress(number, len(actions), f"{action.action} {action.target}")
             await lock.renew()
             try:
@@ -173,7 +174,7 @@ class DatabaseCleaner:
 
     async def _select_to_free_space(self) -> list[Backup]:
         try:
-            return await self._backups.select_to_free_space()
+            return await self._backups.select_to_free_space(also_kept=True)
         except Unavailable:
             return []  # The files that this clean removes may free enough space.
 

@@ -127,8 +127,8 @@ class RecordStore(Protocol):
         """Write a consistent copy of all records to the file `target`, and sync it to the disk."""
         ...
 
-    def is_valid_backup(self, backup: Path) -> bool:
-        """Return whether `restore` accepts this backup. Reads the whole file and blocks: call it in a thread."""
+    def read_backup(self, backup: Path) -> list[Record]:
+        """Return the records of a backup. Raises InvalidValue if `restore` refuses it. Blocks: call it in a thread."""
         ...
 
     async def restore(

@@ -224,11 +224,14 @@ class StoreEngineContract:
         await store.restore(tmp_path / "backup")
         assert notified == set(Kind)
 
-    async def test_is_valid_backup(self, store: RecordStore, tmp_path: Path) -> None:
+    async def test_read_backup(self, store: RecordStore, tmp_path: Path) -> None:
+        await store.commit(Put(Kind.IMAGE, A, {"v": 1}, "x"))
         await store.backup(tmp_path / "backup")
+        assert [(one.uid, one.name, one.body) for one in store.read_backup(tmp_path / "backup")] == [(A, "x", {"v": 1})]
         (tmp_path / "garbage").write_bytes(b"not a database" * 1000)
-        found = [store.is_valid_backup(tmp_path / name) for name in ("backup", "garbage", "missing", ".")]
-        assert found == [True, False, False, False]
+        for name in ("garbage", "missing", "."):
+            with pytest.raises(InvalidValue):
+                store.read_backup(tmp_path / name)
 
     async def test_restore_refuses_an_invalid_file(self, store: RecordStore, tmp_path: Path) -> None:
         await store.commit(Put(Kind.IMAGE, A, {"v": 1}))

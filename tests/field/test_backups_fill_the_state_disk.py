@@ -136,3 +136,32 @@ async def test_an_upgrade_works_on_a_disk_that_five_backups_have_filled(state: S
     left = sorted(kept.name for kept in backups.iterdir())
     assert "20300105T000000.000000Z.db" in left
     assert "20300101T000000.000000Z.db" not in left
+
+
+async def test_a_backup_made_by_hand_is_not_removed_for_the_room_of_another(state: SmallDisk) -> None:
+    await fill(state.path / "agent.db", 100, 20_000)
+    async with opened(state.path) as (_, backups, _):
+        made = [await backups.create() for _ in range(4)]
+        state.fill()
+        with pytest.raises(Unavailable, match="remove-backup"):
+            await backups.create()
+        assert await backups.list_backups() == made[::-1]
+
+
+async def test_a_script_that_makes_backups_without_end_leaves_room_for_the_database(state: SmallDisk) -> None:
+    await fill(state.path / "agent.db", 100, 5_000)
+    async with opened(state.path) as (store, backups, _):
+        with pytest.raises(Unavailable, match="stay free"):  # noqa: PT012
+            for _ in range(100):
+                await backups.create()
+        disk = os.statvfs(state.path)
+        assert disk.f_bavail >= 0.05 * disk.f_blocks
+        await store.commit(Put(Kind.IMAGE, UID, {}))
+
+
+async def test_a_record_of_a_kind_that_another_release_wrote_does_not_spoil_backups(tmp_path: Path) -> None:
+    await fill(tmp_path / "agent.db", 2, 10)
+    execute(tmp_path / "agent.db", f"INSERT INTO record VALUES (99, 'tombstone', '{UID}', 1, NULL, '{{}}')")
+    async with opened(tmp_path) as (store, backups, _):
+        restored = await backups.restore((await backups.create()).name)
+        assert (restored.everything, len(await store.list_records(Kind.IMAGE))) == (False, 2)

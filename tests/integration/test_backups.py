@@ -43,9 +43,62 @@ async def test_the_newest_backups_are_kept_and_listed_first(services: DatabaseSe
     services.keep(backups=3)
     names = []
     for _ in range(5):
-        names.append((await services.backups.create()).name)
+        names.append((await services.backups.write(keep=False)).name)
         services.clock.move(0.5)
     assert [backup.name for backup in await services.backups.list_backups()] == names[:1:-1]
+
+
+async def test_a_backup_made_by_hand_stays_for_thirty_days(services: DatabaseServices) -> None:
+    wanted = await services.backups.create()
+    assert wanted.kept_until == "2030-05-31T12:00:00.000Z"
+    for _ in range(10):
+        services.clock.move(1)
+        await services.backups.create()
+    for _ in range(29):
+        services.clock.move(DAY)
+        await services.backups.create_daily()
+    assert wanted in await services.backups.list_backups()
+    assert [action for action in (await services.cleaner.plan()).actions if action.kind == "backup"] == []
+    services.clock.move(DAY)
+    await services.backups.create_daily()
+    left = await services.backups.list_backups()
+    assert wanted.name not in [backup.name for backup in left]
+    assert [backup for backup in left if backup.kept_until] == []
+
+
+async def test_a_backup_that_cannot_be_read_back_is_not_published(services: DatabaseServices) -> None:
+    class Rotten(MemoryStore):
+        @override
+        async def backup(self, target: Path) -> None:
+            target.write_bytes(b"rotten")
+
+    with pytest.raises(Unavailable, match="damaged"):
+        await services.make_backups(Rotten()).create()
+    assert list(services.directory.iterdir()) == []
+
+
+async def test_the_plan_of_a_restore_names_each_change_and_makes_none(services: DatabaseServices) -> None:
+    store = services.store
+    await store.commit(*(Put(Kind.IMAGE, uid(n), {"name": f"i{n}"}, f"i{n}") for n in (1, 2, 3)))
+    made = await services.backups.create()
+    await services.head(1)
+    await store.commit(
+        Delete(Kind.IMAGE, uid(1)),
+        Put(Kind.IMAGE, uid(2), {"name": "i2", "frozen": True}, "i2"),
+        Put(Kind.REPO, uid(4), {"name": "r"}, "r"),
+    )
+    revision = store.revision
+    for content in (None, Path(made.path).read_bytes()):
+        plan = await services.backups.plan_restore(made.name, content)
+        steps = [(step.action, step.name, step.fields) for step in plan.steps]
+        assert steps == [("add", "i1", []), ("change", "i2", ["frozen"]), ("remove", "r", [])]
+        assert (plan.same, plan.unreadable, store.revision, services.restored) == (1, None, revision, 0)
+    store.problem = "it is damaged"
+    plan = await services.backups.plan_restore(made.name)
+    assert ([step.action for step in plan.steps], plan.unreadable) == (
+        ["add"] * 3,
+        "cannot use the database: it is damaged",
+    )
 
 
 async def test_the_daily_backup_is_written_once_a_day(services: DatabaseServices) -> None:
@@ -95,7 +148,7 @@ async def test_a_backup_succeeds_if_an_old_one_cannot_be_removed(services: Datab
         pass
 
     services.keep(backups=1)
-    old = await services.backups.create()
+    old = await services.backups.write(keep=False)
     services.clock.move(1)
     made = await Stuck(services.store, services.directory, services.live, services.clock, nobody_remembers).create()
     assert await services.backups.list_backups() == [made, old]

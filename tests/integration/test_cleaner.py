@@ -197,7 +197,7 @@ async def test_a_clean_keeps_its_backup_after_the_clock_was_set_back(services: D
     services.keep(backups=2)
     for _ in range(2):
         services.clock.move(1)
-        await services.backups.create()
+        await services.backups.write(keep=False)
     services.clock.set_back(3600)
     done = await services.cleaner.clean()
     assert done.backup
@@ -268,7 +268,7 @@ async def _cleaned(directory: Path, world: dict[str, Any], where: str | None, st
     services.keep(100)
     for _ in range(world["backups"]):
         services.clock.move(1)
-        await services.backups.create()
+        await services.backups.write(keep=False)
     services.keep(world["kept"])
     services.store.work = dict(world["work"])
     untouched = copy.deepcopy(await services.store.list_records(Kind.IMAGE))

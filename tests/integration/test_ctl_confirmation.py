@@ -18,6 +18,8 @@ ACTION = {"action": "remove", "kind": "token", "target": ONE, "reason": "the tok
 PLAN = {"plan": "d1", "actions": [ACTION], "findings": [], "totals": {}}
 BACKUP = {"name": "b.db", "bytes": 2048, "made": "2026-11-24T00:00:00.000Z", "path": "/backups/b.db"}
 RESTORED = {"name": "b.db", "replaced": "a.db", "names": ["new.img"], "total": 1, "until": "-", "everything": False}
+STEP = {"action": "remove", "kind": "image", "uid": ONE, "name": "new", "fields": []}
+RESTORE_PLAN = {"name": "b.db", "steps": [STEP], "same": 2, "unreadable": None}
 ANSWERS: Answers = {
     "DELETE /head/files/unused?dry_run=1": files([FILE]),
     "DELETE /head/files/unused": files([FILE]),
@@ -26,6 +28,8 @@ ANSWERS: Answers = {
     "GET /database/clean": ok(PLAN),
     "POST /database/clean": ok({**PLAN, "performed": [ACTION], "skipped": [], "backup": BACKUP}),
     "GET /database/backups": ok([BACKUP]),
+    "POST /database/restore?dry_run=1": ok(RESTORE_PLAN),
+    "PUT /database/restore/saved.json?dry_run=1": ok(RESTORE_PLAN),
     "POST /database/restore": ok(RESTORED),
     "PUT /database/restore/saved.json": ok(RESTORED),
     "DELETE /database/backups/b.db": ok(BACKUP),
@@ -45,7 +49,7 @@ ANSWERS: Answers = {
         ("database clean", "1 action, 512 B, in this order", "POST /database/clean"),
         ("database remove-backup b.db", "2.0 KiB, permanently", "DELETE /database/backups/b.db"),
         ("database restore b.db", "2.0 KiB, replaces all images", "POST /database/restore"),
-        ("database restore /backups/b.db", "2.0 KiB, replaces all images", "POST /database/restore"),
+        ("database restore /backups/b.db", "1 to remove, 2 the same", "POST /database/restore"),
         ("database restore FILE", "15 B, replaces all images", "PUT /database/restore/saved.json"),
         (f"heads evict {ONE}", "1 head leaves the cluster permanently", f"DELETE /head/{ONE}"),
         ("leave", "leaves its cluster of 3", "POST /database/leave"),

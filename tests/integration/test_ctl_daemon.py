@@ -118,6 +118,28 @@ async def test_the_database_is_checked_cleaned_and_restored(operator: Operator, 
     assert (await operator.data("database", "restore", str(elsewhere), "--yes"))["name"] == "of last week"
 
 
+async def test_records_are_saved_edited_and_loaded_and_a_restore_shows_the_way_back(operator, tmp_path):
+    file = tmp_path / "records.json"
+    assert (await operator.data("database", "save", str(file)))["records"]["head"] == 1
+    assert file.stat().st_mode & 0o777 == 0o600
+    await operator.run("database", "save", str(file), status=ExitStatus.USAGE)
+    saved = json.loads(await operator.run("database", "save", "-"))
+    saved["records"].append({"kind": "repo", "uid": "7" * 32, "body": {"name": "extras"}})
+    file.write_text(json.dumps(saved), encoding="utf-16")
+    plan = await operator.data("database", "load", str(file), "--dry-run", shape="database load --dry-run")
+    assert [step["name"] for step in plan["steps"]] == ["extras"]
+    backup = (await operator.data("database", "load", str(file), "--yes"))["backup"]
+    assert "Nothing to do" in await operator.run("database", "load", str(file))
+    await operator.run("database", "load", backup["path"], status=ExitStatus.USAGE)
+
+    await operator.data("database", "restore", backup["name"], "--dry-run", shape="database restore --dry-run")
+    copy = tmp_path / "copy.db"
+    copy.write_bytes(Path(backup["path"]).read_bytes())
+    shown = await operator.run("database", "restore", str(copy), "--dry-run")
+    assert shown.splitlines()[1].split() == ["remove", "repo", "extras", "-"]
+    assert "Nothing to do" in await operator.run("database", "load", str(file))
+
+
 async def test_the_printed_cas_verify_the_head(operator: Operator) -> None:
     """The printed CAs are enough, also with the strict rules that Python 3.13 has by default."""
     trust = ssl.create_default_context(cadata=await operator.run("ca"))

@@ -120,13 +120,12 @@ class MemoryStore:
         self._available()
         target.write_bytes(self._dump())
 
-    def is_valid_backup(self, backup: Path) -> bool:
-        """Return whether the file is a backup of this class."""
+    def read_backup(self, backup: Path) -> list[Record]:
+        """Return the records of a backup of this class."""
         try:
-            msgspec.json.decode(backup.read_bytes(), type=tuple[int, list[_Dumped]])
-        except (OSError, msgspec.DecodeError):
-            return False
-        return True
+            return [row.record for row in msgspec.json.decode(backup.read_bytes(), type=tuple[int, list[_Dumped]])[1]]
+        except (OSError, msgspec.DecodeError) as err:
+            raise InvalidValue("cannot read this backup: it is not a backup") from err
 
     async def restore(
         self, source: Path, kinds: Collection[Kind] = tuple(Kind), releasing: ReleaseBuilder | None = None

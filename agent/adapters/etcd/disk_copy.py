@@ -17,7 +17,7 @@ from agent.adapters.etcd.quorum_check import QuorumCheck
 from agent.adapters.sqlite import archive
 from agent.adapters.sqlite.archive import ArchivedRecord
 from agent.database import find_record_references
-from agent.database.backup_directory import backup_name
+from agent.database.backup_directory import BackupDirectory, backup_name
 from agent.durable_files import fsync_path
 from agent.errors import AgentError
 from agent.model import Kind, Record
@@ -121,7 +121,9 @@ class DiskCopy:
             name = backup_name(moment - timedelta(microseconds=len(discarded)))
             self._backups.mkdir(mode=0o700, exist_ok=True)
             fsync_path(self._backups.parent)
+            BackupDirectory(self._backups, self._clock.now).keep(name)
             archive.write(self._backups / name, discarded[0].rows, discarded[0].revision)
+            archive.read(self._backups / name)
             del discarded[0]
             log.warning(
                 "Records saved in a backup: the database no longer has them",

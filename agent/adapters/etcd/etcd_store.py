@@ -213,9 +213,9 @@ class EtcdStore:
                 await self._quorum_check.confirm()
         await asyncio.to_thread(archive.write, target, self._cache.rows(), self._cache.store_revision)
 
-    def is_valid_backup(self, backup: Path) -> bool:
-        """Return whether `restore` accepts this backup. Blocks."""
-        return sqlite_file.is_valid_backup(backup)
+    def read_backup(self, backup: Path) -> list[Record]:
+        """Return the records of a backup. Blocks."""
+        return archive.read_records(backup)
 
     async def restore(
         self, source: Path, kinds: Collection[Kind] = tuple(Kind), releasing: ReleaseBuilder | None = None

@@ -22,6 +22,7 @@ from agent.model import Kind, Record
 from agent.ports import Put, ReleaseBuilder
 
 _decode = msgspec.json.Decoder(dict[str, Any]).decode
+_KINDS = frozenset(Kind)
 
 
 class ArchivedRecord(msgspec.Struct, frozen=True):
@@ -89,6 +90,20 @@ def read(path: Path) -> Archive:
         raise translate_os_error(err, "read") from err
 
 
+def read_records(path: Path) -> list[Record]:
+    """Return the records of a backup. Raises the errors of `read`."""
+    return [row.record for row in read(path).rows]
+
+
+def is_valid(path: Path) -> bool:
+    """Return whether a backup can be restored."""
+    try:
+        read(path)
+    except (InvalidValue, Unavailable):
+        return False
+    return True
+
+
 def merge(
     backup: Sequence[ArchivedRecord],
     present: Sequence[ArchivedRecord] | None,
@@ -138,5 +153,7 @@ def _read_records(connection: sqlite3.Connection) -> Iterator[ArchivedRecord]:
         references.setdefault(number, []).append(name)
     for number, *row in connection.execute("SELECT id, kind, uid, revision, name, body FROM record ORDER BY kind, uid"):
         kind, uid, revision, name, body = row
+        if kind not in _KINDS and number not in references:
+            continue  # Another release has written it. If it named files, they would look unused without it.
         record = Record(Kind(kind), uid, revision, _decode(body), name)
         yield ArchivedRecord(record, tuple(references.get(number, ())))

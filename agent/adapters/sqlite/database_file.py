@@ -12,11 +12,9 @@ from urllib.parse import quote
 
 import structlog
 
-from agent.adapters.sqlite.schema import check_database
 from agent.adapters.sqlite.sqlite_errors import translate_os_error, translate_sqlite_error
 from agent.disk_usage import read_disk_usage
 from agent.durable_files import fsync_path
-from agent.errors import Unavailable
 
 log = structlog.get_logger()
 
@@ -67,16 +65,6 @@ def connect(path: Path, action: str, mode: str = "rw", *, exclusive: bool = Fals
         raise translate_sqlite_error(err, action) from err
     except OSError as err:
         raise translate_os_error(err, action) from err
-
-
-def is_valid_backup(backup: Path) -> bool:
-    """Return whether a backup is an intact database of the agent."""
-    try:
-        with connect(backup, "read", "ro") as connection:
-            check_database(connection)
-    except Unavailable:
-        return False
-    return True
 
 
 def copy_database(path: Path, target: Path, action: str = "back up") -> None:

@@ -19,7 +19,6 @@ from agent.adapters.sqlite.database_file import (
     copy_database,
     database_size,
     finish_restore,
-    is_valid_backup,
 )
 from agent.adapters.sqlite.schema import MIGRATIONS, check_database, migrate, schema_version
 from agent.adapters.sqlite.sqlite_errors import DatabaseDamaged, DiskFull, translate_os_error
@@ -72,7 +71,7 @@ def _back_up(path: Path, backups: BackupDirectory) -> Backup:
     try:
         backups.prepare()
         try:
-            surplus = backups.select_to_free_space(2 * database_size(path), is_valid_backup)
+            surplus = backups.select_to_free_space(2 * database_size(path), archive.is_valid, also_kept=True)
         except Unavailable as err:
             raise DiskFull(
                 "cannot migrate the database: the disk has no room for a backup. Free space there, or remove an old "
@@ -81,6 +80,9 @@ def _back_up(path: Path, backups: BackupDirectory) -> Backup:
         for old in surplus:
             backups.remove(old, "the disk has no room for a new backup")
         copy_database(path, backups.unfinished_path, action)
-        return backups.publish()
+        if not archive.is_valid(backups.unfinished_path):
+            backups.prepare()
+            raise DatabaseDamaged("cannot use the database: a record is damaged")
+        return backups.publish(keep=True)
     except OSError as err:
         raise translate_os_error(err, action) from err

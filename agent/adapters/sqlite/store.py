@@ -208,9 +208,9 @@ class SqliteStore:
         self._connections.require_free_space("back up")
         await asyncio.to_thread(sqlite_file.copy_database, self._path, target)
 
-    def is_valid_backup(self, backup: Path) -> bool:
-        """Return whether `restore` accepts this backup. Blocks."""
-        return sqlite_file.is_valid_backup(backup)
+    def read_backup(self, backup: Path) -> list[Record]:
+        """Return the records of a backup. Blocks."""
+        return archive.read_records(backup)
 
     async def restore(
         self, source: Path, kinds: Collection[Kind] = tuple(Kind), releasing: ReleaseBuilder | None = None

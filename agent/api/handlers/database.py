@@ -2,15 +2,20 @@
 
 from __future__ import annotations
 
+import asyncio
+
+import msgspec
 from msgspec import Struct
 from msgspec.structs import replace
 
-from agent.api.request_context import RequestContext, Result, read_body
+from agent.api.request_context import RequestContext, Result, convert_body, parse_object, read_body
 from agent.api.router import Route, RouteAccess
 from agent.database.backup_directory import Backup
-from agent.database.backups import RestoreResult
+from agent.database.backups import RestorePlan, RestoreResult
 from agent.database.checker import CheckResult
 from agent.database.cleaner import CleanPlan, CleanResult
+from agent.database.load_plan import LoadPlan, SavedRecords
+from agent.database.record_transfer import LoadResult
 from agent.heads.membership_results import LeaveResult, MigrationResult, RecoveryResult
 from agent.model import Progress
 from agent.ports import MAX_LIST_RESPONSE_BYTES
@@ -26,6 +31,13 @@ class RestoreBackupRequest(Struct, frozen=True, forbid_unknown_fields=True):
     """`name` as GET /database/backups lists it."""
 
     name: str
+
+
+class LoadRequest(Struct, frozen=True, forbid_unknown_fields=True):
+    """`saved` is what GET /database/records returned, `plan` the digest that a dry run returned."""
+
+    saved: SavedRecords
+    plan: str | None = None
 
 
 @Route("GET", "/database/clean", RouteAccess.TOKEN, "HeadsRead", data=CleanPlan)
@@ -96,16 +108,63 @@ async def remove_backup(request: RequestContext) -> Result:
     return Result(await request.ctx.backups.remove(name, force=request.flag("force")))
 
 
-@Route("POST", "/database/restore", RouteAccess.ROOT, body=RestoreBackupRequest, data=RestoreResult)
+@Route(
+    "POST",
+    "/database/restore",
+    RouteAccess.ROOT,
+    flags=("dry_run",),
+    body=RestoreBackupRequest,
+    data=RestoreResult,
+    dry_run_data=RestorePlan,
+)
 async def restore_backup(request: RequestContext) -> Result:
     """Replace the database, which may be damaged, by a backup. The replaced database is kept beside it."""
     body = await request.body_as(RestoreBackupRequest)
-    request.audit_fields["backup"] = body.name
-    return Result(await request.ctx.backups.restore(body.name))
+    return await _restore(request, body.name, None)
 
 
-@Route("PUT", "/database/restore/{name}", RouteAccess.ROOT, body=bytes, data=RestoreResult)
+@Route(
+    "PUT",
+    "/database/restore/{name}",
+    RouteAccess.ROOT,
+    flags=("dry_run",),
+    body=bytes,
+    data=RestoreResult,
+    dry_run_data=RestorePlan,
+)
 async def restore_uploaded_backup(request: RequestContext) -> Result:
     """Replace the database by the backup file in the body."""
     content = await read_body(request.http, MAX_LIST_RESPONSE_BYTES, "the limit for backups")
-    return Result(await request.ctx.backups.restore_file(request.path_param("name"), content))
+    return await _restore(request, request.path_param("name"), content)
+
+
+async def _restore(request: RequestContext, name: str, content: bytes | None) -> Result:
+    request.audit_fields["backup"] = name
+    backups = request.ctx.backups
+    return Result(await (backups.plan_restore if request.flag("dry_run") else backups.restore)(name, content))
+
+
+@Route("GET", "/database/records", RouteAccess.LOCAL, data=SavedRecords)
+async def save_records(request: RequestContext) -> Result:
+    """Show the cluster, its heads and all objects as one document."""
+    saved = await request.ctx.record_transfer.save()
+    return Result(body=await asyncio.to_thread(msgspec.json.encode, {"success": True, "data": saved}))
+
+
+@Route(
+    "POST",
+    "/database/load",
+    RouteAccess.ROOT,
+    flags=("dry_run",),
+    body=LoadRequest,
+    data=LoadResult,
+    dry_run_data=LoadPlan,
+)
+async def load_records(request: RequestContext) -> Result:
+    """Add and change objects as such a document has them. None is removed. Writes a backup first."""
+    raw = await read_body(request.http, MAX_LIST_RESPONSE_BYTES, "the limit for saved records")
+    body = await asyncio.to_thread(lambda: convert_body(parse_object(raw), LoadRequest))
+    transfer = request.ctx.record_transfer
+    return Result(
+        await (transfer.plan(body.saved) if request.flag("dry_run") else transfer.load(body.saved, body.plan))
+    )

@@ -4,8 +4,11 @@ from __future__ import annotations
 
 import os
 from argparse import ArgumentParser, Namespace
+from collections import Counter
+from functools import partial
 from urllib.parse import quote
 
+from agent.ctl import saved_records
 from agent.ctl.agent_client import AgentEndpoint, get_cluster_info, request, wait_for_restart
 from agent.ctl.output import confirm, format_bytes, format_count
 from agent.ctl.parser import add_command, add_subcommands
@@ -42,6 +45,14 @@ def add_arguments(parser: ArgumentParser) -> None:
     summary = "Replace the database by a backup"
     restoration = add_command(commands, "restore", restore, summary, scope="this head", root=True)
     restoration.add_argument("file", metavar="BACKUP", help="the path of a backup, or the name of a listed one")
+    restoration.add_argument("--dry-run", action="store_true", help="only show what would be added, changed, removed")
+    saving = add_command(commands, "save", saved_records.save, "Write the records to a JSON file", scope="this head")
+    saving.add_argument("file", metavar="FILE", help="the file to write, - for standard output")
+    saving.add_argument("--force", action="store_true", help="replace the file if it exists")
+    summary = "Add and change objects as a saved file has them, after a backup; none is removed"
+    loading = add_command(commands, "load", saved_records.load, summary, scope="this head", root=True)
+    loading.add_argument("file", metavar="FILE", help="a file that `database save` wrote, - for standard input")
+    loading.add_argument("--dry-run", action="store_true", help="only show what would be added and changed")
     summary = "Continue with this head alone, after the other heads are lost"
     add_command(commands, "recover", recover, summary, scope="this head", root=True)
 
@@ -49,9 +60,11 @@ def add_arguments(parser: ArgumentParser) -> None:
 def list_backups(arguments: Namespace) -> CommandResult:
     """List the backups."""
     data = request(arguments.agent, "GET", "/database/backups", doing="list the backups").data
-    rows = [(backup["path"], format_bytes(backup["bytes"]), backup["made"]) for backup in data]
+    rows = [
+        (backup["path"], format_bytes(backup["bytes"]), backup["made"], backup.get("kept_until")) for backup in data
+    ]
     empty = "There are no backups yet. The agent makes one a day. To make one now: cw-headctl database backup"
-    return CommandResult(data, ("file", "size", "made"), rows, [] if rows else [empty])
+    return CommandResult(data, ("file", "size", "made", "kept until"), rows, [] if rows else [empty])
 
 
 def make_backup(arguments: Namespace) -> CommandResult:
@@ -87,16 +100,24 @@ def restore(arguments: Namespace) -> CommandResult:
     content = None if backup else _read_backup(arguments.file, doing)
     name = backup["name"] if backup else os.path.basename(arguments.file)
     size = format_bytes(backup["bytes"] if backup else len(content or b""))
-    lines = [
+    method, path = ("POST", "/database/restore") if content is None else ("PUT", f"/database/restore/{quote(name)}")
+    send = partial(request, agent, method, body={"name": name} if content is None else content, doing=doing)
+    try:
+        plan = _describe_restore(send(f"{path}?dry_run=1").data)
+    except CliError as err:
+        if arguments.dry_run or err.code != "unknown-parameter":
+            raise
+        plan = CommandResult(None)  # The agent of an earlier release has no plans.
+    if arguments.dry_run:
+        return plan
+    plan.lines = [
+        *plan.lines,
         f"The backup {name}, {size}, replaces all images, boot configurations and repositories.",
         "Later changes are lost. The heads of the cluster stay.",
         "The present database is kept until the next restore.",
     ]
-    confirm(arguments, doing, CommandResult(None, lines=lines), word="restore")
-    if content is None:
-        data = request(agent, "POST", "/database/restore", {"name": name}, doing=doing).data
-    else:
-        data = request(agent, "PUT", f"/database/restore/{quote(name)}", content, doing=doing).data
+    confirm(arguments, doing, plan, word="restore")
+    data = send(path).data
     lines = [f"Restored {arguments.file}; the former database is kept as {data['replaced']}."]
     if data["everything"]:
         lines.append(f"The former database could not be read: no file counts as unused until {data['until']}.")
@@ -107,6 +128,15 @@ def restore(arguments: Namespace) -> CommandResult:
             f"These files count as referenced until {data['until']}."
         )
     return CommandResult(data, lines=lines)
+
+
+def _describe_restore(plan: dict[str, Any]) -> CommandResult:
+    actions = Counter(step["action"] for step in plan["steps"])
+    amounts = ", ".join(f"{actions[action]} to {action}" for action in ("add", "change", "remove"))
+    line = f"{amounts}, {plan['same']} the same."
+    if plan["unreadable"]:
+        line = f"These are the objects of the backup. The present ones are not known: {plan['unreadable']}"
+    return saved_records.show_changes(plan, [line])
 
 
 def _read_backup(path: str, doing: str) -> bytes:

@@ -1,0 +1,109 @@
+"""cw-headctl database save and load: the records as one JSON document."""
+
+from __future__ import annotations
+
+import json
+import os
+import sys
+import tempfile
+from argparse import Namespace
+from collections import Counter
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+from agent.ctl.agent_client import request
+from agent.ctl.output import confirm, format_bytes, format_count
+from agent.ctl.result import CliError, CommandResult, ExitStatus
+
+_TIMEOUT = 900.0
+
+
+def save(arguments: Namespace) -> CommandResult | None:
+    """Write the records to a file that only its owner can read, or to standard output."""
+    path = arguments.file
+    if path != "-" and os.path.lexists(path) and not arguments.force:
+        raise CliError(f"cannot save to {path}: it exists. Name another file, or add --force", ExitStatus.USAGE)
+    data = request(arguments.agent, "GET", "/database/records", doing="save the records", timeout=_TIMEOUT).data
+    text = json.dumps(data, indent=1) + "\n"
+    if path == "-":
+        sys.stdout.write(text)
+        return None
+    _write(path, text)
+    amounts = Counter(record["kind"] for record in data["records"])
+    line = f"Saved to {path}, {format_bytes(len(text))}: {_format_amounts(amounts)}."
+    return CommandResult({"file": path, "bytes": len(text), "records": amounts}, lines=[line])
+
+
+def load(arguments: Namespace) -> CommandResult:
+    """Add and change objects as a file has them."""
+    agent, doing, body = arguments.agent, f"load {arguments.file}", {"saved": _read(arguments.file)}
+    data = request(agent, "POST", "/database/load?dry_run=1", body, doing=doing, timeout=_TIMEOUT).data
+    lines = [f"Warning: {warning}" for warning in data.get("warnings", ())]
+    if data["ignored"]:
+        lines.append(f"Not loaded, because only objects are: {_format_amounts(data['ignored'])}.")
+    actions = Counter(step["action"] for step in data["steps"])
+    lines.append(
+        f"{actions['add']} to add, {actions['change']} to change, {data['same']} the same, "
+        f"{data['kept']} only here and kept."
+    )
+    if not data["steps"]:
+        return CommandResult({"plan": data, "written": 0, "backup": None}, lines=[*lines, "Nothing to do."])
+    plan = show_changes(data, lines)
+    if arguments.dry_run:
+        return plan
+    confirm(arguments, doing, plan, word="load")
+    data = request(agent, "POST", "/database/load", {**body, "plan": data["plan"]}, doing=doing, timeout=_TIMEOUT).data
+    line = f"Loaded {format_count(data['written'], 'record')}; the backup is {data['backup']['name']}."
+    return CommandResult(data, lines=[line])
+
+
+def show_changes(plan: Mapping[str, Any], lines: Sequence[str]) -> CommandResult:
+    """Return the plan of a load or a restore as a table."""
+    rows = [
+        (step["action"], step["kind"], step["name"] or step["uid"], ", ".join(step["fields"]) or None)
+        for step in plan["steps"]
+    ]
+    return CommandResult(plan, ("action", "kind", "name", "fields"), rows, lines)
+
+
+def _format_amounts(amounts: Mapping[str, int]) -> str:
+    return ", ".join(format_count(amount, kind) for kind, amount in amounts.items())
+
+
+def _read(path: str) -> dict[str, Any]:
+    """Return the document in a file. It may be in the envelope of GET /database/records."""
+    advice = "Give a file that `cw-headctl database save` wrote"
+    try:
+        with open(sys.stdin.fileno() if path == "-" else path, "rb", closefd=path != "-") as file:
+            content = file.read()
+        if content.startswith(b"SQLite format"):
+            raise CliError(f"cannot load {path}: it is a backup. Use: cw-headctl database restore", ExitStatus.USAGE)
+        saved = json.loads(content)
+    except OSError as err:
+        raise CliError(f"cannot load {path}: {err.strerror}", ExitStatus.USAGE) from None
+    except (ValueError, RecursionError) as err:
+        raise CliError(f"cannot load {path}: it is not JSON ({err}). {advice}", ExitStatus.USAGE) from None
+    if isinstance(saved, dict) and saved.get("success"):
+        saved = saved.get("data")
+    if not isinstance(saved, dict) or "records" not in saved:
+        raise CliError(f"cannot load {path}: it has no records. {advice}", ExitStatus.USAGE)
+    return saved
+
+
+def _write(path: str, text: str) -> None:
+    """Replace a file, completely or not at all."""
+    if os.path.exists(path) and not os.path.isfile(path):
+        raise CliError(f"cannot save to {path}: it is not a regular file. For standard output, use -", ExitStatus.USAGE)
+    target = os.path.realpath(path)
+    try:
+        with tempfile.NamedTemporaryFile("w", dir=os.path.dirname(target), prefix=".", delete=False) as file:
+            try:
+                file.write(text)
+                file.flush()
+                os.fsync(file.fileno())
+                os.rename(file.name, target)
+            except BaseException:
+                os.unlink(file.name)
+                raise
+    except OSError as err:
+        raise CliError(f"cannot save to {path}: {err.strerror}") from None

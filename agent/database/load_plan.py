@@ -1,0 +1,193 @@
+"""The document of `database save`, and what loading it would write. Pure."""
+
+from __future__ import annotations
+
+import hashlib
+from collections import Counter
+from collections.abc import Iterator, Mapping, Sequence
+from datetime import datetime
+from typing import Any
+
+import msgspec
+from msgspec import Struct
+from msgspec.structs import replace
+
+from agent.database.object_changes import ObjectChange, compare_objects
+from agent.database.record_collection import build_put
+from agent.database.record_schema import RecordSchema
+from agent.database.released_names import build_change_releases, split_into_commits
+from agent.errors import Conflict, FieldError, InvalidValue
+from agent.model import OBJECT_KINDS, Kind, Record, format_bytes
+from agent.ports import ABSENT, Put
+
+FORMAT, VERSION = "clusterware-head-agent/records", 1
+
+_MAX_ERRORS = 1000
+_MAX_OBJECT_BYTES = 2**20
+"""etcd accepts 1.5 MiB in one request."""
+
+Schemas = Mapping[Kind, RecordSchema]
+
+
+class SavedRecord(Struct, frozen=True, forbid_unknown_fields=True):
+    """One record. `body` is what the database has of it."""
+
+    kind: str
+    uid: str
+    body: dict[str, Any]
+
+
+class SavedRecords(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """The records as one document. The fields from `made` to `cluster` say where it comes from."""
+
+    format: str
+    version: int
+    made: str = ""
+    agent: str = ""
+    engine: str = ""
+    head: str = ""
+    cluster: str | None = None
+    records: list[SavedRecord]
+
+
+class LoadPlan(Struct, frozen=True):
+    """What a load would do. `plan` is its digest.
+
+    `same` counts the objects that do not change, `kept` those that only the database has. `ignored` counts the records
+    that are not objects, by kind.
+    """
+
+    plan: str
+    steps: list[ObjectChange]
+    same: int
+    kept: int
+    ignored: dict[str, int]
+    warnings: list[str]
+
+
+def plan_load(
+    saved: SavedRecords, present: Sequence[Record], schemas: Schemas, now: datetime
+) -> tuple[LoadPlan, list[list[Put]]]:
+    """Return the plan, and the commits that perform it. Raises InvalidValue with all faults."""
+    if (saved.format, saved.version) != (FORMAT, VERSION):
+        raise InvalidValue(
+            f"cannot load the records: the document is {saved.format[:60]!r} of version {saved.version}, and this "
+            f"agent reads {FORMAT!r} of version {VERSION}. To write such a document: cw-headctl database save FILE",
+            code="format",
+        )
+    before = {(record.kind, record.uid): record for record in present}
+    wanted = _read_objects(saved.records, before, schemas)
+    after = before | wanted
+    if errors := list(_name_errors(after)):
+        raise _refusal(errors)
+    comparison = compare_objects(present, wanted.values())
+    puts, releases = [], []
+    for step in comparison.steps:
+        old, body = before.get((step.kind, step.uid)), wanted[step.kind, step.uid].body
+        puts.append(build_put(schemas[step.kind], step.uid, body, old.revision if old else ABSENT))
+        releases += build_change_releases(old, body, now) if old else []
+    content = msgspec.json.encode([(put.kind, put.uid, put.expect, put.body) for put in puts], order="deterministic")
+    plan = LoadPlan(
+        hashlib.sha256(content).hexdigest()[:16],
+        comparison.steps,
+        comparison.same,
+        len(comparison.removals),
+        dict(Counter(record.kind[:60] for record in saved.records if record.kind not in OBJECT_KINDS)),
+        list(_warnings(puts, after, schemas))[:_MAX_ERRORS],
+    )
+    line, rings = _order_by_names(puts, present)
+    return plan, [*split_into_commits([*releases, *line]), *rings]
+
+
+def _read_objects(
+    records: Sequence[SavedRecord], before: Mapping[tuple[Kind, str], Record], schemas: Schemas
+) -> dict[tuple[Kind, str], Record]:
+    objects: dict[tuple[Kind, str], Record] = {}
+    errors = []
+    for index, saved in enumerate(records):
+        if saved.kind not in OBJECT_KINDS:
+            continue
+        try:
+            record = _read_object(saved, before, schemas[Kind(saved.kind)])
+        except InvalidValue as err:
+            errors += [FieldError(f"records[{index}].{fault.field}", fault.reason) for fault in err.field_errors]
+            continue
+        if objects.setdefault((record.kind, record.uid), record) is not record:
+            errors.append(FieldError(f"records[{index}].uid", "is in the document twice"))
+    if errors:
+        raise _refusal(errors)
+    return objects
+
+
+def _read_object(saved: SavedRecord, before: Mapping[tuple[Kind, str], Record], schema: RecordSchema) -> Record:
+    """Validate an object as the API does. Unknown fields stay, because a newer agent may have written them."""
+    if (old := before.get((schema.kind, saved.uid))) and old.body == saved.body:
+        return old
+    known = {name: value for name, value in saved.body.items() if name in schema.fields}
+    try:
+        uid, fields = schema.read_new({**known, "uid": saved.uid})
+    except InvalidValue as err:
+        faults = [
+            fault if fault.field == "uid" else FieldError(f"body.{fault.field}", fault.reason)
+            for fault in err.field_errors
+        ]
+        raise InvalidValue(err.reason, fields=faults) from err
+    body = {name: value for name, value in saved.body.items() if name not in known} | fields
+    record = Record(schema.kind, uid or saved.uid, 0, body, body.get(schema.name or ""))
+    try:
+        if (old := before.get((record.kind, record.uid))) and old.body != body:
+            schema.guard(old.body, body)
+    except Conflict as err:
+        raise InvalidValue(err.reason, fields=[FieldError("body", err.reason)]) from err
+    if len(msgspec.json.encode(body)) > _MAX_OBJECT_BYTES:
+        reason = f"is larger than {format_bytes(_MAX_OBJECT_BYTES)}"
+        raise InvalidValue(reason, fields=[FieldError("body", reason)])
+    return record
+
+
+def _name_errors(objects: Mapping[tuple[Kind, str], Record]) -> Iterator[FieldError]:
+    holders: dict[tuple[Kind, str], str] = {}
+    for record in objects.values():
+        if (
+            record.name is not None
+            and (holder := holders.setdefault((record.kind, record.name), record.uid)) != record.uid
+        ):
+            yield FieldError(f"{record.kind} {record.uid}", f"the name {record.name!r} is taken by {holder}")
+
+
+def _warnings(puts: Sequence[Put], after: Mapping[tuple[Kind, str], Record], schemas: Schemas) -> Iterator[str]:
+    images = {key for record in after.values() if record.kind is Kind.IMAGE for key in (record.uid, record.name)}
+    for put in puts:
+        if unknown := sorted(put.body.keys() - schemas[put.kind].fields.keys()):
+            yield f"{put.kind} {put.name} has fields that this agent does not know: {', '.join(unknown)[:200]}"
+        if put.kind is Kind.BOOTCONFIG and (image := put.body.get("image")) and image not in images:
+            yield f"{put.kind} {put.name} boots the image {image[:255]}, which does not exist"
+
+
+def _order_by_names(puts: Sequence[Put], present: Sequence[Record]) -> tuple[list[Put], list[list[Put]]]:
+    """Return the writes in an order in which each name is free when a record takes it, and the rings.
+
+    Records that exchange their names have no such order. Each such ring is one commit, in which one record has no name
+    until the others have theirs.
+    """
+    holders = {(record.kind, record.name): (record.kind, record.uid) for record in present}
+    due = {(put.kind, put.uid): put for put in puts}
+    line: list[Put] = []
+    rings: list[list[Put]] = []
+    for first in puts:
+        if due.pop((first.kind, first.uid), None) is None:
+            continue
+        chain = [first]
+        while (holder := holders.get((first.kind, chain[-1].name))) in due:
+            chain.append(due.pop(holder))
+        if len(chain) > 1 and holder == (first.kind, first.uid):
+            rings.append([replace(first, name=None), *chain[:0:-1], replace(first, expect=None)])
+        else:
+            line += reversed(chain)
+    return line, rings
+
+
+def _refusal(errors: Sequence[FieldError]) -> InvalidValue:
+    first = "; ".join(f"{error.field}: {error.reason}" for error in errors[:3])
+    more = f"; and {len(errors) - 3} more" if len(errors) > 3 else ""
+    return InvalidValue(f"cannot load the records: {first}{more}. Nothing was changed", fields=errors[:_MAX_ERRORS])

@@ -1,0 +1,88 @@
+"""Saves the records as one JSON document, and loads the objects of such a document."""
+
+from __future__ import annotations
+
+import asyncio
+
+import structlog
+from msgspec import Struct
+
+from agent import __version__
+from agent.database.backup_directory import Backup
+from agent.database.backups import BackupManager
+from agent.database.cluster_records import CLUSTER_RECORD_UID
+from agent.database.load_plan import FORMAT, VERSION, LoadPlan, SavedRecord, SavedRecords, Schemas, plan_load
+from agent.database.object_changes import read_objects
+from agent.errors import AgentError, Conflict
+from agent.model import OBJECT_KINDS, Kind, rfc3339
+from agent.ports import Clock, Put, RecordStore
+
+log = structlog.get_logger()
+
+
+class LoadResult(Struct, frozen=True):
+    """What a load did. `backup` is null if there was nothing to do."""
+
+    plan: LoadPlan
+    written: int
+    backup: Backup | None = None
+
+
+class RecordTransfer:
+    """Saves and loads records. Every method raises Unavailable if the database cannot be used."""
+
+    def __init__(self, store: RecordStore, schemas: Schemas, backups: BackupManager, head: str, clock: Clock) -> None:
+        self._store = store
+        self._schemas = schemas
+        self._backups = backups
+        self._head = head
+        self._clock = clock
+
+    async def save(self) -> SavedRecords:
+        """Return the cluster, its heads and all objects. Tokens and short-lived records are left out."""
+        kinds = (Kind.CLUSTER, Kind.HEAD, *OBJECT_KINDS)
+        records = [record for kind in kinds for record in await self._store.list_records(kind)]
+        return SavedRecords(
+            format=FORMAT,
+            version=VERSION,
+            made=rfc3339(self._clock.now()),
+            agent=__version__,
+            engine=self._store.backend,
+            head=self._head,
+            cluster=next((record.body.get("id") for record in records if record.uid == CLUSTER_RECORD_UID), None),
+            records=[SavedRecord(record.kind, record.uid, record.body) for record in records],
+        )
+
+    async def plan(self, saved: SavedRecords) -> LoadPlan:
+        """Return what `load` would do. Raises InvalidValue."""
+        return (await self._plan(saved))[0]
+
+    async def load(self, saved: SavedRecords, expected: str | None = None) -> LoadResult:
+        """Add and change objects, after a backup. With `expected`, only if that is still the plan's digest.
+
+        Raises InvalidValue and Conflict (`busy`, `plan-changed`); then nothing has changed. A large load takes several
+        commits. If one of them fails, the same load again writes the rest.
+        """
+        with self._backups.exclusive("load records"):
+            plan, commits = await self._plan(saved)
+            if expected is not None and expected != plan.plan:
+                reason = "the plan has changed since it was shown. Check the new plan in data, then repeat"
+                raise Conflict(reason, code="plan-changed", data=plan)
+            if not commits:
+                return LoadResult(plan, 0)
+            backup, written = await self._backups.write(), 0
+            try:
+                for commit in commits:
+                    await self._store.commit(*commit)
+                    written += len({(put.kind, put.uid) for put in commit if put.kind in OBJECT_KINDS})
+            except AgentError as err:
+                rest = f"{written} of {len(plan.steps)} objects are loaded. To load the others, repeat the load"
+                raise type(err)(f"{err.reason}. {rest}", code=err.code) from err
+            finally:
+                if written:
+                    log.info("Records loaded", records=written, backup=backup.name)
+            return LoadResult(plan, written, backup)
+
+    async def _plan(self, saved: SavedRecords) -> tuple[LoadPlan, list[list[Put]]]:
+        present = await read_objects(self._store)
+        return await asyncio.to_thread(plan_load, saved, present, self._schemas, self._clock.now())

@@ -1,0 +1,127 @@
+"""Records are saved as JSON, and loaded again."""
+
+from __future__ import annotations
+
+import msgspec
+import pytest
+from hypothesis import given, settings
+from hypothesis import strategies as st
+
+from agent.adapters.clock import SystemClock
+from agent.adapters.sqlite.store import SqliteStore
+from agent.config import Config, LiveConfig
+from agent.database.backups import BackupManager
+from agent.database.load_plan import FORMAT, SavedRecord, SavedRecords
+from agent.database.record_transfer import RecordTransfer
+from agent.database.released_names import list_releases
+from agent.errors import Conflict, InvalidValue
+from agent.files.object_types import BOOTCONFIGS, IMAGES, REPOS
+from agent.model import Kind
+from tests.support.database_services import DatabaseServices, uid
+
+SCHEMAS = {schema.kind: schema for schema in (IMAGES, BOOTCONFIGS, REPOS)}
+
+
+def image(number, name, **fields):
+    return SavedRecord("image", uid(number), {"name": name, **fields})
+
+
+def document(*records):
+    return SavedRecords(format=FORMAT, version=1, records=list(records))
+
+
+@pytest.fixture
+async def store(tmp_path):
+    async with SqliteStore.open(tmp_path / "records.db") as opened:
+        yield opened
+
+
+@pytest.fixture
+def backups(store, tmp_path):
+    async def nothing():
+        pass
+
+    return BackupManager(store, tmp_path / "backups", LiveConfig(Config()), SystemClock(), nothing)
+
+
+@pytest.fixture
+def transfer(store, backups):
+    return RecordTransfer(store, SCHEMAS, backups, uid(9), SystemClock())
+
+
+async def test_a_load_adds_and_changes_objects_behind_a_backup_and_removes_none(transfer, store, backups):
+    await transfer.load(document(image(1, "a", content={"filename": "old.img"}), image(2, "b")))
+    saved = document(
+        image(1, "a", content={"filename": "new.img"}),
+        image(3, "c"),
+        SavedRecord("head", uid(5), {}),
+        SavedRecord("tombstone", uid(6), {}),
+    )
+    done = await transfer.load(saved, (await transfer.plan(saved)).plan)
+    assert [(step.action, step.name, step.fields) for step in done.plan.steps] == [
+        ("change", "a", ["content"]),
+        ("add", "c", []),
+    ]
+    assert (done.written, done.plan.kept, done.plan.ignored) == (2, 1, {"head": 1, "tombstone": 1})
+    assert await store.list_records(Kind.HEAD) == []
+    assert "new.img" in await store.list_references()
+    assert ["old.img" in release.names for release in await list_releases(store)] == [True]
+    again = await transfer.load(saved)
+    assert (again.written, again.backup, again.plan.same) == (0, None, 2)
+    await backups.restore(done.backup.name)
+    assert [record.name for record in await store.list_records(Kind.IMAGE)] == ["a", "b"]
+
+
+async def test_what_was_saved_loads_on_another_head(transfer, tmp_path):
+    await transfer.load(document(*(image(n, f"i{n}", frozen=True, description="ü") for n in range(100))))
+    saved = msgspec.json.decode(msgspec.json.encode(await transfer.save()), type=SavedRecords)
+    other = DatabaseServices(tmp_path / "other")
+    there = RecordTransfer(other.store, SCHEMAS, other.backups, uid(8), other.clock)
+    assert (await there.load(saved)).written == 100
+    assert (await there.save()).records == saved.records
+
+
+@pytest.mark.parametrize(
+    ("records", "fault"),
+    [
+        ([image(2, "a")], "the name 'a' is taken"),
+        ([image(1, "a", frozen=True, description="x")], "frozen"),
+        ([image(2, "b"), image(2, "c")], r"records\[1\].uid: is in the document twice"),
+        ([image(2, "b"), image(3, "c", content={"filename": "../x"})], r"records\[1\].body.content"),
+        ([SavedRecord("image", "no uid", {"name": "b"})], r"records\[0\].uid"),
+        ([image(2, "b", other="x" * 2**20)], "larger than"),
+    ],
+)
+async def test_a_faulty_document_changes_nothing(transfer, store, records, fault):
+    await transfer.load(document(image(1, "a", frozen=True)))
+    revision = store.revision
+    with pytest.raises(InvalidValue, match=fault):
+        await transfer.load(document(*records))
+    assert store.revision == revision
+
+
+async def test_a_load_does_not_overwrite_a_change_that_came_after_its_plan(transfer):
+    await transfer.load(document(image(1, "a")))
+    saved = document(image(1, "a", description="mine"))
+    plan = await transfer.plan(saved)
+    await transfer.load(document(image(1, "a", description="theirs")))
+    with pytest.raises(Conflict) as refused:
+        await transfer.load(saved, plan.plan)
+    assert refused.value.code == "plan-changed"
+
+
+async def test_the_plan_warns_of_a_mistyped_field_and_of_a_missing_image(transfer):
+    boot = SavedRecord("bootconfig", uid(2), {"name": "b", "image": uid(7)})
+    mistyped, missing = (await transfer.plan(document(image(1, "a", contnet="x"), boot))).warnings
+    assert "contnet" in mistyped
+    assert uid(7) in missing
+
+
+@settings(derandomize=True, max_examples=30)
+@given(names=st.permutations("abcdefg"))
+async def test_objects_can_take_each_others_names(tmp_path_factory, names):
+    head = DatabaseServices(tmp_path_factory.mktemp("head") / "backups")
+    transfer = RecordTransfer(head.store, SCHEMAS, head.backups, uid(8), head.clock)
+    for order in ("abcde", names[:6]):
+        await transfer.load(document(*(image(number, name) for number, name in enumerate(order))))
+        assert [record.name for record in await head.store.list_records(Kind.IMAGE)] == list(order)
