@@ -5,25 +5,28 @@ from __future__ import annotations
 import contextlib
 import os
 import re
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
 from pathlib import Path
-from typing import Any
+from typing import Any, TypeVar
 
+from agent.config import ini
+from agent.config.base_ini import BaseIni
 from agent.config.compat import RETIRED_KEYS, RetiredKeys
 from agent.config.mode import Mode
 from agent.config.sections import REPEATED, SECTIONS, CheckConfig, Config, FilesConfig, keys
-from agent.config.values import PATH, SERVICE_NAME, UID, ValueType
+from agent.config.values import FILE_PATTERNS, PATH, SERVICE_NAME, UID, ValueType
+from agent.forms import FormError, decode_text
 
-_KEY = re.compile(r"\s*([^#;\[\s=:][^=:]*?)\s*[=:]\s*(.*?)\s*")
+T = TypeVar("T")
+
 CONFIG_PATH = Path("/etc/clusterware-head-agent/head-agent.ini")
 """The configuration file of the service and the commands. If it is missing, every key has its default."""
 UID_FILE = "uid"
 """In the state directory. With it, a head keeps its uid if the configuration is lost."""
 ABSENT_CREDENTIAL = "# absent:"
 """The start of the text that the unit sets for a missing credential file (SetCredential=)."""
-SECTION_HEADER = re.compile(r"\s*\[([^\]]+)\]\s*(?:[#;].*)?")
-_CREDENTIALS = re.compile(r"//[^/\s]*@")
+_CREDENTIALS = re.compile(r"//\S*@")
 """The user and password in a URL. No message may contain them."""
 
 
@@ -53,35 +56,59 @@ def load(path: Path, environ: Mapping[str, str] | None = None, text: str | None 
     `environ` has the directory of the systemd credentials (default: os.environ). `text` is used instead of the file.
     """
     env = os.environ if environ is None else environ
-    given = _parse_file(path, _read_text(path) if text is None else text)
+    given = _parse_file(path, read_text(path) if text is None else text)
     config = _build_config(given)
-    base, origin = _read_base_ini(config, env)
-    is_platform = base is not None
-    base = base or {}
-    if not config.head.uid:
-        uid = base.get(config.head.base_ini_uid_key, "")
+    origins = {f"{section}.{name}": where for section in given for name, (where, _) in given[section].items() if name}
+    head, files = config.head, config.files
+    base, exists, origin = _read_base_ini(config, env)
+    stores = base.possible_stores(head.base_ini_storage_key, FilesConfig().root) if base else None
+    if not exists:
+        stores = []
+    if not head.uid:
+        uid = _base_value(base.get, head.base_ini_uid_key, UID, origin) if base else None
+        origins["head.uid"] = f"{origin}: {head.base_ini_uid_key}"
         if not uid and text is None and not path.exists():
-            uid, is_platform = saved_uid(config.state.directory), True  # The default store is the platform's.
+            uid, stores = saved_uid(config.state.directory), None  # The default store is the platform's.
+            origins["head.uid"] = str(config.state.directory / UID_FILE)
         if not uid:
             raise UidMissing(
-                f"{path}: [head] uid: is not set, and {origin} has no {config.head.base_ini_uid_key}. "
-                "Run: cw-headctl setup"
+                f"{path}: [head] uid: is not set, and {origin} has no {head.base_ini_uid_key}. Run: cw-headctl setup"
             )
-        config = replace(
-            config, head=replace(config.head, uid=_parse_value(UID, uid, origin, config.head.base_ini_uid_key))
-        )
-    storage = base.get(config.head.base_ini_storage_key)
-    if storage and "root" not in given.get("files", {}):
-        root = _parse_value(PATH, storage, origin, config.head.base_ini_storage_key)
-        config = replace(config, files=replace(config.files, root=root))
-    platform_root = Path(storage) if storage else FilesConfig().root
+        head = replace(head, uid=uid)
+    if (
+        base
+        and "files.root" not in origins
+        and (root := _base_value(base.store, head.base_ini_storage_key, PATH, origin))
+    ):
+        files, origins["files.root"] = replace(files, root=root), f"{origin}: {head.base_ini_storage_key}"
+    config = replace(
+        config,
+        head=head,
+        files=files,
+        origins=origins,
+        peer_url=_peer_url(base),
+        store_from_platform=stores is None or any(_overlap(files.root, store) for store in stores),
+    )
     _check_state_outside_store(config, path)
     _check_heartbeat(config, path)
-    # GET /head/peerurl is public, so it must not have a password.
-    peer_url = _CREDENTIALS.sub("//", base.get("etcd.peer_url", ""))
-    return replace(
-        config, peer_url=peer_url, store_from_platform=is_platform and _overlap(config.files.root, platform_root)
-    )
+    return config
+
+
+def _base_value(read: Callable[[str], str], key: str, kind: ValueType[T], origin: str) -> T | None:
+    """Return a value of base.ini, or None if it has none. Raises ConfigError."""
+    try:
+        text = read(key)
+    except FormError as err:
+        raise ConfigError(f"{origin}: {key}: {err}") from None
+    return _parse_value(kind, text, origin, key) if text else None
+
+
+def _peer_url(base: BaseIni | None) -> str:
+    """Return `etcd.peer_url` without a user and a password, because GET /head/peerurl is public."""
+    try:
+        return _CREDENTIALS.sub("//", base.get("etcd.peer_url")) if base else ""
+    except FormError:
+        return ""
 
 
 def saved_uid(state: Path) -> str:
@@ -111,11 +138,15 @@ def reload(live: LiveConfig, path: Path, environ: Mapping[str, str] | None = Non
     changed, later = changed_keys(live.config, fresh)
     if changed and not path.exists():  # The store of the lost file would stay in use, but without `files.keep`.
         raise ConfigError(f"{path}: does not exist. Put it back, or restart the agent to use the defaults")
+    origins = {key: where for key, where in fresh.origins.items() if key not in later}
+    origins |= {key: where for key, where in live.config.origins.items() if key in later}
     for key in later:
         section, _, name = key.partition(".")
         kept = {name: getattr(getattr(live.config, section), name)}
         fresh = replace(fresh, **{section: replace(getattr(fresh, section), **kept)})
-    live.config = replace(fresh, peer_url=live.config.peer_url, store_from_platform=live.config.store_from_platform)
+    live.config = replace(
+        fresh, origins=origins, peer_url=live.config.peer_url, store_from_platform=live.config.store_from_platform
+    )
     return changed, later
 
 
@@ -136,51 +167,55 @@ def changed_keys(used: Config, fresh: Config) -> tuple[list[str], list[str]]:
 
 def _parse_file(path: Path, text: str) -> ParsedFile:
     found: ParsedFile = {}
-    for (section, name), (where, raw) in _parse_lines(path, text).items():
-        if not name:
-            found[section] = {"": (where, None)}
+    section = ""
+    for entry in ini.scan(ini.split_lines(text)):
+        where, name = f"{path}:{entry.first + 1}", entry.key
+        if name == "":
+            section = _parse_header(entry.section, where)
+            found.setdefault(section, {"": (where, None)})
             continue
-        specs = keys(section.partition(" ")[0])
-        kind = specs[name].metadata["kind"] if name in specs else RETIRED_KEYS.get(section, {}).get(name)
-        if kind is None:
-            raise ConfigError(f"{where}: [{section}] {name}: is not a key; must be one of {', '.join(specs)}")
-        if re.search(r"\s[#;]", raw):
-            raise ConfigError(f"{where}: [{section}] {name}: is followed by a comment; must be alone on its line")
-        value = _parse_value(kind, raw, where, f"[{section}] {name}")
-        found[section][name] = (where, value)
-    return found
-
-
-def _parse_lines(path: Path, text: str) -> dict[tuple[str, str], tuple[str, str]]:
-    """Return the place and the text of each value, by section and key. The key "" is the header of the section."""
-    found: dict[tuple[str, str], tuple[str, str]] = {}
-    section = name = ""
-    key_indent = 0
-    for number, line in enumerate(text.splitlines(), 1):
-        where, value = f"{path}:{number}", ""
-        if not line.strip():
-            name = ""  # An empty line ends the value.
-            continue
-        if line.lstrip()[0] in "#;":
-            continue
-        indent = len(line) - len(line.lstrip())
-        if name and indent > key_indent:  # The value continues.
-            place, begin = found[section, name]
-            found[section, name] = place, f"{begin}\n{line.strip()}"
-            continue
-        key_indent = indent
-        if header := SECTION_HEADER.fullmatch(line):
-            section, name = _parse_header(header[1], where), ""
-        elif not section:
+        if not section:
             raise ConfigError(f"{where}: comes before any section; must follow a header such as [head]")
-        elif pair := _KEY.fullmatch(line):
-            name, value = pair.groups()
-        else:
-            raise ConfigError(f"{where}: is not `key = value`; must be that or a comment")
-        if (section, name) in found:
-            raise ConfigError(f"{where}: [{section}] {f'{name}: ' if name else ''}appears twice; must appear once")
-        found[section, name] = where, value
+        if name is None:
+            raise ConfigError(
+                f"{where}: is not `key = value`; must be that, a comment, or indented to continue a value"
+            )
+        kind = _kind_of(section, name, where)
+        value = _parse_entry(kind, entry.value, where, f"[{section}] {name}")
+        place, before = found[section].setdefault(name, (where, value))
+        if before != value and kind is FILE_PATTERNS:  # In doubt, a file is kept.
+            found[section][name] = f"{place} and {entry.first + 1}", before + value
+        elif before != value:
+            line = place.rpartition(":")[2]
+            raise ConfigError(
+                f"{where}: [{section}] {name}: appears twice, with another value in line {line}; keep one"
+            )
     return found
+
+
+def _kind_of(section: str, name: str, where: str) -> ValueType[Any]:
+    """Return the type of a key. Raises ConfigError."""
+    specs = keys(section.partition(" ")[0])
+    kind = specs[name].metadata["kind"] if name in specs else RETIRED_KEYS.get(section, {}).get(name)
+    if kind is None:
+        home = next((f" (it belongs in [{other}])" for other in SECTIONS if name in keys(other)), "")
+        raise ConfigError(f"{where}: [{section}] {name[:80]}: is not a key{home}; must be one of {', '.join(specs)}")
+    return kind
+
+
+def _parse_entry(kind: ValueType[Any], written: str, where: str, name: str) -> Any:
+    """Parse a value with its quotes and comments. Raises ConfigError."""
+    value = ini.clean_value(written)
+    if re.search("[\ud800-\udfff]", value):
+        raise ConfigError(f"{where}: {name}: is not UTF-8; save the file as UTF-8")
+    if kind.is_list and any(map(ini.could_be_items, written.split("\n"))):
+        raise ConfigError(
+            f"{where}: {name}: what follows ` ;` can be a comment or a part of the list; must have a comma between "
+            "items, and # before a comment"
+        )
+    if kind is FILE_PATTERNS:  # What looks like a comment can be a part of a name.
+        value = written.encode(errors="replace").decode()
+    return _parse_value(kind, value, where, name)
 
 
 def _parse_header(header: str, where: str) -> str:
@@ -223,12 +258,13 @@ def _check_target(check: CheckConfig, section: str, where: str) -> None:
         raise ConfigError(f"{where}: [{section}] ca: is set without an https URL; must be used with http = https://...")
 
 
-def _parse_value(kind: ValueType[Any], raw: str, where: str, name: str) -> Any:
+def _parse_value(kind: ValueType[T], raw: str, where: str, name: str) -> T:
     try:
         return kind.parse(raw.strip())
-    except ValueError:
+    except ValueError as err:
         shown = _CREDENTIALS.sub("//...@", raw.strip())[:80]
-        raise ConfigError(f"{where}: {name}: {shown!r} is not allowed; must be {kind.allowed}") from None
+        cause = f": {err}" if isinstance(err, FormError) else f"; must be {kind.allowed}"
+        raise ConfigError(f"{where}: {name}: {shown!r} is not allowed{cause}") from None
 
 
 def _check_state_outside_store(config: Config, path: Path) -> None:
@@ -253,9 +289,10 @@ def _check_heartbeat(config: Config, path: Path) -> None:
         )
 
 
-def _read_text(path: Path) -> str:
+def read_text(path: Path) -> str:
+    """Return the text of a configuration file. Bytes that are not UTF-8 are surrogate escapes. Raises ConfigError."""
     try:
-        return path.read_text(encoding="utf-8-sig")
+        return decode_text(path.read_bytes())
     except FileNotFoundError:
         if path == CONFIG_PATH:
             return ""
@@ -264,25 +301,16 @@ def _read_text(path: Path) -> str:
         raise ConfigError(f"{path}: cannot be read: {getattr(err, 'strerror', None) or 'not UTF-8'}") from None
 
 
-def _read_base_ini(config: Config, env: Mapping[str, str]) -> tuple[dict[str, str] | None, str]:
-    """Return the needed keys of base.ini, and its path for messages. Other keys may be secrets.
-
-    The keys are None if the file does not exist: then this head has no platform.
-    """
-    wanted = {config.head.base_ini_uid_key, config.head.base_ini_storage_key, "etcd.peer_url"}
+def _read_base_ini(config: Config, env: Mapping[str, str]) -> tuple[BaseIni | None, bool, str]:
+    """Return base.ini if it can be read, whether it exists, and its path for messages."""
     path = config.head.base_ini
     credential = Path(env["CREDENTIALS_DIRECTORY"]) / "base.ini" if "CREDENTIALS_DIRECTORY" in env else None
     source = credential if credential and credential.exists() else path
     try:
-        text = source.read_text(encoding="utf-8-sig", errors="replace")
-    except OSError as err:
-        is_missing = isinstance(err, FileNotFoundError | NotADirectoryError)
-        return None if is_missing else {}, f"{path} (which cannot be read: {err.strerror})"
+        text = decode_text(source.read_bytes())
+    except (OSError, UnicodeError) as err:
+        exists = not isinstance(err, FileNotFoundError | NotADirectoryError)
+        return None, exists, f"{path} (which cannot be read: {getattr(err, 'strerror', None) or 'not UTF-8'})"
     if source == credential and text.startswith(ABSENT_CREDENTIAL):
-        return None, f"{path} (which did not exist when the service started)"
-    found: dict[str, str] = {}
-    for line in text.splitlines():
-        pair = _KEY.fullmatch(line)
-        if pair and pair[1] in wanted:
-            found[pair[1]] = pair[2]
-    return found, str(path)
+        return None, False, f"{path} (which did not exist when the service started)"
+    return BaseIni(path, text), True, str(path)

@@ -25,6 +25,7 @@ from agent.config.values import (
     PATH,
     PERCENT,
     PLATFORM_URL,
+    SOCKET_PATH,
     UID,
     UNIT_PATTERNS,
     URLS,
@@ -75,7 +76,7 @@ class ApiConfig:
     )
     socket: Path = key(
         Path("/run/clusterware-head-agent.sock"),
-        PATH,
+        SOCKET_PATH,
         "The Unix socket for operators. Everybody who can open it may do everything.",
         restart=True,
     )
@@ -89,7 +90,7 @@ class ApiConfig:
     names: tuple[str, ...] = key(
         (),
         HOST_NAMES,
-        "More names of this head for its certificate, in addition to those that the system knows.",
+        "More names or addresses of this head for its certificate, in addition to those that the system knows.",
         restart=True,
     )
     max_body: int = key(2**20, size(1024, 2**30), "The largest request body, in bytes.")
@@ -337,7 +338,9 @@ class Config:
     peer_url: str = ""
     """`etcd.peer_url` of base.ini, or an empty string."""
     store_from_platform: bool = False
-    """True if `files.root` is the file store of the platform: named in base.ini, or the default if it names none."""
+    """True if there is a base.ini, unless it is certain that `files.root` is not the file store of the platform."""
+    origins: Mapping[str, str] = field(default_factory=dict, compare=False)
+    """Where each value that is not a default comes from, by `section.key`."""
 
     @property
     def needs_platform_url(self) -> bool:

@@ -9,10 +9,12 @@ from pathlib import Path
 from typing import Generic, TypeVar
 from urllib.parse import urlsplit
 
+from agent import forms
+from agent.config.ini import split_comment
+from agent.forms import BYTES, SECONDS, FormError, normalize_uid, normalize_url
+
 T = TypeVar("T")
 
-_SECONDS = {"ms": 0.001, "s": 1, "min": 60, "m": 60, "h": 3600, "d": 86400, "w": 604800}
-_BYTES = {"": 1, "K": 2**10, "M": 2**20, "G": 2**30, "T": 2**40}
 _HOST = r"(?:\[[0-9A-Fa-f:.]+\]|[A-Za-z0-9._-]+)"
 
 
@@ -23,6 +25,7 @@ class ValueType(Generic[T]):
     allowed: str
     parse: Callable[[str], T]
     format: Callable[[T], str] = str
+    is_list: bool = False
 
 
 def _require(condition: object) -> None:
@@ -34,17 +37,14 @@ def duration(low: float = 0.0, high: float = 10 * 365 * 86400.0) -> ValueType[fl
     """A duration in seconds, within bounds."""
 
     def parse(text: str) -> float:
-        found = re.fullmatch(r"(\d+(?:\.\d+)?)\s*([a-z]*)", text)
-        if not found or found[2] not in (*_SECONDS, ""):
-            raise ValueError
-        seconds = float(found[1]) * _SECONDS[found[2] or "s"]
+        seconds = forms.parse_duration(text)
         _require(low <= seconds <= high)
         return seconds
 
     def format_seconds(seconds: float) -> str:
         for unit in ("w", "d", "h", "min"):
-            if seconds and seconds % _SECONDS[unit] == 0:
-                return f"{seconds / _SECONDS[unit]:.0f}{unit}"
+            if seconds and seconds % SECONDS[unit] == 0:
+                return f"{seconds / SECONDS[unit]:.0f}{unit}"
         return f"{seconds:.3f}".rstrip("0").rstrip(".") + "s"
 
     bounds = f"between {format_seconds(low)} and {format_seconds(high)}"
@@ -55,17 +55,14 @@ def size(low: int, high: int) -> ValueType[int]:
     """A size in bytes, within bounds. K, M, G and T are powers of 1024."""
 
     def parse(text: str) -> int:
-        found = re.fullmatch(r"(\d+)\s*([KMGT]?)(?:i?B)?", text)
-        if not found:
-            raise ValueError
-        amount = int(found[1]) * _BYTES[found[2]]
+        amount = forms.parse_size(text)
         _require(low <= amount <= high)
         return amount
 
     def format_bytes(amount: int) -> str:
         for unit in ("T", "G", "M", "K"):
-            if amount and amount % _BYTES[unit] == 0:
-                return f"{amount // _BYTES[unit]}{unit}"
+            if amount and amount % BYTES[unit] == 0:
+                return f"{amount // BYTES[unit]}{unit}"
         return str(amount)
 
     return ValueType(f"a size such as 1M, between {format_bytes(low)} and {format_bytes(high)}", parse, format_bytes)
@@ -82,14 +79,17 @@ def number(low: int, high: int) -> ValueType[int]:
 
 
 def one_of(*words: str) -> ValueType[str]:
-    """One of a few words."""
-    return matching("|".join(map(re.escape, words)), "one of " + ", ".join(words))
+    """One of a few words, in any letter case."""
+    return matching("|".join(map(re.escape, words)), "one of " + ", ".join(words), normalize=str.lower)
 
 
-def matching(pattern: str, allowed: str, *, optional: bool = False) -> ValueType[str]:
-    """Text that matches a regular expression. If `optional`, it may be empty."""
+def matching(
+    pattern: str, allowed: str, *, optional: bool = False, normalize: Callable[[str], str] = str
+) -> ValueType[str]:
+    """Text that matches a regular expression after `normalize`. If `optional`, it may be empty."""
 
     def parse(text: str) -> str:
+        text = normalize(text)
         _require(re.fullmatch(pattern, text) or (optional and not text))
         return text
 
@@ -97,26 +97,76 @@ def matching(pattern: str, allowed: str, *, optional: bool = False) -> ValueType
 
 
 def list_of(parse_item: Callable[[str], str], allowed: str, *, optional: bool = False) -> ValueType[tuple[str, ...]]:
-    """A list without duplicates, separated by commas or spaces. If `optional`, it may be empty."""
+    """A list, separated by commas, semicolons or spaces. A repeated item counts once. `optional`: it may be empty."""
 
     def parse(text: str) -> tuple[str, ...]:
-        items = tuple(parse_item(part) for part in re.split(r"[,\s]+", text.strip()) if part)
-        _require(len(set(items)) == len(items) and (items or optional))
+        items = tuple(dict.fromkeys(map(parse_item, forms.split_list(text))))
+        _require(items or optional)
         return items
 
     allowed = f"{allowed}, separated by commas"
-    return ValueType(f"{allowed}, or nothing" if optional else allowed, parse, ", ".join)
+    return ValueType(f"{allowed}, or nothing" if optional else allowed, parse, ", ".join, is_list=True)
 
 
-def _parse_boolean(text: str) -> bool:
-    words = {"yes": True, "true": True, "on": True, "no": False, "false": False, "off": False}
-    _require(text.lower() in words)
-    return words[text.lower()]
+def _url(text: str, *, keep_slash: bool = False) -> str:
+    """Normalize a URL, and check that a client can use its host and port."""
+    url = normalize_url(text, keep_slash=keep_slash)
+    _require(urlsplit(url).port != 0)
+    return url
 
 
 def _parse_path(text: str) -> Path:
     _require(text.startswith("/") and text.isprintable() and ".." not in Path(text).parts)
     return Path(text)
+
+
+def _parse_socket_path(text: str) -> Path:
+    if len(bytes(path := _parse_path(text))) > 107:
+        raise FormError("the path of a socket has at most 107 bytes")
+    return path
+
+
+def _parse_network(text: str) -> str:
+    import ipaddress
+
+    if "/" in text:
+        ipaddress.ip_network(text, strict=False)
+    else:
+        _require(not text or re.fullmatch(r"[A-Za-z][\w.-]{0,14}", text))
+    return text
+
+
+def _parse_host(text: str) -> str:
+    """Parse a name or an address for a certificate."""
+    import ipaddress
+
+    if ":" in text or re.fullmatch(r"[\d.]*\.\d+", text):
+        _require("%" not in text)
+        return str(ipaddress.ip_address(text.removeprefix("[").removesuffix("]")))
+    return DOTTED_KEY.parse(text.removesuffix("."))
+
+
+def _parse_unit_pattern(text: str) -> str:
+    """Accept only patterns that mean the same to systemd, to the agent and to polkit."""
+    _require(re.fullmatch(r"[A-Za-z0-9_.:@*?\[\]\\-]+", text))
+    members = r"\[([^\[\]]+)\]"
+    if set(re.sub(members, "", text)) & set("[]"):
+        raise FormError("a bracket must enclose characters or ranges, as in [0-9]")
+    for group in re.findall(members, text):
+        for low, high in re.findall("(.)-(.)", group):
+            if low > high:
+                raise FormError(f"the range {low}-{high} runs backwards; for all letters, write [a-zA-Z]")
+    return text
+
+
+def _split_keep(text: str) -> tuple[str, ...]:
+    """Split only where `", ".join` loses nothing: `agent.files.keep_patterns` tries each reading of the text."""
+    entries: list[str] = []
+    for line in text.split("\n"):
+        value = split_comment(line)[0]
+        *first, last = value.split(", ")
+        entries += [*first, last + line[len(value) :]]
+    return tuple(entry.strip() for entry in entries if entry.strip())
 
 
 def _parse_listen_address(text: str) -> str:
@@ -137,30 +187,32 @@ def _parse_host_and_port(text: str) -> str:
 
 
 def _parse_http_url(text: str) -> str:
+    text = _url(text, keep_slash=True)
     found = re.fullmatch(rf"https?://{_HOST}(?::\d+)?(?:[/?][!-~]*)?", text)
-    _require(not text or (found and "#" not in text and urlsplit(text).port != 0))
+    _require(not text or (found and "#" not in text))
     return text
 
 
 SERVICE_NAME = matching(r"[A-Za-z0-9_.:@\\-]+", "the name of one service such as httpd")
-BOOLEAN: ValueType[bool] = ValueType("yes or no", _parse_boolean, lambda on: "yes" if on else "no")
+BOOLEAN: ValueType[bool] = ValueType("yes or no", forms.parse_boolean, lambda on: "yes" if on else "no")
 PERCENT: ValueType[int] = ValueType(
     "a percentage between 1% and 100%", lambda text: number(1, 100).parse(text.removesuffix("%").strip()), "{}%".format
 )
 PATH: ValueType[Path] = ValueType("an absolute path with no .. in it", _parse_path)
+SOCKET_PATH: ValueType[Path] = ValueType(PATH.allowed, _parse_socket_path)
 OPTIONAL_PATH: ValueType[Path | None] = ValueType(
     f"{PATH.allowed}, or nothing", lambda text: _parse_path(text) if text else None, lambda path: str(path or "")
 )
-UID = matching(r"[a-z0-9]{32}", "32 lower-case letters and digits", optional=True)
+UID = matching(r"[a-z0-9]{32}", "32 lower-case letters and digits", optional=True, normalize=normalize_uid)
 DOTTED_KEY = matching(r"[A-Za-z0-9_-]+(\.[A-Za-z0-9_-]+)*", "a dotted name such as head.uid")
 LISTEN_ADDRESSES = list_of(_parse_listen_address, "addresses with ports such as [::]:52390 or 10.0.0.1:52390")
-AGENT_URL = matching(r"https://[^\s,/@]+:\d{1,5}", "a URL with a port such as https://10.0.0.1:52390", optional=True)
-NETWORK = matching(
-    r"[0-9a-fA-F.:]+/\d{1,3}|[A-Za-z][\w.-]{0,14}",
-    "a network such as 10.1.0.0/16, the name of an interface such as eth1",
-    optional=True,
+AGENT_URL = matching(
+    r"https://[^\s,/@]+:\d{1,5}", "a URL with a port such as https://10.0.0.1:52390", optional=True, normalize=_url
 )
-HOST_NAMES = list_of(DOTTED_KEY.parse, "host names such as head1.example.net", optional=True)
+NETWORK: ValueType[str] = ValueType(
+    "a network such as 10.1.0.0/16, the name of an interface such as eth1, or nothing", _parse_network
+)
+HOST_NAMES = list_of(_parse_host, "host names or IP addresses such as head1.example.net or 10.0.0.9", optional=True)
 HOST_AND_PORT: ValueType[str] = ValueType(
     "a host with a port such as localhost:3306 or [::1]:3306, or nothing", _parse_host_and_port
 )
@@ -168,18 +220,17 @@ HTTP_URL: ValueType[str] = ValueType(
     "a URL without a user or a fragment such as http://localhost:8080/health, or nothing", _parse_http_url
 )
 URLS = list_of(
-    matching(r"https?://[^\s,/@]+:\d{1,5}", "").parse, "URLs with ports such as https://10.0.0.1:2379", optional=True
+    matching(r"https?://[^\s,/@]+:\d{1,5}", "", normalize=_url).parse,
+    "URLs with ports such as https://10.0.0.1:2379",
+    optional=True,
 )
 PLATFORM_URL = matching(
     r"(https://([^\s,/@?#:\[\]]+|\[[0-9A-Fa-f:.]+\])|http://(localhost|127(\.\d{1,3}){3}|\[::1\]))(:\d{1,5})?(/[^\s?#]*)?",
     "a URL such as https://head1/api/v1 (http:// only for localhost)",
     optional=True,
+    normalize=lambda text: _url(text, keep_slash=True),  # What root confirms about the platform is stored by this URL.
 )
-FILE_PATTERNS = list_of(
-    matching(r"""[^\s,"'/][^\s,"']*""", "").parse,
-    "paths in the file store or shell patterns such as rescue*, without quotes",
-    optional=True,
+FILE_PATTERNS: ValueType[tuple[str, ...]] = ValueType(
+    "paths in the file store or shell patterns such as rescue*, separated by commas, or nothing", _split_keep, ", ".join
 )
-UNIT_PATTERNS = list_of(
-    matching(r"[A-Za-z0-9_.:@*?\[\]\\-]+", "").parse, "unit names or shell patterns such as clusterware*.service"
-)
+UNIT_PATTERNS = list_of(_parse_unit_pattern, "unit names or shell patterns such as clusterware*.service")

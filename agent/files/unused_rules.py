@@ -18,8 +18,8 @@ from __future__ import annotations
 
 import re
 from collections.abc import Sequence
-from fnmatch import fnmatchcase
 
+from agent.files.keep_patterns import compile_keep
 from agent.model import FileStat
 
 MIN_AGE_WITHOUT_LEASES = 86400.0
@@ -44,7 +44,7 @@ _TEMPORARY_DIRECTORIES = (".rsync-partial", ".~tmp~")
 
 def keep_pattern(paths: Sequence[str], keep: Sequence[str]) -> str | None:
     """Return the pattern of `files.keep` that matches one of a file's paths, its name, or a directory above it."""
-    return next((one for one in keep for path in paths if fnmatchcase(f"/{path}/", f"*/{one.strip('/')}/*")), None)
+    return compile_keep(tuple(keep), ()).match(paths)
 
 
 def keep_reason(file: FileStat, now: int, min_age: float) -> str | None:

@@ -124,7 +124,7 @@ def replace_file(path: Path, text: str) -> None:
     status = path.stat() if path.exists() else None
     mode, owner = (status.st_mode & 0o777, (status.st_uid, status.st_gid)) if status else (0o644, None)
     try:
-        write_atomically(path, text.encode(), mode, owner)
+        write_atomically(path, text.encode(errors="surrogateescape"), mode, owner)
     except Unavailable as err:
         raise CliError(err.reason) from err
 

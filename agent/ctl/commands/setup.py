@@ -13,7 +13,7 @@ from uuid import uuid4
 from agent import system_files
 from agent.config import Config, ConfigError, StateConfig, load
 from agent.config.editor import set_key
-from agent.config.loader import UidMissing, saved_uid
+from agent.config.loader import UidMissing, read_text, saved_uid
 from agent.config.sections import keys, template
 from agent.ctl import pip_checks, pip_files, pip_setup
 from agent.ctl.commands import config as config_command
@@ -22,6 +22,7 @@ from agent.ctl.findings import format_findings
 from agent.ctl.output import confirm, eprint
 from agent.ctl.parser import add_config_option, set_command
 from agent.ctl.result import CliError, CommandResult, ExitStatus
+from agent.forms import FormError, normalize_uid
 from agent.installation import IS_PIP
 
 _OPTION_KEYS = {
@@ -42,7 +43,10 @@ def add_arguments(parser: ArgumentParser) -> None:
     """Add the options."""
     set_command(parser, setup, scope="this head", root=True)
     parser.add_argument(
-        "--uid", metavar="UID", help="this head's uid (default: the platform's, the former, or a new one)"
+        "--uid",
+        metavar="UID",
+        type=normalize_uid,
+        help="this head's uid (default: the platform's, the former, or a new one)",
     )
     parser.add_argument("--store", metavar="DIRECTORY", help="the directory for images, kernels and ISOs")
     parser.add_argument("--services", metavar="PATTERNS", help="services to supervise, such as 'clusterware*, httpd'")
@@ -66,7 +70,7 @@ def setup(arguments: Namespace) -> CommandResult:
     os.umask(0o022)  # With a stricter one, the agent could not read new directories.
     if IS_PIP:
         pip_setup.create_accounts()
-    if not path.exists() or text != path.read_text("utf-8"):
+    if not path.exists() or text != before:
         config_command.replace_file(path, text)
         done.append(f"Wrote {path}")
     applied = config_command.apply(arguments)
@@ -127,7 +131,7 @@ def _edit_config(arguments: Namespace, path: Path, text: str) -> str:
         config, unknown = _parse_config(path, text), []
     except UidMissing:
         given["uid"] = given["uid"] or saved_uid(StateConfig().directory) or uuid4().hex
-        config, unknown = _parse_config(path, set_key(text, "head", "uid", given["uid"])), ["store", "services"]
+        config, unknown = _parse_config(path, _set_option(text, "uid", given["uid"])), ["store", "services"]
     if config.needs_platform_url and not given["store"]:
         unknown.append("platform_url")
     if sys.stdin.isatty() and not arguments.yes:
@@ -136,9 +140,9 @@ def _edit_config(arguments: Namespace, path: Path, text: str) -> str:
     uid = config.head.uid
     if given["uid"] not in (None, uid):
         raise CliError(f"cannot set the uid {given['uid']}: this head is {uid}, and a head keeps its uid")
-    for option, (section, key) in _OPTION_KEYS.items():
-        if given[option] is not None:
-            text = set_key(text, section, key, given[option])
+    for option, value in given.items():
+        if value is not None:
+            text = _set_option(text, option, value)
     if problem := system_files.find_unusable_value(_parse_config(path, text)):
         raise CliError(f"{path}: {problem}")
     old, new = before.splitlines(), text.splitlines()
@@ -152,11 +156,16 @@ def _edit_config(arguments: Namespace, path: Path, text: str) -> str:
 def _read_config_text(path: Path) -> str:
     """Return the configuration file, or the default one if there is none."""
     try:
-        return path.read_text("utf-8-sig")
-    except FileNotFoundError:
-        return "\n".join([*template(), ""])
-    except (OSError, UnicodeDecodeError) as err:
-        raise CliError(f"cannot read {path}: {err}") from None
+        return read_text(path) if path.exists() else "\n".join([*template(), ""])
+    except ConfigError as err:
+        raise CliError(str(err)) from None
+
+
+def _set_option(text: str, option: str, value: str) -> str:
+    try:
+        return set_key(text, *_OPTION_KEYS[option], value)
+    except FormError as err:
+        raise CliError(f"cannot use --{option.replace('_', '-')}: {err}", ExitStatus.USAGE) from None
 
 
 def _parse_config(path: Path, text: str) -> Config:

@@ -1,0 +1,125 @@
+"""Reads the platform's base.ini as PasteDeploy does. The file has secrets, so no message quotes other keys."""
+
+from __future__ import annotations
+
+import configparser
+import contextlib
+import os
+import re
+from collections.abc import Iterator
+from pathlib import Path
+
+from agent.config.ini import clean_value, split_lines
+from agent.forms import FormError
+
+_NO_SECTION = "(no section)"
+_APP = re.compile(r"(?:app|application|composite?|pipeline|filter-app)(?::\s*(.*?)\s*)?")
+_NOT_THE_APP = ("filter:", "server:")
+
+
+class _CleanValues(configparser.BasicInterpolation):
+    """Removes quotes and comments before a value is put into another one."""
+
+    def before_read(self, parser: object, section: str, option: str, value: str) -> str:  # type: ignore[explicit-override]
+        """Clean one value."""
+        return clean_value(value)
+
+
+class BaseIni:
+    """The content of a base.ini at `path`."""
+
+    def __init__(self, path: Path, text: str) -> None:
+        self._lines = split_lines(text)
+        self._is_damaged = False
+        self._parser = self._parse(path, _CleanValues())
+        self._literal = self._parse(path, configparser.BasicInterpolation())
+
+    def _parse(self, path: Path, interpolation: configparser.Interpolation) -> configparser.ConfigParser:
+        # With another name for the default section, [DEFAULT] does not seem to be a part of every other section.
+        parser = configparser.ConfigParser(strict=False, interpolation=interpolation, default_section="\n")
+        parser.optionxform = lambda optionstr: optionstr.lower().removeprefix("set ").strip()  # type: ignore[method-assign]
+        here = {"here": str(path.parent), "__file__": str(path)}
+        parser.read_dict({"DEFAULT": {name: value.replace("%", "%%") for name, value in here.items()}})
+        try:
+            parser.read_file([f"[{_NO_SECTION}]", *self._lines])
+        except configparser.ParsingError:  # It is raised at the end, and the other lines are read.
+            self._is_damaged = True
+        return parser
+
+    def get(self, key: str) -> str:
+        """Return the value that the platform's application gets, or an empty text. Raises FormError."""
+        return self._get(self._parser, key, self._parser.sections())
+
+    def store(self, key: str) -> str:
+        """Return the directory of the platform's file store, or an empty text. Raises FormError."""
+        sections = [name for name in self._parser.sections() if not name.startswith(_NOT_THE_APP)]
+        path = self._get(self._parser, key, sections)
+        with contextlib.suppress(FormError):  # For PasteDeploy, what looks like a comment is a part of the name.
+            literal = self._get(self._literal, key, sections)
+            path = literal if literal.startswith("/") and os.path.isdir(literal) else path
+        above, dots, below = f"{path}/".rpartition("/../")
+        return os.path.join(os.path.realpath(above + dots), below) if dots and path.startswith("/") else path
+
+    def possible_stores(self, key: str, default: Path) -> list[Path] | None:
+        """Return each directory that some reading of the file makes the store. None if it can be any directory."""
+        try:
+            store = self.store(key)
+            sections = [name for name in self._parser.sections() if self._parser.has_option(name, key)]
+            paths = [self._value(self._parser, name, key) for name in sections]
+        except FormError:
+            return None
+        pairs = (re.split("[=:]", line, maxsplit=1) for line in self._lines)
+        paths += [clean_value(pair[-1].strip()) for pair in pairs if pair[0].strip().lower() == key.lower()]
+        if self._is_damaged or (store and not re.fullmatch(r"/[^$%{\"'#;\ud800-\udfff]*", store)):
+            return None
+        if not store:  # Another version of the platform may have another name for the key, or it is in another file.
+            values = list(self._all_values())
+            if any(value.startswith("config:") for value in values):
+                return None
+            paths += [str(default), *(value for value in values if value.strip("/"))]
+        return [Path(path) for path in (store, *paths) if path.startswith("/") and path.isprintable()]
+
+    def _all_values(self) -> Iterator[str]:
+        for section in self._parser.sections():
+            for key in set(self._parser.options(section)) - {"here", "__file__"}:
+                with contextlib.suppress(FormError):
+                    yield self._value(self._parser, section, key)
+
+    def _get(self, parser: configparser.ConfigParser, key: str, sections: list[str]) -> str:
+        apps = [name for name in sections if _APP.fullmatch(name)]
+        for group in (*([name] for name in self._main_sections()), [_NO_SECTION], ["DEFAULT"], apps, sections):
+            values = {name: self._value(parser, name, key) for name in group if _has(parser, name, key)}
+            if len(set(values.values())) > 1:
+                raise FormError(f"differs in [{'] and ['.join(values)}]; must be in [app:main], or only once")
+            if values:
+                return values.popitem()[1]
+        return ""
+
+    def _main_sections(self) -> list[str]:
+        """Return the section of the application `main`, and then those that it is built from."""
+        apps = {found[1] or "main": name for name in self._parser.sections() if (found := _APP.fullmatch(name))}
+        chain, name = [], "main"
+        while name in apps:
+            chain.append(section := apps.pop(name))
+            links = (self._parser.get(section, key, raw=True, fallback="") for key in ("use", "next", "pipeline"))
+            name = ["", *" ".join(links).split()][-1]
+        return chain
+
+    def _value(self, parser: configparser.ConfigParser, section: str, key: str) -> str:
+        if not parser.has_option(section, key):  # `get KEY = NAME` takes the value of NAME in [DEFAULT].
+            section, key = "DEFAULT", parser.get(section, f"get {key}", raw=True)
+        scopes = ("DEFAULT", _NO_SECTION, section)
+        variables = {name: value for scope in scopes for name, value in parser.items(scope, raw=True)}
+        try:
+            value = parser.get(section, key, vars=variables)
+        except configparser.InterpolationSyntaxError:  # A single % is taken as it is.
+            value = parser.get(section, key, raw=True)
+        except configparser.Error:
+            raise FormError("has a variable without a value; must use only variables of this file") from None
+        if "\n" in value.strip():
+            raise FormError("continues in the next line, which is indented; must be one line")
+        return value.strip()
+
+
+def _has(parser: configparser.ConfigParser, section: str, key: str) -> bool:
+    return parser.has_option(section, key) or parser.has_option(section, f"get {key}")

@@ -1,0 +1,161 @@
+"""`[files] keep`: a file is kept if any reading of the line names it. Pure.
+
+A space, a comma or a semicolon can separate two patterns, or be a part of a name. So each run of neighboring words is
+a pattern, with and without its quotes, brackets and escapes.
+"""
+
+from __future__ import annotations
+
+import glob
+import re
+from bisect import bisect_left
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass
+from fnmatch import translate
+from functools import lru_cache
+
+from agent.config.ini import could_be_items, split_comment
+
+_MAX_WORDS = 10
+"""The most words in one name."""
+_MAX_ALTERNATIVES = 64
+"""The most patterns that the braces in one word give."""
+_QUOTES = "\"'`\u201c\u201d\u2018\u2019"
+_SEPARATOR = re.compile(r"[\s,;]")
+
+
+@dataclass(frozen=True, slots=True)
+class _Reading:
+    text: str
+    """As it is written."""
+    words: range
+    """The positions of its words."""
+    regex: str
+    """Matches `/PATH/`."""
+    needs_separator: bool
+    """It matches only a path with a space, a comma or a semicolon. Few paths have one."""
+
+
+class KeepPatterns:
+    """All readings of `files.keep`. `roots` are the absolute paths of the store."""
+
+    def __init__(self, keep: Sequence[str], roots: Sequence[str]) -> None:
+        self._line = ", ".join(keep)
+        self._words = list(re.finditer(r"[^\s,;]+", self._line))
+        self._comments = list(_comment_spans(keep))
+        readings = list(self._read(roots))
+        self._all = _Matcher(readings)
+        self._plain = _Matcher([reading for reading in readings if not reading.needs_separator])
+
+    def match(self, paths: Iterable[str]) -> str | None:
+        """Return the pattern that matches one of a file's paths, its name, or a directory above it."""
+        found = (reading for path in paths for reading in self._readings_of(path))
+        return next((reading.text for reading in found), None)
+
+    def unmatched(self, paths: Iterable[str]) -> list[str]:
+        """Return the parts of the line that match none of the paths in any reading. Comments need no match."""
+        left = {at for at, word in enumerate(self._words) if word[0].strip(f"{_QUOTES}[]()-\\")}
+        left -= {at for at in left if self._is_comment(self._words[at].start())}
+        for path in paths:
+            if not left:
+                break
+            for reading in self._readings_of(path):
+                left.difference_update(reading.words)
+        spans: list[tuple[int, int]] = []
+        for at in sorted(left):
+            start, end = self._words[at].span()
+            if spans and self._line[spans[-1][1] : start].isspace():
+                start = spans.pop()[0]
+            spans.append((start, end))
+        return [self._line[start:end] for start, end in spans]
+
+    def _readings_of(self, path: str) -> Iterator[_Reading]:
+        return (self._all if _SEPARATOR.search(path) else self._plain).readings_of(f"/{path}/")
+
+    def _is_comment(self, position: int) -> bool:
+        return any(position in span for span in self._comments)
+
+    def _spans(self) -> Iterator[tuple[int, int]]:
+        """Yield the start and the end of each text that can be one pattern, the longest first."""
+        for count in range(_MAX_WORDS, 0, -1):
+            for first, last in zip(self._words, self._words[count - 1 :], strict=False):
+                yield first.start(), last.end()
+        yield from (word.span() for word in re.finditer(r"[^\s,]+", self._line) if ";" in word[0])
+
+    def _read(self, roots: Sequence[str]) -> Iterator[_Reading]:
+        starts = [word.start() for word in self._words]
+        for start, end in self._spans():
+            text = self._line[start:end]
+            if not self._is_prose(start) and (patterns := set(_patterns(text, roots))):
+                needs = all(_SEPARATOR.search(re.sub(r"\[[^\]]*\]", "", pattern)) for pattern in patterns)
+                regex = "|".join(translate(f"*/{pattern}/*") for pattern in sorted(patterns))
+                yield _Reading(text, range(bisect_left(starts, start), bisect_left(starts, end)), regex, needs)
+
+    def _is_prose(self, position: int) -> bool:
+        """Return whether a word is in a `#` comment after a pattern, and no comma or semicolon makes it an item."""
+        is_inside = any(
+            position in span[1:] and span.start and self._line[span.start] == "#" for span in self._comments
+        )
+        return is_inside and self._line[:position].rstrip()[-1] not in ",;"
+
+
+class _Matcher:
+    """Tests one expression for all readings first, because most paths match none."""
+
+    def __init__(self, readings: Sequence[_Reading]) -> None:
+        self._readings = [(reading, re.compile(reading.regex)) for reading in readings]
+        self._any = re.compile("|".join(reading.regex for reading in readings) or "(?!)")
+
+    def readings_of(self, path: str) -> Iterator[_Reading]:
+        if self._any.match(path):
+            yield from (reading for reading, regex in self._readings if regex.match(path))
+
+
+@lru_cache(maxsize=2)
+def compile_keep(keep: tuple[str, ...], roots: tuple[str, ...]) -> KeepPatterns:
+    """Return the readings of `files.keep`. They are made once for each configuration."""
+    return KeepPatterns(keep, roots)
+
+
+def _comment_spans(keep: Sequence[str]) -> Iterator[range]:
+    """Yield the positions of the comments in the joined line."""
+    end = 0
+    for entry in keep:
+        end += len(entry)
+        if (comment := split_comment(entry)[1]) and not could_be_items(entry):
+            yield range(end - len(comment), end)
+        end += len(", ")
+
+
+def _patterns(text: str, roots: Sequence[str]) -> Iterator[str]:
+    """Yield the shell patterns, relative to the store, that a text can stand for."""
+    bare = text.strip(_QUOTES)
+    opened = bare.lstrip(f"[({_QUOTES}")
+    forms = {text, bare, opened, *(form.rstrip(f"]){_QUOTES}") for form in (bare, opened))}
+    forms |= {form[:-1].rstrip(_QUOTES) for form in (bare, opened) if form.endswith(("]", ")"))}
+    forms |= {form[1:] for form in forms if form.startswith("[[")}
+    forms |= {re.sub(f"[{_QUOTES}]", "", form) for form in forms}
+    forms |= {changed for form in forms for changed in (re.sub(r"\\(.)", r"\1", form), form.replace("\\", "/"))}
+    forms |= {expanded for form in forms for expanded in _expand_braces(form)}
+    for form in forms:
+        for path in _relative_paths(form, roots):
+            yield from {path, path.replace("**/", ""), path.replace("[", glob.escape("["))} - {""}
+
+
+def _relative_paths(text: str, roots: Sequence[str]) -> Iterator[str]:
+    path = "/".join(part for part in text.split("/") if part not in ("", "."))
+    yield path
+    if text in (".", "./"):
+        yield "*"
+    for root in roots:
+        if text.startswith("/") and f"/{path}/".startswith(f"{root}/"):
+            yield f"/{path}"[len(root) + 1 :] or "*"
+
+
+def _expand_braces(text: str) -> list[str]:
+    """Expand `{a,b}` as a shell does."""
+    texts = [text]
+    while len(texts) < _MAX_ALTERNATIVES and (found := re.search(r"\{([^{}]*,[^{}]*)\}", texts[0])):
+        whole = texts.pop(0)
+        texts += [whole[: found.start()] + part.strip() + whole[found.end() :] for part in found[1].split(",")]
+    return texts

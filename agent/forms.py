@@ -1,0 +1,120 @@
+"""Parsers for what people type: the same for the configuration, the command and the API.
+
+Each raises ValueError. If the form is ambiguous, it is a FormError, whose text names the cause.
+"""
+
+from __future__ import annotations
+
+import codecs
+import re
+
+SECONDS = {
+    name: seconds
+    for names, seconds in {
+        "us usec \N{MICRO SIGN}s \N{GREEK SMALL LETTER MU}s": 1e-6,
+        "ms msec millisecond milliseconds": 0.001,
+        "s sec secs second seconds": 1,
+        "m min mins minute minutes": 60,
+        "h hr hrs hour hours": 3600,
+        "d day days": 86400,
+        "w week weeks": 604800,
+        "month months": 2629800,
+        "y year years": 31557600,
+    }.items()
+    for name in names.split()
+}
+"""The units of systemd.time(7), and their plurals."""
+BYTES = {"": 1, "K": 2**10, "M": 2**20, "G": 2**30, "T": 2**40}
+QUOTED = "\"[^\"]*\"|'[^']*'|\u201c[^\u201d]*\u201d|\u2018[^\u2019]*\u2019"
+"""A pattern for text in quotes, also in those of a word processor."""
+
+_NUMBER = r"\d{1,20}(?:\.\d{0,20})?|\.\d{1,20}"
+
+
+class FormError(ValueError):
+    """The input has more than one reading, or none. The text says why, and may be shown."""
+
+
+def decode_text(content: bytes) -> str:
+    """Decode UTF-8, or UTF-16 as Windows saves it. Bytes that are not UTF-8 become surrogate escapes."""
+    if content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
+        return content.decode("utf-16")
+    if content[:4].count(0) == 2 and b"\0\0" not in content[:4]:
+        return content.decode("utf-16-le" if content[0] else "utf-16-be")
+    return content.decode("utf-8-sig", "surrogateescape")
+
+
+def unquote(text: str) -> str:
+    """Remove the spaces and one pair of quotes around a text."""
+    text = text.strip()
+    return text[1:-1].strip() if re.fullmatch(QUOTED, text) else text
+
+
+def split_list(text: str) -> list[str]:
+    """Split at commas, semicolons and spaces. The list may be in brackets, and its items in quotes."""
+    text = text.strip()
+    if re.fullmatch(r"\[(?:[^\[\]]|\[[^\[\]]*\])*\]|\([^()]*\)", text):
+        text = text[1:-1]
+    return [item for part in re.split(r"[,;\s]+", text) if (item := unquote(part))]
+
+
+def parse_boolean(text: str) -> bool:
+    """Parse yes or no, in the words of systemd.syntax(7)."""
+    word = text.strip().lower()
+    if word in ("1", "yes", "y", "true", "t", "on"):
+        return True
+    if word in ("0", "no", "n", "false", "f", "off"):
+        return False
+    raise ValueError
+
+
+def parse_duration(text: str) -> float:
+    """Return the seconds of a time span as in systemd.time(7), such as `1h30m` or `7 days`. A number is seconds."""
+    text = text.strip()
+    _refuse_decimal_comma(text)
+    try:
+        return float(text)
+    except ValueError:
+        part = rf"({_NUMBER})\s*([^\W\d]+|$)[\s,]*"
+    if len(text) > 200 or not re.fullmatch(f"(?:{part})+", text):
+        raise ValueError
+    seconds = 0.0
+    for amount, unit in re.findall(part, text):
+        if unit == "M":
+            raise FormError("M can mean minutes or months: write min or months")
+        if not unit:
+            raise FormError(f"the last number, {amount}, has no unit")
+        if unit.lower() not in SECONDS:
+            raise FormError(f"{unit[:20]} is not a unit of time")
+        seconds += float(amount) * SECONDS[unit.lower()]
+    return seconds
+
+
+def parse_size(text: str) -> int:
+    """Return the bytes of a size such as `512k` or `1.5 MiB`. All units are powers of 1024."""
+    _refuse_decimal_comma(text)
+    found = re.fullmatch(rf"({_NUMBER})\s*([KMGT]?)(?:I?B|I|BYTES?)?", text.strip().upper())
+    if not found:
+        raise ValueError
+    if "." in found[1] and not found[2]:
+        raise FormError("a number of bytes has no fraction: add a unit, or remove the point")
+    return int(float(found[1]) * BYTES[found[2]])
+
+
+def _refuse_decimal_comma(text: str) -> None:
+    if re.search(r"\d,\d", text):
+        raise FormError("a comma in a number can mark a fraction or thousands: write a point, or leave it out")
+
+
+def normalize_uid(text: str) -> str:
+    """Return a uid in capitals, or as uuidgen(1) prints it, in its stored form. Any other text stays as it is."""
+    word = text.strip().lower()
+    if found := re.fullmatch(r"(?:urn:uuid:)?\{?([0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12})\}?", word):
+        word = found[1].replace("-", "")
+    return word if text.isascii() and re.fullmatch("[a-z0-9]{32}", word) else text
+
+
+def normalize_url(text: str, *, keep_slash: bool = False) -> str:
+    """Return a URL with its scheme in lower case, and without a final slash unless `keep_slash`."""
+    scheme, separator, rest = text.strip().partition("://")
+    return f"{scheme.lower()}://{rest if keep_slash else rest.rstrip('/')}" if separator else scheme
