@@ -10,6 +10,7 @@ import sys
 import time
 from collections.abc import Collection
 
+from agent.ctl.compat import add_missing_fields
 from agent.ctl.output import eprint
 from agent.ctl.result import CliError, ExitStatus
 from agent.unix_socket import call_with_address
@@ -30,13 +31,16 @@ _TOKEN_HINT = (
     "this needs a token. Log in there, or run here as root: cw-headctl token --lifespan 5min --permissions HeadsRead "
     "(to change something: HeadsRead,HeadsWrite). Then pass the token with --token-file"
 )
+_VERSION_HINT = ". The agent may have another version than this command. To compare them: cw-headctl doctor"
 _HINTS = {
     "internal": DOCTOR_HINT,
     "no-quorum": DOCTOR_HINT,
     "no-record": DOCTOR_HINT,
+    "no-such-path": _VERSION_HINT,
     "suspicious": " To see the files, add --dry-run. To remove them anyway, add --force",
     "systemd-away": DOCTOR_HINT,
     "unavailable": DOCTOR_HINT,
+    "unknown-parameter": _VERSION_HINT,
 }
 """The next command for errors of the agent, by their code."""
 _UNREACHABLE_HINT = ". On that head, run: systemctl status clusterware-head-agent"
@@ -107,6 +111,7 @@ def request(
     finally:
         connection.close()
     envelope = parse_envelope(response.status, text, agent, doing, partial)
+    add_missing_fields(route, envelope)
     return ApiResponse(envelope, response.getheader("X-Stale"))
 
 
@@ -178,8 +183,10 @@ def get_cluster_info(agent: AgentEndpoint, doing: str) -> dict[str, Any]:
     return dict(request(agent, "GET", "/head/peerurl", doing=doing, timeout=10.0).data)
 
 
-def wait_for_restart(agent: AgentEndpoint, run: str, doing: str) -> None:
+def wait_for_restart(agent: AgentEndpoint, run: str | None, doing: str) -> None:
     """Wait until the agent has another `run` and can write. Raises CliError after 90 s, or if the head is removed."""
+    if run is None:  # An agent without this id makes its changes without a restart.
+        return
     end = deadline = time.monotonic() + _RESTART_TIMEOUT
     reply = None
     while time.monotonic() < end:

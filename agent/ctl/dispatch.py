@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import contextlib
 import os
 import sys
 from argparse import Namespace
 
-from agent.ctl.agent_client import AgentEndpoint
+from agent import __version__
+from agent.ctl.agent_client import AgentEndpoint, get_cluster_info, request
 from agent.ctl.output import print_result
 from agent.ctl.parser import DEFAULT_SOCKET
 from agent.ctl.result import CliError, CommandResult, ExitStatus
@@ -20,16 +22,22 @@ def run_command(arguments: Namespace) -> ExitStatus:
         adapt_arguments(arguments)
     _check_options(arguments)
     agent = AgentEndpoint(arguments.socket, token=_read_token(arguments.token_file), timeout=arguments.timeout)
-    if arguments.all_heads:
+    if arguments.head:
+        agent = _select_head(arguments, agent)
+
+    def run() -> CommandResult | None:
+        if not arguments.all_heads:
+            return run_on_head(arguments, agent)
         from agent.ctl.all_heads import run_on_all_heads
 
-        result: CommandResult | None = run_on_all_heads(arguments, agent)
-    else:
-        if arguments.head:
-            from agent.ctl.head_lookup import find_head
+        return run_on_all_heads(arguments, agent)
 
-            agent = agent.on(find_head(agent, arguments.head))
-        result = run_on_head(arguments, agent)
+    if arguments.watch is not None:
+        from agent.ctl.watch import check_watchable, watch
+
+        check_watchable(arguments)
+        return watch(run, arguments.watch, as_json=arguments.json)
+    result = run()
     if result is None:  # The command has printed everything itself.
         return ExitStatus.OK
     print_result(result, as_json=arguments.json)
@@ -39,13 +47,14 @@ def run_command(arguments: Namespace) -> ExitStatus:
 def run_on_head(arguments: Namespace, agent: AgentEndpoint) -> CommandResult | None:
     """Run the command on the head of that agent. Raises CliError.
 
-    Another head may have another version. If its answer has an unknown form, that is an expected error.
+    The agent may have another version, also on this head. An answer of an unknown form is an expected error then.
     """
     arguments = Namespace(**{**vars(arguments), "agent": agent})
     try:
         result: CommandResult | None = arguments.run(arguments)
     except (AttributeError, LookupError, TypeError, ValueError):
         if not agent.head:
+            _check_same_version(agent, arguments.command)
             raise
         raise CliError(
             f"cannot run `{arguments.command}`: the answer of head {agent.head} has an unknown form. "
@@ -63,8 +72,28 @@ def _check_options(arguments: Namespace) -> None:
         raise CliError("--head and --all-heads exclude each other. Remove one", ExitStatus.USAGE)
     if arguments.all_heads and arguments.scope != "all heads":
         raise CliError(f"--all-heads does not work with `{command}`. Run it on one head", ExitStatus.USAGE)
-    if arguments.head and arguments.scope == "this head":
-        raise CliError(f"--head does not work with `{command}`. Run it on that head", ExitStatus.USAGE)
+
+
+def _select_head(arguments: Namespace, agent: AgentEndpoint) -> AgentEndpoint:
+    """Return the agent that --head names. Raises CliError if the command does not work on that head."""
+    from agent.ctl.head_lookup import find_head
+
+    if arguments.scope != "this head":
+        return agent.on(find_head(agent, arguments.head))
+    with contextlib.suppress(CliError):
+        if find_head(agent, arguments.head) == request(agent, "GET", "/heads", doing="find this head").meta["self"]:
+            return agent
+    raise CliError(f"--head does not work with `{arguments.command}`. Run it on that head", ExitStatus.USAGE)
+
+
+def _check_same_version(agent: AgentEndpoint, command: str) -> None:
+    """Raise CliError if this head's agent has another version than this command."""
+    version = get_cluster_info(agent, f"run `{command}`").get("version", __version__)
+    if version != __version__:
+        raise CliError(
+            f"cannot run `{command}`: the agent has another version, {version}, and its answer has an unknown form. "
+            "To finish the upgrade, run: cw-headctl setup"
+        ) from None
 
 
 def _read_token(path: str | None) -> str | None:

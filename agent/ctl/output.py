@@ -31,7 +31,7 @@ def print_result(result: CommandResult, *, as_json: bool) -> None:
     if as_json:
         print(json.dumps(result.data, indent=2))
         return
-    for line in format_result(result, terminal_width(sys.stdout), coloured=_supports_colour(sys.stdout)):
+    for line in format_result(result, terminal_width(sys.stdout), coloured=supports_colour(sys.stdout)):
         print(line)
 
 
@@ -77,7 +77,7 @@ def _colour(word: str) -> str:
     return f"\x1b[{_COLOURS[word]}m{word}\x1b[0m" if word in _COLOURS else word
 
 
-def _supports_colour(stream: TextIO) -> bool:
+def supports_colour(stream: TextIO) -> bool:
     """Return whether the stream is a terminal with colours, and NO_COLOR is not set (no-color.org)."""
     return stream.isatty() and not os.environ.get("NO_COLOR") and os.environ.get("TERM", "dumb") != "dumb"
 

@@ -45,6 +45,7 @@ EXIT_STATUSES = {
 }
 DEFAULT_CONFIG = "/etc/clusterware-head-agent/head-agent.ini"
 DEFAULT_SOCKET = "/run/clusterware-head-agent.sock"
+_WATCH_INTERVAL = 2
 
 
 def parse_arguments(words: Sequence[str]) -> argparse.Namespace:
@@ -53,12 +54,16 @@ def parse_arguments(words: Sequence[str]) -> argparse.Namespace:
     if "--since" in words[:-1]:  # argparse would take the value in `--since -1h` for an option.
         position = words.index("--since")
         words[position : position + 2] = [f"--since={words[position + 1]}"]
+    for position, word in enumerate(words):  # In `--watch status`, the command is not the interval.
+        if word == "--watch" and "--" not in words[:position] and not _is_number("".join(words[position + 1 :][:1])):
+            words[position] = f"--watch={_WATCH_INTERVAL}"
     defaults = argparse.Namespace(
         json=False,
         head=None,
         all_heads=False,
         token_file=None,
         timeout=None,
+        watch=None,
         yes=False,
         socket=os.environ.get("CW_HEADCTL_SOCKET") or DEFAULT_SOCKET,
         config=DEFAULT_CONFIG,
@@ -132,7 +137,7 @@ def set_command(
 ) -> None:
     """Set the function that runs a command. It returns None if it prints the result itself.
 
-    `scope`: "all heads" allows --head and --all-heads, "one head" only --head, "this head" neither.
+    `scope`: "all heads" allows --head and --all-heads, "one head" only --head, "this head" no other head.
     `changes`: with --all-heads, ask first, and take one head after the other.
     `root`: refuse other users.
     """
@@ -162,6 +167,10 @@ def _seconds(text: str) -> float:
     return seconds
 
 
+def _is_number(word: str) -> bool:
+    return word.startswith(tuple("0123456789."))
+
+
 def _formatter(prog: str) -> argparse.HelpFormatter:
     """Set the width. Otherwise argparse imports shutil to find it, which takes long."""
     return argparse.HelpFormatter(prog, width=(terminal_width(sys.stdout) or 100) - 2)
@@ -182,6 +191,13 @@ def _make_common_options() -> argparse.ArgumentParser:
         "--token-file", metavar="FILE", help="a file with a token for another head, - for standard input"
     )
     options.add_argument("--timeout", metavar="SECONDS", type=_seconds, help="how long to wait for each answer")
+    options.add_argument(
+        "--watch",
+        metavar="SECONDS",
+        nargs="?",
+        type=_seconds,
+        help=f"repeat a command that only reads, until Ctrl-C (default: every {_WATCH_INTERVAL} seconds)",
+    )
     options.add_argument("--yes", action="store_true", help="do not ask")
     options.add_argument(
         "--socket", metavar="PATH", help=f"the agent's socket (default: $CW_HEADCTL_SOCKET, or {DEFAULT_SOCKET})"

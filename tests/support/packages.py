@@ -35,14 +35,14 @@ def current() -> Path:
         return _built(current_tree(Path(directory)), "current")
 
 
-def previous() -> Path:
-    """Return the package of the previous release, with its own scripts and libraries.
+def previous(commit: str = "") -> Path:
+    """Return the package of the previous release, or of another one, with its own scripts and libraries.
 
     Raises RuntimeError if its commit is not in the history of git.
     """
     with tempfile.TemporaryDirectory() as directory:
-        tree = previous_tree(Path(directory))
-        return _built(tree, "previous", packaging=tree)
+        tree = previous_tree(Path(directory), commit)
+        return _built(tree, (commit or _PREVIOUS.read_text())[:7], packaging=tree)
 
 
 def following() -> Path:

@@ -10,6 +10,7 @@ from urllib.parse import quote
 
 from agent.ctl import saved_records
 from agent.ctl.agent_client import AgentEndpoint, get_cluster_info, request, wait_for_restart
+from agent.ctl.commands.compat import migrate_database
 from agent.ctl.output import confirm, format_bytes, format_count
 from agent.ctl.parser import add_command, add_subcommands
 from agent.ctl.progress import show_progress
@@ -55,6 +56,8 @@ def add_arguments(parser: ArgumentParser) -> None:
     loading.add_argument("--dry-run", action="store_true", help="only show what would be added and changed")
     summary = "Continue with this head alone, after the other heads are lost"
     add_command(commands, "recover", recover, summary, scope="this head", root=True)
+    summary = "Move the records of a single head to etcd now; `cw-headctl token --join` also does this"
+    add_command(commands, "migrate", migrate_database, summary, scope="this head", root=True)
 
 
 def list_backups(arguments: Namespace) -> CommandResult:

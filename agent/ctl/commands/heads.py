@@ -14,6 +14,8 @@ if TYPE_CHECKING:
     from typing import Any
 
 _STATE_ORDER = ("down", "unknown", "suspect", "maintenance", "up")
+_HIDDEN = ("ca_pem", "generation", "edition", "joined_with")
+"""Fields of a head that only --json shows: a long one, and three constants."""
 _NO_MAJORITY = "The database has no quorum here. This head itself may be cut off from the others."
 
 
@@ -74,7 +76,9 @@ def list_heads(arguments: Namespace) -> CommandResult:
 def show_head(arguments: Namespace) -> CommandResult:
     """Show the fields of a head. Degraded if it is not up."""
     heads = _get_head(arguments, f"show head {arguments.uid}")
-    rows = [(name, _format_value(value)) for head in heads.values() for name, value in head.items() if name != "ca_pem"]
+    rows = [
+        (name, _format_value(value)) for head in heads.values() for name, value in head.items() if name not in _HIDDEN
+    ]
     return CommandResult(heads, ("field", "value"), rows, exit_status=degraded_if(not _all_up(heads)))
 
 

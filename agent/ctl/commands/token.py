@@ -7,6 +7,7 @@ import shlex
 import ssl
 import sys
 from argparse import ArgumentParser, Namespace
+from typing import Any
 from urllib.parse import quote
 
 from agent.ctl.agent_client import AgentEndpoint, get_cluster_info, request, wait_for_restart
@@ -57,7 +58,7 @@ def _make_join_command(arguments: Namespace) -> CommandResult:
     agent, doing = arguments.agent, "make the join command"
     info = get_cluster_info(agent, doing)
     if info["store"] != "etcd":
-        _form_cluster(arguments, info["run"])
+        form_cluster(arguments, info["run"])
     reply = request(agent, "GET", "/head/self", doing=doing)
     (head,) = reply.data.values()
     if not head["url"]:
@@ -78,8 +79,8 @@ def _make_join_command(arguments: Namespace) -> CommandResult:
     return CommandResult(data, lines=[f"echo {shlex.quote(data['token'])} | {join}"])
 
 
-def _form_cluster(arguments: Namespace, run: str) -> None:
-    """Move the records of a single head to etcd. Without a terminal, do not ask."""
+def form_cluster(arguments: Namespace, run: str) -> dict[str, Any]:
+    """Move the records of a single head to etcd, and return the agent's answer. Without a terminal, do not ask."""
     doing = "form a cluster"
     lines = [
         "This head is alone, and keeps its records in SQLite. In a cluster they are in etcd.",
@@ -90,8 +91,9 @@ def _form_cluster(arguments: Namespace, run: str) -> None:
     else:
         for line in lines:
             eprint(line)
-    request(arguments.agent, "POST", "/database/migrate", {}, doing=doing)
+    data = request(arguments.agent, "POST", "/database/migrate", {}, doing=doing).data
     wait_for_restart(arguments.agent, run, doing)
+    return dict(data)
 
 
 def _ca_sha256(agent: AgentEndpoint, doing: str) -> str:

@@ -1,0 +1,24 @@
+"""Commands that exist for the scripts of earlier releases."""
+
+from __future__ import annotations
+
+from argparse import Namespace
+
+from agent.ctl.agent_client import get_cluster_info, request
+from agent.ctl.result import CommandResult
+
+
+def migrate_database(arguments: Namespace) -> CommandResult:
+    """Move the records of a single head to etcd, as `token --join` does."""
+    from agent.ctl.commands.token import form_cluster
+
+    info = get_cluster_info(arguments.agent, "migrate the database")
+    if info["store"] == "etcd":
+        data = request(arguments.agent, "POST", "/database/migrate", {}, doing="migrate the database").data
+        return CommandResult(data, lines=["Nothing to do: the records are in etcd."])
+    data = form_cluster(arguments, info["run"])
+    lines = [
+        f"The records are in etcd now. The backup is {data['backup']['name']}.",
+        "To add a head, run: cw-headctl token --join",
+    ]
+    return CommandResult(data, lines=lines)

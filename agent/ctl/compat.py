@@ -1,0 +1,36 @@
+"""Answers of the first build of 0.2.0, whose agent may still run after an upgrade. They get today's fields."""
+
+from __future__ import annotations
+
+TYPE_CHECKING = False  # Importing typing would delay every command.
+if TYPE_CHECKING:
+    from typing import Any
+
+
+def add_missing_fields(route: str, envelope: dict[str, Any]) -> None:
+    """Add the fields that the commands read and that a successful answer lacks."""
+    path, data = route.partition("?")[0], envelope.get("data")
+    rows = [row for row in (data if isinstance(data, list) else [data]) if isinstance(row, dict)]
+    if path in ("/head/files/unused", "/head/files/remove"):
+        kept = envelope.get("kept", [])
+        _set_defaults(envelope.get("meta", {}), kept=kept, kept_total=len(kept), skipped=[])
+    elif path == "/head/files/references" and isinstance(data, list):
+        unknown = {"kind": "", "uid": "", "name": None, "field": ""}
+        envelope["data"] = [{"filename": row, **unknown} if isinstance(row, str) else row for row in data]
+    for row in rows:
+        if path == "/head/doctor":
+            for finding in row.get("findings", ()):
+                _set_defaults(finding, id=None, ignored=False)
+        elif path == "/head/peerurl":
+            _set_defaults(row, run=None)
+        elif path == "/head/services" and "active_state" in row:
+            _set_defaults(row, starting=False, should_run=row.get("enabled") == "enabled")
+        elif path == "/database/backups":
+            _set_defaults(row, path=row.get("name"))
+        elif path == "/database/restore":
+            _set_defaults(row, names=[], total=0, until=None, everything=False)
+
+
+def _set_defaults(fields: dict[str, Any], **defaults: Any) -> None:
+    for name, value in defaults.items():
+        fields.setdefault(name, value)
