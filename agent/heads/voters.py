@@ -65,6 +65,9 @@ def next_member_change(
     candidates = sorted(eligible & set(up) - owners, key=lambda uid: (uid <= last_tried, uid))
     if learner is not None and (learner.head_uid not in eligible - set(down) or (learner == stalled and candidates)):
         return MemberChange(MemberAction.REMOVE, learner.head_uid, learner.id)
+    if learner is not None and learner.peer_url != heads[learner.head_uid].peer_url:
+        # Before 3.5.31 and 3.6.12, etcd lists a learner as a voter after a change of its URL.
+        return MemberChange(MemberAction.REMOVE, learner.head_uid, learner.id)
     if learner is not None and learner.started and connected and len(eligible_voters) < wanted_voters(len(eligible)):
         return MemberChange(MemberAction.PROMOTE, learner.head_uid, learner.id)
     # Those that are down go first: without the others there may be no quorum to remove them.

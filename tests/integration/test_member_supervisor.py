@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import shutil
 import signal
 import socket
@@ -17,7 +18,7 @@ from agent.adapters.tls.peer_tls_files import HEAD_CERTIFICATE_FILE, PEER_CERTIF
 from agent.config.sections import EtcdConfig
 from agent.model import Kind
 from agent.ports import Put
-from tests.support.cluster_heads import ClusterHead, cluster_heads
+from tests.support.cluster_heads import LONG, ClusterHead, cluster_heads
 from tests.support.waiting import wait_for
 
 IMAGE = Put(Kind.IMAGE, "i" * 32, {"name": "rocky"}, "rocky")
@@ -51,6 +52,29 @@ async def test_member_without_its_data_is_replaced(heads: list[ClusterHead]) -> 
 
     assert not lost.exists()  # etcd would have created it.
     await third.write(IMAGE)
+
+
+async def test_learner_that_etcd_lists_as_a_voter_is_replaced(tmp_path: Path) -> None:
+    """An earlier release updated the URL of a learner."""
+    async with cluster_heads(tmp_path, 4) as made:
+        first, *others = made
+        await first.form()
+        for other in others:
+            await other.join(first)
+        async with asyncio.timeout(LONG):
+            while sorted(one.is_voter for one in await first.members() if one.healthy) != [False, True, True, True]:  # noqa: ASYNC110
+                await asyncio.sleep(0.1)
+        learner = next(one for one in await first.members() if not one.is_voter)
+        data = next(head.state for head in made if head.uid == learner.head_uid) / "etcd.data"
+        before = data.resolve()
+
+        client = first.cluster.database.etcd._client
+        await client.change_members("update", ID=str(learner.id), peerURLs=[learner.peer_url])
+
+        await wait_for(lambda: data.exists() and data.resolve() != before, seconds=LONG)
+        members = await first.members()
+        assert learner.id not in [one.id for one in members]
+        assert sum(one.is_voter for one in members) == 3
 
 
 async def test_certificates_of_an_evicted_head_are_refused(heads: list[ClusterHead]) -> None:

@@ -282,3 +282,10 @@ def test_members_get_the_urls_of_their_heads_although_etcd_refuses_a_url_in_use(
 def test_connections_stay_open_while_the_quorum_may_need_them(voters: str, *, at_once: bool, later: bool) -> None:
     assert may_close_connections(voters, {A, B}, 0.0) == at_once
     assert may_close_connections(voters, {A, B}, REMOVAL_TIMEOUT) == later
+
+
+@pytest.mark.parametrize("voters", [(A, B), (A, B, C)])
+def test_learner_with_a_new_url_is_removed_and_never_updated_or_promoted(voters):
+    heads, moved = _heads(*voters, D), replace(_learner(D), peer_url="https://elsewhere:1")
+    change = next_member_change(heads, [*_voters(*voters), moved], heads, (), connected=True)
+    assert change == MemberChange(MemberAction.REMOVE, D, moved.id)

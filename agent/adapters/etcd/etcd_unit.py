@@ -6,7 +6,7 @@ import asyncio
 import contextlib
 import json
 import os
-import re
+import subprocess
 from collections.abc import Callable
 from functools import partial
 from pathlib import Path
@@ -17,6 +17,7 @@ import structlog
 from agent import durable_files
 from agent.adapters.addresses import accepted_connections, is_port_taken
 from agent.adapters.etcd.etcd_settings import DATA_LINK, DATABASE_FILE, NEW_MEMBER_FILE, SETTINGS_FILE, LocalMember
+from agent.adapters.etcd.etcd_versions import format_version, parse_version
 from agent.adapters.tls.peer_tls_files import RELOAD_FILE
 from agent.errors import DependencyFailed, Forbidden, NotFound, TimedOut, Unavailable
 from agent.ports import JobType, UnitManager
@@ -40,6 +41,8 @@ class EtcdUnit:
         self._settings_file = state / SETTINGS_FILE
         self._units = units
         self._binary = binary
+        self._installed = (0, 0), ""
+        """The inode and ctime of the program when it was last asked for its version, and that version."""
 
     async def run(self, settings: str, *, fresh: bool = False) -> None:
         """Run the member with this configuration. Restarts it if it has another one. `fresh`: it may have no data yet.
@@ -114,25 +117,27 @@ class EtcdUnit:
             todo = f"install etcd 3.4 or newer as {self._binary}, or set [etcd] binary to its path"
         raise Unavailable(f"cannot start the database: there is no {self._binary}. Run: {todo}", code="no-etcd")
 
-    async def start_problem(self, member: LocalMember, data_version: str = "") -> str | None:
-        """Return why etcd would fail to run this member, with data of a version such as 3.5. None if it would run."""
+    async def start_problem(self, member: LocalMember) -> str | None:
+        """Return why etcd could not open the ports of this member. None if it could."""
         for key, port in (("client_port", member.client_port), ("peer_port", member.peer_port)):
             if await asyncio.to_thread(is_port_taken, member.address, port):
                 return (
                     f"another program uses port {port}, which etcd needs. Stop that program (`ss -ltnp sport {port}` "
                     f"names it), or set another [etcd] {key}, run `cw-headctl config apply` and restart the agent"
                 )
-        with contextlib.suppress(OSError):
-            command = (str(self._binary), "--version")
-            process = await asyncio.create_subprocess_exec(*command, stdout=asyncio.subprocess.PIPE)
-            found = re.search(rb"(\d+\.\d+)\.\d+", (await process.communicate())[0])
-            installed = found[1].decode() if found else ""
-            if installed and data_version and _version_tuple(installed) < _version_tuple(data_version):
-                return (
-                    f"etcd {installed} is installed, and the cluster runs at version {data_version}, which is newer. "
-                    f"Install etcd {data_version} or newer"
-                )
         return None
+
+    async def installed_version(self) -> str:
+        """Return the version of the program, which may be newer than the running member. Empty if it is not known."""
+        try:
+            status = await asyncio.to_thread(self._binary.stat)
+            if self._installed[0] != (identity := (status.st_ino, status.st_ctime_ns)):
+                process = await asyncio.create_subprocess_exec(self._binary, "--version", stdout=subprocess.PIPE)
+                output = (await process.communicate())[0].decode(errors="replace")
+                self._installed = identity, format_version(parse_version(output))
+        except OSError:
+            return ""
+        return self._installed[1]
 
     async def _run_job(self, verb: JobType) -> None:
         """Run a job of systemd. Raises Unavailable with what to do."""
@@ -169,7 +174,3 @@ async def run_in_thread(work: Callable[[], T]) -> T:
     except OSError as err:
         place = f"{err.filename}: " if err.filename else ""
         raise Unavailable(f"cannot prepare the database: {place}{err.strerror}") from err
-
-
-def _version_tuple(version: str) -> tuple[int, ...]:
-    return tuple(int(part) for part in version.split("."))

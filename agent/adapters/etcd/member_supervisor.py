@@ -21,6 +21,7 @@ from agent.adapters.etcd.etcd_errors import RetryElsewhere
 from agent.adapters.etcd.etcd_settings import LocalMember, make_local_member, permanent_settings, render_settings
 from agent.adapters.etcd.etcd_unit import EtcdUnit, run_in_thread
 from agent.adapters.etcd.member_changer import MemberChanger
+from agent.adapters.etcd.member_checks import MemberChecks
 from agent.adapters.etcd.messages import ListedMember, StatusResponse
 from agent.adapters.etcd.own_member import OwnMemberStep, next_own_member_step
 from agent.adapters.peers.client_errors import describe_error
@@ -53,8 +54,8 @@ SHUTDOWN_TIMEOUT = 12.0
 VERSION_INTERVAL = 60.0
 """Seconds between two reads of the cluster's version."""
 _NO_DATA = (
-    "this head's member of the database has no data. The other heads replace it if they are a majority. "
-    "Otherwise run on one of them: cw-headctl database recover"
+    "this head's member of the database has no data. The other heads replace it when a majority of the members "
+    "runs: start those that are down. Only if that is impossible, run on another head: cw-headctl database recover"
 )
 
 
@@ -86,6 +87,7 @@ class MemberSupervisor:
         self._membership = membership
         self._client = client
         self._unit = unit
+        self._checks = MemberChecks(client, unit)
         self._peer_files = peer_files
         self._signatures = CrossSignatures(self._uid, directory.path / "signatures.json", peer_files, peers)
         self._identity = identity
@@ -192,7 +194,7 @@ class MemberSupervisor:
         own = self._find_own(listed)
         await self._run_own_member(listed, own, heads.get(self._uid), status)
         if status is not None:
-            await self._save_etcd_version()
+            await self._save_etcd_version(status)
         change = await self.cluster.next_change(listed, status)
         if have_members_changed or change not in (None, self.cluster.last_change):
             self._quick_passes_left = MAX_QUICK_PASSES
@@ -255,13 +257,14 @@ class MemberSupervisor:
         self, listed: Sequence[ListedMember], own: ListedMember | None, head: Head | None, status: StatusResponse | None
     ) -> None:
         now = self._clock.monotonic()
+        is_silent = self._unresponsive_since is not None and now - self._unresponsive_since > REPLACE_AFTER
         step = next_own_member_step(
             head,
             own,
             peer_url=self._possible_peer_url(),
             has_member_directory=bool(self._membership.member),
             has_data=own is not None and bool(own.name) and self._local_member().has_data,
-            is_lost=self._unresponsive_since is not None and now - self._unresponsive_since > REPLACE_AFTER,
+            is_lost=is_silent or await self._checks.lacks_listed_vote(self._local_member, own, status),
             is_leaving=self._is_leaving,
         )
         match step:
@@ -274,7 +277,7 @@ class MemberSupervisor:
                 await self._unit.stop()
                 await self._save_member_name("")
             case OwnMemberStep.OFFER:
-                if await self._can_run():
+                if await self._can_run(listed):
                     await self._membership_cache.set_peer_url(self._local_member("-").peer_url)
             case OwnMemberStep.START_NEW:
                 assert own is not None
@@ -289,14 +292,14 @@ class MemberSupervisor:
                     await self._membership_cache.set_peer_url(member.peer_url)
                 await self._run_member(member, status)
 
-    async def _can_run(self) -> bool:
+    async def _can_run(self, listed: Sequence[ListedMember]) -> bool:
         try:
             await self._unit.require_binary()
             member = self._local_member("-")
         except Unavailable as err:
             self.problem = f"this head cannot hold the database: {err.reason}"
             return False
-        self.problem = await self._unit.start_problem(member, self._membership.etcd_version)
+        self.problem = await self._checks.new_member_problem(member, listed)
         return self.problem is None
 
     async def _start_new_member(self, listed: Sequence[ListedMember], own: ListedMember) -> None:
@@ -330,12 +333,13 @@ class MemberSupervisor:
         present, wanted = await self._unit.read_settings(), render_settings(member, "")
         is_current = present is not None and permanent_settings(present) == permanent_settings(wanted)
         if status is not None and is_current:
-            self._unresponsive_since, self.problem = None, None
+            self._unresponsive_since = None
+            self.problem = await self._checks.running_member_problem(member, self._membership.etcd_version, status)
             await self._unit.mark_initialized()
             return
         if self._unresponsive_since is None:
             self._unresponsive_since = self._clock.monotonic()
-        if problem := await self._unit.start_problem(member, self._membership.etcd_version):
+        if problem := await self._checks.start_problem(member, self._membership.etcd_version):
             self.problem, self._unresponsive_since = problem, None  # Its data are intact, so it is not lost.
             await self._unit.stop()
             raise Unavailable(problem, code="member-down")
@@ -347,9 +351,10 @@ class MemberSupervisor:
             else None
         )
 
-    async def _save_etcd_version(self) -> None:
-        """Save the cluster's version, for `EtcdUnit.start_problem`."""
-        if self._clock.monotonic() < self._next_version_check:
+    async def _save_etcd_version(self, status: StatusResponse) -> None:
+        """Save the cluster's version, for `MemberChecks`. During an upgrade it may change at any moment."""
+        is_upgrading = not status.version.startswith(f"{self._membership.etcd_version}.")
+        if not is_upgrading and self._clock.monotonic() < self._next_version_check:
             return
         self._next_version_check = self._clock.monotonic() + VERSION_INTERVAL
         version = ".".join((await self._client.cluster_version(self._client_url or "")).split(".")[:2])

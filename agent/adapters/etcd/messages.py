@@ -97,12 +97,20 @@ class MembersResponse(EtcdResponse, frozen=True):
     members: tuple[ListedMember, ...] = ()
 
 
-class StatusResponse(EtcdResponse, frozen=True, rename={"size": "dbSize", "in_use": "dbSizeInUse"}):
+class StatusResponse(
+    EtcdResponse,
+    frozen=True,
+    rename={"size": "dbSize", "in_use": "dbSizeInUse", "raft_index": "raftIndex", "learner": "isLearner"},
+):
     """The state of one member. Sizes are in bytes. `leader` is a member's id, or 0 if the member knows no leader."""
 
     size: int = 0
     in_use: int = 0
     leader: int = 0
+    version: str = ""
+    raft_index: int = 0
+    """The last entry of the log that the member knows to be committed."""
+    learner: bool = False
 
 
 class Alarm(Struct, frozen=True, rename={"member": "memberID"}):

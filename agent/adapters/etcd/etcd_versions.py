@@ -1,0 +1,54 @@
+"""Which version of etcd may open a member's data, or join its cluster. Pure.
+
+The rules are those of etcd's upgrade guides (https://etcd.io/docs/v3.6/upgrades/).
+"""
+
+from __future__ import annotations
+
+import re
+
+_FIRST_UPGRADABLE: dict[tuple[int, ...], tuple[int, ...]] = {(3, 5): (3, 5, 20), (3, 6): (3, 6, 11)}
+"""The oldest release of a minor version from which etcd upgrades to the next one.
+
+3.5.1 to 3.5.19 do not save the promotion of a learner where 3.6 reads it, and every voter of ours began as a learner.
+"""
+
+
+def parse_version(text: str) -> tuple[int, ...]:
+    """Return the numbers of the first version in a text, such as (3, 5) or (3, 5, 16). Empty if it has none."""
+    found = re.search(r"\d+\.\d+(\.\d+)?", text)
+    return tuple(map(int, found[0].split("."))) if found else ()
+
+
+def format_version(version: tuple[int, ...]) -> str:
+    """Return a version as etcd writes it."""
+    return ".".join(map(str, version))
+
+
+def version_problem(installed: str, cluster: str, previous: str) -> str | None:
+    """Return why the `installed` etcd must not start, with the version to install. None if it may start.
+
+    `cluster` is the version that all members support. `previous` is the release that wrote the data which this etcd
+    will read. Each is empty if it is not known.
+    """
+    new, old, writer = parse_version(installed)[:2], parse_version(cluster)[:2], parse_version(previous)
+    if not new or not old or new == old:
+        return None
+    found = f"etcd {format_version(new)} is installed, and the cluster runs at version {format_version(old)}"
+    if new < old:
+        return f"{found}, which is newer. Install etcd {format_version(old)} or newer"
+    following = (old[0], old[1] + 1)
+    if new > following:
+        return f"{found}. etcd cannot skip a minor version. {_install_first(following, new)}"
+    if old in _FIRST_UPGRADABLE and writer < _FIRST_UPGRADABLE[old]:
+        origin = f"etcd {previous}" if writer else "an unknown release of it"
+        return f"{found}. It cannot safely open the data of {origin}. {_install_first(old, new)}"
+    return None
+
+
+def _install_first(minor: tuple[int, ...], wanted: tuple[int, ...]) -> str:
+    oldest = format_version(_FIRST_UPGRADABLE.get(minor, minor))
+    return (
+        f"First install the newest etcd {format_version(minor)} ({oldest} or later) on all heads, and let it run. "
+        f"Then continue towards {format_version(wanted)}"
+    )

@@ -1,0 +1,72 @@
+"""Checks whether the installed etcd may run this head's member, and whether the member really has its vote."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import Callable, Sequence
+
+from agent import durable_files
+from agent.adapters.etcd.etcd_client import EtcdClient
+from agent.adapters.etcd.etcd_settings import LocalMember
+from agent.adapters.etcd.etcd_unit import EtcdUnit
+from agent.adapters.etcd.etcd_versions import parse_version, version_problem
+from agent.adapters.etcd.messages import ListedMember, StatusResponse
+from agent.adapters.etcd.raft_log import is_raft_learner
+from agent.errors import Unavailable
+
+VERSION_FILE = "last-version"
+"""A file in the data directory with the release of etcd that last ran on it. etcd itself saves only major and minor."""
+
+
+class MemberChecks:
+    """A problem is a sentence with what to do, or None. `cluster_version` is a version such as 3.5, or empty."""
+
+    def __init__(self, client: EtcdClient, unit: EtcdUnit) -> None:
+        self._client = client
+        self._unit = unit
+        self._saved_version: tuple[LocalMember, str] | None = None
+        self._lacks_vote: dict[ListedMember, bool] = {}
+        """The result for this head's member as etcd lists it now."""
+
+    async def new_member_problem(self, member: LocalMember, listed: Sequence[ListedMember]) -> str | None:
+        """Return why a new member could not run. It may get its data from any other member."""
+        versions = [status.version for status in (await self._client.statuses(listed)).values()]
+        oldest = min(versions, key=parse_version, default="")
+        installed = await self._unit.installed_version()
+        return await self._unit.start_problem(member) or version_problem(installed, oldest, oldest)
+
+    async def start_problem(self, member: LocalMember, cluster_version: str) -> str | None:
+        """Return why a member with data must not start."""
+        try:
+            previous = await asyncio.to_thread((member.data_directory / VERSION_FILE).read_text, "ascii")
+        except (OSError, UnicodeDecodeError):
+            previous = ""
+        installed = await self._unit.installed_version()
+        return await self._unit.start_problem(member) or version_problem(installed, cluster_version, previous)
+
+    async def running_member_problem(
+        self, member: LocalMember, cluster_version: str, status: StatusResponse
+    ) -> str | None:
+        """Save the version of a running member, and return why it would not start again."""
+        if self._saved_version != (member, status.version):
+            with contextlib.suppress(Unavailable):  # The check of the disk reports this, and the next pass tries again.
+                path = member.data_directory / VERSION_FILE
+                await asyncio.to_thread(durable_files.write_atomically, path, status.version.encode())
+                self._saved_version = member, status.version
+        installed = await self._unit.installed_version()
+        if installed == status.version:
+            return None
+        problem = version_problem(installed, cluster_version, status.version)
+        return problem and f"this head's member of the database still runs, but would not start again: {problem}"
+
+    async def lacks_listed_vote(
+        self, member: Callable[[], LocalMember], own: ListedMember | None, status: StatusResponse | None
+    ) -> bool:
+        """Return whether etcd lists this head's member as a voter although it is a learner. Only a new member helps."""
+        if own is None or own.learner:
+            return False
+        if own not in self._lacks_vote and status is not None and not status.learner:
+            is_learner = await asyncio.to_thread(is_raft_learner, member().data_directory, own.id, status.raft_index)
+            self._lacks_vote = {} if is_learner is None else {own: is_learner}
+        return self._lacks_vote.get(own, False)

@@ -1,0 +1,54 @@
+"""A newer etcd is installed while a real member runs, or while it is stopped."""
+
+from __future__ import annotations
+
+import pytest
+
+from agent.adapters.etcd.etcd_settings import LocalMember
+from agent.adapters.etcd.etcd_unit import EtcdUnit
+from agent.adapters.etcd.member_checks import MemberChecks
+from agent.adapters.etcd.messages import StatusResponse
+from tests.support.etcd import client, one_etcd  # noqa: F401
+from tests.support.etcd_unit import EtcdProcess
+
+
+def install(directory, version):
+    draft = directory / "etcd.new"
+    draft.write_text(f"#!/bin/sh\necho 'etcd Version: {version}'\necho 'Go Version: go1.24.0'\n")
+    draft.chmod(0o755)
+    draft.rename(directory / "etcd")
+
+
+@pytest.fixture
+def member(tmp_path):
+    return LocalMember("a" * 32, "127.0.0.1", "127.0.0.1", 0, 0, tmp_path, tmp_path)
+
+
+@pytest.fixture
+def new_checks(tmp_path, client):  # noqa: F811
+    """Return the checks of a new run of the agent."""
+    return lambda: MemberChecks(client, EtcdUnit(tmp_path, EtcdProcess(tmp_path), tmp_path / "etcd"))
+
+
+async def test_data_of_3_5_16_need_a_later_3_5_before_3_6(tmp_path, member, new_checks):
+    checks, running = new_checks(), StatusResponse(version="3.5.16")
+    install(tmp_path, "3.5.16")
+    assert await checks.running_member_problem(member, "3.5", running) is None
+
+    install(tmp_path, "3.6.4")
+    assert "would not start again" in await checks.running_member_problem(member, "3.5", running)
+    assert "data of etcd 3.5.16. First install the newest etcd 3.5" in await new_checks().start_problem(member, "3.5")
+
+    install(tmp_path, "3.5.26")
+    assert await checks.start_problem(member, "3.5") is None
+    assert await checks.running_member_problem(member, "3.5", StatusResponse(version="3.5.26")) is None
+    install(tmp_path, "3.6.4")
+    assert await new_checks().start_problem(member, "3.5") is None
+
+
+async def test_new_member_must_fit_the_running_members(tmp_path, member, new_checks, client):  # noqa: F811
+    listed = await client.members()
+    install(tmp_path, "3.7.0")
+    assert "cannot skip a minor version" in await new_checks().new_member_problem(member, listed)
+    install(tmp_path, "3.5.16")
+    assert await new_checks().new_member_problem(member, listed) is None
