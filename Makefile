@@ -6,6 +6,8 @@ prefix = /usr
 DESTDIR =
 sysconfdir = /etc
 
+# `make run` has its own.
+libraries ?= build/lib
 python = .venv/bin/python
 TESTS =
 # The number of test runs at the same time. Most tests wait.
@@ -13,12 +15,19 @@ lanes = $(shell expr $$(nproc) + 2)
 pytest = tests/with-tmp $(python) -m pytest -q
 say = @printf '\n\033[1m== %s\033[0m\n'
 
-.PHONY: help setup packages lock lint test test-unit test-system test-release coverage bench soak run install man deb rpm check-packages etc clean
+ifneq ($(shell id -u),0)
+ifneq ($(filter test test-unit test-system test-release coverage,$(MAKECMDGOALS)),)
+$(error these tests need root. Without root, run: make test-without-root (tests/unit, and the tests of --dev))
+endif
+endif
+
+.PHONY: help setup packages lock lint test test-without-root test-unit test-system test-release coverage bench soak run install man deb rpm check-packages etc clean
 
 help:
-	@echo 'make run           run the agent, on this machine or in a temporary container (HEADS=3 for a cluster)'
+	@echo 'make run           run the agent: as root in a temporary container (HEADS=3 for a cluster), else with --dev'
 	@echo 'make test          lint, and all tests that need one head'
 	@echo 'make test-unit     unit and integration tests only    (TESTS="tests/unit/x.py -k name" to select)'
+	@echo 'make test-without-root the unit tests, and the tests of --dev'
 	@echo 'make test-system   tests on booted heads only'
 	@echo 'make test-release  clusters, upgrades, both releases of Debian, a browser'
 	@echo 'make coverage      the lines of agent/ that the tests run'
@@ -38,7 +47,7 @@ help:
 setup: packages .venv/installed build/lib/installed build/kernel/vmlinuz build/promtool build/etcd-3.5
 
 packages:
-	@packaging/install-missing packaging/debian-packages
+	@packaging/install-missing $(if $(filter test-without-root,$(MAKECMDGOALS)),tests/unit,packaging)/debian-packages
 
 # gi, pydbus and systemd come from the distribution. All other packages come from the lock file, also if the
 # distribution has an older version.
@@ -139,6 +148,9 @@ coverage: setup
 test-unit: setup
 	@tests/with-tmp $(python) -m pytest -q $${TESTS:-tests/unit tests/integration}
 
+test-without-root: .venv/installed
+	@$(pytest) tests/unit tests/integration/test_dev_mode.py
+
 test-system: setup
 	@tests/with-tmp $(python) -m pytest -q $${TESTS:-tests/system}
 
@@ -155,13 +167,13 @@ soak: setup
 	$(say) 'Live heads'
 	@$(python) -m tests.soak.live --hours $${HOURS:-0.25} $${SEED:+--seed $$SEED}
 
-run: setup
-	@exec $(python) -m tests.system.demo
+run:
+	@exec tests/system/demo/start
 
 # --- Installed files -------------------------------------------------------------------------------------------------
 
 # The sandbox of the unit does not allow to write compiled files.
-install: build/lib/installed man
+install: $(libraries)/installed man
 	@prefix='$(prefix)' sysconfdir='$(sysconfdir)' packaging/install . '$(DESTDIR)'
 	@/usr/bin/python3 -m compileall -q -j 0 --invalidation-mode unchecked-hash \
 	    -s '$(DESTDIR)' -p / '$(DESTDIR)$(prefix)/lib/clusterware-head-agent'

@@ -1,18 +1,85 @@
-"""Reads the output of `make run`."""
+"""`make run` on a pseudo-terminal, as a person runs it."""
 
 from __future__ import annotations
 
+import contextlib
+import json
+import os
+import pty
+import re
 import subprocess
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass
+
+from tests.support.heads.layers import CHECKOUT
+
+STOPPED = "Stopped. The agent and its data were removed."
+_TIMEOUT = 120
 
 
-def read_printed_commands(run: subprocess.Popen[str]) -> list[str]:
-    """Wait until `make run` has printed its commands, and return them."""
-    assert run.stdout is not None
-    said = []
-    for line in run.stdout:
-        said.append(line)
-        if "Press Ctrl-C" in line:
-            break
-    commands = [line.strip() for line in said if line.startswith("  ") and not line.startswith("  #")]
-    assert len(commands) > 5, "".join(said)
-    return commands
+@dataclass
+class Terminal:
+    """A process with its own terminal, and what it has written there."""
+
+    process: subprocess.Popen[bytes]
+    descriptor: int
+    screen: str = ""
+
+    def read_until(self, text: str | None) -> None:
+        """Read until the text is on the screen, or until the process has ended."""
+        with contextlib.suppress(OSError):  # EIO after the end.
+            while text is None or text not in self.screen:
+                self.screen += os.read(self.descriptor, 65536).decode(errors="replace").replace("\r", "")
+
+    def press_ctrl_c(self) -> None:
+        """End the process as a person does, and read the rest."""
+        with contextlib.suppress(OSError):
+            os.write(self.descriptor, b"\x03")
+        self.read_until(None)
+
+    @property
+    def printed_commands(self) -> list[tuple[str, str]]:
+        """The commands that `make run` has printed, each with its meaning."""
+        return re.findall(r"^  # (.*)\n  (.*)$", self.screen, re.MULTILINE)
+
+
+@contextlib.contextmanager
+def on_terminal(argv: Sequence[str]) -> Iterator[Terminal]:
+    """Run a command in the checkout. At the end of the block it gets Ctrl-C, if it still runs."""
+    descriptor, inside = pty.openpty()
+    environment = {name: value for name, value in os.environ.items() if not name.startswith(("MAKE", "HEADS", "TMP"))}
+    with subprocess.Popen(
+        ["setsid", "--ctty", *argv], cwd=CHECKOUT, env=environment, stdin=inside, stdout=inside, stderr=inside
+    ) as process:
+        os.close(inside)
+        terminal = Terminal(process, descriptor)
+        try:
+            yield terminal
+        finally:
+            if process.poll() is None:
+                terminal.press_ctrl_c()
+            os.close(descriptor)
+            process.wait(_TIMEOUT)
+
+
+def try_make_run(*variables: str, wrap: Callable[..., Sequence[str]] = lambda *argv: argv) -> tuple[str, list[str]]:
+    """Run `make run`, then each printed command on another terminal, then press Ctrl-C.
+
+    `wrap` returns the command line that runs a command as some user, or on some machine. Returns the screen of `make`,
+    and the output of each command.
+    """
+    outputs = []
+    with on_terminal(wrap("make", "--no-print-directory", "-C", str(CHECKOUT), "run", *variables)) as make:
+        make.read_until("Press Ctrl-C")
+        assert len(make.printed_commands) > 5, make.screen
+        for meaning, command in make.printed_commands:
+            with on_terminal(wrap("sh", "-c", f'cd "$0" && {command}', str(CHECKOUT))) as shell:
+                shell.read_until(None)
+                status = shell.process.wait(_TIMEOUT)
+            assert status in ((0, 3) if "status 3" in meaning else (0,)), f"{command}: {shell.screen}"
+            if "json.tool" in command:
+                assert json.loads(shell.screen)["success"] is True, f"{command}: {shell.screen}"
+            outputs.append(shell.screen)
+    assert STOPPED in make.screen, make.screen
+    assert "Traceback" not in make.screen
+    return make.screen, outputs

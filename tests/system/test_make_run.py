@@ -1,18 +1,17 @@
-"""`make run`, as a newcomer sees it: in a throw-away head, and on a machine that systemd runs."""
+"""`make run` on a terminal, as a newcomer sees it: as root, without root, and on a machine that systemd runs."""
 
 from __future__ import annotations
 
-import json
-import re
-import subprocess
 from collections.abc import Iterator
+from pathlib import Path
 
 import pytest
 
+from tests.support.dev_agent import AS_USER
 from tests.support.heads import Head, Heads
 from tests.support.heads.layers import CHECKOUT
-from tests.support.make_run import read_printed_commands
-from tests.system.demo import throwaway
+from tests.support.make_run import on_terminal, try_make_run
+from tests.system.demo import samples, throwaway
 
 TRACES = (
     "/usr/sbin/clusterware-head-agent",
@@ -35,32 +34,49 @@ def machine() -> Iterator[Head]:
 
 
 def test_each_printed_command_works_in_the_throw_away_head() -> None:
-    with Heads() as heads, throwaway.agent(heads) as output:
-        for meaning, command in output:
-            done = subprocess.run(command, shell=True, capture_output=True, text=True, cwd=CHECKOUT, timeout=30)
-            expected = (0, 3) if re.search("cw-headctl (services$|status)", command) else (0,)
-            assert done.returncode in expected, f"{meaning}: {command}: {done.stdout}{done.stderr}"
-            if "json.tool" in command:
-                assert json.loads(done.stdout)["success"] is True, f"{meaning}: {command}: {done.stdout}"
+    screen, outputs = try_make_run()
+
+    assert "--dev" not in screen
+    assert any(all(name in output for name in samples.UNUSED) for output in outputs)
     assert not (CHECKOUT / throwaway.RUN).exists()
+
+
+@pytest.mark.parametrize(
+    ("before", "reason"),
+    [(AS_USER, "needs root"), (("setpriv", "--bounding-set=-sys_admin"), "needs containers")],
+    ids=["no root", "no containers"],
+)
+def test_where_no_head_can_boot_one_line_says_so_and_the_agent_runs_with_dev(before, reason) -> None:
+    screen, outputs = try_make_run(wrap=lambda *argv: (*before, *argv))
+
+    assert reason in screen.splitlines()[0]
+    assert "--dev" in screen.splitlines()[0]
+    assert f"7 files, {len(samples.UNUSED)} unused" in outputs[0]
+    command = next(word for word in screen.split() if word.endswith("/cw-headctl"))
+    assert not Path(command).parent.exists()
+
+
+@pytest.mark.parametrize(
+    ("argv", "reason"),
+    [
+        ((*AS_USER, "make", "test"), "Without root, run: make test-without-root"),
+        (("make", "run", "HEADS=2"), "3 heads or more"),
+        (("make", "run", "HEADS=three"), "3 heads or more"),
+    ],
+)
+def test_what_cannot_work_is_the_first_thing_said(argv, reason) -> None:
+    with on_terminal(argv) as make:
+        make.read_until(None)
+        assert make.process.wait() != 0
+
+    assert reason in make.screen.splitlines()[0]
 
 
 def test_it_works_on_a_machine_that_systemd_runs_and_leaves_nothing(machine: Head) -> None:
     before = _traces(machine)
-    run = subprocess.Popen(
-        machine.argv("make", "--no-print-directory", "-C", str(CHECKOUT), "run"),
-        stdout=subprocess.PIPE,
-        stderr=subprocess.STDOUT,
-        text=True,
-    )
-    try:
-        for command in read_printed_commands(run):
-            done = machine.run("timeout", "10", "sh", "-c", command, check=False)
-            assert done.returncode == 0, f"{command}: {done.stdout}{done.stderr}"
-    finally:
-        machine.run("pkill", "-INT", "-f", "tests.system.demo", check=False)
-        said, _ = run.communicate(timeout=20)
-    assert "Stopped. Everything was removed." in said
+
+    try_make_run(wrap=machine.argv)
+
     assert _traces(machine) == before
 
 

@@ -17,7 +17,6 @@ from typing import Any
 
 from agent import __version__
 from tests.support.heads.keeper import take_down
-from tests.support.openapi_check import check
 
 UNIT = "clusterware-head-agent.service"
 SOCKET = "run/clusterware-head-agent.sock"
@@ -70,6 +69,7 @@ class Head:
     """The environment of all commands in the head, as NAME=value."""
     uid: str = ""
     store: str = "/srv/store"
+    checks_answers: bool = True
     _leader: int = 0
 
     def __post_init__(self) -> None:
@@ -185,9 +185,12 @@ class Head:
         return ["sh", "-c", join, group, *enter, "env", "-i", *_ENVIRONMENT, *self.environment, *argv]
 
     def run(self, *argv: str, stdin: str | None = None, check: bool = True, timeout: float = 60.0) -> Done:
-        """Run a command in the head as root. With `check`, raises RuntimeError with its output if it fails."""
+        """Run a command in the head as root. With `check`, raises RuntimeError with its output if it fails.
+
+        The command never gets the terminal of this process: it would ask questions that nobody sees.
+        """
         done = subprocess.run(
-            self.argv(*argv), input=stdin, capture_output=True, text=True, check=False, timeout=timeout
+            self.argv(*argv), input=stdin or "", capture_output=True, text=True, check=False, timeout=timeout
         )
         if check and done.returncode:
             raise RuntimeError(f"{self.name}: {' '.join(argv)}: exit {done.returncode}: {done.stderr}{done.stdout}")
@@ -298,7 +301,9 @@ class Head:
             connection.request(method, f"/api/v1{path}", None if body is None else json.dumps(body), headers)
             response = connection.getresponse()
             text = response.read()
-        if not on and self._is_of_this_version:
+        if self.checks_answers and not on and self._is_of_this_version:
+            from tests.support.openapi_check import check
+
             check(method, path, response.status, dict(response.getheaders()), text)
         return Answer(response.status, dict(response.getheaders()), json.loads(text) if text else None)
 

@@ -32,7 +32,7 @@ class Host:
     ) -> subprocess.CompletedProcess[str]:
         """Run a command there. With `check`, raises CalledProcessError if it fails."""
         return subprocess.run(
-            self.argv(*argv), input=stdin, capture_output=True, text=True, check=check, timeout=timeout
+            self.argv(*argv), input=stdin or "", capture_output=True, text=True, check=check, timeout=timeout
         )
 
     def argv(self, *argv: str) -> list[str]:
@@ -50,6 +50,8 @@ class Heads:
     """Install the agent in the heads, as `make install` does."""
     system: Path = Path("/")
     """The root directory of the system that the heads boot."""
+    checks_answers: bool = True
+    """Check the answers of `Head.api` against /openapi.json. That needs libraries which `make run` does not fetch."""
     network: Network = field(default_factory=Network)
     """The network, and its faults."""
     _keeper: subprocess.Popen[str] | None = None
@@ -115,7 +117,7 @@ class Heads:
         outside = Path(f"/proc/{self._pid}/root{root}")
         layers.furnish(outside, name, self.network.addresses)
         groups = [group / name for group in self._groups]
-        head = Head(name, host.address, outside, root, groups, self._namespaces)
+        head = Head(name, host.address, outside, root, groups, self._namespaces, checks_answers=self.checks_answers)
         if self.coverage:
             head.environment = layers.COVERAGE
         if store_disk:

@@ -1,1 +1,1 @@
-"""`make run`: the agent doing its job, on this machine where systemd runs it, else in a throw-away head."""
+"""`make run`: the agent at work, in a temporary head or, where none can boot, with --dev."""

@@ -19,13 +19,10 @@ echo "$1 $2" > {RUN}/request && cat {RUN}/answer
 
 
 @contextlib.contextmanager
-def agents(heads: Heads, number: str) -> Iterator[list[tuple[str, str]]]:
-    """Boot a cluster of so many heads; yields commands to try, each with its meaning."""
-    if not number.isdecimal() or int(number) < 3:
-        raise RuntimeError(f"cannot boot a cluster with HEADS={number}: it needs 3 heads or more: make run HEADS=3")
-    print(f"Booting {number} temporary heads, and forming a cluster ...", flush=True)
+def agents(heads: Heads, members: list[Head]) -> Iterator[list[tuple[str, str]]]:
+    """Form a cluster of booted heads; yields commands to try, each with its meaning."""
+    print("Forming a cluster ...", flush=True)
     cluster = Cluster(heads)
-    members = heads.boot_all(*(f"head{one}" for one in range(1, int(number) + 1)))
     for head in members:
         furnish(head)
     cluster.start(members)

@@ -8,9 +8,9 @@ import shutil
 from collections.abc import Iterator
 from pathlib import Path
 
-from tests.support.heads import Head, Heads
-from tests.support.heads.head import SOCKET, wait_for
-from tests.system.demo import images, services
+from tests.support.heads import Head
+from tests.support.heads.head import SOCKET
+from tests.system.demo import images, samples, services
 
 RUN = Path("build/run")
 _CURL = f"curl -s --unix-socket {RUN}/agent.sock"
@@ -41,16 +41,12 @@ def entrance(script: Path, head: Head) -> None:
 
 
 @contextlib.contextmanager
-def agent(heads: Heads) -> Iterator[list[tuple[str, str]]]:
-    """Boot a head with everything; yields commands to try, each with its meaning."""
-    print("This machine was not booted with systemd. Booting a temporary head ...", flush=True)
-    head = heads.boot("head1")
-    print("Starting a few services, making real images, starting the agent ...", flush=True)
+def agent(head: Head) -> Iterator[list[tuple[str, str]]]:
+    """Give a booted head everything; yields commands to try, each with its meaning."""
+    print("Starting a few services and the agent ...", flush=True)
     furnish(head)
     head.start_agent()
-    images.make(head.path(head.store))
-    create_objects(head)
-    wait_for(lambda: len(head.api("GET", "/head/files/unused").data) == len(images.UNUSED), "files of [files] min_age")
+    samples.fill(head.path(head.store), lambda *request: head.api(*request).body)
     shutil.rmtree(RUN, ignore_errors=True)
     RUN.mkdir(parents=True)
     try:
@@ -72,7 +68,7 @@ def _commands(head: Head) -> list[tuple[str, str]]:
         ("The state of the head (status 3: there is a problem)", f"{inside} cw-headctl status"),
         ("Unused files", f"{inside} cw-headctl files unused"),
         ("Move them to the trash", f"{inside} cw-headctl files rm --yes"),
-        ("Restore a file", f"{inside} cw-headctl files restore {images.UNUSED[-1]}"),
+        ("Restore a file", f"{inside} cw-headctl files restore {samples.UNUSED[-1]}"),
         ("The images, which refer to files", f"{_CURL} http://head/images {_JSON}"),
         ("The plan for a clean of the database", f"{inside} cw-headctl database clean --dry-run"),
         ("Make a backup", f"{inside} cw-headctl database backup"),
