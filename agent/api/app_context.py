@@ -21,6 +21,7 @@ from agent.diagnosis.doctor import Doctor
 from agent.files.file_service import FileService
 from agent.files.platform_objects import PlatformObjects
 from agent.files.references import References
+from agent.heads.ca_state import CaRotator
 from agent.heads.cluster_members import ClusterMembers
 from agent.heads.head_service import HeadService
 from agent.heads.identity import HeadIdentity
@@ -61,6 +62,7 @@ class AppContext(Struct, frozen=True):
     database_checker: DatabaseChecker
     membership: MembershipManager
     join_server: JoinServer
+    ca: CaRotator
     store: RecordStore
     etcd: LocalEtcdMember | None
     """The etcd member of this head. None on a single head, and if the site runs etcd."""

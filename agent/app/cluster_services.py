@@ -23,11 +23,14 @@ from agent.adapters.peers.event_loop import EventLoop
 from agent.adapters.peers.http_peer_client import HttpPeerClient
 from agent.adapters.peers.http_unverified_peer_client import HttpUnverifiedPeerClient
 from agent.adapters.sqlite.sqlite_errors import DatabaseDamaged
+from agent.adapters.tls.ca_files import CaFiles
 from agent.adapters.tls.identity_files import HeadAddresses, IdentityFiles
 from agent.api.event_streams import EventStreams
 from agent.api.heartbeat_connections import HeartbeatConnections
 from agent.app.certificate import CertificateService
 from agent.app.database_manager import DatabaseManager, open_database
+from agent.compat.state_import import import_old_state
+from agent.compat.upgraded_records import UpgradedRecords
 from agent.config import Config, LiveConfig
 from agent.database.backups import BackupManager
 from agent.durable_files import write_atomically
@@ -66,6 +69,7 @@ class ClusterServices(Struct, frozen=True):
     heartbeat_connections: HeartbeatConnections
     event_streams: EventStreams
     unverified_peers: HttpUnverifiedPeerClient
+    upgrade: UpgradedRecords
 
 
 async def open_cluster_services(
@@ -79,6 +83,7 @@ async def open_cluster_services(
 ) -> ClusterServices:
     """Load the certificate, open the database, read the list of heads, and connect to them."""
     config = live.config
+    await import_old_state(config, units)
     files = IdentityFiles(config.state.directory, config.head.uid, find_addresses)
     certificate = CertificateService(files, live, clock, loops)
     database = await open_database(
@@ -124,6 +129,8 @@ async def open_cluster_services(
         except Conflict:
             await database.etcd_unit.stop()  # It has the member id of the original.
             raise
+        if await asyncio.to_thread(CaFiles(config.state.directory, config.head.uid).read_former):
+            await database.etcd_unit.stop()  # It may still trust the former CA.
         await database.etcd.start()
     if isinstance(store, EtcdStore):
         await store.wait_for_quorum()
@@ -147,6 +154,10 @@ async def open_cluster_services(
     membership_cache.on_change(write_ca_file)
     with contextlib.suppress(Unavailable):
         write_ca_file(membership_cache.members)
+    upgrade = UpgradedRecords(
+        config, store, database.membership_directory, lambda: membership_cache.members, certificate.identity, clock
+    )
+    await upgrade.start()
     return ClusterServices(
         database=database,
         membership_cache=membership_cache,
@@ -160,6 +171,7 @@ async def open_cluster_services(
         heartbeat_connections=heartbeat_connections,
         event_streams=event_streams,
         unverified_peers=unverified_peers,
+        upgrade=upgrade,
     )
 
 

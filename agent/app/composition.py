@@ -35,6 +35,7 @@ from agent.api.http_server import systemd_socket_addresses
 from agent.api.metrics.sources import MetricSources
 from agent.api.openapi import cached_document
 from agent.api.routes import ROUTES
+from agent.app.ca_rotation import CaRotation
 from agent.app.certificate import find_addresses
 from agent.app.clock_check import ClockCheck
 from agent.app.cluster_services import (
@@ -79,6 +80,8 @@ DATABASE_INTERVAL = 5.0
 """Seconds. No event reports that a disk has space again, or that etcd has a new leader."""
 COMPARISON_INTERVAL = 15.0
 """Seconds between two comparisons of this head's etcd member with the other members."""
+UPGRADE_INTERVAL = 60.0
+"""Seconds. What an upgrade or a rotation of the CA waits for runs the loop at once."""
 BACKUP_INTERVAL = 3600.0
 """Seconds between two checks whether the daily backup is due."""
 FIRST_BACKUP_DELAY = 60.0
@@ -154,7 +157,7 @@ async def build_agent(
         platform_client.fetch_objects, file_store.stat_files, JsonStateFile(state / STATE_FILE), live, clock
     )
     references = References(
-        [RecordObjects(store, live, clock, units.clock_is_synchronized), platform],
+        [RecordObjects(store, live, clock, units.clock_is_synchronized), platform, cluster.upgrade],
         lambda: references_unknown_reason(live.config),
         file_store.symlink_targets,
         live,
@@ -169,6 +172,7 @@ async def build_agent(
     backups = BackupManager(store, state / "backups", live, clock, membership_cache.load)
     cleaner = DatabaseCleaner(store, LeftoverCleaner(files), backups, lock, live, clock)
     membership, join_server = build_membership_services(cluster, backups, clock, restart)
+    ca_rotation = CaRotation(cluster, backups, restart)
 
     # The doctor.
     all_dependencies = (
@@ -201,6 +205,7 @@ async def build_agent(
         platform=platform_client,
         backups=backups,
         state_disk=state_disk,
+        upgrade=cluster.upgrade,
         lost_log_lines=lost_log_lines,
     )
     doctor = Doctor(
@@ -236,6 +241,7 @@ async def build_agent(
         database_checker=DatabaseChecker(store, cleaner, schemas),
         membership=membership,
         join_server=join_server,
+        ca=ca_rotation,
         store=store,
         etcd=etcd,
         run_id=cluster.detector.run_id,
@@ -247,7 +253,7 @@ async def build_agent(
         members=lambda: membership_cache.members,
         identity=certificate.identity,
         token_maker=JwtMaker(ssh_key_path, lambda: membership_cache.members, clock),
-        token_store=TokenStore(store, membership_cache, clock),
+        token_store=TokenStore(store, membership_cache, clock, cluster.upgrade.unlisted_tokens_end),
         heads=heads,
         objects=objects,
         supervisor=supervisor,
@@ -266,7 +272,9 @@ async def build_agent(
         loops.add("verdicts", DATABASE_INTERVAL), cluster.verdicts.reconcile, wake=cluster.verdicts.changed
     )
     background.repeat(loops.add("backups", BACKUP_INTERVAL), backups.create_daily, delay=FIRST_BACKUP_DELAY)
+    background.repeat(loops.add("upgrade", UPGRADE_INTERVAL), cluster.upgrade.reconcile, wake=cluster.upgrade.changed)
     if certificate.renewer is not None:
+        background.repeat(loops.add("CA rotation", UPGRADE_INTERVAL), ca_rotation.reconcile, wake=ca_rotation.changed)
         background.run_forever(
             certificate.renewer.run,
             partial(certificate.renewer.watch_addresses, cluster.heartbeat_connections.arrive_at),

@@ -19,6 +19,7 @@ from agent.api.http_server import are_sockets_configured
 from agent.app.certificate import CertificateService
 from agent.app.database_manager import DatabaseManager
 from agent.app.peer_checks import PeerChecks
+from agent.compat.upgraded_records import UpgradedRecords
 from agent.config import CheckConfig, ConfigError, LiveConfig, changed_keys, load
 from agent.database.backups import BackupManager
 from agent.database.cluster_records import CLUSTER_RECORD_UID
@@ -81,6 +82,7 @@ class DoctorChecks(Struct, frozen=True, kw_only=True):
     platform: PlatformClient
     backups: BackupManager
     state_disk: Disk
+    upgrade: UpgradedRecords
     lost_log_lines: Callable[[], int]
 
     def all(self) -> list[DoctorCheck]:
@@ -95,6 +97,7 @@ class DoctorChecks(Struct, frozen=True, kw_only=True):
             DoctorCheck("database", self._check_database),
             DoctorCheck("database members", self._check_members),
             DoctorCheck("certificates", self._check_certificates),
+            DoctorCheck("upgrade", self.upgrade.check),
             DoctorCheck("SSH key", self._check_ssh_key),
             DoctorCheck("file store", self._check_files),
             DoctorCheck("platform", self._check_platform),

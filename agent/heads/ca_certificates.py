@@ -50,6 +50,11 @@ def select_trusted_cas(ca_pems: Iterable[tuple[str, str]]) -> frozenset[str]:
     return frozenset(ca.public_bytes(Encoding.PEM).decode() for uid, name, ca in cas if owners.get(name, uid) == uid)
 
 
+def is_rotating(ca_pem: str) -> bool:
+    """Return whether a head's record has two CAs that agents made. CAs of the site do not count."""
+    return sum(ca.subject.rfc4514_string().startswith("CN=clusterware ") for ca in parse_cas(ca_pem)) > 1
+
+
 def is_ca(certificate: x509.Certificate) -> bool:
     """Return whether the certificate may sign other certificates."""
     try:

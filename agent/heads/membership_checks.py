@@ -31,7 +31,12 @@ class MembershipChecks(Struct, frozen=True):
         members, own = self.membership_cache.members, self.membership_cache.own_head
         record = cluster.heads.get(members.self_uid)
         has_same_key = record is not None and own is not None and record.get("key_sha256") == own.key_sha256
-        return info.cluster == members.cluster and has_same_key and self.store.staleness is None
+        shares_database = self.current.engine != SQLITE and self.store.staleness is None
+        return info.cluster == members.cluster and has_same_key and shares_database
+
+    def has_own_objects(self, info: ClusterInfo) -> bool:
+        """Return whether this head belongs to that cluster, but has kept its objects in a database of its own."""
+        return self.current.engine == SQLITE and info.cluster == self.membership_cache.members.cluster
 
     async def check_join(self, info: ClusterInfo, cluster: JoinResponse, *, force: bool) -> None:
         """Raise Conflict if this head must not join."""
@@ -53,7 +58,7 @@ class MembershipChecks(Struct, frozen=True):
 
     async def check_alone(self, *, force: bool) -> None:
         """Raise Conflict if this head is in a cluster. `force` helps only if the cluster has lost its quorum."""
-        others = self.other_heads()
+        others = self.other_heads() if self.current.engine != SQLITE else []  # Nobody shares a SQLite database.
         if others and not (force and self.store.staleness is not None) and await self.database.is_listed():
             more = f" and {len(others) - 1} more" if len(others) > 1 else ""
             raise Conflict(

@@ -18,7 +18,7 @@ import shutil
 from collections.abc import Callable
 from functools import wraps
 from pathlib import Path
-from typing import Any, ParamSpec, TypeVar
+from typing import Any, Final, Literal, ParamSpec, TypeVar
 
 import msgspec
 import structlog
@@ -29,17 +29,17 @@ from agent import durable_files
 from agent.disk_usage import read_disk_usage
 from agent.errors import Unavailable
 from agent.heads.join_protocol import HeadEndpoint
+from agent.heads.unknown_state import check_no_unknown_state
 
 log = structlog.get_logger()
 
 P = ParamSpec("P")
 T = TypeVar("T")
 
-SQLITE, ETCD = "sqlite", "etcd"
+SQLITE: Final = "sqlite"
+ETCD: Final = "etcd"
 CURRENT, NEXT, FORMER = "current", "next", "former"
-_DIRECTORIES = "memberships"
-_OLD_DATABASE = "agent.db"
-"""The database of version 0.1, in the state directory."""
+DIRECTORIES = "memberships"
 MAX_USED_PERCENT = 90.0
 """The former membership is removed when the agent starts and the disk is fuller than this."""
 
@@ -60,10 +60,10 @@ class JoinAttempt(Struct, frozen=True):
         return f"JoinAttempt({self.cluster!r})"
 
 
-class Membership(Struct, frozen=True, omit_defaults=True):
+class Membership(Struct, frozen=True, omit_defaults=True, forbid_unknown_fields=True):
     """The content of `membership.json`."""
 
-    engine: str = SQLITE
+    engine: Literal["sqlite", "etcd"] = SQLITE
     cluster_id: str = ""
     """The id of the etcd cluster, in hex. The agent refuses the etcd of any other cluster."""
     member: str = ""
@@ -98,6 +98,8 @@ class MembershipDirectory:
         self.path = path
         self.records_path = path / "records.db"
         """With SQLite the database itself, with etcd a copy that is readable without a quorum."""
+        self.own_objects_path = path / "own-objects.db"
+        """The objects that this head had before it joined, until it has added them to the cluster."""
 
     @_raises_unavailable
     def read(self) -> Membership:
@@ -107,8 +109,9 @@ class MembershipDirectory:
             return msgspec.json.decode(path.read_bytes(), type=Membership)
         except msgspec.MsgspecError as err:
             raise Unavailable(
-                f"{path} is damaged: {str(err)[:100]}. If you have no copy of it, run `cd {self.path.parents[1]} && "
-                f"mv {_DIRECTORIES} {_DIRECTORIES}.damaged && rm -f {CURRENT} {NEXT} {FORMER}`. Then start the agent, "
+                f"{path} is damaged, or a newer agent wrote it: {str(err)[:100]}. Install that agent, or restore the "
+                f"file. If you have no copy of it, run `cd {self.path.parents[1]} && "
+                f"mv {DIRECTORIES} {DIRECTORIES}.damaged && rm -f {CURRENT} {NEXT} {FORMER}`. Then start the agent, "
                 "restore a backup, and join the cluster again"
             ) from err
 
@@ -133,26 +136,32 @@ class MembershipDirectories:
     def current(self) -> MembershipDirectory:
         """Return the directory to use after a start. Finishes a change that lacks only its `switch`.
 
-        The first start creates the directory, and moves the records of version 0.1 there.
+        The first start creates the directory. Raises Unavailable if the records may be in other files.
         """
         if self.is_first_start:
-            if found := list(self._state.glob(f"{_DIRECTORIES}/*/records.db")):
+            if found := list(self._state.glob(f"{DIRECTORIES}/*/records.db")):
                 newest = max(found, key=lambda path: path.stat().st_mtime).parent.relative_to(self._state)
                 link = self._state / CURRENT
                 raise Unavailable(
                     f"{link} is missing or is not a symbolic link. To use the newest records, move it away if it "
                     f"exists, and run `ln -s -T {newest} {link} && chown -h --reference={self._state} {link}`"
                 )
-            self._replace_link(CURRENT, self.create(Membership()))
+            check_no_unknown_state(self._state)
+            self.use(self.create(Membership()))
         if (pending := self.pending()) is not None and pending.read().is_complete:
             self.switch(pending)
         current = self._read_link(CURRENT)
-        if not current.records_path.exists():
-            for suffix in ("-wal", "-shm", ""):  # The database itself comes last, so an interrupted move is repeated.
-                old = self._state / f"{_OLD_DATABASE}{suffix}"
-                if old.exists():
-                    old.rename(current.path / f"{current.records_path.name}{suffix}")
+        # Beside backups or parts of itself, a missing database counts as damaged, and the agent offers a restore.
+        parts = (current.path / f"records.db{suffix}" for suffix in ("", "-wal", ".restored"))
+        has_database = any(map(os.path.lexists, parts)) or any(self._state.glob("backups/*.db"))
+        if not has_database and current.read().engine == SQLITE:
+            check_no_unknown_state(self._state)
         return current
+
+    @_raises_unavailable
+    def use(self, directory: MembershipDirectory) -> None:
+        """Make this the first membership that has records."""
+        self._replace_link(CURRENT, directory)
 
     @property
     def is_first_start(self) -> bool:
@@ -167,7 +176,7 @@ class MembershipDirectories:
     @_raises_unavailable
     def create(self, membership: Membership) -> MembershipDirectory:
         """Create a directory that is not in use yet."""
-        path = self._state / _DIRECTORIES / secrets.token_hex(8)
+        path = self._state / DIRECTORIES / secrets.token_hex(8)
         path.mkdir(mode=0o700, parents=True)
         directory = MembershipDirectory(path)
         directory.write(membership)
@@ -199,7 +208,7 @@ class MembershipDirectories:
             (self._state / FORMER).unlink(missing_ok=True)
         links = [self._state / name for name in (CURRENT, NEXT, FORMER)]
         in_use = {link.resolve() for link in links if link.is_symlink()}
-        for path in (self._state / _DIRECTORIES).glob("*"):
+        for path in (self._state / DIRECTORIES).glob("*"):
             if path.resolve() not in in_use:
                 shutil.rmtree(path)
                 log.info("Old membership directory removed", file=str(path))

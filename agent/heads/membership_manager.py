@@ -195,6 +195,9 @@ class MembershipManager:
             attempt = JoinAttempt(parameters.token, msgspec.to_builtins(request), endpoints, info.cluster)
             membership = Membership(ETCD, cluster.etcd, join=attempt)
             directory = await asyncio.to_thread(self._directories.create, membership)
+            if self._checks.has_own_objects(info) and not parameters.force:
+                with steps.record("keep this head's objects for the cluster"):
+                    await self._database.create_sqlite(directory.own_objects_path, await read_all_records(self._store))
             await asyncio.to_thread(self._directories.begin_change, directory)
         except BaseException:
             self._database.resume_writes()

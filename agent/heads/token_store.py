@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import re
+from datetime import datetime
+
 import msgspec
 from msgspec import Struct
 
@@ -14,6 +17,7 @@ from agent.ports import ABSENT, Clock, Delete, Put, RecordStore
 
 KEPT_RECORDS = 100
 """The records that stay after their tokens have expired, because the clock may be ahead. Revoked ones stay too."""
+_ID = re.compile("[0-9a-f]{16}")
 _MAX_REVOCATIONS = 100
 """Revocations in one commit. etcd's default limit is 128 writes."""
 
@@ -34,10 +38,20 @@ class TokenRecord(Struct, frozen=True, omit_defaults=True):
 class TokenStore:
     """Every method raises Unavailable if the database cannot be used."""
 
-    def __init__(self, store: RecordStore, membership_cache: MembershipCache, clock: Clock) -> None:
+    def __init__(
+        self, store: RecordStore, membership_cache: MembershipCache, clock: Clock, unlisted_end: datetime | None = None
+    ) -> None:
+        """Until `unlisted_end`, tokens without a record may be valid."""
+        self._unlisted_end = unlisted_end
         self._store = store
         self._membership_cache = membership_cache
         self._clock = clock
+
+    @property
+    def unlisted_until(self) -> str | None:
+        """Until when tokens without a record may be valid, RFC 3339 UTC. None if there are none."""
+        end = self._unlisted_end
+        return rfc3339(end) if end is not None and end > self._clock.now() else None
 
     async def add(self, claims: Claims) -> None:
         """Add the record of a new token, and delete surplus records of expired tokens."""
@@ -89,6 +103,8 @@ class TokenStore:
 
         async def attempt() -> TokenRecord:
             record = await self._store.get(Kind.TOKEN, token_id)
+            if record is None and (end := self.unlisted_until) and _ID.fullmatch(token_id):
+                record = Record(Kind.TOKEN, token_id, ABSENT, msgspec.to_builtins(TokenRecord("", (), "", end)))
             if record is None:
                 raise NotFound(f"no token has the id {token_id[:40]!r}. To list the tokens, run: cw-headctl token ls")
             await self._membership_cache.commit_as_member("revoke the token", _build_revocation(record))

@@ -8,6 +8,7 @@ from typing import cast
 
 from aiohttp import web
 
+from agent.adapters.tls.certificate_authority import make_ca
 from agent.api.app_context import AppContext
 from agent.api.http_metrics import HttpMetrics
 from agent.api.metrics.endpoint import MetricsSnapshot
@@ -87,7 +88,8 @@ def full_snapshot() -> MetricsSnapshot:
     )
     ready = dict.fromkeys(("systemd", "database", "database member", "files", "certificate", "cluster"), True)
     etcd = [EtcdMemberStatus(uid, "", healthy=True) for uid in UIDS[:5]]
-    identity = cast("HeadIdentity", SimpleNamespace(expires_at=datetime(2030, 1, 1, tzinfo=UTC)))
+    ca_pem = make_ca("a" * 32).certificate_pem
+    identity = cast("HeadIdentity", SimpleNamespace(ca_pem=ca_pem, expires_at=datetime(2030, 1, 1, tzinfo=UTC)))
     backups = [Backup("daily", 1000, "2026-01-31T12:00:00.000Z", "")]
     return MetricsSnapshot(
         cast("AppContext", context), 1.0, members, outlook, identity, ready, 10_000_000, backups, etcd

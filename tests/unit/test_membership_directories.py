@@ -3,48 +3,14 @@
 from __future__ import annotations
 
 import contextlib
-import sys
-from collections.abc import Callable
 from itertools import count
 from pathlib import Path
-from typing import Any
 
 import pytest
 
 from agent.errors import Unavailable
 from agent.heads.membership_directories import ETCD, SQLITE, Membership, MembershipDirectories
-
-STEPS = {"os.rename", "os.symlink", "os.remove", "os.mkdir", "os.rmdir"}
-"""The audit events of changes in a directory."""
-
-
-class Crash(BaseException):
-    """Stands for the end of the process."""
-
-
-class Crasher:
-    """Raises Crash before a given change of a directory. An audit hook stays for ever, so all tests share one."""
-
-    def __init__(self) -> None:
-        self.left = 0
-        sys.addaudithook(self._hook)
-
-    def is_cut(self, work: Callable[[], object], step: int) -> bool:
-        """Crash in this step of the work. Returns False if the work has fewer steps."""
-        self.left = step
-        try:
-            work()
-        except Crash:
-            return True
-        finally:
-            self.left = 0
-        return False
-
-    def _hook(self, event: str, _args: tuple[Any, ...]) -> None:
-        if self.left and event in STEPS:
-            self.left -= 1
-            if not self.left:
-                raise Crash
+from tests.support.crashes import Crasher
 
 
 @pytest.fixture(scope="module")
@@ -85,18 +51,38 @@ def test_after_a_crash_the_old_or_the_new_membership_is_in_use(tmp_path: Path, c
     assert {*found} == {SQLITE, ETCD}
 
 
-def test_a_crash_in_the_first_start_loses_no_records_of_version_0_1(tmp_path: Path, crasher: Crasher) -> None:
+def test_a_first_start_can_be_repeated_after_a_crash(tmp_path: Path, crasher: Crasher) -> None:
     for step in count(1):
         state = tmp_path / str(step)
         state.mkdir()
-        for suffix in ("", "-wal"):
-            (state / f"agent.db{suffix}").write_text(f"records{suffix}")
-        is_cut = crasher.is_cut(lambda state=state: MembershipDirectories(state).current(), step)  # type: ignore[misc]
-        records = MembershipDirectories(state).current().records_path
-        assert records.read_text() == "records"
-        assert records.with_name("records.db-wal").read_text() == "records-wal"
+        is_cut = crasher.is_cut(lambda state=state: MembershipDirectories(state).current(), step)
+        assert engine(state) == SQLITE
         if not is_cut:
             break
+
+
+@pytest.mark.parametrize("has_link", [False, True])
+@pytest.mark.parametrize("name", ["site.db", "format-3/records", "memberships/0a/etcd/1f/member/snap/db"])
+def test_no_empty_database_is_made_beside_unknown_files(tmp_path: Path, name: str, *, has_link: bool) -> None:
+    if has_link:
+        MembershipDirectories(tmp_path).current()
+    (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
+    (tmp_path / name).write_text("records")
+    with pytest.raises(Unavailable, match=f"may hold records: {name.partition('/')[0]}"):
+        MembershipDirectories(tmp_path).current()
+
+
+def test_unknown_files_beside_a_database_do_no_harm(tmp_path: Path) -> None:
+    MembershipDirectories(tmp_path).current().records_path.write_text("records")
+    (tmp_path / "notes.txt").write_text("of an operator")
+    assert engine(tmp_path) == SQLITE
+
+
+@pytest.mark.parametrize("text", ['{"engine": "raft"}', '{"engine": "etcd", "shards": 2}'])
+def test_the_membership_of_a_newer_agent_is_refused(tmp_path: Path, text: str) -> None:
+    (MembershipDirectories(tmp_path).current().path / "membership.json").write_text(text)
+    with pytest.raises(Unavailable, match="a newer agent wrote it"):
+        engine(tmp_path)
 
 
 def test_an_abandoned_change_leaves_nothing(tmp_path: Path) -> None:

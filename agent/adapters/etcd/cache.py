@@ -10,6 +10,7 @@ from typing import Any, NamedTuple, cast
 import msgspec
 
 from agent.adapters.change_checks import object_size
+from agent.adapters.etcd.compat import complete_references
 from agent.adapters.etcd.key_layout import GenerationInfo, Key, NameKey, RecordKey, StoredRecord, encode_record
 from agent.adapters.sqlite.archive import Archive, ArchivedRecord
 from agent.database.cluster_records import CLUSTER_KINDS
@@ -214,10 +215,11 @@ class Cache:
         if value is not None:
             try:
                 stored = _decode_stored(value)
-                _decode_body(stored.body)  # Report a damaged body now, not when the record is read.
+                body = _decode_body(stored.body)  # Report a damaged body now, not when the record is read.
             except _DECODE_ERRORS:
                 self.damaged_keys.add(key)
             else:
+                stored = complete_references(key.kind, stored, body)
                 entries[key.uid] = CacheEntry(revision + self.generation_info.base, stored)
                 self.objects_size += object_size(key.kind, stored.body)
         return True

@@ -78,6 +78,19 @@ def sign_ca(ca: CertificateAndKey, other: x509.Certificate, serial_number: int |
     return _ca_certificate(other.subject, key, ca.certificate.subject, ca.key, 0, serial_number)
 
 
+def peer_trust_pem(ca: CertificateAndKey) -> str:
+    """Return the certificates that this head's etcd trusts for other members, its CA first.
+
+    A CA with path length 0, as the first release made it, would invalidate every signature of another head's CA. So a
+    second certificate of its name and key follows it.
+    """
+    own = ca.certificate
+    if own.extensions.get_extension_for_class(x509.BasicConstraints).value.path_length != 0:
+        return ca.certificate_pem
+    signing = _ca_certificate(own.subject, own.public_key(), own.subject, ca.key, path_length=1)
+    return ca.certificate_pem + signing.public_bytes(Encoding.PEM).decode("ascii")
+
+
 def make_crl(ca: CertificateAndKey, serial_numbers: Iterable[int]) -> x509.CertificateRevocationList:
     """Return the revocation list with these serial numbers."""
     begins, ends = CA_VALIDITY

@@ -20,6 +20,7 @@ from agent.adapters.tls.certificate_authority import (
     CertificateSubject,
     issue_certificate,
     make_ca,
+    peer_trust_pem,
     sign_ca,
 )
 from agent.adapters.tls.key_files import damaged_file_error, read_key_file
@@ -121,10 +122,10 @@ class IdentityFiles:
         public, for_clients = self._directory / CA_FILE, self._directory / CLIENT_CA_FILE
         with contextlib.suppress(OSError, ValueError):
             x509.load_pem_x509_certificate(for_clients.read_bytes())
-            if public.read_bytes() == ca.certificate_pem.encode():
+            if public.read_bytes().startswith(ca.certificate_pem.encode()):
                 return ca
         write_atomically(for_clients, sign_ca(ca, ca.certificate).public_bytes(Encoding.PEM))
-        write_atomically(public, ca.certificate_pem.encode())
+        write_atomically(public, peer_trust_pem(ca).encode())
         return ca
 
     def _check_owner(self, certificate: x509.Certificate) -> None:

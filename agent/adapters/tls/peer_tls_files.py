@@ -43,11 +43,13 @@ class PeerTlsFiles:
 
     def sign(self, uid: str, ca_pem: str) -> str:
         """Sign another head's CA. Returns PEM, and for the same CA always the same signature."""
-        path = self._signature_path(uid, ca_pem)
+        path, own = self._signature_path(uid, ca_pem), self._load(CA_KEY_FILE)
         with contextlib.suppress(FileNotFoundError, ValueError):
-            return x509.load_pem_x509_certificate(path.read_bytes()).public_bytes(Encoding.PEM).decode()
+            signature = x509.load_pem_x509_certificate(path.read_bytes())
+            if is_issued_by(signature, own.certificate):  # Otherwise this head's former CA made it.
+                return signature.public_bytes(Encoding.PEM).decode()
         path.parent.mkdir(mode=0o700, exist_ok=True)
-        signature = sign_ca(self._load(CA_KEY_FILE), _select_head_ca(uid, ca_pem), _serial_number(path))
+        signature = sign_ca(own, _select_head_ca(uid, ca_pem), _serial_number(path))
         durable_files.write_atomically(path, pem := signature.public_bytes(Encoding.PEM))
         self._written_content = ()
         return pem.decode()

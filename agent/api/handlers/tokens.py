@@ -40,6 +40,12 @@ class Token(TypedDict):
     subject: str
 
 
+class TokenListMeta(TypedDict, total=False):
+    """Until `unlisted_until`, tokens of an earlier version may be valid. They are not listed."""
+
+    unlisted_until: str
+
+
 @Route("POST", "/head/token", RouteAccess.ROOT, body=TokenRequest, data=Token, status=201)
 async def make_token(request: RequestContext) -> Result:
     """Make a token. Nothing else contains it: the audit has only its id."""
@@ -69,10 +75,12 @@ async def make_token(request: RequestContext) -> Result:
     return Result(data, status=201, headers={"Cache-Control": "no-store"})
 
 
-@Route("GET", "/tokens", RouteAccess.LOCAL, data=dict[str, TokenRecord])
+@Route("GET", "/tokens", RouteAccess.LOCAL, data=dict[str, TokenRecord], meta=TokenListMeta)
 async def list_tokens(request: RequestContext) -> Result:
     """List the tokens by id, without expired ones."""
-    return Result(await request.ctx.token_store.all())
+    tokens = request.ctx.token_store
+    until = tokens.unlisted_until
+    return Result(await tokens.all(), meta={"unlisted_until": until} if until else {})
 
 
 @Route("DELETE", "/token/{id}", RouteAccess.ROOT, data=TokenRecord)

@@ -16,6 +16,7 @@ from prometheus_client.metrics_core import Metric
 from agent import __version__
 from agent.api.metrics.endpoint import MetricsSnapshot
 from agent.api.metrics.exposition import counter, gauge, histogram
+from agent.heads.ca_certificates import parse_cas
 from agent.heads.head_status import HeadState, QuorumState
 from agent.services.restarter import RestartCount
 from agent.services.unit_status import ENABLED_STATES, is_up, short_name, should_run
@@ -353,8 +354,10 @@ def agent_metrics(snapshot: MetricsSnapshot) -> Iterator[Metric]:
     )
     yield gauge(
         "certificate_expiry_timestamp_seconds",
-        "Time at which this head's certificate expires.",
-        {"head": snapshot.identity.expires_at.timestamp()} if snapshot.identity is not None else None,
+        "Time at which this head's certificate, or its CA, expires.",
+        {"head": own.expires_at.timestamp(), "ca": parse_cas(own.ca_pem)[0].not_valid_after_utc.timestamp()}
+        if (own := snapshot.identity) is not None
+        else None,
         "certificate",
     )
     yield gauge("threads", "Threads of the process.", len(os.listdir("/proc/self/task")))

@@ -2,24 +2,62 @@
 
 from __future__ import annotations
 
+import time
 from argparse import ArgumentParser, Namespace
 
-from agent.ctl.agent_client import request
+from agent.ctl.agent_client import get_cluster_info, request, wait_for_restart
 from agent.ctl.head_lookup import with_witnesses
-from agent.ctl.parser import set_command
-from agent.ctl.result import CommandResult
+from agent.ctl.parser import add_command, add_subcommands, set_command
+from agent.ctl.progress import show_progress
+from agent.ctl.result import CliError, CommandResult
+
+ROTATION_TIMEOUT = 120.0
+"""Seconds for the request, and again for the return of this head's member of the database."""
 
 
 def add_arguments(parser: ArgumentParser) -> None:
-    """Set the function of the command."""
-    set_command(parser, show_cas, scope="this head")
+    """Add the subcommands. `cw-headctl ca` alone prints the certificates."""
+    set_command(parser, show_cas)
+    commands = add_subcommands(parser, required=False)
+    add_command(commands, "show", show_hashes, "Show the SHA-256 of this head's CA")
+    add_command(commands, "rotate", rotate, "Give this head a new CA of its own", scope="this head", root=True)
 
 
 def show_cas(arguments: Namespace) -> CommandResult:
     """Print the CAs of all heads as PEM, as the agent's file ca.pem has them, and nothing else."""
+    if arguments.head or arguments.all_heads:
+        return show_hashes(arguments)
     from agent.heads.ca_certificates import select_trusted_cas  # `--help` does not load cryptography.
 
     heads = with_witnesses(request(arguments.agent, "GET", "/heads", doing="read the CAs of the heads"))
     trusted = select_trusted_cas((uid, head["ca_pem"] or "") for uid, head in heads.items())
     cas = [ca.strip() for ca in sorted(trusted)]
     return CommandResult(cas, lines="\n".join(cas).splitlines())
+
+
+def show_hashes(arguments: Namespace) -> CommandResult:
+    """Show the CA that has issued this head's certificate, and during a rotation the next or the former one."""
+    data = request(arguments.agent, "GET", "/head/ca", doing="show the CA").data
+    return CommandResult(data, ("ca", "sha256"), [(ca, data[ca]) for ca in ("issuing", "next", "former") if data[ca]])
+
+
+def rotate(arguments: Namespace) -> CommandResult:
+    """Rotate the CA, and wait until the next head can do the same."""
+    agent, doing, path = arguments.agent, "rotate the CA", "/heads/ca/rotate"
+    run = get_cluster_info(agent, doing)["run"]
+    with show_progress(agent, path, "rotate"):
+        data = request(agent, "POST", path, doing=doing, timeout=ROTATION_TIMEOUT).data
+    wait_for_restart(agent, run, doing)
+    deadline = time.monotonic() + ROTATION_TIMEOUT
+    while request(agent, "GET", path, doing=doing).data is not None:
+        if time.monotonic() > deadline:
+            raise CliError(
+                "this head has its new CA, but its member of the database is not back yet. The agent continues by "
+                "itself. Run: cw-headctl status"
+            )
+        time.sleep(0.5)
+    lines = [
+        f"This head has a new CA: {data['ca_sha256']}",
+        "Clients that check its certificate need the new one. To print the CAs of all heads: cw-headctl ca",
+    ]
+    return CommandResult(data, lines=lines)

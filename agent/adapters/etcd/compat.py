@@ -1,0 +1,22 @@
+"""Records that the first release wrote to etcd. Their references have only the fields `filename`."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from msgspec.structs import replace
+
+from agent.adapters.etcd.key_layout import StoredRecord
+from agent.database import find_record_references
+from agent.model import OBJECT_KINDS
+
+
+def complete_references(kind: str, stored: StoredRecord, body: dict[str, Any]) -> StoredRecord:
+    """Return the record with the names in all its texts.
+
+    This is done when a record is read, because old agents go on writing during an upgrade. A later record has more
+    names than fields `filename`, so it costs nothing.
+    """
+    if kind not in OBJECT_KINDS or len(stored.references) > bytes(stored.body).count(b'"filename"'):
+        return stored
+    return replace(stored, references=tuple(sorted({*stored.references, *find_record_references(kind, body)})))

@@ -1,0 +1,26 @@
+"""This head's CA."""
+
+from __future__ import annotations
+
+from agent.api.request_context import RequestContext, Result
+from agent.api.router import Route, RouteAccess
+from agent.heads.ca_state import CaState, RotationResult
+from agent.heads.membership_results import Step
+
+
+@Route("GET", "/head/ca", RouteAccess.KNOWN_HEAD, data=CaState)
+async def show_ca(request: RequestContext) -> Result:
+    """Show the hashes of this head's CA, and of the CAs that it trusts."""
+    return Result(await request.ctx.ca.state())
+
+
+@Route("POST", "/heads/ca/rotate", RouteAccess.ROOT, data=RotationResult)
+async def rotate_ca(request: RequestContext) -> Result:
+    """Give this head a new CA of its own. The agent restarts."""
+    return Result(await request.ctx.ca.rotate())
+
+
+@Route("GET", "/heads/ca/rotate", RouteAccess.LOCAL, data=list[Step] | None)
+async def show_rotation_progress(request: RequestContext) -> Result:
+    """Show the steps of a running rotation of this head's CA, or null."""
+    return Result(await request.ctx.ca.progress())

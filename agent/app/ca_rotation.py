@@ -1,0 +1,219 @@
+"""Gives this head a new CA, while the other heads keep the database writable.
+
+1. The head's record gets the new CA beside the old one. This commit decides the rotation.
+2. The agent switches the files and restarts. Its etcd member restarts too, because etcd reads its CA only then.
+3. When the member is back, the record loses the old CA. Only then may the next head begin.
+
+`reconcile` continues after a crash at any step.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import Callable, Sequence
+
+import structlog
+from typing_extensions import override
+
+from agent.adapters.tls.ca_files import CaFiles
+from agent.adapters.tls.peer_certificate import fingerprint
+from agent.app.cluster_services import ClusterServices
+from agent.database import build_put, retry_on_stale_revision
+from agent.database.backups import BackupManager
+from agent.errors import AgentError, Conflict, Unavailable
+from agent.heads import audit_log
+from agent.heads.ca_certificates import is_rotating, parse_cas
+from agent.heads.ca_state import CaRotator, CaState, RotationResult
+from agent.heads.head_record import HEADS
+from agent.heads.membership_results import Step, StepLog
+from agent.model import Head, Kind, Record
+
+log = structlog.get_logger()
+
+PEER_TIMEOUT = 5.0
+"""Seconds that another head has to answer."""
+RETRY_DELAY = 1.0
+"""Seconds between two checks whether this head's member is back."""
+_LAST_STEP = "drop the former CA"
+
+
+class CaRotation(CaRotator):
+    """`restart` restarts the agent. A rotation excludes changes of the membership through `backups`."""
+
+    def __init__(self, cluster: ClusterServices, backups: BackupManager, restart: Callable[[], None]) -> None:
+        self._cluster = cluster
+        self._database = cluster.database
+        self._cache = cluster.membership_cache
+        self._uid = cluster.membership_cache.self_uid
+        self._files = CaFiles(cluster.database.config.state.directory, self._uid)
+        self._backups = backups
+        self._restart = restart
+        self._steps: StepLog | None = None
+        self.changed = asyncio.Event()
+        """Set when `reconcile` may have work."""
+        self._cache.on_change(lambda _members: self.changed.set())
+
+    @override
+    async def state(self) -> CaState:
+        """Return the CAs."""
+        (issuing,) = _hashes(self._database.identity().ca_pem)
+        following, former = await self._decided_next(), await asyncio.to_thread(self._files.read_former)
+        has_member = self._database.etcd is not None and self._database.etcd.peer_url is not None
+        return CaState(
+            issuing,
+            next(iter(_hashes(following)), None),
+            next(iter(_hashes(former)), None),
+            {uid: _hashes(head.ca_pem) for uid, head in self._cache.members.heads.items()},
+            [issuing] if has_member else None,
+        )
+
+    @override
+    async def progress(self) -> list[Step] | None:
+        """Return the steps of the rotation in progress."""
+        if self._steps is not None:
+            return self._steps.all
+        return [Step(_LAST_STEP)] if await asyncio.to_thread(self._files.read_former) else None
+
+    @override
+    async def rotate(self) -> RotationResult:
+        """Change to a new CA. It continues if the client disconnects. Raises Conflict or Unavailable."""
+        return await asyncio.shield(self._rotate())
+
+    async def reconcile(self) -> None:
+        """Continue a rotation after a restart, or after a commit without an answer. Raises Unavailable."""
+        if self._steps is not None:
+            return
+        if await self._decided_next() and self._steps is None:
+            await self._switch()
+        elif former := await asyncio.to_thread(self._files.read_former):
+            if self._database.store.problem is None and await self._is_member_back():
+                await retry_on_stale_revision(lambda: self._write_cas(lambda cas: cas.replace(former, "")))
+                await asyncio.to_thread(self._files.forget_former)
+            else:
+                asyncio.get_running_loop().call_later(RETRY_DELAY, self.changed.set)
+
+    async def _rotate(self) -> RotationResult:
+        if await self.progress() is not None or self._steps is not None:
+            raise Conflict("cannot rotate the CA: this head's last rotation has not ended", code="busy")
+        with self._backups.exclusive("rotate the CA"):
+            self._steps = steps = StepLog()
+            has_left = False
+            try:
+                with steps.record("look at the cluster"):
+                    await self._check_cluster()
+                    new = await asyncio.to_thread(self._files.make_next)
+                if self._database.etcd is not None and len(await self._database.members()) == 2:
+                    with steps.record("let the other head hold the database alone"):
+                        has_left = True
+                        await self._give_up_member()
+                with steps.record("publish the new CA"):
+                    await retry_on_stale_revision(lambda: self._write_cas(lambda cas: new + cas.replace(new, "")))
+                with steps.record("use the new CA"):
+                    await self._switch()
+            except AgentError as err:
+                err.data, self._steps = {"steps": steps.all}, None
+                if has_left:
+                    self._restart()  # Then the head takes a member again.
+                raise
+        return RotationResult(_hashes(new)[0], [self._uid], steps.all)
+
+    async def _switch(self) -> None:
+        former = self._database.identity().ca_pem
+        await asyncio.to_thread(self._files.switch, former)
+        self._steps = self._steps or StepLog()  # Nothing else begins before the restart.
+        log.warning("Head CA rotated", former=_hashes(former)[0], audit=1)
+        self._restart()
+
+    async def _decided_next(self) -> str | None:
+        """Return the next CA if this head's record has it."""
+        following = await asyncio.to_thread(self._files.read_next)
+        own = self._cache.members.heads.get(self._uid) if following else None
+        return following if following and own and following in (own.ca_pem or "") else None
+
+    async def _check_cluster(self) -> None:
+        """Raise unless the cluster can do without this head for a moment, and all heads can follow."""
+        if problem := self._cache.problem or self._database.store.problem:
+            raise Unavailable(f"cannot rotate the CA: {problem}")
+        if await asyncio.to_thread(self._database.memberships.pending) is not None:
+            raise Conflict("cannot rotate the CA: this head is joining or leaving a cluster", code="busy")
+        others = self._other_heads()
+        self._check_no_other_rotation(await self._database.store.list_records(Kind.HEAD))
+        if others and self._database.etcd_client is None:
+            raise Conflict(
+                "cannot rotate the CA: the other heads do not share this head's database, so they would not learn of "
+                "it. To see the steps, run: cw-headctl doctor",
+                code="not-a-cluster",
+            )
+        if self._database.etcd is None:
+            return
+        answers = await asyncio.gather(*(self._signs(uid, head) for uid, head in others.items()))
+        failing = {uid for uid, signs in zip(others, answers, strict=True) if not signs}
+        failing |= {one.head_uid for one in await self._database.members() if not (one.healthy and one.is_voter)}
+        if failing:
+            names = ", ".join(sorted(others[uid].description or uid if uid in others else uid for uid in failing))
+            raise Unavailable(
+                f"cannot rotate the CA: {names} is down, not upgraded, or its member of the database is not ready. "
+                "Try again when all heads are well: cw-headctl status",
+                code="unreachable",
+            )
+
+    async def _signs(self, uid: str, head: Head) -> bool:
+        """Return whether another head signs CAs. Without that, its member would refuse this head's."""
+        path = f"/head/peerurl?uid={self._uid}"
+        try:
+            answer = await self._cluster.unverified_peers.request(
+                head.url or "", head.ca_pem or "", None, "GET", path, head=uid, timeout=PEER_TIMEOUT
+            )
+        except AgentError:
+            return False
+        return isinstance(answer.data, dict) and bool(answer.data.get("signature"))
+
+    def _check_no_other_rotation(self, heads: Sequence[Record]) -> None:
+        for head in heads:
+            if head.uid != self._uid and head.body.get("version") and is_rotating(head.body.get("ca_pem") or ""):
+                name = head.body.get("description") or head.uid
+                raise Conflict(f"cannot rotate the CA: {name} is rotating its own. Try again in a minute", code="busy")
+
+    async def _give_up_member(self) -> None:
+        """With two members, the restart of one would end the quorum."""
+        assert self._database.etcd is not None
+        await self._database.etcd.prepare_shutdown()
+        if any(member.head_uid == self._uid for member in await self._database.members()):
+            raise Unavailable("cannot rotate the CA: the other head has not taken over the database. Try again")
+
+    async def _is_member_back(self) -> bool:
+        """One of two heads has given up its member, and must have a new one."""
+        if self._database.etcd is None:
+            return True
+        with contextlib.suppress(Unavailable):
+            members = await self._database.members()
+            is_complete = len(members) >= min(2, 1 + len(self._other_heads()))
+            return is_complete and all(one.healthy and one.is_voter for one in members if one.head_uid == self._uid)
+        return False
+
+    def _other_heads(self) -> dict[str, Head]:
+        """A head that was registered by hand has no agent of this cluster."""
+        return {uid: head for uid, head in self._cache.members.heads.items() if uid != self._uid and head.version}
+
+    async def _write_cas(self, change: Callable[[str], str]) -> None:
+        """Change the CAs in this head's record. A CA is added only while no other head adds one."""
+        heads = await self._database.store.list_records(Kind.HEAD)
+        own = next((head for head in heads if head.uid == self._uid), None)
+        if own is None:
+            raise Unavailable("cannot rotate the CA: this head has no record")
+        before, current = own.body.get("ca_pem") or "", self._database.identity().ca_pem
+        after = change(before)
+        body = {**own.body, "ca_pem": after if current in after else current + after}
+        others = []
+        if len(after) > len(before):
+            self._check_no_other_rotation(heads)
+            others = [build_put(HEADS, one.uid, one.body, one.revision) for one in heads if one.body.get("version")]
+        puts = {put.uid: put for put in (*others, build_put(HEADS, own.uid, body, own.revision))}
+        revision = await self._database.store.commit(*puts.values())
+        audit_log.log_changed(own, Record(Kind.HEAD, own.uid, revision, body))
+        await self._cache.load()
+
+
+def _hashes(ca_pem: str | None) -> list[str]:
+    return [fingerprint(ca) for ca in parse_cas(ca_pem or "")]

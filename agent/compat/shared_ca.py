@@ -1,0 +1,61 @@
+"""The CA of the first release. All heads of a cluster had its key, in `ca.pem`."""
+
+from __future__ import annotations
+
+import contextlib
+import re
+from datetime import datetime, timedelta
+from pathlib import Path
+
+from agent.adapters.tls.key_files import read_key_file
+from agent.adapters.tls.peer_tls_files import CA_FILE, CA_KEY_FILE, CLIENT_CA_FILE
+from agent.compat import old_files
+from agent.diagnosis.finding import THIS_HEAD, Finding, warning
+from agent.durable_files import write_atomically
+from agent.heads.ca_certificates import parse_cas
+from agent.heads.cluster_members import ClusterMembers
+
+_NAME = re.compile(r"CN=clusterware [0-9a-f]{32} [0-9a-f]{8}")
+"""It has the id of the cluster. A head's own CA is named `clusterware head UID ...`."""
+_EXPIRY_WARNING = timedelta(days=180)
+
+
+def has_old_ca_file(state: Path) -> bool:
+    """Return whether `ca.pem` has a key. Raises OSError. Blocks."""
+    with contextlib.suppress(FileNotFoundError):
+        return b"PRIVATE KEY" in (state / CA_FILE).read_bytes()
+    return False
+
+
+def import_ca(state: Path) -> None:
+    """Make the CA in `ca.pem` this head's CA. Raises OSError, and Unavailable if it is damaged. Blocks.
+
+    Later versions never write a key there. So if `ca.key` has another CA, the operator has brought back the old one.
+    """
+    if not has_old_ca_file(state) or (ca := read_key_file(state / CA_FILE)) is None:
+        return
+    key_file = state / CA_KEY_FILE
+    if key_file.exists() and key_file.read_bytes() != ca.pem():
+        old_files.put_away(state, key_file)
+    (state / CLIENT_CA_FILE).unlink(missing_ok=True)  # Without it, both files are written again, and without a key.
+    write_atomically(key_file, ca.pem())
+
+
+def is_shared_ca(ca_pem: str | None) -> bool:
+    """Return whether the first release has made one of these CAs."""
+    return any(_NAME.fullmatch(ca.subject.rfc4514_string()) for ca in parse_cas(ca_pem or ""))
+
+
+def check_shared_ca(ca_pem: str, members: ClusterMembers, now: datetime) -> list[Finding]:
+    """Report this head's CA if other heads have its key, or if it expires soon."""
+    if not is_shared_ca(ca_pem):
+        return []
+    todo = "when all heads are upgraded, run on each, one after the other: cw-headctl ca rotate"
+    expires = parse_cas(ca_pem)[0].not_valid_after_utc
+    if any(uid != members.self_uid and head.version for uid, head in members.heads.items()):
+        detail = "its CA is the shared one of an earlier version, so an evicted head can still reach the database"
+    elif expires - now < _EXPIRY_WARNING:
+        detail = f"its CA, which an earlier version made, is valid only until {expires:%Y-%m-%d}"
+    else:
+        return []
+    return [warning("CA", THIS_HEAD, detail, todo)]

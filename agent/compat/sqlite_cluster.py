@@ -1,0 +1,47 @@
+"""The clusters on SQLite of the first release. Its heads shared the list of heads, and each kept its own objects.
+
+Such heads are now *apart*: each has objects that the others do not know, so no file is known to be unused. The
+cluster's record lists them. A head leaves that list when it has joined and added its objects, or when it is evicted.
+"""
+
+from __future__ import annotations
+
+from agent.compat.shared_ca import is_shared_ca
+from agent.database.cluster_records import CLUSTER_RECORD_UID
+from agent.heads.cluster_members import ClusterMembers
+from agent.heads.membership_directories import SQLITE
+from agent.model import Kind
+from agent.ports import Put, RecordStore
+
+STEPS = (
+    "upgrade all heads. Then run `cw-headctl token --join` on one of them, and the printed command on each other "
+    "head, which adds its objects to the cluster. If a head is gone for good: cw-headctl heads evict UID"
+)
+
+
+async def find_heads_apart(store: RecordStore, members: ClusterMembers) -> list[str]:
+    """Return the other heads whose objects this database lacks. Raises Unavailable."""
+    record = await store.get(Kind.CLUSTER, CLUSTER_RECORD_UID)
+    apart = set(record.body.get("apart", ())) if record else set()
+    others = {uid: head for uid, head in members.heads.items() if uid != members.self_uid}
+    if store.backend == SQLITE:
+        apart.update(uid for uid, head in others.items() if head.url and is_shared_ca(head.ca_pem))
+    return sorted(apart & others.keys())
+
+
+async def update_heads_apart(store: RecordStore, members: ClusterMembers) -> None:
+    """Write the list to the cluster's record, without this head, whose objects are in the database.
+
+    Raises Unavailable, or PreconditionFailed if another head does the same.
+    """
+    record = await store.get(Kind.CLUSTER, CLUSTER_RECORD_UID)
+    apart = await find_heads_apart(store, members)
+    if record is not None and apart != record.body.get("apart", []):
+        body = {name: value for name, value in {**record.body, "apart": apart}.items() if name != "apart" or apart}
+        await store.commit(Put(record.kind, record.uid, body, expect=record.revision))
+
+
+def describe_heads_apart(apart: list[str], members: ClusterMembers) -> str:
+    """Return a sentence that names these heads."""
+    names = ", ".join(members.heads[uid].description or uid for uid in apart)
+    return f"the objects of {names} are in a database of their own, as in a SQLite cluster of an earlier version"

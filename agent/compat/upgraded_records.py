@@ -1,0 +1,138 @@
+"""What an upgrade from the first release leaves to do in the records, and what the operator is told until then."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import shlex
+from collections.abc import Callable, Sequence, Set
+from dataclasses import dataclass, field
+from datetime import datetime
+from pathlib import Path
+from typing import cast
+
+from agent.adapters.sqlite.database_file import remove_database
+from agent.compat import old_files, sqlite_cluster
+from agent.compat.ignored_databases import find_ignored_databases, take_over
+from agent.compat.object_import import add_objects, read_objects
+from agent.compat.shared_ca import check_shared_ca
+from agent.compat.unlisted_tokens import find_unlisted_tokens_end
+from agent.config import Config
+from agent.database.released_names import split_into_commits
+from agent.diagnosis.doctor import DoctorCheckResult
+from agent.diagnosis.finding import THIS_HEAD, failed
+from agent.errors import Conflict, NotFound, PreconditionFailed, Unavailable
+from agent.files.references import REFERENCES_UNKNOWN
+from agent.heads.cluster_members import ClusterMembers
+from agent.heads.identity import HeadIdentity
+from agent.heads.membership_directories import SQLITE, MembershipDirectory
+from agent.model import Kind, Record
+from agent.ports import Clock, Delete, RecordStore
+
+_TOMBSTONE = cast("Kind", "tombstone")
+"""The first release's record of a removed head."""
+_FIRST_VERSION = "0.2.0"
+
+
+@dataclass(slots=True)
+class UpgradedRecords:
+    """As an `ObjectSource` it has no objects, and fails while the database lacks some that exist elsewhere."""
+
+    config: Config
+    store: RecordStore
+    directory: MembershipDirectory
+    members: Callable[[], ClusterMembers]
+    identity: Callable[[], HeadIdentity]
+    clock: Clock
+    changed: asyncio.Event = field(default_factory=asyncio.Event)
+    """Set when `reconcile` may have work."""
+    unlisted_tokens_end: datetime | None = None
+    _files: Sequence[Path] = ()
+    """The databases whose objects are still to be added. No new one appears while the agent runs."""
+
+    async def start(self) -> None:
+        """Look for old databases, and do what is possible at once."""
+        own = self.directory.own_objects_path
+        ignored = await asyncio.to_thread(find_ignored_databases, self.config.state.directory, self.config.retired.path)
+        self._files = [*([own] if await asyncio.to_thread(own.exists) else []), *ignored]
+        with contextlib.suppress(Unavailable):
+            await self.reconcile()
+        self.unlisted_tokens_end = await asyncio.to_thread(find_unlisted_tokens_end, self.config.state.directory)
+        self.store.on_change(lambda kinds: self.changed.set() if self._files or Kind.HEAD in kinds else None)
+
+    async def reconcile(self) -> None:
+        """Add objects that are waiting, and delete tombstones. Raises Unavailable."""
+        if self.store.problem is not None:
+            return
+        try:
+            for path in await self._waiting_files():
+                await self._add_objects(path)
+            await sqlite_cluster.update_heads_apart(self.store, self.members())
+            await self._delete_tombstones()
+        except (Conflict, NotFound, PreconditionFailed):
+            return  # Another head has changed the same records. The next call sees that.
+        except OSError as err:
+            raise Unavailable(f"cannot put away {err.filename}: {err.strerror}") from err
+
+    async def check(self) -> DoctorCheckResult:
+        """Return the findings about the upgrade."""
+        try:
+            findings = [failed("upgrade", THIS_HEAD, *problem) for problem in await self._problems()]
+            findings += check_shared_ca(self.identity().ca_pem, self.members(), self.clock.now())
+        except Unavailable:
+            return DoctorCheckResult([], is_complete=False)  # Other checks report the database and the certificate.
+        return DoctorCheckResult(findings)
+
+    async def list_references(self) -> Set[str]:
+        """Raise Unavailable (`references-unknown`) if the database lacks objects."""
+        for detail, todo in await self._problems():
+            raise Unavailable(f"cannot tell which files are needed: {detail}. To do: {todo}", code=REFERENCES_UNKNOWN)
+        return frozenset()
+
+    async def list_released(self) -> dict[str, str]:
+        """Return no names."""
+        return {}
+
+    async def list_objects(self) -> Sequence[Record]:
+        """Return no objects."""
+        return ()
+
+    async def _waiting_files(self) -> Sequence[Path]:
+        if self._files:
+            state, files = self.config.state.directory, self._files
+            self._files = await asyncio.to_thread(
+                lambda: [path for path in files if path.exists() and not old_files.is_put_away(state, path)]
+            )
+        return self._files
+
+    async def _add_objects(self, path: Path) -> None:
+        if path == self.directory.own_objects_path:
+            await add_objects(self.store, await read_objects(path), path, self.config.head.uid)
+            await asyncio.to_thread(remove_database, path)
+        else:
+            await take_over(self.store, self.config.state.directory, path, self.config.head.uid)
+
+    async def _problems(self) -> list[tuple[str, str]]:
+        """Return why the database lacks objects, each with the next step."""
+        problems = []
+        for path in await self._waiting_files():
+            if path == self.directory.own_objects_path:
+                problems.append(("its objects are not in the cluster yet", "wait until the database accepts changes"))
+            else:
+                name = shlex.quote(str(path))
+                todo = (
+                    f"to replace all objects by those, run: cw-headctl database restore {name}. If you do not need "
+                    f"them, run: mv {name} {shlex.quote(f'{path}.before-upgrade')}"
+                )
+                problems.append((f"{path} has objects of an earlier version that this database lacks", todo))
+        members = self.members()
+        if apart := await sqlite_cluster.find_heads_apart(self.store, members):
+            problems.append((sqlite_cluster.describe_heads_apart(apart, members), sqlite_cluster.STEPS))
+        return problems
+
+    async def _delete_tombstones(self) -> None:
+        """Agents of the first release need them, so they stay while one may use this database."""
+        if self.store.backend == SQLITE or all(one.version != _FIRST_VERSION for one in self.members().heads.values()):
+            deletions = [Delete(_TOMBSTONE, record.uid) for record in await self.store.list_records(_TOMBSTONE)]
+            for batch in split_into_commits(deletions):
+                await self.store.commit(*batch)

@@ -1,0 +1,42 @@
+"""Keeps the agent from starting with an empty database beside files that may hold its records."""
+
+from __future__ import annotations
+
+import shlex
+from fnmatch import fnmatch
+from pathlib import Path
+
+from agent.errors import Unavailable
+
+_WITHOUT_RECORDS = (
+    *(".*", "lost+found", "*.damaged", "backups"),
+    *("uid", "address", "services.json", "platform.json", "ignored-findings.json"),
+    *("*.key", "*.pem", "*.crl", "issued"),
+    *("etcd.yaml", "etcd.data", "etcd.begins", "etcd.needs-reload"),
+    *("current", "memberships"),
+)
+"""The entries of the state directory that need no database. The database itself refuses to start beside backups."""
+_IN_NEW_MEMBERSHIP = (".*", "membership.json", "records.db.part*")
+_MAX_NAMES = 10
+
+
+def check_no_unknown_state(state: Path) -> None:
+    """Raise Unavailable if the state directory has more than a first start leaves. Raises OSError. Blocks."""
+    unknown = _others(state, _WITHOUT_RECORDS)
+    for directory in sorted(state.glob("memberships/*")):
+        unknown += _others(directory, _IN_NEW_MEMBERSHIP) if directory.is_dir() else [directory]
+    if unknown:
+        names = ", ".join(shlex.quote(str(path.relative_to(state))) for path in unknown[:_MAX_NAMES])
+        more = f" and {len(unknown) - _MAX_NAMES} more" if len(unknown) > _MAX_NAMES else ""
+        raise Unavailable(
+            f"cannot start with an empty database: {state} has files that may hold records: {names}{more}. "
+            "Install the version that wrote them, or bring back the rest of that state. If one of them was "
+            "[database] path, set that key again. To start empty, move them out of that directory",
+            code="unknown-state",
+        )
+
+
+def _others(directory: Path, patterns: tuple[str, ...]) -> list[Path]:
+    """Return the entries that match no pattern, without empty directories."""
+    found = (path for path in directory.glob("*") if not any(fnmatch(path.name, pattern) for pattern in patterns))
+    return sorted(path for path in found if not path.is_dir() or any(path.iterdir()))
