@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 from collections.abc import Awaitable, Callable, Sequence
 from datetime import timedelta
 
@@ -30,6 +31,7 @@ from agent.heads.head_status import (
     with_maintenance,
 )
 from agent.heads.membership_cache import MembershipCache
+from agent.heads.stop_check import StopCheck, check_stop
 from agent.heads.token_store import TokenStore
 from agent.heads.voters import removal_refusal
 from agent.model import Kind, Record, rfc3339
@@ -108,6 +110,18 @@ class HeadService:
         record = await retry_on_stale_revision(attempt)
         await self._membership_cache.load()
         return record
+
+    async def check_stop(self, uid: str) -> StopCheck:
+        """Return whether a head may be shut down now. Raises NotFound, Unavailable."""
+        uid, members = self._resolve_uid(uid), None
+        if self._store.staleness is None:
+            with contextlib.suppress(Unavailable):
+                members = await self._get_etcd_members() if self._get_etcd_members is not None else ()
+        heads = self._membership_cache.members.heads
+        if uid not in heads:
+            raise NotFound(f"there is no head {uid} in the cluster")
+        up = {other for other, status in self.observed_view().statuses.items() if status.state is HeadState.UP}
+        return check_stop(uid, heads, up, members)
 
     async def all(self, *, witnesses: bool = False) -> dict[str, Body]:
         """Return the heads, or the witnesses, with their states by uid. Those that are being removed are left out."""

@@ -82,3 +82,10 @@ async def test_maintenance_of_this_head_starts_and_ends(http: aiohttp.ClientSess
     assert (await states(http))[ME] == "up"
     assert (await ask(http, "PUT", "/head/self/maintenance", {"duration": "soon"}))["code"] == "invalid"
     assert (await ask(http, "PUT", f"/head/{'9' * 32}/maintenance", {"duration": 1}))["code"] == "not-found"
+
+
+async def test_a_head_in_maintenance_may_be_stopped(http: aiohttp.ClientSession) -> None:
+    await ask(http, "PUT", f"/head/{PEER}/maintenance", {"duration": "4h"})
+    assert (await ask(http, "GET", f"/head/{PEER}/ok-to-stop"))["data"]["ok"]
+    assert (await ask(http, "GET", "/head/self/ok-to-stop"))["data"]["uid"] == ME
+    assert (await ask(http, "GET", f"/head/{'2' * 32}/ok-to-stop"))["code"] == "not-found"

@@ -15,6 +15,7 @@ from agent.errors import Conflict, Forbidden
 from agent.heads.eviction import DownHead, KeptHead
 from agent.heads.head_record import HEADS, HeadNew, check_identity_unchanged
 from agent.heads.head_status import ClusterView, HeadState, QuorumState
+from agent.heads.stop_check import StopCheck
 from agent.model import Record
 
 
@@ -225,6 +226,12 @@ async def begin_maintenance(request: RequestContext) -> Result:
 async def end_maintenance(request: RequestContext) -> Result:
     """End a head's maintenance."""
     return await _set_maintenance(request, 0.0)
+
+
+@Route("GET", "/head/{uid}/ok-to-stop", RouteAccess.TOKEN, "HeadsRead", data=StopCheck)
+async def check_stop(request: RequestContext) -> Result:
+    """Tell whether the other heads still accept changes if this head is shut down now."""
+    return Result(await request.ctx.heads.check_stop(request.path_param("uid")))
 
 
 async def _read_heads(request: RequestContext) -> tuple[dict[str, Any], dict[str, Any]]:

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import time
+from argparse import ArgumentTypeError
+
 from agent.ctl.agent_client import ApiResponse, get_cluster_info, request, wait_for_restart
 from agent.ctl.commands.database import describe_copy
 from agent.ctl.output import check_plan_not_grown, confirm, format_count
 from agent.ctl.parser import add_command, add_config_option, add_subcommands, set_command
-from agent.ctl.result import CliError, CommandResult, degraded_if
+from agent.ctl.result import CliError, CommandResult, ExitStatus, degraded_if
 
 TYPE_CHECKING = False  # Importing typing would delay every command.
 if TYPE_CHECKING:
@@ -16,6 +19,8 @@ if TYPE_CHECKING:
 _STATE_ORDER = ("down", "unknown", "suspect", "maintenance", "up")
 _HIDDEN = ("ca_pem", "generation", "edition", "joined_with")
 """Fields of a head that only --json shows: a long one, and three constants."""
+_POLL_INTERVAL = 0.5
+"""Seconds between two requests of --wait."""
 _NO_MAJORITY = "The database has no quorum here. This head itself may be cut off from the others."
 
 
@@ -27,6 +32,11 @@ def add_arguments(parser: ArgumentParser) -> None:
     show = add_command(commands, "show", show_head, "Show all fields of a head; status 3 if it is not up")
     show.add_argument("uid", metavar="HEAD", nargs="?", default="self", help="default: this head")
     add_command(commands, "down", list_down, "List the heads that are down or unknown; status 3 if there are some")
+
+    summary = "Tell whether a head may be shut down now; status 3 if the cluster needs it"
+    stop = add_command(commands, "ok-to-stop", check_stop, summary, scope="one head")
+    stop.add_argument("uid", metavar="HEAD", nargs="?", default="self", help="default: this head")
+    stop.add_argument("--wait", metavar="SECONDS", type=_wait_seconds, default=0.0, help="wait so long for a yes")
 
     summary = "Put a head into maintenance: no alerts, no removal, no restarts of services"
     maintenance = add_command(commands, "maintenance", set_maintenance, summary, scope="one head")
@@ -102,6 +112,42 @@ def list_down(arguments: Namespace) -> CommandResult:
         lines,
         degraded_if(reply.data or unknown or reply.stale_seconds is not None),
     )
+
+
+def check_stop(arguments: Namespace) -> CommandResult:
+    """Tell whether a head may be shut down. Degraded if not. --wait also waits for an agent that is starting."""
+    deadline = time.monotonic() + arguments.wait
+    while True:
+        is_last = time.monotonic() >= deadline
+        try:
+            data = _request_stop_check(arguments)
+        except CliError as err:
+            if is_last or not (err.exit_status is ExitStatus.UNREACHABLE or err.http_status == 503):
+                raise
+        else:
+            if data["ok"]:
+                return CommandResult(data, lines=[f"{data['uid']} may be stopped: {data['reason']}."])
+            if is_last:
+                line = f"{data['uid']} must keep running: {data['reason']}. To see why: cw-headctl status"
+                return CommandResult(data, lines=[line], exit_status=ExitStatus.DEGRADED)
+        time.sleep(_POLL_INTERVAL)
+
+
+def _request_stop_check(arguments: Namespace) -> Any:
+    doing = f"check head {arguments.uid}"
+    try:
+        return request(arguments.agent, "GET", f"/head/{_find_uid(arguments)}/ok-to-stop", doing=doing).data
+    except CliError as err:
+        if err.http_status != 404:
+            raise
+    _get_head(arguments, doing)  # If the head exists, the route does not.
+    raise CliError(f"cannot {doing}: the agent is older than 0.3.0. Ask on an upgraded head, or run: cw-headctl status")
+
+
+def _wait_seconds(text: str) -> float:
+    if not text.replace(".", "", 1).isdecimal() or float(text) > 86400:
+        raise ArgumentTypeError("must be from 0 to 86400 seconds")
+    return float(text)
 
 
 def set_maintenance(arguments: Namespace) -> CommandResult:

@@ -1,0 +1,71 @@
+"""Decides whether a head may be shut down now. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping, Sequence
+from enum import StrEnum
+
+from msgspec import Struct
+
+from agent.heads.voters import quorum_size
+from agent.model import Head
+from agent.ports import EtcdMemberStatus
+
+
+class StopObstacle(StrEnum):
+    """Why a head must keep running."""
+
+    NO_QUORUM = "no-quorum"
+    LAST_HEAD = "last-head"
+    ONLY_VOTER = "only-voter"
+    VOTE_DUE = "vote-due"
+    QUORUM = "quorum"
+
+
+class StopCheck(Struct, frozen=True):
+    """`ok` is true if the other heads accept changes after a shutdown of this head. Otherwise `obstacle` is set."""
+
+    uid: str
+    ok: bool
+    obstacle: StopObstacle | None
+    reason: str
+
+
+def check_stop(
+    uid: str, heads: Mapping[str, Head], up: Collection[str], members: Sequence[EtcdMemberStatus] | None
+) -> StopCheck:
+    """Decide whether the cluster works on after an orderly shutdown of the head `uid`.
+
+    `up` are the uids of the heads that are up. `members` is None if the database has no quorum, and empty if the heads
+    run no etcd.
+    """
+    obstacle, reason = _find_obstacle(uid, heads, up, members)
+    return StopCheck(uid, obstacle is None, obstacle, reason)
+
+
+def _find_obstacle(
+    uid: str, heads: Mapping[str, Head], up: Collection[str], members: Sequence[EtcdMemberStatus] | None
+) -> tuple[StopObstacle | None, str]:
+    if members is None:
+        return StopObstacle.NO_QUORUM, "the database has no quorum"
+    others = {other: head for other, head in heads.items() if other != uid and head.version}  # Others have no agent.
+    if not others:
+        return None, "it is the only head"
+    serving = {other for other, head in others.items() if not head.witness}
+    if serving and serving.isdisjoint(up):
+        return StopObstacle.LAST_HEAD, "no other head is up"
+    voters = [member for member in members if member.is_voter]
+    if uid not in {voter.head_uid for voter in voters}:
+        if len(voters) == 1 and uid in up and heads[uid].peer_url:
+            return StopObstacle.VOTE_DUE, "it is about to get the second vote, which the database then needs"
+        return None, "the database does not need it"
+    if len(voters) == 1:
+        return StopObstacle.ONLY_VOTER, "it is the only head with a vote in the database"
+    # A head without a peer URL is giving up its vote.
+    staying = {other for other, head in others.items() if head.peer_url and other in up}
+    remaining = sum(voter.head_uid in staying and bool(voter.healthy) for voter in voters)
+    if len(voters) == 2 and remaining == 1:
+        return None, "at a shutdown it leaves the database to the other voter"
+    needed = quorum_size(len(voters))
+    count = f"{remaining} of {len(voters)} voters would remain, and the database needs {needed}"
+    return (None if remaining >= needed else StopObstacle.QUORUM), count

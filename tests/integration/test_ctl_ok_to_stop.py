@@ -1,0 +1,48 @@
+"""cw-headctl heads ok-to-stop against a scripted agent."""
+
+from __future__ import annotations
+
+import json
+from pathlib import Path
+
+import pytest
+
+from agent.ctl.result import ExitStatus
+from tests.support.ctl import ONE, TWO, ctl, head
+from tests.support.scripted_agent import ok, refused, scripted
+
+YES = ok({"uid": ONE, "ok": True, "obstacle": None, "reason": "it is the only head"})
+NO = ok({"uid": ONE, "ok": False, "obstacle": "last-head", "reason": "no other head is up"})
+ROUTE = "GET /head/self/ok-to-stop"
+
+
+def test_exit_status_is_the_answer(tmp_path: Path) -> None:
+    with scripted(tmp_path, {ROUTE: YES, f"GET /head/{TWO}/ok-to-stop": NO}) as agent:
+        yes, no = ctl(agent.socket, "heads", "ok-to-stop"), ctl(agent.socket, "heads", "ok-to-stop", TWO)
+    assert (yes.returncode, yes.stdout) == (ExitStatus.OK, f"{ONE} may be stopped: it is the only head.\n")
+    assert no.returncode == ExitStatus.DEGRADED
+    assert "must keep running: no other head is up" in no.stdout
+
+
+def test_wait_outlasts_a_refusal_and_an_agent_that_is_not_ready(tmp_path: Path) -> None:
+    answers = iter([NO, refused(503, "not read yet", "no-quorum"), YES])
+    with scripted(tmp_path, {ROUTE: lambda _request: next(answers)}) as agent:
+        done = ctl(agent.socket, "heads", "ok-to-stop", "--wait", "60", "--json")
+    assert (done.returncode, json.loads(done.stdout)["ok"]) == (ExitStatus.OK, True)
+
+
+def test_wait_ends_with_the_last_answer(tmp_path: Path) -> None:
+    with scripted(tmp_path, {ROUTE: NO}) as agent:
+        assert ctl(agent.socket, "heads", "ok-to-stop", "--wait", "0.1").returncode == ExitStatus.DEGRADED
+
+
+@pytest.mark.parametrize("seconds", ["-1", "nan", "inf", "soon"])
+def test_wait_must_be_seconds(tmp_path: Path, seconds: str) -> None:
+    done = ctl(tmp_path / "none", "heads", "ok-to-stop", f"--wait={seconds}")
+    assert (done.returncode, "from 0 to 86400 seconds" in done.stderr) == (ExitStatus.USAGE, True)
+
+
+def test_agent_without_the_route_is_not_waited_for(tmp_path: Path) -> None:
+    with scripted(tmp_path, {"GET /head/self": ok({ONE: head(ONE, "a")})}) as agent:
+        done = ctl(agent.socket, "heads", "ok-to-stop", "--wait", "600")
+    assert (done.returncode, "older than 0.3.0" in done.stderr) == (ExitStatus.FAILED, True)

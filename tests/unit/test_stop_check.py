@@ -1,0 +1,66 @@
+"""Whether a head may be shut down."""
+
+from __future__ import annotations
+
+import pytest
+
+from agent.heads.stop_check import StopObstacle, check_stop
+from agent.model import Head
+from agent.ports import EtcdMemberStatus
+
+
+@pytest.mark.parametrize(
+    ("cluster", "obstacle"),
+    [
+        (["voter"], None),
+        ([""], None),
+        (["voter", "by-hand down"], None),
+        (["voter", "voter"], None),
+        (["voter", "voter silent"], StopObstacle.QUORUM),
+        (["voter", "voter leaving"], StopObstacle.QUORUM),
+        (["voter", "learner"], StopObstacle.ONLY_VOTER),
+        (["voter", "leaving"], StopObstacle.ONLY_VOTER),
+        (["voter", "leaving down"], StopObstacle.LAST_HEAD),
+        (["learner", "voter"], StopObstacle.VOTE_DUE),
+        (["leaving down", "voter"], None),
+        (["voter", "voter", "voter"], None),
+        (["voter", "voter", "voter silent"], StopObstacle.QUORUM),
+        (["voter", "voter", "voter down"], StopObstacle.QUORUM),
+        (["voter", "voter", "voter leaving"], StopObstacle.QUORUM),
+        (["voter down silent", "voter", "voter"], None),
+        (["voter", "voter", "voter down silent", "learner"], StopObstacle.QUORUM),
+        (["learner", "voter", "voter", "voter down silent"], None),
+        (["voter", "voter", "voter", "voter", "voter down silent"], None),
+        (["voter", "voter", "voter", "voter silent", "voter down silent"], StopObstacle.QUORUM),
+        (["voter", "voter", "voter witness"], None),
+        (["voter", "voter down silent", "voter witness"], StopObstacle.LAST_HEAD),
+        (["", ""], None),
+        (["", "down"], StopObstacle.LAST_HEAD),
+    ],
+    ids=str,
+)
+def test_first_head_may_stop_if_the_others_work_on(cluster: list[str], obstacle: StopObstacle | None) -> None:
+    words = {str(number): text.split() for number, text in enumerate(cluster)}
+    heads = {
+        uid: Head(
+            ssh_public="key",
+            version=None if "by-hand" in said else "0.3.0",
+            peer_url=None if "leaving" in said else f"https://{uid}",
+            witness="witness" in said,
+        )
+        for uid, said in words.items()
+    }
+    members = [
+        EtcdMemberStatus(uid, f"https://{uid}", "voter" in said, healthy="silent" not in said)
+        for uid, said in words.items()
+        if {"voter", "learner"} & set(said)
+    ]
+
+    result = check_stop("0", heads, [uid for uid, said in words.items() if "down" not in said], members)
+
+    assert (result.ok, result.obstacle) == (obstacle is None, obstacle)
+
+
+def test_no_head_may_stop_without_a_quorum() -> None:
+    heads = {uid: Head(ssh_public="key", version="0.3.0") for uid in "abc"}
+    assert check_stop("a", heads, "abc", None).obstacle is StopObstacle.NO_QUORUM
