@@ -25,6 +25,7 @@ SECONDS = {
 }
 """The units of systemd.time(7), and their plurals."""
 BYTES = {"": 1, "K": 2**10, "M": 2**20, "G": 2**30, "T": 2**40}
+YES = ("1", "yes", "y", "true", "t", "on")
 QUOTED = "\"[^\"]*\"|'[^']*'|\u201c[^\u201d]*\u201d|\u2018[^\u2019]*\u2019"
 """A pattern for text in quotes, also in those of a word processor."""
 
@@ -61,7 +62,7 @@ def split_list(text: str) -> list[str]:
 def parse_boolean(text: str) -> bool:
     """Parse yes or no, in the words of systemd.syntax(7)."""
     word = text.strip().lower()
-    if word in ("1", "yes", "y", "true", "t", "on"):
+    if word in YES:
         return True
     if word in ("0", "no", "n", "false", "f", "off"):
         return False

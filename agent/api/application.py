@@ -22,6 +22,7 @@ from agent.api.forwarding import forward
 from agent.api.request_context import RequestContext, Result
 from agent.api.request_log import DENIED_STATUSES, RequestLog, RequestLogger
 from agent.api.router import SCOPE, Route, add_routes, find_route
+from agent.forms import normalize_uid
 from agent.log import REQUEST_ID
 
 log = structlog.get_logger()
@@ -114,7 +115,7 @@ class ApiApplication:
         if "Expect" in request.headers:
             await _send_continue(request)
         context = RequestContext(request, self._ctx, caller, authorize, entry.audit_fields)
-        head = request.headers.get("X-Head", "self")
+        head = normalize_uid(request.headers.get("X-Head", "self"))
         if head not in ("self", self._ctx.live.config.head.uid):
             return await forward(route, context, head)
         if SCOPE in route.parameters:

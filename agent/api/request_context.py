@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import json
 import re
 from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping
 from dataclasses import dataclass, field
@@ -15,6 +16,7 @@ from agent.api.app_context import AppContext
 from agent.api.event_streams import EVENT_STREAM_TYPE
 from agent.config.values import ValueType
 from agent.errors import BadRequest, ContentTooLarge, FieldError, InvalidValue, PreconditionFailed
+from agent.forms import FormError, decode_text, parse_boolean
 from agent.heads.token_claims import Claims
 
 T = TypeVar("T")
@@ -77,10 +79,11 @@ class RequestContext:
 
     def flag(self, name: str) -> bool:
         """Return a flag of the query, such as ?dry_run=1. Raises InvalidValue."""
-        value = self.query_param(name, "0").lower()
-        if value not in ("0", "1", "true", "false"):
-            raise InvalidValue(f"?{name}={value[:20]} must be 0 or 1")
-        return value in ("1", "true")
+        value = self.query_param(name, "0")
+        try:
+            return parse_boolean(value)
+        except ValueError:
+            raise InvalidValue(f"?{name}={value[:20]} must be 0 or 1") from None
 
     @property
     def if_match(self) -> int | None:
@@ -171,12 +174,35 @@ def parse_object(raw: bytes) -> dict[str, Any]:
     if not raw.strip():
         raise BadRequest("the body is empty. Send a JSON object")
     try:
-        value = msgspec.json.decode(raw)
-    except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as err:
-        raise BadRequest(f"the body is not JSON: {str(err)[:200]}") from err
+        text = decode_text(raw)
+        value = msgspec.json.decode(text)
+        json.loads(text, object_pairs_hook=_refuse_repeated_fields)  # msgspec silently takes the last one.
+    except UnicodeError as err:
+        raise BadRequest("the body is not JSON: it is not UTF-8") from err
+    except FormError as err:
+        raise BadRequest(f"the body is ambiguous: {err}") from err
+    except (msgspec.DecodeError, ValueError, RecursionError) as err:
+        raise BadRequest(f"the body is not JSON: {str(err)[:200]}{_syntax_hint(raw)}") from err
     if not isinstance(value, dict):
         raise BadRequest("the body is not a JSON object. Send {...}")
     return value
+
+
+def _refuse_repeated_fields(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
+    fields: dict[str, Any] = {}
+    for name, value in pairs:
+        if fields.setdefault(name, value) != value:
+            raise FormError(f"it has the field {name[:80]!r} twice, with different values. Send it once")
+    return fields
+
+
+def _syntax_hint(raw: bytes) -> str:
+    """Return a sentence about a usual mistake in a body that is not JSON, or nothing."""
+    if re.match(rb"\s*'?\{\s*[^\s\"}/]", raw):
+        return '. Names and texts need plain double quotes, which a shell may have removed: {"name": "text"}'
+    if re.match(rb"\s*\w+=", raw):
+        return '. Send an object, not a form: {"name": "text"}'
+    return ""
 
 
 def convert_body(value: dict[str, Any], shape: type[T]) -> T:
@@ -192,6 +218,8 @@ def parse_duration(field_name: str, value: str | float, duration: ValueType[floa
     """Return the seconds of a duration in a body: a number, or text such as "4h". Raises InvalidValue."""
     try:
         return duration.parse(value.strip() if isinstance(value, str) else f"{value:f}")
+    except FormError as err:
+        raise invalid_field(field_name, str(err)) from None
     except (ValueError, OverflowError):
         raise invalid_field(field_name, f"must be {duration.allowed}, or a number of seconds") from None
 

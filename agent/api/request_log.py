@@ -18,6 +18,7 @@ from agent.api.heartbeat_connections import HeartbeatConnections
 from agent.api.request_context import Caller
 from agent.api.router import Route
 from agent.errors import AgentError
+from agent.forms import YES
 from agent.heads.heartbeat_message import HEARTBEAT_PATH
 from agent.heads.peer_authentication import normalize_address
 from agent.log import CALLER
@@ -53,7 +54,7 @@ class RequestLog:
         """Return whether the request would change something."""
         if self.route is None:
             return False
-        is_dry_run = "dry_run" in self.route.flags and self.request.query.get("dry_run", "0").lower() in ("1", "true")
+        is_dry_run = "dry_run" in self.route.flags and self.request.query.get("dry_run", "0").strip().lower() in YES
         return self.route.is_write and not is_dry_run
 
     @property

@@ -25,7 +25,6 @@ from agent.config.values import (
     PATH,
     PERCENT,
     PLATFORM_URL,
-    SOCKET_PATH,
     UID,
     UNIT_PATTERNS,
     URLS,
@@ -76,7 +75,7 @@ class ApiConfig:
     )
     socket: Path = key(
         Path("/run/clusterware-head-agent.sock"),
-        SOCKET_PATH,
+        PATH,
         "The Unix socket for operators. Everybody who can open it may do everything.",
         restart=True,
     )

@@ -120,12 +120,6 @@ def _parse_path(text: str) -> Path:
     return Path(text)
 
 
-def _parse_socket_path(text: str) -> Path:
-    if len(bytes(path := _parse_path(text))) > 107:
-        raise FormError("the path of a socket has at most 107 bytes")
-    return path
-
-
 def _parse_network(text: str) -> str:
     import ipaddress
 
@@ -199,7 +193,6 @@ PERCENT: ValueType[int] = ValueType(
     "a percentage between 1% and 100%", lambda text: number(1, 100).parse(text.removesuffix("%").strip()), "{}%".format
 )
 PATH: ValueType[Path] = ValueType("an absolute path with no .. in it", _parse_path)
-SOCKET_PATH: ValueType[Path] = ValueType(PATH.allowed, _parse_socket_path)
 OPTIONAL_PATH: ValueType[Path | None] = ValueType(
     f"{PATH.allowed}, or nothing", lambda text: _parse_path(text) if text else None, lambda path: str(path or "")
 )

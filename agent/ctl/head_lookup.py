@@ -9,6 +9,7 @@ from urllib.parse import urlsplit
 
 from agent.ctl.agent_client import AgentEndpoint, ApiResponse, request
 from agent.ctl.result import CliError, ExitStatus
+from agent.forms import normalize_uid
 
 
 def find_head(agent: AgentEndpoint, name: str) -> str:
@@ -27,7 +28,7 @@ def select_head(heads: Mapping[str, Mapping[str, Any]], name: str) -> str:
     """Return the uid of the one head that `name` can mean. Raises CliError if there is none, or more than one."""
     name = name.lower()
     found = [uid for uid, head in heads.items() if name in _head_names(head)]
-    found = found or [uid for uid in heads if uid.startswith(name)]
+    found = found or [uid for uid in heads if uid.startswith(normalize_uid(name))]
     if len(found) == 1:
         return found[0]
     reason = f"it may be {' or '.join(sorted(found))}" if found else "there is no such head"

@@ -13,6 +13,7 @@ from msgspec import Struct
 from msgspec.structs import FieldInfo
 
 from agent.errors import FieldError, InvalidValue
+from agent.forms import normalize_uid
 from agent.model import UID_PATTERN, Kind, Record
 from agent.ports import RecordStore
 
@@ -39,6 +40,11 @@ def json_roundtrip(value: Any) -> Any:
 def is_uid(value: object) -> bool:
     """Return whether a value has the form of a uid."""
     return isinstance(value, str) and _UID.fullmatch(value) is not None
+
+
+def _given_uid(body: Body) -> Any:
+    uid = body.get("uid")
+    return normalize_uid(uid) if isinstance(uid, str) else uid
 
 
 async def _keep_body(store: RecordStore, before: Body, after: Body) -> Body:
@@ -113,7 +119,7 @@ class RecordSchema:
 
     def read_new(self, body: Body) -> tuple[str | None, Body]:
         """Validate the body of a new record. Returns its uid, if given, and its fields. Raises InvalidValue."""
-        uid = body.get("uid")
+        uid = _given_uid(body)
         errors: list[FieldError] = []
         if uid is None and self.uid_required:
             errors.append(FieldError("uid", "is required"))
@@ -153,7 +159,7 @@ class RecordSchema:
 
     @staticmethod
     def _uid_errors(body: Body, record: Record) -> list[FieldError]:
-        if "uid" in body and body["uid"] != record.uid:
+        if "uid" in body and _given_uid(body) != record.uid:
             return [FieldError("uid", "never changes")]
         return []
 

@@ -13,6 +13,7 @@ from msgspec import Meta, Struct
 from agent.database import RecordSchema
 from agent.database.record_schema import Body
 from agent.errors import Forbidden
+from agent.forms import normalize_url
 from agent.heads.head_status import HeadStatus
 from agent.heads.key_checks import check_ca_pem, check_ssh_public
 from agent.heads.peer_authentication import normalize_address
@@ -82,6 +83,7 @@ def _check_key_sha256(text: str) -> str:
 
 
 def _check_url(text: str) -> str:
+    text = normalize_url(text)
     try:
         parts = urlsplit(text)
         is_valid = parts.scheme == "https" and bool(parts.hostname) and parts.port != 0

@@ -4,16 +4,19 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from enum import StrEnum
+from itertools import groupby
 from typing import Any
 
 from msgspec import Struct
 
 from agent.errors import FieldError, InvalidValue
+from agent.forms import split_list
 from agent.services.unit_status import OWN_UNIT, full_name, short_name
 
 _MAX_ERRORS = 20
 """The most errors in one answer."""
 _MAX_QUOTED_LENGTH = 80
+_MAX_ACTIONS = 12
 _MAX_UNKNOWN_NAMES = 500
 """The most names that systemd is asked about. It loads each of these units."""
 
@@ -79,15 +82,15 @@ def _parse_actions(status: Any, errors: list[FieldError]) -> list[ServiceAction]
             FieldError("status", f"must be text such as {'enable,start'!r}; allowed actions are {_allowed_actions()}")
         )
         return []
-    found: dict[ServiceAction, None] = {}
-    for word in status.split(","):
+    found: list[ServiceAction] = []
+    for word, _ in groupby(split_list(status.lower()) or [""]):  # An action right after itself runs once.
         try:
-            found[ServiceAction(word.strip())] = None
+            found.append(ServiceAction(word))
         except ValueError:
-            errors.append(
-                FieldError("status", f"{word.strip()[:_MAX_QUOTED_LENGTH]!r} is not one of {_allowed_actions()}")
-            )
-    return list(found)
+            errors.append(FieldError("status", f"{word[:_MAX_QUOTED_LENGTH]!r} is not one of {_allowed_actions()}"))
+    if len(found) > _MAX_ACTIONS:
+        errors.append(FieldError("status", f"has {len(found)} actions; at most {_MAX_ACTIONS} are allowed"))
+    return found
 
 
 def _allowed_actions() -> str:

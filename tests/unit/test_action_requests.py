@@ -27,9 +27,10 @@ def faults(body: dict[str, Any]) -> list[tuple[str, str]]:
     return [(fault.field, fault.reason) for fault in refused.value.field_errors]
 
 
-def test_repeated_actions_run_once_in_order() -> None:
-    request = read(" enable,start ,enable, start", ["clusterware-a", B])
-    assert request == ActionRequest((ServiceAction.ENABLE, ServiceAction.START), (A, B))
+@pytest.mark.parametrize("status", ["start,stop,start", " Start, STOP; start,", "start start stop start"])
+def test_actions_run_in_order_and_only_a_direct_repetition_is_dropped(status: str) -> None:
+    actions = ServiceAction.START, ServiceAction.STOP, ServiceAction.START
+    assert read(status, ["clusterware-a", B]) == ActionRequest(actions, (A, B))
 
 
 @pytest.mark.parametrize("word", ["start", "stop", "restart", "enable", "disable", "reload"])
@@ -49,8 +50,7 @@ def test_an_alias_selects_its_unit() -> None:
         ({"status": ["start"], "services": ["clusterware-a"]}, "status", "must be text"),
         ({"status": 7, "services": ["clusterware-a"]}, "status", "must be text"),
         ({"status": "", "services": ["clusterware-a"]}, "status", "'' is not one of"),
-        ({"status": "start,", "services": ["clusterware-a"]}, "status", "'' is not one of"),
-        ({"status": "START", "services": ["clusterware-a"]}, "status", "'START' is not one of"),
+        ({"status": "stop,start," * 7, "services": ["clusterware-a"]}, "status", "at most 12"),
         ({"status": "start,kill", "services": ["clusterware-a"]}, "status", "'kill' is not one of"),
         ({"status": "start", "services": []}, "services", "at least one"),
         ({"status": "start", "services": "clusterware-a"}, "services", "must be a list"),

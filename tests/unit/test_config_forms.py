@@ -73,7 +73,6 @@ def test_a_comment_begins_a_word_outside_quotes(written, root):
         ("[services]\npatterns = svc[", "a bracket must"),
         ("[api]\nnames = 10.77.0.256", "host names or IP addresses"),
         ("[api]\nurl = https://head1:99999", "a URL with a port"),
-        (f"[api]\nsocket = /{'a' * 107}", "at most 107 bytes"),
         ("[heads]\nnetwork = 10.1.0.0/99", "a network such as"),
     ],
 )

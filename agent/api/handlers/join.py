@@ -12,6 +12,7 @@ from typing_extensions import override
 from agent import __version__
 from agent.api.request_context import RequestContext, Result, invalid_field
 from agent.api.router import Route, RouteAccess
+from agent.forms import normalize_url
 from agent.heads.join_client import JoinParameters
 from agent.heads.join_protocol import ClusterInfo, JoinRequest, JoinResponse
 from agent.heads.membership_results import JoinResult, Step
@@ -76,6 +77,7 @@ async def add_head(request: RequestContext) -> Result:
 async def join(request: RequestContext) -> Result:
     """Join a cluster. If this fails, nothing is changed."""
     body = await request.body_as(JoinBody)
+    body = msgspec.structs.replace(body, url=normalize_url(body.url))
     if not body.url.startswith("https://"):
         raise invalid_field("url", "must be the URL of a head of the cluster, such as https://10.0.0.1:52390")
     if "@" in body.url:

@@ -10,6 +10,7 @@ from agent.ctl.output import eprint
 from agent.ctl.parser import set_command
 from agent.ctl.progress import show_progress
 from agent.ctl.result import CliError, CommandResult, ExitStatus
+from agent.forms import normalize_url
 
 JOIN_TIMEOUT = 600.0
 """Seconds for a join or a leave: etcd may have to copy its data first."""
@@ -61,5 +62,5 @@ def join(arguments: Namespace) -> CommandResult:
 
 def _complete_url(text: str) -> str:
     """Add https:// and the port if they are missing."""
-    url = (text if "://" in text else f"https://{text}").rstrip("/")
+    url = normalize_url(text if "://" in text else f"https://{text}")
     return url if re.search(r":\d+$", url) else f"{url}:{_DEFAULT_PORT}"

@@ -9,6 +9,7 @@ from typing import NoReturn
 
 from agent.ctl.command_journal import SYSLOG_IDENTIFIER
 from agent.ctl.parser import set_command
+from agent.forms import normalize_uid
 from agent.system_files import ETCD_UNIT, SERVICE_UNIT
 
 
@@ -20,10 +21,14 @@ def add_arguments(parser: ArgumentParser) -> None:
     parser.add_argument("--since", metavar="TIME", help="such as -1h, today or 2026-11-24")
     parser.add_argument("--unit", metavar="SERVICE", help="only lines about that service")
     parser.add_argument("--request", metavar="ID", help="only lines of that request, by its X-Request-Id")
-    parser.add_argument("--peer", metavar="UID", help="only requests of that head; or an address, or local")
-    parser.add_argument("--head-uid", metavar="UID", help="only lines about that head")
+    parser.add_argument(
+        "--peer", metavar="UID", type=normalize_uid, help="only requests of that head; or an address, or local"
+    )
+    parser.add_argument("--head-uid", metavar="UID", type=normalize_uid, help="only lines about that head")
     parser.add_argument("--audit", action="store_true", help="only who changed what, and who was denied")
-    parser.add_argument("--priority", "-p", metavar="LEVEL", help="only lines of this level and worse, such as warning")
+    parser.add_argument(
+        "--priority", "-p", metavar="LEVEL", type=str.lower, help="only lines of this level and worse, such as warning"
+    )
     parser.add_argument("--explain", "-x", action="store_true", help="add what each line means, and what to do")
     parser.add_argument("--engine", action="store_true", help="add the lines of the agent's etcd")
 

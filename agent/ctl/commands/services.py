@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import shlex
+from argparse import Action
 from collections.abc import Iterator
 
 from agent.ctl.agent_client import request
 from agent.ctl.parser import add_command, add_subcommands, set_command
 from agent.ctl.result import CliError, CommandResult, ExitStatus, degraded_if
+from agent.forms import split_list
 
 TYPE_CHECKING = False  # Importing typing would delay every command.
 if TYPE_CHECKING:
@@ -19,6 +21,16 @@ _ACTIONS = {"start": "", "stop": "", "restart": "", "reload": "", "enable": "sta
 _SERVICE_HELP = "a name as `cw-headctl services` lists it"
 
 
+class _Names(Action):
+    """Takes names that are separated by commas, too. A repeated name counts once."""
+
+    def __call__(  # type: ignore[explicit-override]
+        self, parser: ArgumentParser, namespace: Namespace, values: Any, option_string: str | None = None
+    ) -> None:
+        names = [name for value in values for name in split_list(value)]
+        setattr(namespace, self.dest, list(dict.fromkeys(names or values)))
+
+
 def add_arguments(parser: ArgumentParser) -> None:
     """Add the subcommands. `cw-headctl services` alone lists the services."""
     set_command(parser, list_services)
@@ -27,24 +39,24 @@ def add_arguments(parser: ArgumentParser) -> None:
     add_command(commands, "ls", list_services, summary, aliases=["list"])
     summary = "Show state, restart policy and journal of services; status 3 if one is down"
     status = add_command(commands, "status", show_status, summary)
-    status.add_argument("service", metavar="SERVICE", nargs="+", help=_SERVICE_HELP)
+    status.add_argument("service", metavar="SERVICE", nargs="+", action=_Names, help=_SERVICE_HELP)
     show = add_command(commands, "show", show_properties, "Show all fields of services, as name=value")
-    show.add_argument("service", metavar="SERVICE", nargs="+", help=_SERVICE_HELP)
+    show.add_argument("service", metavar="SERVICE", nargs="+", action=_Names, help=_SERVICE_HELP)
     summary = "Show the services of a head, then every change as it happens"
     watch = add_command(commands, "watch", watch_services, summary, scope="one head")
-    watch.add_argument("service", metavar="SERVICE", nargs="*", help="only these services")
+    watch.add_argument("service", metavar="SERVICE", nargs="*", action=_Names, help="only these services")
 
     pause = add_command(commands, "pause", pause_restarts, "Do not restart failed services for some time", changes=True)
     pause.add_argument("--for", metavar="TIME", required=True, help="how long, such as 30min, 2h or 1d")
     resume = add_command(commands, "resume", resume_restarts, "Restart failed services again", changes=True)
     for command in (pause, resume):
-        command.add_argument("service", metavar="SERVICE", nargs="*", help=_SERVICE_HELP)
+        command.add_argument("service", metavar="SERVICE", nargs="*", action=_Names, help=_SERVICE_HELP)
         command.add_argument("--all", action="store_true", help="all services of the head, as for an upgrade")
 
     for name, now in _ACTIONS.items():
         summary = f"{name.capitalize()} services, and wait for the result"
         action = add_command(commands, name, run_action, summary, changes=True)
-        action.add_argument("service", metavar="SERVICE", nargs="+", help=_SERVICE_HELP)
+        action.add_argument("service", metavar="SERVICE", nargs="+", action=_Names, help=_SERVICE_HELP)
         action.set_defaults(action=name, now=False)
         if now:
             action.add_argument("--now", action="store_true", help=f"also {now} them")

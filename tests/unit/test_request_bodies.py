@@ -1,0 +1,43 @@
+"""Bodies of requests, as people and their tools write them."""
+
+import contextlib
+
+import pytest
+from hypothesis import given, seed
+from hypothesis import strategies as st
+
+from agent.api.request_context import parse_object
+from agent.errors import BadRequest
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "utf-16-le", "utf-16-be"])
+def test_a_body_can_have_the_encodings_of_windows(encoding):
+    assert parse_object('{"name": "gr\u00fcn",\r\n"a": 1, "a": 1}\r\n'.encode(encoding)) == {
+        "name": "gr\u00fcn",
+        "a": 1,
+    }
+
+
+@pytest.mark.parametrize(
+    ("body", "cause"),
+    [
+        (b'{"services": ["a"], "services": ["b"]}', "the field 'services' twice"),
+        (b'{"name": "gr\xfcn"}', "not UTF-8"),
+        (b"{status: start}", "double quotes"),
+        (b"{'status': 'start'}", "double quotes"),
+        (b"status=start&services=httpd", "not a form"),
+        (b'{"a": 1,}', "trailing comma"),
+    ],
+)
+def test_a_refusal_names_the_cause(body, cause):
+    with pytest.raises(BadRequest, match=cause):
+        parse_object(body)
+
+
+@seed(1)
+@given(
+    st.binary() | st.lists(st.sampled_from([b"\xff\xfe", b'"a":', *(bytes([c]) for c in b'{}[],1"\0\\')])).map(b"".join)
+)
+def test_any_body_gives_an_object_or_a_bad_request(body):
+    with contextlib.suppress(BadRequest):
+        assert isinstance(parse_object(body), dict)
