@@ -55,9 +55,16 @@ def _systemd_problem() -> str | None:
 
 
 def _location_problem() -> str | None:
-    places = (Path(sys.prefix), PACKAGE, Path(sys.executable), Path(sys.base_prefix))
+    places = (Path(sys.prefix), PACKAGE, *_follow_links(Path(sys.executable)), Path(sys.base_prefix))
     problem = _first(map(sandbox_problem, places)) or program_problem(Path(sys.executable))
     return problem and _with_reinstall_command(problem)
+
+
+def _follow_links(path: Path) -> Iterator[Path]:
+    """Yield a file that exists, and each further link on the way to its target."""
+    yield path
+    if path.is_symlink():
+        yield from _follow_links(Path(os.path.normpath(path.parent.resolve() / path.readlink())))
 
 
 def _code_problem() -> str | None:

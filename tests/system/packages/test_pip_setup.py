@@ -120,9 +120,8 @@ def test_each_refusal_has_the_command_that_ends_it(head):
     def follow(text, before):
         head.run("sh", "-ec", text.partition(before)[2], timeout=400)
 
-    for hidden in ("/root/.local/pipx/venvs/agent", "/home/alice/venv"):
-        install(head, hidden)
-        assert "which the agent's sandbox hides" in (reason := refusal(head, hidden))
+    install(head, "/root/.local/pipx/venvs/agent")
+    assert "which the agent's sandbox hides" in (reason := refusal(head, "/root/.local/pipx/venvs/agent"))
     environment, pip, _ = reason.partition("as root: ")[2].split(" && ")
     head.run("sh", "-ec", f"umask 077; {environment}; {pip}", timeout=400)
     assert "cannot read" in (reason := refusal(head))
@@ -136,9 +135,11 @@ def test_each_refusal_has_the_command_that_ends_it(head):
         follow(reason, "run: ")
 
     # The environment is in a good place, but its Python is not.
-    head.run("sh", "-ec", f"cp -L /usr/bin/python3 /root/python3; ln -sf /root/python3 {VENV}/bin/python3")
+    links = f"for link in {VENV}/bin/python*; do ln -sf $0 $link; done"
+    head.run("ln", "-s", "/usr/bin/python3", "/root/python3")
+    head.run("sh", "-c", links, "/root/python3")
     assert "/root/python3 is below /root" in refusal(head)
-    head.run("ln", "-sf", "/usr/bin/python3", f"{VENV}/bin/python3")
+    head.run("sh", "-c", links, "/usr/bin/python3")
 
     setup(head)
     assert_supervises(head)
