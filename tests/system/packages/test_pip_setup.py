@@ -41,10 +41,10 @@ def setup(head, venv=VENV, *, check=True):
     return head.run(f"{venv}/bin/cw-headctl", "setup", "--store", head.store, check=check, timeout=120)
 
 
-def refusal(head, venv=VENV):
-    """Return why `setup` fails. It must have written nothing."""
+def refusal(head, reason, venv=VENV):
+    """Return the message of a `setup` that fails for this reason. It must have written nothing."""
     done = setup(head, venv, check=False)
-    assert done.returncode == 1, done
+    assert (done.returncode, reason in done.stderr) == (1, True), done
     assert not head.path(CONFIG).exists()
     assert not head.path(f"{UNITS}/{UNIT}").exists()
     return done.stderr.strip()
@@ -121,24 +121,22 @@ def test_each_refusal_has_the_command_that_ends_it(head):
         head.run("sh", "-ec", text.partition(before)[2], timeout=400)
 
     install(head, "/root/.local/pipx/venvs/agent")
-    assert "which the agent's sandbox hides" in (reason := refusal(head, "/root/.local/pipx/venvs/agent"))
+    reason = refusal(head, "which the agent's sandbox hides", "/root/.local/pipx/venvs/agent")
     environment, pip, _ = reason.partition("as root: ")[2].split(" && ")
     head.run("sh", "-ec", f"umask 077; {environment}; {pip}", timeout=400)
-    assert "cannot read" in (reason := refusal(head))
-    follow(reason, "Run: ")
+    follow(refusal(head, "cannot read"), "Run: ")
 
     (library,) = head.path(VENV).glob("lib/python*/site-packages/structlog/dev.py")
     inside = f"{VENV}/{library.relative_to(head.path(VENV))}"
     for change in (f"chown nobody {inside}", f"chmod g+w {VENV}/bin", "chmod o+w /opt"):
         head.run("sh", "-c", change)
-        assert f"other users can change {change.split()[-1]}," in (reason := refusal(head))
-        follow(reason, "run: ")
+        follow(refusal(head, f"other users can change {change.split()[-1]},"), "run: ")
 
     # The environment is in a good place, but its Python is not.
     links = f"for link in {VENV}/bin/python*; do ln -sf $0 $link; done"
     head.run("ln", "-s", "/usr/bin/python3", "/root/python3")
     head.run("sh", "-c", links, "/root/python3")
-    assert "/root/python3 is below /root" in refusal(head)
+    refusal(head, "/root/python3 is below /root")
     head.run("sh", "-c", links, "/usr/bin/python3")
 
     setup(head)
