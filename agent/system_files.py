@@ -262,7 +262,8 @@ def _render_etcd_drop_in(config: Config) -> str:
     if has_other_directory or binary != EtcdConfig().binary:
         lines += ["ExecStart=", f"ExecStart={quote_word(str(binary))} --config-file {settings}"]
     if config.etcd.peer_port != EtcdConfig().peer_port:
-        lines.append(f"Environment=PEER_PORT={config.etcd.peer_port}")
+        own_connections = f"cgroup /system.slice/%n sport = :{config.etcd.peer_port}"
+        lines += ["ExecReload=", f"ExecReload=+ss --kill --tcp --numeric --no-header {own_connections}"]
     return "\n".join(lines) + "\n"
 
 

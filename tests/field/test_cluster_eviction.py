@@ -67,6 +67,36 @@ def test_changes_are_refused_after_one_of_three_heads_is_evicted(cluster: Cluste
     cluster.rejoin(head)
 
 
+HOLD_CONNECTIONS = f"""
+import socket, sys
+pairs = []
+for port in ({PEER_PORT}, 2222):
+    server = socket.create_server(("127.0.0.1", port))
+    pairs.append((socket.create_connection(("127.0.0.1", port)), server.accept()[0]))
+print("connected", flush=True)
+sys.stdin.read()
+for client, accepted in pairs:
+    accepted.sendall(b"x")
+    assert client.recv(1) == b"x"
+"""
+
+
+def test_reload_of_etcd_ends_the_connections_of_other_programs(cluster):
+    head = cluster.heads[0]
+    head.write(f"/etc/systemd/system/{ETCD}.d/60-environment.conf", "[Service]\nEnvironment=\n")
+    head.systemctl("daemon-reload")
+    command = head.argv("python3", "-c", HOLD_CONNECTIONS)
+    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as program:
+        program.stdout.readline()
+        before = head.run("ss", "-Htn", "src", f"{head.address}:{PEER_PORT}").stdout.split()[4::5]
+        head.systemctl("reload", ETCD)
+        after = head.run("ss", "-Htn", "src", f"{head.address}:{PEER_PORT}").stdout.split()[4::5]
+    assert program.returncode == 0
+    assert before
+    assert not {*before} & {*after}
+    cluster.settled()
+
+
 def test_connections_cannot_be_closed_from_outside(cluster: Cluster) -> None:
     """Without CONFIG_INET_DIAG_DESTROY, `ss --kill` does nothing, and succeeds. Then a restart of etcd ends them."""
     restricted, other, head = cluster.heads

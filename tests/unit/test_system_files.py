@@ -200,7 +200,10 @@ def test_by_default_the_drop_in_of_etcd_changes_nothing() -> None:
 
 
 def test_the_drop_in_of_etcd_has_another_peer_port() -> None:
-    assert render(Config(etcd=EtcdConfig(peer_port=2380)))[ETCD_DROP_IN].endswith("\nEnvironment=PEER_PORT=2380\n")
+    unit = (Path(__file__).parents[2] / "systemd/clusterware-head-agent-etcd.service").read_text()
+    (reload,) = (line for line in unit.splitlines() if line.startswith("ExecReload="))
+    drop_in = render(Config(etcd=EtcdConfig(peer_port=2380)))[ETCD_DROP_IN]
+    assert drop_in.endswith(f"\nExecReload=\n{reload.replace(':52392', ':2380')}\n")
 
 
 def test_the_drop_in_of_etcd_has_configured_paths() -> None:
