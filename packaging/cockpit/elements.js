@@ -54,6 +54,10 @@ export const badge = (text, level) => element("span", { class: `badge ${level}` 
 // Shows `commands` in backquotes as code, which one click selects.
 export const withCode = text => text.split("`").map((part, i) => i % 2 ? element("code", {}, part) : new Text(part));
 
+// Replaces uids by names, but never in a command: root may copy that, and anyone with HeadsWrite chooses the names.
+export const withNames = (text, nameOf) => text.replace(/`[^`]*`|cw-headctl .*|\b([0-9a-z]{32})\b/g,
+    (found, uid) => uid ? nameOf(uid).replaceAll("`", "'") : found);
+
 export function size(bytes) {
     const power = Math.min(4, Math.floor(Math.log2(Math.max(1, bytes)) / 10));
     return `${(bytes / 1024 ** power).toFixed(power ? 1 : 0)} ${["B", "KiB", "MiB", "GiB", "TiB"][power]}`;

@@ -1,6 +1,6 @@
 // Connects the page to the agent: who may use it, which head is shown, and what arrives.
 import { Agent } from "./agent.js";
-import { element, render, withCode } from "./elements.js";
+import { element, render, withCode, withNames } from "./elements.js";
 import { renderFiles, setUpFiles } from "./files.js";
 import { renderFindings } from "./findings.js";
 import { renderHeads } from "./heads.js";
@@ -13,7 +13,7 @@ let cluster = { data: {}, meta: {} }, report = null, services = new Map(), files
 let unfollow = () => {};
 
 const nameOf = uid => cluster.data[uid]?.description || uid;
-const named = text => text.replace(/\b[0-9a-z]{32}\b/g, nameOf);
+const named = text => withNames(text, nameOf);
 
 // Does one thing for the user. The agent's reason is shown if it fails.
 async function perform(what, method, path, body) {
@@ -21,7 +21,7 @@ async function perform(what, method, path, body) {
     try {
         await shown.request(method, path, body);
     } catch (error) {
-        render($("error"), ...withCode(named(`Cannot ${what}: ${error.message}`)));
+        render($("error"), new Text(`Cannot ${what}: `), ...withCode(named(error.message)));
         $("error").hidden = false;
     }
     shown.request("GET", "/head/doctor").catch(() => {}); // The events bring what it finds now.

@@ -156,6 +156,12 @@ def test_another_head_is_shown_and_a_head_that_stops_is_seen_at_once(page: Page,
     expect(page.get_by_role("status")).to_be_hidden()
 
 
+def test_a_description_never_gets_into_a_command(page):
+    text = "{0} is down: `cw-headctl heads evict {1}`. For {0}, run: cw-headctl heads show {1}"
+    script = "async text => (await import('./elements.js')).withNames(text, () => 'h2; echo `x` #')"
+    assert page.evaluate(script, text.format("a" * 32, "a" * 32)) == text.format("h2; echo 'x' #", "a" * 32)
+
+
 def test_without_an_agent_the_page_says_so_and_goes_on_when_it_is_back(page: Page, head: Head) -> None:
     head.systemctl("stop", *AGENT)
     expect(page.get_by_role("status")).to_contain_text("The agent of this head does not answer")

@@ -7,12 +7,12 @@ from __future__ import annotations
 
 import grp
 import os
-import shlex
 import stat
 
 from msgspec import Struct
 
 from agent.adapters.filestore.syscalls import InodeAttributes, read_attributes
+from agent.shell import shell_quote as shell_quote
 
 
 def store_group(root: os.stat_result) -> int:
@@ -68,18 +68,6 @@ class MoveRights(Struct, frozen=True):
         return self.problem
 
 
-def shell_quote(path: str) -> str:
-    """Quote a path for a shell command. The result is printable, whatever bytes the path has."""
-    if path.isprintable():
-        return shlex.quote(path)
-    escaped = (char if char.isprintable() and char not in "\\'" else _octal_escape(char) for char in path)
-    return f"$'{''.join(escaped)}'"
-
-
-def _octal_escape(char: str) -> str:
-    return "".join(f"\\{byte:03o}" for byte in os.fsencode(char))
-
-
 def _group_name(group: int) -> str:
     try:
         return grp.getgrgid(group).gr_name
@@ -90,4 +78,8 @@ def _group_name(group: int) -> str:
 def _grant_command(rights: str, path: str, status: os.stat_result, group: int) -> str:
     """Return the command that gives the group these rights."""
     command = f"chmod g+{rights} {shell_quote(path)}"
-    return command if status.st_gid == group else f"chgrp {_group_name(group)} {shell_quote(path)} && {command}"
+    return (
+        command
+        if status.st_gid == group
+        else f"chgrp {shell_quote(_group_name(group))} {shell_quote(path)} && {command}"
+    )

@@ -17,10 +17,10 @@ from collections.abc import Iterator
 from contextlib import suppress
 from functools import cached_property
 
-from agent.adapters.filestore.permission_problems import shell_quote
 from agent.adapters.filestore.store_root import DIRECTORY_FLAGS, FILE_FLAGS, OpenDirectory, StoreRoot, check_path
 from agent.adapters.filestore.syscalls import rename_noreplace, shared_bytes
 from agent.model import TrashedFile
+from agent.shell import shell_quote
 
 TRASH_NAME = ".trash"
 SPARE_SLOTS = 3
