@@ -29,7 +29,6 @@ log = structlog.get_logger()
 
 _SERVER_HEADER = "clusterware-head-agent"
 _REQUEST_ID_PATTERN = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,63}")
-_CONTINUE = b"HTTP/1.1 100 Continue\r\n\r\n"
 _EXPECT_REFUSED = "this agent does not support this Expect header. Leave it out"
 _BAD_HTTP = "the request is not valid HTTP. A header may have 128 lines of 8190 bytes each, and 32768 bytes in total"
 
@@ -90,7 +89,8 @@ class ApiApplication:
         if response.status in DENIED_STATUSES:
             await self._request_logger.set_denied_caller(entry, entry.caller or self._authorizer.identify_peer(request))
         self._request_logger.log_response(entry, response.status, error)
-        if self.is_stopping and not response.prepared:
+        is_body_withheld = "Expect" in request.headers and not request.content.is_eof()  # It may never come.
+        if (self.is_stopping or is_body_withheld) and not response.prepared:
             response.force_close()
         if after_response is not None:
             await response.prepare(request)
@@ -112,8 +112,7 @@ class ApiApplication:
         if (caller.head_uid or caller.claims) and isinstance(request.protocol, HttpConnection):
             request.protocol.mark_authenticated(head=caller.head_uid is not None)
         _check_query(route, request)
-        if "Expect" in request.headers:
-            await _send_continue(request)
+        _check_expectation(request)
         context = RequestContext(request, self._ctx, caller, authorize, entry.audit_fields)
         head = normalize_uid(request.headers.get("X-Head", "self"))
         if head not in ("self", self._ctx.live.config.head.uid):
@@ -209,9 +208,7 @@ def _check_query(route: Route, request: web.BaseRequest) -> None:
         raise errors.InvalidValue(f"unknown parameter ?{unknown[0][:40]}. {hint}", code="unknown-parameter")
 
 
-async def _send_continue(request: web.BaseRequest) -> None:
-    """Answer `Expect: 100-continue`. Raises InvalidValue for any other expectation (RFC 9110, 10.1.1)."""
-    if request.headers["Expect"].lower() != "100-continue":
+def _check_expectation(request: web.BaseRequest) -> None:
+    """Raise InvalidValue for any expectation but 100-continue (RFC 9110, 10.1.1), which `read_body` answers."""
+    if request.headers.get("Expect", "100-continue").lower() != "100-continue":
         raise errors.InvalidValue(_EXPECT_REFUSED, code="expectation")
-    if request.version >= (1, 1):
-        await request.writer.write(_CONTINUE)

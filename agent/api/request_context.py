@@ -155,6 +155,8 @@ async def read_body(request: web.Request, limit: int, limit_name: str = "api.max
     parts, total = [], 0
     try:
         async with asyncio.timeout(BODY_TIMEOUT):
+            if "Expect" in request.headers and request.version >= (1, 1):
+                await request.writer.write(b"HTTP/1.1 100 Continue\r\n\r\n")
             while part := await request.content.readany():
                 total += len(part)
                 if total > limit:

@@ -7,6 +7,7 @@ from msgspec import Struct
 from agent.errors import Conflict, Unavailable
 from agent.heads.head_database import HeadDatabase
 from agent.heads.join_protocol import ClusterInfo, JoinResponse
+from agent.heads.join_refusals import explain_joined, explain_reinstalled, find_reinstalled_head
 from agent.heads.membership_cache import MembershipCache
 from agent.heads.membership_directories import (
     SQLITE,
@@ -47,25 +48,26 @@ class MembershipChecks(Struct, frozen=True):
                 "heads, and restart the agent",
                 code="other-etcd",
             )
-        await self.check_alone(force=force)
-        count = await self.count_objects()
-        if count and info.cluster != self.membership_cache.members.cluster and not force:
+        members, count = self.membership_cache.members, await self.count_objects()
+        has_quorum = self.store.staleness is None
+        reinstalled = find_reinstalled_head(members, info, cluster) if self.current.engine != SQLITE else None
+        # Also with `force`, which a playbook may always pass: this head may have the last copy of the records.
+        if reinstalled and (count or has_quorum or not force) and await self.database.is_listed():
+            raise Conflict(explain_reinstalled(reinstalled, has_quorum=has_quorum), code="joined-elsewhere")
+        await self.check_alone(force=force, is_same_cluster=info.cluster == members.cluster)
+        if count and info.cluster != members.cluster and not force:
             raise Conflict(
                 f"cannot join: this head has {count} images, boot configurations or repositories, and those of the "
                 "cluster would replace them. To allow that, add --force. A backup is written first",
                 code="has-objects",
             )
 
-    async def check_alone(self, *, force: bool) -> None:
+    async def check_alone(self, *, force: bool, is_same_cluster: bool = False) -> None:
         """Raise Conflict if this head is in a cluster. `force` helps only if the cluster has lost its quorum."""
         others = self.other_heads() if self.current.engine != SQLITE else []  # Nobody shares a SQLite database.
         if others and not (force and self.store.staleness is not None) and await self.database.is_listed():
-            more = f" and {len(others) - 1} more" if len(others) > 1 else ""
-            raise Conflict(
-                f"cannot join: this head is in a cluster with {others[0]}{more}. Leave that cluster first. Run: "
-                "cw-headctl leave. If it has lost its quorum permanently, add --force to the join instead",
-                code="joined-elsewhere",
-            )
+            reason = explain_joined(others, is_same_cluster=is_same_cluster, has_quorum=self.store.staleness is None)
+            raise Conflict(reason, code="joined-elsewhere")
 
     async def check_leave(self) -> None:
         """Raise Conflict if the others would lose their quorum, and Unavailable if nothing can be written.

@@ -67,3 +67,13 @@ async def test_client_that_sends_a_whole_image_before_it_reads_gets_the_413(stor
             await asyncio.sleep(0.1)  # A slow network.
         assert (await reader.readline()).startswith(b"HTTP/1.1 413 ")
         writer.close()
+
+
+async def test_client_that_asks_first_does_not_have_to_send_the_image(store, tmp_path):
+    async with served(tmp_path / "socket", ROUTES, context={"objects": object_records(store)}):
+        reader, writer = await asyncio.open_unix_connection(tmp_path / "socket")
+        writer.write(b"POST /images HTTP/1.1\r\nHost: x\r\nExpect: 100-continue\r\nContent-Length: 4000000000\r\n\r\n")
+        header = await reader.readuntil(b"\r\n\r\n")
+        assert header.startswith(b"HTTP/1.1 413 ")
+        assert b"Connection: close" in header
+        writer.close()

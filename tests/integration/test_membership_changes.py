@@ -198,3 +198,30 @@ async def test_a_leave_that_loses_the_quorum_ends_with_a_recovery(heads: list[Cl
     await second.restarted(starts + 1)
     assert (await names(second), second.cluster.database.membership.engine) == (["rocky"], SQLITE)
     assert memberships.pending() is None
+
+
+@pytest.mark.parametrize("survivors", [1, 2])
+async def test_healthy_head_is_not_told_to_follow_a_reinstalled_first_head(heads, survivors):
+    first, second, *_ = members = heads[: survivors + 1]
+    await first.form()
+    for other in members[1:]:
+        await other.join(first)
+    await first.wait_for_voters(*members)
+    await second.write(IMAGE)
+
+    starts = first.starts
+    first.state.rename(first.state.with_name("old disk"))
+    first.state.mkdir(mode=0o700)
+    first.restart()
+    await first.etcd.end(signal.SIGKILL)
+    await first.restarted(starts)
+    await first.form()
+    await wait_for(lambda: (second.cluster.database.store.staleness is None) == (survivors == 2))
+
+    for force in (False, True):
+        with pytest.raises(Conflict, match="has lost its state") as refusal:
+            await second.changes.join(replace(await first.invitation(), force=force))
+        assert refusal.value.code == "joined-elsewhere"
+        assert f"cw-headctl heads evict {first.uid}" in refusal.value.reason
+        assert "leave" not in refusal.value.reason
+    assert await names(second) == ["rocky"]

@@ -1,0 +1,41 @@
+"""What a head of a cluster says if it is asked to join."""
+
+from __future__ import annotations
+
+import pytest
+
+from agent.heads.join_protocol import ClusterInfo, JoinResponse
+from agent.heads.join_refusals import explain_joined, find_reinstalled_head
+from agent.model import Head
+from tests.support.head_records import CLUSTER, OTHER, members
+
+NEW = "n" * 32
+
+
+@pytest.mark.parametrize(
+    ("cluster", "uid", "url", "key", "found"),
+    [
+        (NEW, OTHER, "https://b", "new", OTHER),
+        (NEW, NEW, "https://a", "new", OTHER),
+        (NEW, OTHER, "https://a", "old", None),  # It has left, or was recovered.
+        (NEW, NEW, "https://b", "new", None),
+        (CLUSTER, OTHER, "https://a", "new", None),
+    ],
+)
+def test_reinstalled_head_has_its_uid_or_url_but_not_its_key(cluster, uid, url, key, found):
+    known = members({OTHER: Head("ssh", url="https://a", key_sha256="old")})
+    answer = JoinResponse(cluster, "1", {uid: {"url": url, "key_sha256": key}})
+    assert find_reinstalled_head(known, ClusterInfo(uid, cluster, "etcd", "0.3.0", ""), answer) == found
+
+
+def test_member_without_a_quorum_is_told_to_wait():
+    reason = explain_joined([OTHER], is_same_cluster=True, has_quorum=False)
+    assert "Wait" in reason
+    assert "leave" not in reason
+    assert "--force" not in reason
+
+
+@pytest.mark.parametrize(("has_quorum", "last_resort"), [(True, "cw-headctl leave"), (False, "--force")])
+def test_harmless_way_comes_first(has_quorum, last_resort):
+    reason = explain_joined([OTHER], is_same_cluster=False, has_quorum=has_quorum)
+    assert reason.index("token --join") < reason.index("Only if") < reason.index(last_resort)
