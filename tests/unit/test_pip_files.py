@@ -1,0 +1,40 @@
+"""The system files of an installation by pip."""
+
+import re
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from agent.ctl.pip_files import CATALOGS, PREFIX, UNITS, render
+from agent.installation import PACKAGE
+from agent.system_files import SERVICE_UNIT
+
+PYTHON = Path("/opt/agent/bin/python")
+
+
+def test_it_has_every_unit_and_catalog():
+    written = {path.name for path in render(PYTHON, PACKAGE) if path.parent in (UNITS, CATALOGS)}
+
+    assert written == {path.name for path in (PACKAGE.parent / "systemd").iterdir()}
+
+
+def test_no_file_names_what_only_a_package_has():
+    for path, text in render(PYTHON, PACKAGE).items():
+        assert not re.findall(r"/usr/\S*(?:clusterware|cw-headctl)\S*|man:(?:clusterware|cw-|head-)\S*", text), path
+
+
+@pytest.mark.parametrize(
+    ("python", "word"),
+    [("/opt/a/python", "/opt/a/python"), ("/opt/a 5%/python", '"/opt/a 5%%/python"'), ("/${a}/python", ":/${a}/python")],
+)
+def test_the_unit_runs_this_python(python, word):
+    assert f"\nExecStart={word} -I -m agent --config /etc/" in render(Path(python), PACKAGE)[UNITS / SERVICE_UNIT]
+
+
+def test_the_command_passes_its_arguments_on(tmp_path):
+    python = tmp_path / "$(a) `b` python"
+    python.symlink_to("/bin/echo")
+    script = render(python, PACKAGE)[PREFIX / "bin/cw-headctl"]
+
+    assert subprocess.check_output(["sh", "-c", script, "sh", "a  b"], text=True) == "-I -m agent.ctl a  b\n"
