@@ -18,6 +18,7 @@ from pathlib import Path
 from agent import __version__
 from agent.config.read_permission import sandbox_problem
 from agent.ctl import pip_files
+from agent.ctl.pip_setup import find_python
 from agent.ctl.storage_directories import is_root_controlled
 from agent.installation import PACKAGE
 from agent.system_files import AGENT_UNIT, AGENT_USER, program_problem
@@ -55,8 +56,8 @@ def _systemd_problem() -> str | None:
 
 
 def _location_problem() -> str | None:
-    places = (Path(sys.prefix), PACKAGE, *_follow_links(Path(sys.executable)), Path(sys.base_prefix))
-    problem = _first(map(sandbox_problem, places)) or program_problem(Path(sys.executable))
+    places = (Path(sys.prefix), PACKAGE, *_follow_links(find_python()), Path(sys.base_prefix))
+    problem = _first(map(sandbox_problem, places)) or program_problem(find_python())
     return problem and _with_reinstall_command(problem)
 
 
@@ -69,19 +70,19 @@ def _follow_links(path: Path) -> Iterator[Path]:
 
 def _code_problem() -> str | None:
     """Check all code that the unit would load. Its Python ignores PYTHONPATH and the packages of a user."""
-    command = [sys.executable, "-I", "-B", "-c", _PRINT_PATHS]
+    command = [str(find_python()), "-I", "-B", "-c", _PRINT_PATHS]
     done = subprocess.run(command, capture_output=True, text=True, errors="replace", check=False)
     if done.returncode:
         why = done.stderr.strip().rpartition("\n")[2]
-        return _with_reinstall_command(f"{sys.executable} alone cannot load the agent ({why})")
+        return _with_reinstall_command(f"{find_python()} alone cannot load the agent ({why})")
     package, *search_path = map(Path, json.loads(done.stdout.splitlines()[-1]))
     if package.resolve() != PACKAGE.resolve():
-        return _with_reinstall_command(f"{sys.executable} alone loads {package}, not {PACKAGE}")
+        return _with_reinstall_command(f"{find_python()} alone loads {package}, not {PACKAGE}")
     if problem := _first(map(sandbox_problem, search_path)):
         return _with_reinstall_command(problem)
-    own = [Path(sys.executable), PACKAGE]
+    own = [find_python(), PACKAGE]
     if sys.prefix != sys.base_prefix:
-        own += [Path(sys.prefix, "pyvenv.cfg"), Path(sys.executable).parent]
+        own += [Path(sys.prefix, "pyvenv.cfg"), find_python().parent]
         own += [path for path in search_path if path.is_relative_to(sys.prefix)]
     return _first(map(change_problem, dict.fromkeys([*own, *search_path]))) or _first(map(read_problem, own))
 

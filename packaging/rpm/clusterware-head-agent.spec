@@ -131,8 +131,8 @@ if %{booted}; then
     /usr/lib/systemd/systemd-sysctl --prefix=/net/ipv4/ip_local_reserved_ports || :
     systemctl daemon-reload || :
 fi
-# Also in an image, where systemd does not run.
-if [ $1 -eq 1 ]; then
+# Also in an image, where systemd does not run. An agent that pip has installed stays enabled.
+if [ $1 -eq 1 ] && [ ! -e /usr/local/lib/systemd/system/%{name}.service ]; then
     systemctl --no-reload preset %{name}.socket %{name}.service || :
 fi
 if %{name} --check-config > /dev/null; then

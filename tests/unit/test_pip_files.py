@@ -26,7 +26,11 @@ def test_no_file_names_what_only_a_package_has():
 
 @pytest.mark.parametrize(
     ("python", "word"),
-    [("/opt/a/python", "/opt/a/python"), ("/opt/a 5%/python", '"/opt/a 5%%/python"'), ("/${a}/python", ":/${a}/python")],
+    [
+        ("/opt/a/python", "/opt/a/python"),
+        ("/opt/a 5%/python", '"/opt/a 5%%/python"'),
+        ("/${a}/python", ":/${a}/python"),
+    ],
 )
 def test_the_unit_runs_this_python(python, word):
     assert f"\nExecStart={word} -I -m agent --config /etc/" in render(Path(python), PACKAGE)[UNITS / SERVICE_UNIT]

@@ -71,8 +71,9 @@ def test_from_the_first_setup_to_the_removal(head, bare):
     head.run("sh", "-c", f"umask 077; {VENV}/bin/cw-headctl setup --store {head.store}", timeout=120)
 
     assert_supervises(head)
-    head.run("cw-headctl", "services", "enable", SERVICE)
-    assert head.systemctl("is-enabled", SERVICE) == "enabled"
+    for verb in ("enable", "disable"):
+        head.run("cw-headctl", "services", verb, "--yes", SERVICE)
+        assert head.systemctl("is-enabled", SERVICE, check=False) == f"{verb}d"
     assert "all well" in head.run("cw-headctl", "doctor").stdout
     assert head.run("sysctl", "-n", "net.ipv4.ip_local_reserved_ports").stdout.strip() == "52390-52392"
     assert "Cause: the head has booted" in head.run("journalctl", "-x", "-u", UNIT).stdout
@@ -83,6 +84,7 @@ def test_from_the_first_setup_to_the_removal(head, bare):
     # A second setup changes nothing.
     process = head.show(UNIT, "MainPID")
     assert "Wrote" not in setup(head).stdout
+    assert "Wrote" not in head.run(f"{VENV}/bin/python3", "-m", "agent.ctl", "setup").stdout
     assert head.show(UNIT, "MainPID") == process
 
     # An upgrade within one version, as from a git URL. The earlier code had one more unit.
@@ -178,3 +180,12 @@ def test_the_package_takes_over(head, current):
         done = head.run(f"{VENV}/bin/cw-headctl", *words, check=False)
         assert (done.returncode, f"/usr/lib/systemd/system/{UNIT}" in done.stderr) == (1, True)
     assert installing.active(head) == ["active", "active"]
+
+    # And back. A later purge of the package must not take the agent's permissions or its user.
+    head.run("dpkg", "--remove", installing.NAME)
+    setup(head)
+    head.run("dpkg", "--purge", installing.NAME)
+    assert installing.enabled(head) == ["enabled", "enabled"]
+    assert_supervises(head)
+    setup(head)
+    assert head.api("GET", "/head/peerurl").data["uid"] == uid
