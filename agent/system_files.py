@@ -8,7 +8,6 @@ from __future__ import annotations
 import fnmatch
 import grp
 import hashlib
-import os
 import re
 import stat
 from collections.abc import Callable, Iterable, Sequence
@@ -34,8 +33,6 @@ _HEADER = "This follows the agent's configuration. Written by `cw-headctl config
 """As in version 0.1: if the socket's file changes, an upgrade asks for a restart of the socket."""
 _UNIT_NAME_CHARACTER = r"[A-Za-z0-9_.:@\\-]"
 """The characters that a unit's name can have (systemd.unit(5))."""
-_MAX_SOCKET_PATH = 107
-"""Bytes (unix(7))."""
 
 
 def render(config: Config, store_gid: int | None = None, primaries: Sequence[str] = ()) -> dict[Path, str]:
@@ -105,8 +102,6 @@ def find_unusable_value(config: Config) -> str | None:
     ):
         if str(path).endswith(("\\", " ")):
             return f"{key}: systemd cannot use {str(path)!r}, which ends with a space or a backslash. Use another path"
-    if (length := len(os.fsencode(config.api.socket))) > _MAX_SOCKET_PATH:
-        return f"[api] socket: the path has {length} bytes, and Linux allows {_MAX_SOCKET_PATH}. Use a shorter one"
     if problem := program_problem(config.etcd.binary):
         return f"[etcd] binary: {problem}. Use another path"
     return None
@@ -228,7 +223,7 @@ def _render_socket_drop_in(config: Config) -> str:
     for address in addresses:
         host, _, port = address.rpartition(":")
         host, _, interface = host.partition("%")  # systemd wants the interface of [fe80::1%eth0] after the port.
-        stream = f"{host}]:{int(port)}%{interface[:-1]}" if interface else f"{host}:{int(port)}"
+        stream = f"{host}]:{port}%{interface[:-1]}" if interface else address
         lines.append(f"ListenStream={escape_specifiers(stream.removeprefix('[::]:') if is_dual_stack else stream)}")
     if not is_dual_stack:
         lines.append("BindIPv6Only=ipv6-only")

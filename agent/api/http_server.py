@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 import grp
 import os
+import re
 import socket
 import ssl
 from collections.abc import AsyncIterator, Callable, Collection, Sequence
@@ -56,11 +57,12 @@ def are_sockets_configured(config: Config, passed: Collection[str]) -> bool:
     """Return whether systemd passed the sockets of the configuration, or none."""
     configured = {*config.api.listen, str(config.api.socket)}
     # Without IPv6 in the kernel, [::] becomes 0.0.0.0.
-    return not passed or _normalise_wildcards(configured) == _normalise_wildcards(passed)
+    return not passed or _normalise(configured) == _normalise(passed)
 
 
-def _normalise_wildcards(addresses: Collection[str]) -> set[str]:
-    return {address.replace("0.0.0.0:", "[::]:") for address in addresses}
+def _normalise(addresses: Collection[str]) -> set[str]:
+    """A socket's address does not have the interface of [fe80::1%eth0]."""
+    return {re.sub(r"%[^\]]*\]", "]", address).replace("0.0.0.0:", "[::]:") for address in addresses}
 
 
 def systemd_socket_addresses() -> frozenset[str]:

@@ -169,10 +169,10 @@ def _parse_listen_address(text: str) -> str:
     host, _, port = text.rpartition(":")
     _require(re.fullmatch(r"\d{1,5}", port) and 0 < int(port) < 65536)
     if host.startswith("[") and host.endswith("]"):
-        ipaddress.IPv6Address(host[1:-1])
+        host = f"[{ipaddress.IPv6Address(host[1:-1])}]"
     else:
         ipaddress.IPv4Address(host)
-    return text
+    return f"{host}:{int(port)}"  # As the kernel shows it. systemd would read 01234 as an octal number.
 
 
 def _parse_host_and_port(text: str) -> str:
