@@ -178,7 +178,7 @@ class CaRotation(CaRotator):
     async def _give_up_member(self) -> None:
         """With two members, the restart of one would end the quorum."""
         assert self._database.etcd is not None
-        await self._database.etcd.prepare_shutdown()
+        await self._database.etcd.vote.prepare_shutdown()
         if any(member.head_uid == self._uid for member in await self._database.members()):
             raise Unavailable("cannot rotate the CA: the other head has not taken over the database. Try again")
 

@@ -123,7 +123,7 @@ async def _serve(agent: AgentComponents, live: LiveConfig, signals: Signals, on_
         log.info("Agent is stopping")
         agent.supervisor.begin_stop()
         if agent.etcd is not None and await agent.units.is_shutting_down():
-            await agent.etcd.prepare_shutdown()
+            await agent.etcd.vote.prepare_shutdown()
         is_restarting = signals.restart_requested or await agent.units.is_restarting(system_files.SERVICE_UNIT)
         agent.heartbeat.announce_stop(restarting=is_restarting)
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Sequence
 from contextlib import AsyncExitStack
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 
 from typing_extensions import override
@@ -17,15 +17,17 @@ from agent.adapters.etcd.etcd_client import EtcdClient
 from agent.adapters.etcd.etcd_store import EtcdStore
 from agent.adapters.etcd.etcd_tls import HeadsTlsProvider, SiteTlsProvider, TlsOptions, TlsProvider
 from agent.adapters.etcd.etcd_unit import EtcdUnit
+from agent.adapters.etcd.member_copy import open_member_copy
 from agent.adapters.etcd.member_supervisor import MemberSupervisor
 from agent.adapters.sqlite.store import SqliteStore
 from agent.adapters.tls.peer_tls_files import PeerTlsFiles
 from agent.config import Config, ConfigError
-from agent.errors import Unavailable
+from agent.errors import AgentError, Unavailable
 from agent.heads.cluster_members import ClusterMembers
 from agent.heads.head_database import HeadDatabase
 from agent.heads.identity import HeadIdentity
 from agent.heads.membership_directories import ETCD, Membership, MembershipDirectories, MembershipDirectory
+from agent.heads.membership_results import RecordSource
 from agent.loops import Loops
 from agent.model import Record
 from agent.ports import EtcdMemberStatus, UnitManager
@@ -49,6 +51,9 @@ class DatabaseManager(HeadDatabase):
     """None with SQLite."""
     etcd: MemberSupervisor | None = None
     """The etcd that the agents run. None with SQLite, and if the site runs the etcd."""
+    _scratch_lock: asyncio.Lock = field(default_factory=asyncio.Lock)
+    _member_revision: int | None = None
+    """The revision of the records that the store last got from a copy of this head's member."""
 
     @property
     def uses_site_etcd(self) -> bool:
@@ -87,6 +92,25 @@ class DatabaseManager(HeadDatabase):
     async def members(self) -> Sequence[EtcdMemberStatus]:
         """Return the members of the etcd that the agents run."""
         return await self.etcd.cluster.members() if self.etcd is not None else ()
+
+    @override
+    async def load_newest_records(self) -> RecordSource:
+        """Without a quorum, give the store the records of this head's etcd member if they are newer."""
+        data, store = self.etcd.data_directory if self.etcd is not None else None, self.store
+        if data is None or not isinstance(store, EtcdStore):
+            return RecordSource("copy", "this head has no member of the database")
+        reason = "this head's member of the database has no newer records"
+        if store.staleness is not None:
+            copy = open_member_copy(self.config.etcd.binary, data, self.memberships.scratch_path, self.clock)
+            try:
+                async with self._scratch_lock, copy as client:
+                    if await store.load_if_newer(client):
+                        self._member_revision = store.revision
+            except AgentError as err:
+                reason = f"this head's member of the database may have newer records, but cannot be read: {err.reason}"
+        if self._member_revision == store.revision:
+            return RecordSource("member", "it has newer records than the agent's copy")
+        return RecordSource("copy", reason)
 
     @override
     async def remove_own_member(self) -> None:
@@ -144,16 +168,18 @@ async def open_database(
         client = EtcdClient(config.etcd.endpoints, tls, clock, cluster_id=cluster)
         stack.push_async_callback(client.close)
         opening = EtcdStore.open(
-            client, config.head.uid, clock, directory.records_path, loops, backups=state / "backups", wait=0.0
-        )
+            client, config.head.uid, clock, directory.records_path, loops, backups=state / "backups", wait=0.0,
+            must_flush=lambda: database.etcd is not None and database.etcd.cluster.may_have_two_voters,
+        )  # fmt: skip
         store = await stack.enter_async_context(opening)
     else:
         await unit.stop()  # An interrupted change of the membership may have started etcd.
         store = await stack.enter_async_context(SqliteStore.open(directory.records_path, backups=state / "backups"))
     await asyncio.to_thread(memberships.remove_unused)
-    return DatabaseManager(
+    database: DatabaseManager = DatabaseManager(
         config, memberships, directory, membership, store, unit, peer_files, tls, identity, clock, etcd_client=client
     )
+    return database
 
 
 def _no_tls(_url: str) -> TlsOptions:

@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import Protocol
 
 from agent.heads.membership_directories import Membership, MembershipDirectory
+from agent.heads.membership_results import RecordSource
 from agent.model import Record
 from agent.ports import EtcdMemberStatus
 
@@ -36,6 +37,10 @@ class HeadDatabase(Protocol):
 
     async def members(self) -> Sequence[EtcdMemberStatus]:
         """Return the members of etcd. Empty if the site runs the etcd."""
+        ...
+
+    async def load_newest_records(self) -> RecordSource:
+        """Without a quorum, give the store the records of this head's etcd member if they are newer."""
         ...
 
     async def remove_own_member(self) -> None:

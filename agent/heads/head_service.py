@@ -120,8 +120,7 @@ class HeadService:
         heads = self._membership_cache.members.heads
         if uid not in heads:
             raise NotFound(f"there is no head {uid} in the cluster")
-        up = {other for other, status in self.observed_view().statuses.items() if status.state is HeadState.UP}
-        return check_stop(uid, heads, up, members)
+        return check_stop(uid, heads, self.observed_view().heads_in_state(HeadState.UP), members)
 
     async def all(self, *, witnesses: bool = False) -> dict[str, Body]:
         """Return the heads, or the witnesses, with their states by uid. Those that are being removed are left out."""

@@ -54,6 +54,10 @@ class ClusterView(NamedTuple):
     stopped_for: Mapping[str, float] = {}
     """For how many seconds each head has been down that announced its stop."""
 
+    def heads_in_state(self, state: HeadState) -> set[str]:
+        """Return the uids of the heads in this state."""
+        return {uid for uid, status in self.statuses.items() if status.state is state}
+
 
 ClusterViewSource = Callable[[ClusterMembers, datetime], ClusterView]
 """Returns the states of the members at a time of the wall clock."""

@@ -130,6 +130,8 @@ class MembershipDirectories:
     """The membership directories of this head, and the links to them."""
 
     def __init__(self, state: Path) -> None:
+        self.scratch_path = state / DIRECTORIES / "scratch"
+        """For a temporary directory. After a crash, `remove_unused` removes it."""
         self._state = state
 
     @_raises_unavailable

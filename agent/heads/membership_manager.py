@@ -32,7 +32,16 @@ from agent.heads.membership_directories import (
     MembershipDirectories,
     MembershipDirectory,
 )
-from agent.heads.membership_results import JoinResult, LeaveResult, MigrationResult, RecoveryResult, Step, StepLog
+from agent.heads.membership_results import (
+    JoinResult,
+    LeaveResult,
+    MigrationResult,
+    RecordSource,
+    RecoveryPlan,
+    RecoveryResult,
+    Step,
+    StepLog,
+)
 from agent.heads.split_clusters import standalone_cluster
 from agent.heads.token_store import TokenStore
 from agent.model import Head, Kind, Record, rfc3339
@@ -184,6 +193,7 @@ class MembershipManager:
             if cluster.heads.get(uid, {}).get("key_sha256") == own.key_sha256:
                 # For the cluster, the request of a copy looks like a repeated request.
                 await self._check_not_copy(msgspec.convert(cluster.heads[uid], Head))
+        await self.load_newest_records()
         if await self._checks.count_objects():
             with steps.record("back up the database"):
                 await self._backups.write()
@@ -245,6 +255,7 @@ class MembershipManager:
             await self._checks.check_leave()
         steps = StepLog()
         with steps.record("back up the database"):
+            await self.load_newest_records()
             await self._backups.create()
         directory = await asyncio.to_thread(self._directories.create, Membership(leaving=True))
         await asyncio.to_thread(self._directories.begin_change, directory)
@@ -281,8 +292,22 @@ class MembershipManager:
             with contextlib.suppress(NotFound, PreconditionFailed, Forbidden):
                 await self._store.commit(Delete(record.kind, record.uid))
 
+    async def load_newest_records(self) -> RecordSource:
+        """Prepare a backup or a copy of the records. Without a quorum, this head's member may have newer ones."""
+        origin = await self._database.load_newest_records()
+        if origin.source == "member":
+            await self._membership_cache.load()
+        return origin
+
+    async def plan_recovery(self) -> RecoveryPlan:
+        """Return with which records `recover` would continue. Raises the same errors."""
+        self._checks.check_recovery()
+        origin = await self.load_newest_records()
+        images = len(await self._store.list_records(Kind.IMAGE))
+        return RecoveryPlan(origin.source, origin.reason, images, round(self._store.staleness or 0.0, 1))
+
     async def recover(self) -> RecoveryResult:
-        """Continue alone with this head's copy of the records, after the other heads are lost.
+        """Continue alone with this head's newest records, after the other heads are lost.
 
         Raises Conflict (`not-etcd`, `has-quorum`, `adopted`) or Unavailable.
         """
@@ -290,20 +315,25 @@ class MembershipManager:
         if self.joining_url is not None:
             self._check_idle()
         with self._backups.exclusive("continue alone"):
+            origin = await self.load_newest_records()
             backup, others = await self._backups.write(), self._checks.other_heads()
             directory = await asyncio.to_thread(self._directories.create, Membership())
             count = await self._copy_records(directory, uuid4().hex, lost=others)
+            self._checks.check_recovery()  # If the quorum is back, the copy lacks what was acknowledged meanwhile.
             await self._abort_change()  # A leave would wait for the quorum for ever.
             await asyncio.to_thread(self._directories.switch, directory)
+            await self._database.pause_writes("this head continues alone: try again in a few seconds")
         log.warning(
             "Database recovered: this head continues alone, in a new cluster",
             records=count,
+            source=origin.source,
+            reason=origin.reason,
             backup=backup.name,
             others=others,
             todo="make new tokens (cw-headctl token). If another head returns, join it again with --force",
         )
         self._restart()
-        return RecoveryResult(count, others, backup)
+        return RecoveryResult(origin.source, origin.reason, count, others, backup)
 
     async def _complete(
         self, directory: MembershipDirectory, membership: Membership, records: Sequence[Record] = ()

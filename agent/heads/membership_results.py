@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from contextlib import contextmanager
+from typing import Literal
 
 from msgspec import Struct
 
@@ -64,7 +65,21 @@ class LeaveResult(Struct, frozen=True):
     steps: list[Step]
 
 
-class RecoveryResult(Struct, frozen=True):
+class RecordSource(Struct, frozen=True):
+    """Where a head without a quorum has its records from: its etcd `member`, or the agent's `copy`."""
+
+    source: Literal["member", "copy"]
+    reason: str
+
+
+class RecoveryPlan(RecordSource, frozen=True):
+    """What this head would continue with. `copy_age` is the seconds since a quorum confirmed the copy."""
+
+    images: int
+    copy_age: float
+
+
+class RecoveryResult(RecordSource, frozen=True):
     """This head continues alone. `others` are the other heads of its former cluster."""
 
     records: int

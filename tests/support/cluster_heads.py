@@ -74,12 +74,21 @@ class ClusterHead:
         """How often the agent was ready."""
         self._end = asyncio.Event()
         self._stopped = False
+        self._running = asyncio.Lock()
 
     async def run(self) -> None:
         """Run the agent until `stop`, and again after each restart."""
         while not self._stopped:
-            self._end.clear()
-            await self._run_once()
+            async with self._running:
+                self._end.clear()
+                await self._run_once()
+
+    @contextlib.asynccontextmanager
+    async def agent_stopped(self) -> AsyncIterator[None]:
+        """Stop the agent during the block. Its etcd runs on."""
+        self._end.set()
+        async with self._running:
+            yield
 
     def stop(self) -> None:
         """Stop the agent. Its etcd runs on."""

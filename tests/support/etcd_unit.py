@@ -22,6 +22,8 @@ class EtcdProcess:
 
     settings: Path
     process: asyncio.subprocess.Process | None = None
+    has_power: bool = True
+    """False: nothing starts the process."""
 
     def select_units(self, patterns: Sequence[str]) -> None:
         """Do nothing: there is only one unit."""
@@ -48,7 +50,7 @@ class EtcdProcess:
     def _conditions(self) -> bool:
         """Check the conditions of the unit file."""
         begins, data = self.settings.with_name(NEW_MEMBER_FILE), self.settings.with_name(DATA_LINK) / DATABASE_FILE
-        return self.settings.exists() and (begins.exists() or data.exists())
+        return self.has_power and self.settings.exists() and (begins.exists() or data.exists())
 
     async def reset_failed(self, unit: str, timeout: float) -> None:
         """Do nothing."""

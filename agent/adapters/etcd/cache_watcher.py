@@ -109,12 +109,25 @@ class CacheWatcher:
         self.can_resume = False
         self.switch_member()
 
+    async def load_if_newer(self, other: EtcdClient) -> bool:
+        """Load the keys of another etcd with the same history if they are newer. Raises Unavailable."""
+        info, info_revision, revision = await read_generation_info(other, self._layout)
+        changes, trial = await self._read_keys(other, info.generation, revision=revision), Cache()
+        if not changes or revision + info.base <= self._cache.newest_store_revision:
+            return False
+        trial.load_snapshot(info, info_revision, changes, revision)
+        trial.check_readable()  # Older records are better than damaged ones.
+        self._cache.load_snapshot(info, info_revision, changes, revision)
+        self.require_snapshot()
+        self._on_change(ALL_KINDS)
+        return True
+
     async def _load_snapshot(self, **options: Any) -> None:
         """Read all keys at one revision into the cache."""
         info, info_revision, revision = await read_generation_info(self._client, self._layout, **options)
         if options.get("serializable") and revision + info.base < self._cache.newest_store_revision:
             return
-        changes = await self._read_keys(info.generation, revision=revision, **options)
+        changes = await self._read_keys(self._client, info.generation, revision=revision, **options)
         if self._cache.has_objects_missing_from(changes) and not await self._is_same_history(info, revision, **options):
             self._cache.discard()
         self._cache.load_snapshot(info, info_revision, changes, revision)
@@ -122,10 +135,10 @@ class CacheWatcher:
         log.debug("Database listed", revision=revision, keys=len(changes))
         self._on_change(ALL_KINDS)
 
-    async def _read_keys(self, generation: str, **options: Any) -> list[KeyChange]:
+    async def _read_keys(self, client: EtcdClient, generation: str, **options: Any) -> list[KeyChange]:
         return [
             KeyChange(key, kv.value, kv.mod_revision)
-            async for kv in self._client.read_pages(*self._layout.generation_range(generation), **options)
+            async for kv in client.read_pages(*self._layout.generation_range(generation), **options)
             if (key := self._layout.parse_key(generation, kv.key)) is not None
         ]
 
@@ -138,7 +151,7 @@ class CacheWatcher:
             return False
         try:
             then, _, _ = await read_generation_info(self._client, self._layout, revision=revision, **options)
-            keys = await self._read_keys(then.generation, revision=revision, **options)
+            keys = await self._read_keys(self._client, then.generation, revision=revision, **options)
         except Compacted:
             return False
         return not self._cache.has_objects_missing_from(keys)

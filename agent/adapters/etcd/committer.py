@@ -76,7 +76,7 @@ class Committer:
                 sent = sent or err.sent
                 if not await self._client.wait_to_retry(ends):
                     reason = no_quorum_reason(err.reason)
-                    raise _outcome_unknown(NoQuorum(reason)) if sent else NoQuorum(reason) from err
+                    raise outcome_unknown(NoQuorum(reason)) if sent else NoQuorum(reason) from err
             except AgentError as err:
                 if isinstance(err, NoSpace):
                     self._quorum_check.check_alarms_soon()
@@ -116,14 +116,14 @@ class Committer:
         try:
             found = (await self._client.range(self._commit_key)).kvs
         except AgentError as err:
-            raise _outcome_unknown(refusal) from err
+            raise outcome_unknown(refusal) from err
         for kv in found:
             if kv.value == commit_id:
                 return kv.mod_revision
-        raise _outcome_unknown(refusal) if sent else refusal
+        raise outcome_unknown(refusal) if sent else refusal
 
 
-def _outcome_unknown(refusal: AgentError) -> AgentError:
+def outcome_unknown(refusal: AgentError) -> AgentError:
     """Return the same error, with the remark that the change may have been made."""
     reason = f"{refusal.reason}. It is not known whether the change was made: read the record to check"
     return type(refusal)(reason, code=refusal.code)

@@ -14,13 +14,14 @@ import structlog
 from agent.adapters.commit_gate import CommitGate
 from agent.adapters.etcd.cache import Cache
 from agent.adapters.etcd.cache_watcher import CacheWatcher
-from agent.adapters.etcd.committer import Committer
+from agent.adapters.etcd.committer import Committer, outcome_unknown
 from agent.adapters.etcd.disk_copy import DiskCopy
 from agent.adapters.etcd.etcd_client import EtcdClient, no_quorum_reason
 from agent.adapters.etcd.etcd_errors import NoQuorum
 from agent.adapters.etcd.etcd_maintenance import EtcdMaintenance, describe_alarm
 from agent.adapters.etcd.generations import replace_all_records
 from agent.adapters.etcd.key_layout import ROOT, KeyLayout, NameKey, encode_record
+from agent.adapters.etcd.log_flush import flush_log
 from agent.adapters.etcd.messages import compare_range_unchanged
 from agent.adapters.etcd.quorum_check import QuorumCheck
 from agent.adapters.sqlite import archive
@@ -29,7 +30,7 @@ from agent.adapters.sqlite.archive import ArchivedRecord, archive_put
 from agent.errors import AgentError, Conflict, Unavailable
 from agent.loops import Loops, run_forever
 from agent.model import Kind, Record
-from agent.ports import Change, Clock, ReleaseBuilder
+from agent.ports import Change, Clock, Delete, ReleaseBuilder
 
 log = structlog.get_logger()
 
@@ -47,12 +48,21 @@ class EtcdStore:
     """
 
     def __init__(
-        self, client: EtcdClient, owner: str, clock: Clock, copy: Path | None, root: str, backups: Path | None
+        self,
+        client: EtcdClient,
+        owner: str,
+        clock: Clock,
+        copy: Path | None,
+        root: str,
+        backups: Path | None,
+        must_flush: Callable[[], bool],
     ) -> None:
         layout = KeyLayout(root)
         self._client = client
         self._layout = layout
         self._copy_path = copy
+        self._owner = owner
+        self._must_flush = must_flush
         self._closed = False
         self.gate = CommitGate()
         self._callbacks: list[Callable[[frozenset[Kind]], None]] = []
@@ -77,13 +87,15 @@ class EtcdStore:
         backups: Path | None = None,
         root: str = ROOT,
         wait: float = OPEN_TIMEOUT,
+        must_flush: Callable[[], bool] = lambda: False,
     ) -> AsyncIterator[EtcdStore]:
         """Open the store of head `owner`, with or without a quorum. The caller closes the client.
 
         `copy`: the file with the records for a start without a quorum. `backups`: the directory that gets a backup of
-        this head's records before another history of etcd replaces them.
+        this head's records before another history of etcd replaces them. `must_flush` returns whether one member
+        alone must be able to recover each change that this store has acknowledged.
         """
-        store = cls(client, owner, clock, copy, root, backups)
+        store = cls(client, owner, clock, copy, root, backups, must_flush)
         await store._disk_copy.load()
         loops = loops or Loops()
         try:
@@ -140,7 +152,21 @@ class EtcdStore:
             self._require_quorum()
             if not changes:
                 return self._cache.store_revision
-            return await self._committer.commit(changes) + self._cache.generation_info.base
+            revision = await self._committer.commit(changes) + self._cache.generation_info.base
+            if not any(isinstance(one, Delete) and (one.kind, one.uid) == (Kind.HEAD, self._owner) for one in changes):
+                await self._flush()  # The others refuse a head that has deleted its own record.
+            return revision
+
+    async def _flush(self) -> None:
+        try:
+            if self._must_flush():
+                await flush_log(self._client)
+        except AgentError as err:
+            raise outcome_unknown(err) from err
+
+    async def load_if_newer(self, other: EtcdClient) -> bool:
+        """Until a quorum answers, use the records of that etcd if they are newer. Raises Unavailable."""
+        return await self._watcher.load_if_newer(other)
 
     def on_change(self, callback: Callable[[frozenset[Kind]], None]) -> None:
         """Call `callback` after each change by any head, and when the quorum is lost or back."""
@@ -246,6 +272,7 @@ class EtcdStore:
             await asyncio.to_thread(aside.unlink)
             raise
         await self._quorum_check.wait_for_commit(revision)
+        await self._flush()
         await asyncio.to_thread(sqlite_file.remove_replaced, aside.parent, aside)
         log.warning("Database restored", backup=str(source), old=str(aside))
         return aside

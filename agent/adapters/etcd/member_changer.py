@@ -16,8 +16,9 @@ from msgspec.structs import replace
 from agent.adapters.etcd.cross_signatures import CrossSignatures
 from agent.adapters.etcd.etcd_client import EtcdClient
 from agent.adapters.etcd.etcd_tls import proxy_url
+from agent.adapters.etcd.log_flush import DurableVoters, flush_log
 from agent.adapters.etcd.messages import ListedMember, StatusResponse
-from agent.errors import AgentError
+from agent.errors import AgentError, Unavailable
 from agent.heads.head_status import ClusterView, HeadState
 from agent.heads.membership_cache import MembershipCache
 from agent.heads.voters import MemberAction, MemberChange, next_member_change
@@ -47,6 +48,7 @@ class MemberChanger:
         self.listed: Sequence[ListedMember] = ()
         """The members that the last pass saw."""
         self.last_change: MemberChange | None = None
+        self.durable_voters = DurableVoters(client)
         self._self_uid = self_uid
         self._client = client
         self._client_url = client_url
@@ -60,13 +62,28 @@ class MemberChanger:
         self._stalled: EtcdMemberStatus | None = None
         client.member_url = self._member_url
 
+    @property
+    def may_have_two_voters(self) -> bool:
+        """True unless three or more heads have a vote and keep it. A head gives up its peer URL before its vote."""
+        with contextlib.suppress(Unavailable):
+            heads = self._membership_cache.members.heads
+            return sum(bool(heads[uid].peer_url) for uid in self.durable_voters.names & heads.keys()) <= 2
+        return True
+
+    async def read_members(self) -> tuple[ListedMember, ...]:
+        """Return etcd's list of members. With a quorum, its voters survive a power failure. Raises Unavailable."""
+        listed = await self._client.members()
+        if self._store.staleness is None:
+            await self.durable_voters.confirm(listed)
+        return listed
+
     async def members(self) -> Sequence[EtcdMemberStatus]:
         """Return the members with their present state. Raises Unavailable.
 
         Without a quorum these are the last known members.
         """
         known = self.listed if self._store.staleness is not None else ()
-        listed = known or await self._client.members()
+        listed = known or await self.read_members()
         statuses = await asyncio.gather(*(self.status(self._member_url(member)) for member in listed))
         return [self._describe(member, status) for member, status in zip(listed, statuses, strict=True)]
 
@@ -88,7 +105,7 @@ class MemberChanger:
             return MemberChange(MemberAction.REMOVE, leader.name, leader.id)
         members = [replace(self._describe(one, None), is_leader=one.id == status.leader) for one in listed]
         heads, view = self._all_heads(), self._cluster_view()
-        up, down = _heads_in_state(view, HeadState.UP), _heads_in_state(view, HeadState.DOWN)
+        up, down = view.heads_in_state(HeadState.UP), view.heads_in_state(HeadState.DOWN)
         decide = partial(next_member_change, heads, members, up, down, stalled=self._stalled)
         change = decide(connected=True)
         promoted = change.member if change is not None and change.action == MemberAction.PROMOTE else None
@@ -131,6 +148,7 @@ class MemberChanger:
                     record = await self._store.get(Kind.HEAD, change.head)
                     if record is not None and record.body.get("evicted"):
                         await self._store.commit(Delete(Kind.HEAD, change.head, record.revision))
+            await flush_log(self._client)
         except AgentError as err:
             log.debug("Database members do not change yet", reason=err.reason)
 
@@ -159,7 +177,3 @@ class MemberChanger:
             return self._client_url()
         head = self._membership_cache.members.heads.get(member.name)
         return proxy_url(head.url) if head is not None and head.url else None
-
-
-def _heads_in_state(view: ClusterView, state: HeadState) -> set[str]:
-    return {uid for uid, status in view.statuses.items() if status.state is state}

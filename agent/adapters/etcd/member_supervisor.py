@@ -8,6 +8,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Callable, Sequence
+from pathlib import Path
 from urllib.parse import urlsplit
 
 import aiohttp
@@ -24,10 +25,11 @@ from agent.adapters.etcd.member_changer import MemberChanger
 from agent.adapters.etcd.member_checks import MemberChecks
 from agent.adapters.etcd.messages import ListedMember, StatusResponse
 from agent.adapters.etcd.own_member import OwnMemberStep, next_own_member_step
+from agent.adapters.etcd.vote_keeper import VoteKeeper
 from agent.adapters.peers.client_errors import describe_error
 from agent.adapters.tls.peer_tls_files import PeerTlsFiles
 from agent.config import Config
-from agent.errors import AgentError, Unavailable
+from agent.errors import Unavailable
 from agent.heads.head_status import ClusterView
 from agent.heads.identity import HeadIdentity, https_url
 from agent.heads.membership_cache import REMOVED_MESSAGE, MembershipCache
@@ -49,8 +51,6 @@ REST_INTERVAL = 15.0
 """Seconds between two passes while a cluster with a surplus head has all its voters, and nothing changes."""
 REPLACE_AFTER = 60.0
 """Seconds after which a member that does not answer is replaced, if the others have a quorum."""
-SHUTDOWN_TIMEOUT = 12.0
-"""Seconds that the shutdown of the machine may wait until this head's member is removed."""
 VERSION_INTERVAL = 60.0
 """Seconds between two reads of the cluster's version."""
 _NO_DATA = (
@@ -106,6 +106,7 @@ class MemberSupervisor:
         self.cluster = MemberChanger(
             self._uid, client, lambda: self._client_url, self._signatures, membership_cache, store, cluster_view, clock
         )
+        self.vote = VoteKeeper(self.cluster, membership_cache, store, cluster_view, self.remove_own_member)
         membership_cache.on_change(lambda _members: self._on_heads_changed())
 
     # --- Requests of other heads ---
@@ -146,21 +147,17 @@ class MemberSupervisor:
         """Return whether the other heads still list this head in their cluster."""
         return await self._signatures.is_listed(self._membership_cache.members.heads)
 
-    async def prepare_shutdown(self) -> None:
-        """Give up this head's member if it is one of two, so that the other head can write during the shutdown."""
-        with contextlib.suppress(TimeoutError, AgentError):
-            async with asyncio.timeout(SHUTDOWN_TIMEOUT):
-                voters = [member for member in await self._client.members() if not member.learner]
-                if len(voters) == 2 and self._store.staleness is None and self._find_own(voters) is not None:
-                    log.info("Database member given up until this head is back")
-                    await self.remove_own_member()
+    @property
+    def data_directory(self) -> Path | None:
+        """The data of this head's member. None without a member."""
+        return self._directory.path / "etcd" / self._membership.member if self._membership.member else None
 
     async def remove_own_member(self) -> None:
         """Give up this head's member, and wait until the others have removed it. Raises Unavailable."""
         self._is_leaving = True
         while True:
             await self._membership_cache.set_peer_url(None)
-            if self._find_own(await self._client.members()) is None:
+            if self._find_own(await self.cluster.read_members()) is None:
                 break
             if len(self._membership_cache.members.heads) == 1:
                 return  # All heads leave. The last one keeps its member until the others are gone.
@@ -229,7 +226,7 @@ class MemberSupervisor:
 
     async def _read_members(self) -> tuple[ListedMember, ...]:
         try:
-            listed = await self._client.members()
+            listed = await self.cluster.read_members()
         except Unavailable:
             await self._check_removed()
             try:

@@ -1,0 +1,135 @@
+"""Runs a temporary etcd on a copy of a member's data. Without a quorum, the member itself answers no request."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+import re
+import resource
+import shutil
+from collections.abc import AsyncIterator
+from functools import partial
+from pathlib import Path
+
+import aiohttp
+from typing_extensions import override
+
+from agent.adapters.etcd.etcd_client import RETRY_DELAY, EtcdClient
+from agent.adapters.etcd.etcd_settings import MAX_REQUEST_BYTES, MAX_TXN_OPS, QUOTA_BYTES
+from agent.errors import AgentError, Unavailable
+from agent.ports import Clock
+
+START_TIMEOUT = 60.0
+"""Seconds in which the temporary etcd must answer."""
+MAX_MEMORY = 384 * 2**20
+"""Bytes. The temporary etcd counts for the agent's MemoryMax=, and systemd stops the agent if that is exceeded."""
+_URL = "http://localhost"
+_CLIENT_SOCKET, _PEER_SOCKET = "client.invalid:1", "peer.invalid:1"
+"""Files in the directory. etcd wants the name of a Unix socket to look like a host and a port."""
+_LOG_FILE = "log"
+_OPTIONS = {
+    "force-new-cluster": "true",
+    "data-dir": "data",
+    "listen-client-urls": f"unix://{_CLIENT_SOCKET}",
+    "advertise-client-urls": f"unix://{_CLIENT_SOCKET}",
+    "listen-peer-urls": f"unix://{_PEER_SOCKET}",
+    "heartbeat-interval": 10,
+    "election-timeout": 100,
+    "quota-backend-bytes": QUOTA_BYTES,
+    "max-txn-ops": MAX_TXN_OPS,
+    "max-request-bytes": MAX_REQUEST_BYTES,
+    "logger": "zap",
+    "log-level": "error",
+}
+_ENVIRONMENT = {
+    # etcd calls its former peers until it has replayed their removal. A proxy at an impossible port ends each call
+    # before it opens a socket. The agent's sandbox allows no network namespace.
+    "HTTPS_PROXY": "http://127.0.0.1:65536",
+    "NO_PROXY": ".invalid",
+    # Each thread has a stack, which counts for MAX_MEMORY.
+    "GOMAXPROCS": "1",
+    "MALLOC_ARENA_MAX": "1",
+}
+
+
+class _SocketClient(EtcdClient):
+    """A client for one etcd at a Unix socket."""
+
+    def __init__(self, path: str, clock: Clock) -> None:
+        super().__init__([_URL], lambda _url: {}, clock)
+        self._path = path
+
+    @property
+    @override
+    def session(self) -> aiohttp.ClientSession:
+        if self._session is None:
+            self._session = aiohttp.ClientSession(connector=aiohttp.UnixConnector(self._path))
+        return self._session
+
+
+@contextlib.asynccontextmanager
+async def open_member_copy(binary: Path, data: Path, scratch: Path, clock: Clock) -> AsyncIterator[EtcdClient]:
+    """Return a client that reads all that the member in `data` knows to be committed. Raises Unavailable.
+
+    `data` is not changed. The directory `scratch` is created and removed, and only the agent's user can enter it.
+    """
+    async with contextlib.AsyncExitStack() as stack:
+        stack.push_async_callback(asyncio.to_thread, partial(shutil.rmtree, scratch, ignore_errors=True))
+        try:
+            await asyncio.to_thread(_copy, data, scratch)
+            directory = await asyncio.to_thread(os.open, scratch, os.O_PATH)
+            stack.callback(os.close, directory)
+            with await asyncio.to_thread((scratch / _LOG_FILE).open, "wb") as log:
+                options = (f"--{name}={value}" for name, value in _OPTIONS.items())
+                process = await asyncio.create_subprocess_exec(
+                    binary, *options, cwd=scratch, env=_ENVIRONMENT, stdout=log, stderr=log
+                )
+            stack.push_async_callback(_kill, process)
+            with contextlib.suppress(ProcessLookupError):
+                resource.prlimit(process.pid, resource.RLIMIT_DATA, (MAX_MEMORY, MAX_MEMORY))
+        except OSError as err:
+            raise Unavailable(f"{err.filename or scratch}: {err.strerror}") from err
+        # The path of a socket has at most 107 bytes, and the state directory may be anywhere.
+        client = _SocketClient(f"/proc/self/fd/{directory}/{_CLIENT_SOCKET}", clock)
+        stack.push_async_callback(client.close)
+        await _wait_until_ready(client, process, scratch / _LOG_FILE, clock)
+        yield client
+
+
+def _copy(data: Path, scratch: Path) -> None:
+    """Copy the data. Raises OSError, which `shutil.copytree` would turn into a list of texts."""
+    shutil.rmtree(scratch, ignore_errors=True)
+    scratch.mkdir(mode=0o700)
+    for part in ("member/snap", "member/wal"):  # In this order: a log may be ahead of its database, but not behind.
+        target = scratch / "data" / part
+        target.mkdir(parents=True)
+        for file in (data / part).iterdir():
+            if file.name == "db" or file.suffix in (".db", ".snap", ".wal"):
+                shutil.copyfile(file, target / file.name)
+
+
+async def _wait_until_ready(client: EtcdClient, process: asyncio.subprocess.Process, log: Path, clock: Clock) -> None:
+    ends = clock.monotonic() + START_TIMEOUT
+    while process.returncode is None:
+        with contextlib.suppress(AgentError):
+            await client.status(_URL)
+            return
+        if clock.monotonic() > ends:
+            raise Unavailable(f"etcd does not answer within {START_TIMEOUT:g} s")
+        await asyncio.sleep(RETRY_DELAY)
+    raise Unavailable(f"etcd ends with status {process.returncode}{await asyncio.to_thread(_read_last_words, log)}")
+
+
+def _read_last_words(log: Path) -> str:
+    """Return why etcd has ended, after a colon. Empty if its log does not say."""
+    with contextlib.suppress(OSError), log.open(errors="replace") as file:
+        if found := re.search(r'(?m)(?:^panic: |^fatal error: |"fatal".*"error":")([^"\n]{1,200})', file.read(2**16)):
+            return f": {found[1]}"
+    return ""
+
+
+async def _kill(process: asyncio.subprocess.Process) -> None:
+    with contextlib.suppress(ProcessLookupError):
+        process.kill()
+    await process.wait()

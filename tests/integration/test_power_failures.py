@@ -1,0 +1,123 @@
+"""What the members of a real cluster keep if they are killed. etcd then loses its buffers, as in a power failure."""
+
+from __future__ import annotations
+
+import asyncio
+import signal
+from collections.abc import AsyncIterator
+from pathlib import Path
+
+import pytest
+
+from agent.adapters.etcd.etcd_settings import DATABASE_FILE
+from agent.model import Kind
+from agent.ports import Put
+from tests.support.cluster_heads import ClusterHead, cluster_heads
+from tests.support.waiting import wait_for
+
+
+def image(number: int) -> Put:
+    return Put(Kind.IMAGE, f"{number:032d}", {"name": f"image{number}"}, f"image{number}")
+
+
+async def power_off(*heads: ClusterHead) -> None:
+    """Kill the members at the same moment. The agents cannot start them again."""
+    for head in heads:
+        head.etcd.has_power = False
+    await asyncio.gather(*(head.etcd.end(signal.SIGKILL) for head in heads))
+
+
+async def count_images(head: ClusterHead) -> int:
+    return len(await head.cluster.database.store.list_records(Kind.IMAGE))
+
+
+@pytest.fixture
+async def pair(tmp_path: Path) -> AsyncIterator[list[ClusterHead]]:
+    """Two voters."""
+    async with cluster_heads(tmp_path, 2) as (first, second):
+        await first.form()
+        await second.join(first)
+        await first.wait_for_voters(first, second)
+        yield [first, second]
+
+
+async def test_recovery_has_the_writes_that_only_the_member_got(pair: list[ClusterHead]) -> None:
+    lost, left = pair
+    await lost.write(image(0))
+    await wait_for(lambda: left.cluster.database.store.revision == lost.cluster.database.store.revision)
+    starts = left.starts
+    async with left.agent_stopped():
+        for number in range(1, 20):
+            await lost.write(image(number))
+        await power_off(lost, left)
+        lost.stop()
+    await left.restarted(starts)
+    assert await count_images(left) == 1
+
+    calls = []
+    peer = await asyncio.start_server(lambda _reader, writer: calls.append(writer.close()), lost.address, 52392)
+    async with peer:
+        plan = await left.changes.plan_recovery()
+    assert (plan.source, plan.images, calls) == ("member", 20, [])
+
+    starts = left.starts
+    result = await left.changes.recover()
+    await left.restarted(starts)
+
+    assert (result.source, await count_images(left)) == ("member", 20)
+    assert not list(left.state.glob("memberships/scratch"))
+
+
+async def test_recovery_takes_the_copy_if_the_member_is_not_better(pair: list[ClusterHead]) -> None:
+    lost, left = pair
+    await left.write(image(0))
+    await power_off(lost, left)
+    lost.stop()
+    await wait_for(lambda: left.cluster.database.store.staleness is not None, seconds=30)
+
+    plan = await left.changes.plan_recovery()
+    assert (plan.source, plan.reason) == ("copy", "this head's member of the database has no newer records")
+
+    (left.state / "etcd.data" / DATABASE_FILE).write_bytes(b"damaged" * 4096)
+    starts = left.starts
+    result = await left.changes.recover()
+    await left.restarted(starts)
+
+    assert (result.source, await count_images(left)) == ("copy", 1)
+    assert "cannot be read: etcd ends with status" in result.reason
+
+
+async def test_new_voter_and_an_old_one_have_a_quorum_after_a_power_failure(tmp_path: Path) -> None:
+    async with cluster_heads(tmp_path, 3) as heads:
+        leader, *others = heads
+        await leader.form()
+        for other in others:
+            await other.join(leader)
+        await leader.wait_for_voters(*heads)
+
+        await power_off(*heads)
+        leader.stop()
+        for other in others:
+            other.etcd.has_power = True
+
+        await others[0].write(image(0))
+        assert await count_images(others[0]) == 1
+
+
+async def test_only_voter_hands_over_and_its_successor_survives_a_power_failure(tmp_path: Path) -> None:
+    async with cluster_heads(tmp_path, 2) as (first, second):
+        await first.form()
+        await second.join(first)
+        assert first.cluster.database.etcd is not None
+        assert second.cluster.database.etcd is not None
+        await wait_for(lambda: first.cluster.membership_cache.members.heads[second.uid].peer_url, seconds=30)
+        assert "waits for its vote" in str(await second.cluster.database.etcd.vote.problem())
+        assert not (await first.cluster.head_service.check_stop("self")).ok
+
+        await first.cluster.database.etcd.vote.prepare_shutdown()
+        await power_off(first, second)
+        first.stop()
+        second.etcd.has_power = True
+
+        await second.write(image(0))
+        assert await second.cluster.database.etcd.vote.problem() is None
