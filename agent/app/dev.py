@@ -18,7 +18,7 @@ from agent.adapters.systemd.unit_manager import SYSTEM_BUS
 from agent.adapters.tls.peer_tls_files import CLIENT_CA_FILE
 from agent.app import dev_directory
 from agent.config import Config, ConfigError, LiveConfig
-from agent.config.mode import DEV_CONFIG, DEV_LOG, DEV_MARKER, NO_CLUSTER, Mode, SystemdAccess
+from agent.config.mode import DEV_CONFIG, DEV_LOG, DEV_MARKER, NO_CLUSTER, USER_UNIT_COMMANDS, Mode, SystemdAccess
 from agent.distribution import local_bindings_command
 from agent.errors import AgentError
 from agent.system_files import AGENT_UNIT
@@ -67,7 +67,7 @@ def dev_mode(directory: Path, systemd: SystemdAccess, bus_address: str | None) -
         rf"journalctl -u {agent_unit}": "cw-headctl logs",
     }
     if systemd is SystemdAccess.USER:
-        commands |= {r"\bsystemctl ": "systemctl --user ", r"\b(journalctl (?:-n \d+ )?)-u ": r"\1--user-unit "}
+        commands |= USER_UNIT_COMMANDS
     is_read_only = systemd is SystemdAccess.READ_ONLY
     return Mode(
         owner=os.geteuid(),
@@ -101,6 +101,7 @@ def find_systemd() -> tuple[SystemdAccess, str | None]:
 def format_introduction(config: Config, mode: Mode, *, is_temporary: bool) -> str:
     """Return what this agent has, and commands to try."""
     sample, ca = (shlex.quote(str(path)) for path in (config.files.root / "old.iso", _ca_path(config)))
+    token, heads = "cw-headctl token --lifespan 1h --permissions HeadsRead", f"{config.api.url}/api/v1/heads"
     commands = [
         *_path_command(),
         f"export CW_HEADCTL_SOCKET={shlex.quote(str(config.api.socket))}",
@@ -111,8 +112,7 @@ def format_introduction(config: Config, mode: Mode, *, is_temporary: bool) -> st
         "cw-headctl files rm --yes --force old.iso",
         "cw-headctl files restore old.iso",
         "cw-headctl database backup",
-        "token=$(cw-headctl token --lifespan 1h --permissions HeadsRead)",
-        f'curl -s --cacert {ca} -H "Authorization: Bearer $token" {config.api.url}/api/v1/heads',
+        *([f'curl -s --cacert {ca} -H "Authorization: Bearer $({token})" {heads}'] if shutil.which("curl") else []),
     ]
     end = "removes the directory" if is_temporary else "keeps the directory"
     return "\n".join(

@@ -13,6 +13,11 @@ DEV_MARKER = ".dev-agent"
 DEV_CONFIG = "head-agent.ini"
 DEV_LOG = "agent.log"
 NO_CLUSTER = "an agent with --dev joins no cluster and forms none. To try one, run as root: make run HEADS=3"
+USER_UNIT_COMMANDS = {
+    r"\bsystemctl ": "systemctl --user ",
+    r"\bjournalctl ((?:-n \d+ )?)-u ": r"journalctl --user \1-u ",
+}
+"""The `commands` for the units of a user."""
 
 
 class SystemdAccess(StrEnum):

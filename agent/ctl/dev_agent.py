@@ -5,10 +5,12 @@ from __future__ import annotations
 import os
 import shlex
 from argparse import Namespace
+from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 
 from agent.config import ConfigError, load
-from agent.config.mode import DEV_CONFIG, DEV_MARKER, NO_CLUSTER
+from agent.config.mode import DEV_CONFIG, DEV_MARKER, NO_CLUSTER, USER_UNIT_COMMANDS, Mode, SystemdAccess
 from agent.ctl.dev_logs import show_logs
 from agent.ctl.parser import DEFAULT_CONFIG
 from agent.ctl.result import CliError, CommandResult
@@ -25,6 +27,8 @@ def adapt_arguments(arguments: Namespace) -> None:
     arguments.dev_directory = directory
     arguments.root = False  # The agent knows its owner.
     arguments.run = _REPLACED.get(command, arguments.run)
+    if command.startswith("services") and (directory / DEV_MARKER).read_text().strip() == SystemdAccess.USER:
+        arguments.run = partial(_run_on_user_units, arguments.run)
     if arguments.config == DEFAULT_CONFIG:
         arguments.config = str(directory / DEV_CONFIG)
 
@@ -32,6 +36,15 @@ def adapt_arguments(arguments: Namespace) -> None:
 def start_command(directory: Path) -> str:
     """Return the command that starts the agent of a directory."""
     return f"clusterware-head-agent --dev {shlex.quote(str(directory))}"
+
+
+def _run_on_user_units(run: Callable[[Namespace], CommandResult | None], arguments: Namespace) -> CommandResult | None:
+    """Run a command, and add --user to the commands that its result names."""
+    adapt = Mode(commands=USER_UNIT_COMMANDS).adapt_commands
+    if result := run(arguments):
+        result.lines = [adapt(line) for line in result.lines]
+        result.rows = [[adapt(cell) if isinstance(cell, str) else cell for cell in row] for row in result.rows]
+    return result
 
 
 def _check_config(arguments: Namespace) -> CommandResult:
@@ -50,6 +63,7 @@ _REFUSED = {
     "config apply": "an agent with --dev has no units and no polkit rule. To see what makes it use a changed "
     "configuration: cw-headctl status",
     "join": NO_CLUSTER,
+    "database migrate": NO_CLUSTER,
     "token --join": NO_CLUSTER,
 }
 _REPLACED = {"logs": show_logs, "config": _check_config, "config check": _check_config}

@@ -76,6 +76,7 @@ def test_the_owner_may_do_what_root_may(agent):
         ("setup", "needs no setup"),
         ("config apply", "no polkit rule"),
         ("join 127.0.0.1 --token x --ca-sha256 x", "joins no cluster"),
+        ("database migrate", "joins no cluster"),
         ("token --join", "joins no cluster"),
         ("logs --since today", "needs the journal"),
     ],
