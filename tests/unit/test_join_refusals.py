@@ -7,7 +7,7 @@ import pytest
 from agent.heads.join_protocol import ClusterInfo, JoinResponse
 from agent.heads.join_refusals import explain_joined, find_reinstalled_head
 from agent.model import Head
-from tests.support.head_records import CLUSTER, OTHER, members
+from tests.support.cluster_members import CLUSTER, OTHER, members
 
 NEW = "n" * 32
 
