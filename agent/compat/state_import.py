@@ -118,8 +118,10 @@ def _has_records(state: Path) -> bool:
 
 def _check_nothing_missing(state: Path, database: Path) -> None:
     """Raise Unavailable if the first release has run here, and its database is not found."""
-    if has_old_ca_file(state) and not any(state.glob("backups/*.db")):
-        check_no_unknown_state(state)
+    if not has_old_ca_file(state):
+        return
+    check_no_unknown_state(state)
+    if not any(state.glob("backups/*.db")):  # Beside backups the agent starts, and offers a restore.
         raise Unavailable(
             f"cannot start with an empty database: an earlier version has run here, and its database {database} is "
             "missing. If it is elsewhere, set [database] path. To start empty, remove ca.pem and head.pem in "

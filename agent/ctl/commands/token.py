@@ -104,7 +104,8 @@ def _ca_sha256(agent: AgentEndpoint, doing: str) -> str:
 
 def list_tokens(arguments: Namespace) -> CommandResult:
     """List the tokens."""
-    data = request(arguments.agent, "GET", "/tokens", doing="list the tokens").data
+    reply = request(arguments.agent, "GET", "/tokens", doing="list the tokens")
+    data, until = reply.data, reply.meta.get("unlisted_until")
     rows = [
         (
             token_id,
@@ -116,11 +117,20 @@ def list_tokens(arguments: Namespace) -> CommandResult:
         for token_id, token in sorted(data.items(), key=lambda item: item[1]["expires"])
     ]
     columns = ("id", "state", "subject", "permissions", "expires")
-    return CommandResult(data, columns, rows, [] if rows else ["There are no tokens."])
+    lines = [] if rows else ["There are no tokens."]
+    if until:
+        lines = [
+            f"Tokens from before the upgrade are not listed, and may be valid until {until[:10]}.",
+            "To revoke one by its claim jti: cw-headctl token revoke ID",
+        ]
+    return CommandResult(data, columns, rows, lines)
 
 
 def revoke_token(arguments: Namespace) -> CommandResult:
     """Revoke a token."""
     path = f"/token/{quote(arguments.id, safe='')}"
     data = request(arguments.agent, "DELETE", path, doing=f"revoke token {arguments.id}").data
+    if not data["issuer"]:
+        line = f"{arguments.id} is not listed. If a token from before the upgrade has this id, it is refused now."
+        return CommandResult(data, lines=[line])
     return CommandResult(data, lines=[f"Revoked {arguments.id}, of {data['subject']}: all heads refuse it."])

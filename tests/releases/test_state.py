@@ -1,0 +1,84 @@
+"""What each release stored opens, whole, on a booted head."""
+
+from __future__ import annotations
+
+import time
+
+import jwt
+import pytest
+
+from tests.releases.state import ARCHIVES, KINDS, RELEASES, expected
+from tests.support.heads import Heads
+from tests.support.heads.cluster import PORT, STATE, stop_with_etcd
+from tests.support.heads.head import UNIT, wait_for
+
+
+@pytest.fixture(scope="module")
+def machines():
+    with Heads() as run:  # A run of its own: the archives are of a head with the first address.
+        head = run.boot("upgraded", state_size="512M")
+        head.run("systemd-sysusers")
+        # With a key of its own, the agent would replace the one that checks the old token.
+        head.run("rm", "/etc/ssh/ssh_host_ed25519_key", "/etc/ssh/ssh_host_ed25519_key.pub")
+        yield head, run.host("client")
+        head.crash()
+
+
+def start_with(head, archive):
+    stop_with_etcd(head)
+    head.write("/root/state.tar.gz", archive.read_bytes())
+    head.run("sh", "-c", f"find {STATE} {head.store} -mindepth 1 -delete && tar -C / -xzpf /root/state.tar.gz")
+    head.run("cw-headctl", "config", "apply", check=False)
+    head.systemctl("start", "clusterware-head-agent.socket", UNIT)
+
+
+def with_token(head, client, old):
+    """Ask as a client that has the old CA and the old token."""
+    options = ("--cacert", "/dev/stdin", "-H", f"Authorization: Bearer {old['token']}")
+    url = f"https://{head.address}:{PORT}/images"
+    return client.run("curl", "-sS", "--noproxy", "*", *options, url, stdin=old["ca_pem"]).stdout
+
+
+def names(head):
+    return {one["name"] for kind in KINDS for one in head.api("GET", f"/{kind}").data.values()}
+
+
+def test_each_release_has_state():
+    releases = {path.parent.name for path in RELEASES.glob("*/surface")}
+    assert releases <= {archive.parts[-3] for archive in ARCHIVES}
+    assert len(ARCHIVES) >= 6
+
+
+@pytest.mark.parametrize("archive", ARCHIVES, ids=lambda path: f"{path.parts[-3]}-{path.name.partition('.')[0]}")
+def test_the_state_opens_whole(machines, archive):
+    (head, client), old = machines, expected(archive)
+    start_with(head, archive)
+
+    for kind in KINDS:
+        found = head.api("GET", f"/{kind}").data
+        assert found.keys() == old["records"][kind].keys()
+        assert all(record.items() <= found[uid].items() for uid, record in old["records"][kind].items())
+    assert head.api("GET", "/heads").data.keys() == old["records"]["heads"].keys()
+    assert head.api("GET", "/head/peerurl").data["cluster"] == old["cluster"]
+    assert set(old["backups"]) <= {backup["name"] for backup in head.api("GET", "/database/backups").data}
+    assert [file["filename"] for file in head.api("GET", "/head/files/trash").data] == old["trash"]
+
+    # The agent says `expired` only after it has accepted the signature, the issuer and the cluster.
+    claims, answer = jwt.decode(old["token"], options={"verify_signature": False}), with_token(head, client, old)
+    assert ('"success":true' if claims["exp"] > time.time() else '"expired"') in answer
+
+    if archive.name == "cluster-sqlite.tar.gz":
+        assert head.api("GET", "/head/files/unused").body["code"] == "references-unknown"
+    elif archive.name == "cluster-etcd.tar.gz":
+        return  # It is one of three heads, so it cannot write.
+    else:
+        wait_for(lambda: "X-Stale" not in head.api("GET", "/heads").headers, "a quorum")
+        stored = [path.name for path in head.path(head.store).iterdir() if path.is_file()]
+        assert sorted(head.api("POST", "/head/files/references", {"filenames": stored}).data) == sorted(stored)
+    head.run("cw-headctl", "files", "restore", *old["trash"])
+    assert head.api("DELETE", f"/token/{claims['jti']}").status == 200
+    assert '"success":false' in with_token(head, client, old)
+    for backup in old["backups"][-1:]:
+        before = names(head)
+        head.run("cw-headctl", "database", "restore", backup, "--yes")
+        assert names(head) == before - {"after-backup", "on-etcd"}
