@@ -12,6 +12,8 @@ from agent.ctl.agent_client import AgentEndpoint, get_cluster_info, request
 from agent.ctl.output import print_result
 from agent.ctl.parser import DEFAULT_SOCKET
 from agent.ctl.result import CliError, CommandResult, ExitStatus
+from agent.forms import FormError
+from agent.token_file import MAX_BYTES, find_token
 
 
 def run_command(arguments: Namespace) -> ExitStatus:
@@ -102,12 +104,11 @@ def _read_token(path: str | None) -> str | None:
         return None
     try:
         if path == "-":
-            token = sys.stdin.read().strip()
-        else:
-            with open(path, encoding="ascii") as file:
-                token = file.read().strip()
-    except (OSError, UnicodeDecodeError) as err:
+            return find_token(sys.stdin.buffer.read(MAX_BYTES + 1))
+        with open(path, "rb") as file:
+            return find_token(file.read(MAX_BYTES + 1))
+    except OSError as err:
         raise CliError(f"cannot read the token: {err}", ExitStatus.USAGE) from None
-    if not token:
-        raise CliError(f"cannot read the token: {path} is empty", ExitStatus.USAGE)
-    return token
+    except FormError as err:
+        source = "standard input" if path == "-" else path
+        raise CliError(f"cannot read the token: {source}: {err}", ExitStatus.USAGE) from None

@@ -18,6 +18,7 @@ from importlib import import_module
 from agent import __version__
 from agent.ctl.output import terminal_width
 from agent.ctl.result import CommandResult
+from agent.forms import FormError, parse_duration
 
 COMMANDS = {
     "status": "Show this head and the cluster on one screen, the worst first",
@@ -33,7 +34,7 @@ COMMANDS = {
     "token": "Make tokens for the API, and for heads that join",
     "ca": "Print the CAs of all heads, for curl --cacert and other clients",
     "setup": "Configure this head, start its agent and check it; can be repeated (root only)",
-    "config": "Check the configuration, and apply it to systemd and polkit",
+    "config": "Show and check the configuration, and apply it to systemd and polkit",
 }
 EXIT_STATUSES = {
     0: "done",
@@ -161,9 +162,21 @@ def walk(parser: argparse.ArgumentParser) -> Iterator[argparse.ArgumentParser]:
                 yield from walk(command)
 
 
+def parse_seconds(text: str) -> float:
+    """Parse the duration of an option: from 0 to a day."""
+    try:
+        if 0 <= (seconds := parse_duration(text)) <= 86400:
+            return seconds
+    except FormError as err:
+        raise argparse.ArgumentTypeError(str(err)) from None
+    except ValueError:
+        pass
+    raise argparse.ArgumentTypeError("must be from 0 to 86400 seconds, or a duration such as 30s or 5min")
+
+
 def _seconds(text: str) -> float:
-    if not 0 < (seconds := float(text)) <= 86400:
-        raise argparse.ArgumentTypeError("must be from 0 to 86400 seconds")
+    if not (seconds := parse_seconds(text)):
+        raise argparse.ArgumentTypeError("must be more than 0 seconds")
     return seconds
 
 

@@ -11,6 +11,7 @@ from agent.config import LiveConfig
 from agent.database import RecordCollection, build_put, retry_on_stale_revision
 from agent.database.record_schema import Body, Guard, allow_change, json_roundtrip
 from agent.errors import Conflict, NotFound, TimedOut, Unavailable
+from agent.forms import normalize_uid
 from agent.heads import audit_log
 from agent.heads.eviction import (
     MAINTENANCE_MESSAGE,
@@ -305,7 +306,7 @@ class HeadService:
         return reason_to_keep(uid, view, evict_after=config.heads.evict_after, suspect=config.heartbeat.suspect)
 
     def _resolve_uid(self, uid: str) -> str:
-        return self.self_uid if uid == SELF else uid
+        return self.self_uid if uid == SELF else normalize_uid(uid)
 
 
 def _status_fields(status: HeadStatus | None) -> Body:

@@ -227,3 +227,14 @@ def test_damaged_files_without_a_key_are_written_again(tmp_path: Path, name: str
     (tmp_path / name).write_bytes(content)
     opened(tmp_path)
     assert x509.load_pem_x509_certificate((tmp_path / name).read_bytes()).public_key() == ca.public_key()
+
+
+def test_an_address_among_the_names_is_an_ip_entry_and_no_address_of_the_head(tmp_path: Path) -> None:
+    place = HeadAddresses(("api.example.net", "10.77.0.12", "192.0.2.1"), ("192.0.2.1",), ("[::]:52390",))
+    identity = opened(tmp_path, place=place)
+    issued = x509.load_pem_x509_certificate(identity.certificate_path.read_bytes())
+    names = issued.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
+    assert list(map(str, names.get_values_for_type(x509.IPAddress))) == ["192.0.2.1", "10.77.0.12"]
+    assert names.get_values_for_type(x509.DNSName)[1:] == ["api.example.net"]
+    assert identity.addresses == ("192.0.2.1",)
+    assert opened(tmp_path, place=place).fingerprint == identity.fingerprint

@@ -27,7 +27,7 @@ class Done(NamedTuple):
 def ctl(socket: Path, *words: str, stdin: str = "") -> Done:
     """Run a command."""
     out, err, before = io.StringIO(), io.StringIO(), sys.stdin
-    sys.stdin = io.StringIO(stdin)
+    sys.stdin = io.TextIOWrapper(io.BytesIO(stdin.encode()))
     try:
         with redirect_stdout(out), redirect_stderr(err):
             status = main(["--socket", str(socket), *words])

@@ -100,7 +100,7 @@ async def test_a_missing_uid_is_generated(things: RecordCollection) -> None:
 
 
 @pytest.mark.parametrize(
-    "uid", ["", "A" * 32, "a" * 31, "a" * 33, "a" * 31 + "-", "a" * 32 + "\n", 5, ["a" * 32], True]
+    "uid", ["", "\u00e4" * 32, "a" * 31, "a" * 33, "a" * 31 + "-", "a" * 31 + "\n", 5, ["a" * 32], True]
 )
 async def test_an_invalid_uid_is_refused(things: RecordCollection, uid: object) -> None:
     with pytest.raises(InvalidValue) as refused:

@@ -52,11 +52,14 @@ class CertificateSubject(Struct, frozen=True):
 
     def alternative_names(self) -> list[x509.GeneralName]:
         """Return the subject alternative names for the certificate."""
-        return [
-            x509.UniformResourceIdentifier(HEAD_URN + self.uid),
-            *(x509.DNSName(name) for name in self.dns_names),
-            *(x509.IPAddress(ipaddress.ip_address(address)) for address in self.addresses),
-        ]
+        names: list[x509.GeneralName] = [x509.UniformResourceIdentifier(HEAD_URN + self.uid)]
+        addresses = [ipaddress.ip_address(address) for address in self.addresses]
+        for name in self.dns_names:
+            try:  # Clients compare an address, such as a floating one in `[api] names`, only with IP entries.
+                addresses.append(ipaddress.ip_address(name))
+            except ValueError:
+                names.append(x509.DNSName(name))
+        return [*names, *map(x509.IPAddress, dict.fromkeys(addresses))]
 
 
 def make_ca(uid: str) -> CertificateAndKey:

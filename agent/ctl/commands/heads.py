@@ -3,12 +3,11 @@
 from __future__ import annotations
 
 import time
-from argparse import ArgumentTypeError
 
 from agent.ctl.agent_client import ApiResponse, get_cluster_info, request, wait_for_restart
 from agent.ctl.commands.database import describe_copy
 from agent.ctl.output import check_plan_not_grown, confirm, format_count
-from agent.ctl.parser import add_command, add_config_option, add_subcommands, set_command
+from agent.ctl.parser import add_command, add_config_option, add_subcommands, parse_seconds, set_command
 from agent.ctl.result import CliError, CommandResult, ExitStatus, degraded_if
 
 TYPE_CHECKING = False  # Importing typing would delay every command.
@@ -36,7 +35,7 @@ def add_arguments(parser: ArgumentParser) -> None:
     summary = "Tell whether a head may be shut down now; status 3 if the cluster needs it"
     stop = add_command(commands, "ok-to-stop", check_stop, summary, scope="one head")
     stop.add_argument("uid", metavar="HEAD", nargs="?", default="self", help="default: this head")
-    stop.add_argument("--wait", metavar="SECONDS", type=_wait_seconds, default=0.0, help="wait so long for a yes")
+    stop.add_argument("--wait", metavar="SECONDS", type=parse_seconds, default=0.0, help="wait so long for a yes")
 
     summary = "Put a head into maintenance: no alerts, no removal, no restarts of services"
     maintenance = add_command(commands, "maintenance", set_maintenance, summary, scope="one head")
@@ -142,12 +141,6 @@ def _request_stop_check(arguments: Namespace) -> Any:
             raise
     _get_head(arguments, doing)  # If the head exists, the route does not.
     raise CliError(f"cannot {doing}: the agent is older than 0.3.0. Ask on an upgraded head, or run: cw-headctl status")
-
-
-def _wait_seconds(text: str) -> float:
-    if not text.replace(".", "", 1).isdecimal() or float(text) > 86400:
-        raise ArgumentTypeError("must be from 0 to 86400 seconds")
-    return float(text)
 
 
 def set_maintenance(arguments: Namespace) -> CommandResult:
