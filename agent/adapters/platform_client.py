@@ -1,53 +1,64 @@
-"""Reads images, boot configurations and repositories from the platform's REST API.
+"""Reads the objects that can refer to files from the platform's REST API.
 
-The platform documents the answer `{"success": true, "data": {"<uid>": {...}}}`, without pages. If an answer links to
-another page, the client reads that page too. It refuses an answer that may not be complete, because the files of a
+The platform documents a list as whole objects in one place, and as uids alone in another. The client accepts both, and
+reads each object that has no file in the list. It refuses an answer that may not be complete, because the files of a
 missing object would count as unused.
 """
 
 from __future__ import annotations
 
 import asyncio
-import json
 import os
-import re
 import ssl
-from collections.abc import Iterable
+from collections import deque
+from collections.abc import Iterator
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
 import aiohttp
 import jwt
-import msgspec
 from yarl import URL
 
+from agent.adapters.platform_answers import (
+    AnswerBudget,
+    check_complete,
+    failure_reason,
+    parse_object,
+    parse_page,
+)
 from agent.adapters.tls.site_trust import client_context
 from agent.config import LiveConfig
-from agent.database.record_schema import is_uid
+from agent.database.file_references import has_file, iter_texts
 from agent.diagnosis.finding import format_duration
 from agent.errors import Unavailable
-from agent.files.platform_objects import COLLECTION_NAMES, Objects, ObjectsByKind
+from agent.files.platform_objects import COLLECTION_NAMES, OPTIONAL_KINDS, Objects, ObjectsByKind
 from agent.ports import Clock
 
 TIMEOUT = 30.0
-"""Seconds for all answers together."""
-MAX_PAGE_SIZE = 32 * 2**20
-"""Bytes. 10,000 images take about 7 MiB."""
-_MORE_PAGES_FIELD = re.compile("next|more|cursor|truncated|partial|incomplete|^errors?$", re.IGNORECASE)
-_PAGE_COUNT_FIELD = re.compile("pages|page_?count|last_?page", re.IGNORECASE)
-_TOTAL_FIELD = re.compile("(?:[Tt]otal|Count|(?<![a-z])count)(?!_?(?i:ms|time|seconds|bytes))")
-
-_Fields = list[tuple[str, Any]]
-"""The names and values of the fields beside `data`. Several parts of an answer can have a field of the same name."""
+"""Seconds for one list with all its pages, or for one object."""
+TIMEOUTS_IN_ALL = 10
+"""All answers together may take so many times as long."""
+PARALLEL_REQUESTS = 4
+_PERMISSIONS = {
+    "image": "ImagesRead",
+    "bootconfig": "BootConfigsRead",
+    "repo": "ReposRead",
+    "gitrepo": "GitReposRead",
+    "distro": "DistrosRead",
+}
 
 
 class _HttpStatusError(Exception):
-    """The platform answered with an HTTP status other than 200."""
+    """The platform answered with an HTTP status other than 200. `reason` is that of its envelope, if it sent one."""
 
-    def __init__(self, status: int, reason: str) -> None:
-        super().__init__(f"HTTP status {status}{f' ({reason})' if reason else ''}")
+    def __init__(self, status: int, reason: str, location: str) -> None:
+        super().__init__(f"HTTP status {status}{f' ({reason or location})' if reason or location else ''}")
         self.status = status
+        self.reason = reason
+
+
+_READ_ERRORS = (aiohttp.ClientError, OSError, ValueError, _HttpStatusError)
 
 
 class PlatformClient:
@@ -65,25 +76,22 @@ class PlatformClient:
     async def fetch_objects(self) -> ObjectsByKind:
         """Read the objects of all kinds. Raises Unavailable unless all answers are complete."""
         files = self._live.config.files
-        deadline = asyncio.get_running_loop().time() + self._timeout
         token = await asyncio.to_thread(_read_token, files.platform_token)
         async with aiohttp.ClientSession(
             connector=aiohttp.TCPConnector(ssl=await asyncio.to_thread(_tls_context, files.platform_ca)),
             headers={"Authorization": f"Bearer {token}", "Accept": "application/json"},
             timeout=aiohttp.ClientTimeout(total=None),
         ) as session:
-            objects = {}
-            for kind, collection in COLLECTION_NAMES.items():
-                url = f"{files.platform_url.rstrip('/')}/{collection}"
+            reader, objects = _Reader(session, files.platform_url.rstrip("/"), self._timeout), {}
+            for kind, collection in (COLLECTION_NAMES | OPTIONAL_KINDS).items():
                 try:
-                    async with asyncio.timeout_at(deadline):
-                        objects[kind] = await _read_collection(session, URL(url))
-                except (aiohttp.ClientError, OSError, ValueError, _HttpStatusError) as err:
-                    why, todo = self._explain_error(err, url, token)
-                    raise Unavailable(f"cannot read the platform's {collection}: {url}: {why}. {todo}") from err
+                    objects[kind] = await reader.read_kind(kind, collection)
+                except _READ_ERRORS as err:
+                    why, todo = self._explain_error(err, kind, reader.url, token)
+                    raise Unavailable(f"cannot read the platform's {collection}: {reader.url}: {why}. {todo}") from err
             return objects
 
-    def _explain_error(self, err: Exception, url: str, token: str) -> tuple[str, str]:
+    def _explain_error(self, err: Exception, kind: str, url: str, token: str) -> tuple[str, str]:
         """Return why a request failed, and what to do."""
         files = self._live.config.files
         new_token = f"Run: cw-adminctl token --lifespan 365d > {files.platform_token}"
@@ -95,6 +103,8 @@ class PlatformClient:
                 if expires is not None and expires <= now:
                     return f"the token expired {format_duration((now - expires).total_seconds())} ago", new_token
                 return f"the platform does not accept the token: {err}", new_token
+            case _HttpStatusError(status=403):
+                return f"{err}: the token's user needs the permission {_PERMISSIONS[kind]}", retry
             case aiohttp.ClientConnectorCertificateError():
                 why = getattr(err.certificate_error, "verify_message", "") or err.certificate_error
                 return f"its certificate is not trusted: {why}", "Set [files] platform_ca to the CA that issued it"
@@ -112,82 +122,99 @@ class PlatformClient:
                 return str(err), retry
 
 
-async def _read_collection(session: aiohttp.ClientSession, url: URL) -> Objects:
-    """Read all pages of a collection. Raises ValueError if an object may be missing."""
-    server, objects, pages = url.origin(), Objects(), 0
-    while True:
-        async with session.get(url, allow_redirects=False) as response:
-            text = await _read_body(response)
+class _Reader:
+    """One reading of all objects. Its methods raise `_READ_ERRORS`; `url` is then what could not be read."""
+
+    def __init__(self, session: aiohttp.ClientSession, base_url: str, time_limit: float) -> None:
+        self._session = session
+        self._base_url = base_url
+        self._timeout = time_limit
+        self._deadline = asyncio.get_running_loop().time() + TIMEOUTS_IN_ALL * time_limit
+        self._budget = AnswerBudget()
+        self.url = base_url
+
+    async def read_kind(self, kind: str, collection: str) -> Objects:
+        """Read the list of a kind, and then each object that has no file in it."""
+        objects = await self._read_list(collection, may_be_absent=kind in OPTIONAL_KINDS)
+        pending = iter(await asyncio.to_thread(lambda: [uid for uid, body in objects.items() if not has_file(body)]))
+        failures: dict[str, Exception] = {}
+        async with asyncio.TaskGroup() as group:
+            for _ in range(PARALLEL_REQUESTS):
+                group.create_task(self._read_objects(kind, pending, objects, failures))
+        if failures and all(map(_is_not_found, failures.values())):
+            # An object that was deleted after the list was read is no failure.
+            for uid in failures.keys() - await self._read_list(collection, may_be_absent=False):
+                del failures[uid], objects[uid]
+        for uid, failure in failures.items():
+            self.url = f"{self._base_url}/{kind}/{uid}"
+            raise failure
+        return objects
+
+    async def _read_objects(
+        self, kind: str, pending: Iterator[str], objects: Objects, failures: dict[str, Exception]
+    ) -> None:
+        """Complete the pending objects. After a failure other than 404, none is pending any more."""
+        for uid in pending:
+            try:
+                if asyncio.get_running_loop().time() > self._deadline:
+                    raise ValueError(f"reading all objects takes more than {TIMEOUTS_IN_ALL * self._timeout:g} s")
+                async with asyncio.timeout(self._timeout):
+                    text, _ = await self._get(URL(f"{self._base_url}/{kind}/{uid}"))
+                objects[uid] |= await asyncio.to_thread(parse_object, text, uid)
+            except _READ_ERRORS as err:
+                if not _is_whole_entry(objects[uid], err):
+                    failures[uid] = err.with_traceback(None)
+                if not _is_not_found(err):
+                    deque(pending, maxlen=0)
+
+    async def _read_list(self, collection: str, *, may_be_absent: bool) -> Objects:
+        """Read all pages of a list. Raises ValueError if an object may be missing."""
+        self.url = f"{self._base_url}/{collection}"
+        url, objects, pages = URL(self.url), Objects(), 0
+        async with asyncio.timeout(self._timeout):
+            while True:
+                try:
+                    text, response = await self._get(url)
+                except _HttpStatusError as err:
+                    if may_be_absent and not pages and _is_not_found(err):
+                        return objects
+                    raise
+                page, fields = await asyncio.to_thread(parse_page, text)
+                self._budget.add_page(len(page))
+                if page.keys() & objects.keys():
+                    raise ValueError("two pages have the same object")
+                objects |= page
+                pages += 1
+                if header := response.links.get("next"):
+                    fields.append(("next", str(header["url"])))
+                link = next((to for name, to in fields if name == "next" and to and isinstance(to, str)), None)
+                if link is None:
+                    fields.append(("X-Total-Count", response.headers.get("X-Total-Count")))
+                    check_complete(fields, len(objects), pages)
+                    return objects
+                url = url.join(URL(link))
+                if url.origin() != URL(self.url).origin():
+                    raise ValueError(f"the next page is on another server: {url}")
+
+    async def _get(self, url: URL) -> tuple[bytearray, aiohttp.ClientResponse]:
+        text = bytearray()
+        async with self._session.get(url, allow_redirects=False) as response:
+            async for part in response.content.iter_any():
+                self._budget.add_text(part)
+                text += part
         if response.status != 200:
-            raise _HttpStatusError(response.status, _failure_reason(text) or response.headers.get("Location", ""))
-        page, fields = await asyncio.to_thread(_parse_page, text)
-        if page.keys() & objects.keys():
-            raise ValueError("two pages have the same object")
-        objects |= page
-        pages += 1
-        if header := response.links.get("next"):
-            fields.append(("next", str(header["url"])))
-        link = next((value for name, value in fields if name == "next" and value and isinstance(value, str)), None)
-        if link is None:
-            fields.append(("X-Total-Count", response.headers.get("X-Total-Count")))
-            _check_complete(fields, len(objects), pages)
-            return objects
-        url = url.join(URL(link))
-        if url.origin() != server:
-            raise ValueError(f"the next page is on another server: {url}")
+            raise _HttpStatusError(response.status, failure_reason(text), response.headers.get("Location", ""))
+        return text, response
 
 
-async def _read_body(response: aiohttp.ClientResponse) -> bytes:
-    text = bytearray()
-    async for part in response.content.iter_any():
-        text += part
-        if len(text) > MAX_PAGE_SIZE:
-            raise ValueError(f"the answer is larger than {MAX_PAGE_SIZE // 2**20} MiB")
-    return bytes(text)
+def _is_not_found(err: Exception) -> bool:
+    return isinstance(err, _HttpStatusError) and err.status == 404
 
 
-def _parse_page(text: bytes) -> tuple[Objects, _Fields]:
-    """Return the objects of a page, and the other fields. Raises ValueError if the answer is not as documented."""
-    try:
-        envelope = msgspec.json.decode(text, type=dict[str, Any])
-        if envelope.get("success") is not True:
-            raise ValueError(f"it reports a failure: {envelope.get('reason', '`success` is not true')}")
-        objects = msgspec.convert(envelope.pop("data", None), Objects)
-        json.loads(text, object_pairs_hook=_refuse_repeated_names)
-    except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError) as err:
-        raise ValueError(f'the answer is not {{"success": true, "data": {{"<uid>": {{...}}}}}}: {err}') from err
-    for uid in objects:
-        if not is_uid(uid):
-            raise ValueError(f"{uid[:40]!r} is not a UID")
-    fields = list(envelope.items())
-    for _, value in fields:  # The list grows by the fields of nested objects.
-        fields += value.items() if isinstance(value, dict) else ()
-    return objects, fields
-
-
-def _refuse_repeated_names(fields: _Fields) -> None:
-    """Raise ValueError if a JSON object has a name twice. Decoders keep only the last value."""
-    if len(dict(fields)) < len(fields):
-        raise ValueError("a JSON object has the same name twice")
-
-
-def _check_complete(fields: Iterable[tuple[str, Any]], objects: int, pages: int) -> None:
-    """Raise ValueError if a field says that there are more than these numbers of objects and pages."""
-    for name, value in fields:
-        arrived = pages if _PAGE_COUNT_FIELD.search(name) else objects if _TOTAL_FIELD.search(name) else None
-        if arrived is not None and str(value).isdecimal() and int(value) > arrived:
-            raise ValueError(f"the answer is not complete: `{name}` is {value}, but {arrived} arrived")
-        if _MORE_PAGES_FIELD.search(name) and value:
-            raise ValueError(f"the answer is not complete: `{name}` is set, but there is no link to another page")
-
-
-def _failure_reason(text: bytes) -> str:
-    """Return the `reason` of a failure as one short line, or an empty text."""
-    try:
-        reason = msgspec.json.decode(text, type=dict[str, Any]).get("reason")
-    except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError):
-        return ""
-    return " ".join(reason.split())[:200] if isinstance(reason, str) else ""
+def _is_whole_entry(entry: dict[str, Any], err: Exception) -> bool:
+    """Return whether the list has all there is: the entry has a URL, and the server has no route for one object."""
+    has_no_route = isinstance(err, _HttpStatusError) and err.status == 404 and not err.reason
+    return has_no_route and any("://" in text for _, text, _ in iter_texts(entry))
 
 
 def _tls_context(ca: Path | None) -> ssl.SSLContext:

@@ -53,7 +53,7 @@ def with_old_names(*routes: Route) -> tuple[Route, ...]:
 async def filter_referenced(request: RequestContext) -> Result:
     """List those of some files to which an object refers. Deprecated: use GET with `filename`."""
     body, references = await request.body_as(FilenamesRequest), request.ctx.file_references
-    return Result(sorted(await references.filter_matching(body.filenames, await references.names())))
+    return Result(sorted(set(body.filenames).difference((await references.search(body.filenames)).unreferenced)))
 
 
 def _with_pages_of_names(route: Route) -> Route:

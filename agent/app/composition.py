@@ -57,6 +57,7 @@ from agent.database.record_transfer import RecordTransfer
 from agent.diagnosis.doctor import Doctor
 from agent.diagnosis.ignored_findings import IgnoredFindings
 from agent.errors import Unavailable
+from agent.files import text_files
 from agent.files.file_service import FileService
 from agent.files.leftovers import LeftoverCleaner
 from agent.files.object_types import object_records
@@ -159,7 +160,8 @@ async def build_agent(
     references = References(
         [RecordObjects(store, live, clock, units.clock_is_synchronized), platform, cluster.upgrade],
         lambda: references_unknown_reason(live.config),
-        file_store.symlink_targets,
+        file_store,
+        JsonStateFile(state / text_files.STATE_FILE),
         live,
         clock,
     )

@@ -243,12 +243,15 @@ class DoctorChecks(Struct, frozen=True, kw_only=True):
 
     async def _check_files(self) -> DoctorCheckResult:
         totals, missing = self.files.totals, self.files.missing
+        await missing.recheck()
         return DoctorCheckResult(
             [
                 *file_findings.check_scan(totals.failure, totals.skipped),
                 file_findings.check_missing_files(
                     missing.referenced_count, sorted(missing.on_this_head), sorted(missing.on_all_heads)
                 ),
+                *file_findings.check_incomplete_files(missing.incomplete),
+                *file_findings.check_missing_objects([(one.name, one.kind, one.target) for one in missing.objects]),
             ]
         )
 

@@ -22,12 +22,12 @@ from agent.database.released_names import split_into_commits
 from agent.diagnosis.doctor import DoctorCheckResult
 from agent.diagnosis.finding import THIS_HEAD, failed
 from agent.errors import Conflict, NotFound, PreconditionFailed, Unavailable
-from agent.files.references import REFERENCES_UNKNOWN
 from agent.heads.cluster_members import ClusterMembers
 from agent.heads.identity import HeadIdentity
 from agent.heads.membership_directories import SQLITE, MembershipDirectory
 from agent.model import Kind, Record
 from agent.ports import Clock, Delete, RecordStore
+from agent.ports.file_store import REFERENCES_UNKNOWN
 
 _TOMBSTONE = cast("Kind", "tombstone")
 """The first release's record of a removed head."""
@@ -93,7 +93,7 @@ class UpgradedRecords:
         """Return no names."""
         return {}
 
-    async def list_objects(self) -> Sequence[Record]:
+    async def list_objects(self, *, cached: bool = False) -> Sequence[Record]:
         """Return no objects."""
         return ()
 

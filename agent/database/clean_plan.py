@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from datetime import datetime, timedelta
 from enum import StrEnum
 
@@ -11,8 +11,7 @@ import msgspec
 from msgspec import Struct
 
 from agent.database.backup_directory import Backup, backup_name, select_surplus
-from agent.database.file_referrers import FileReferrer
-from agent.model import CleanAction, Kind, Record, RecordFinding, rfc3339
+from agent.model import CleanAction, Kind, Record, rfc3339
 from agent.ports import Leftover
 
 
@@ -81,23 +80,6 @@ def obsolete_reason(record: Record, heads: Collection[str], self_uid: str, now: 
             now -= timedelta(days=365)
         return "the token has expired" if isinstance(expires, str) and expires < rfc3339(now) else None
     return None if record.uid in (self_uid, *heads) else "its head is not in the cluster any more"
-
-
-def find_missing_files(referrers: Iterable[FileReferrer], missing: Collection[str]) -> Iterator[RecordFinding]:
-    """Yield a finding for each field that names a file which this head does not have."""
-    reason = "is not in this head's file store; another head may have it"
-    for referrer in referrers:
-        if referrer.filename in missing:
-            yield RecordFinding(referrer.kind, referrer.uid, referrer.field, referrer.filename, reason)
-
-
-def find_missing_images(bootconfigs: Sequence[Record], images: Sequence[Record]) -> Iterator[RecordFinding]:
-    """Yield a finding for each boot configuration whose image, a uid or a name, does not exist."""
-    known = {image.uid for image in images} | {image.name for image in images}
-    for record in bootconfigs:
-        image = record.body.get("image")
-        if image is not None and not (isinstance(image, str) and image in known):
-            yield RecordFinding(Kind.BOOTCONFIG, record.uid, "image", str(image), "there is no such image")
 
 
 def _record_actions(state: PlanInput) -> Iterator[CleanAction]:

@@ -18,13 +18,11 @@ from agent.database.clean_plan import (
     PlanInput,
     changes_database,
     digest,
-    find_missing_files,
-    find_missing_images,
     obsolete_reason,
     plan_actions,
 )
-from agent.database.file_referrers import iter_filename_fields
 from agent.database.maintenance_lock import MaintenanceLock, RenewableLock
+from agent.database.object_links import find_broken_links, to_finding
 from agent.errors import AgentError, Conflict, Unavailable
 from agent.model import OBJECT_KINDS, CleanAction, Kind, Progress, RecordFinding
 from agent.ports import Clock, Delete, FileStoreCleaner, Leftover, RecordStore
@@ -180,16 +178,14 @@ class DatabaseCleaner:
 
     async def _inspect_files(self) -> tuple[list[Leftover], list[RecordFinding]]:
         """Return the leftovers in the file store, and the dangling references. Works without the file store."""
-        objects = {kind: await self._store.list_records(kind) for kind in OBJECT_KINDS}
-        findings = list(find_missing_images(objects[Kind.BOOTCONFIG], objects[Kind.IMAGE]))
-        root = self._live.config.files.root
-        referrers = [referrer for records in objects.values() for referrer in iter_filename_fields(records, root)]
+        objects = [record for kind in OBJECT_KINDS for record in await self._store.list_records(kind)]
+        findings = [to_finding(link) for link in find_broken_links(objects)]
         try:
             leftovers = await self._file_cleaner.list_leftovers()
-            missing = await self._file_cleaner.find_missing(sorted({referrer.filename for referrer in referrers}))
+            missing = await self._file_cleaner.check_files(objects)
         except Unavailable as err:
             return [], [*findings, RecordFinding("store", "", "", "files", f"the file store is left out: {err.reason}")]
-        return leftovers, [*findings, *find_missing_files(referrers, set(missing))]
+        return leftovers, [*findings, *missing]
 
     async def _perform(self, action: CleanAction, state: _CleanState, lock: RenewableLock) -> int | None:
         """Check an action again, and perform it. Returns the bytes freed, None if unknown."""

@@ -10,14 +10,15 @@ from __future__ import annotations
 import posixpath
 import re
 import unicodedata
-from collections.abc import Collection, Iterable, Iterator
-from fnmatch import translate
+from collections.abc import Callable, Collection, Iterable, Iterator
 from functools import cached_property
 from itertools import combinations
 from typing import Any
 from urllib.parse import quote, unquote
 
 from typing_extensions import override
+
+from agent.database.path_patterns import PathPatterns
 
 _URL_ORIGIN = re.compile(r"(?<![A-Za-z0-9+.-])[A-Za-z][A-Za-z0-9+.-]*://[^/\s?#\"']*")
 """The scheme and the host of a URL (RFC 3986, section 3). What follows is a path. A match starts only at the
@@ -65,6 +66,11 @@ def iter_texts(body: dict[str, Any]) -> Iterator[tuple[str, str, bool]]:
             pending += [(f"{field}[{number}]", item, is_file) for number, item in enumerate(value)]
         elif isinstance(value, str) and value:
             yield field, value, is_file
+
+
+def has_file(body: dict[str, Any]) -> bool:
+    """Return whether an object has a field `filename`."""
+    return any(is_file for _, _, is_file in iter_texts(body))
 
 
 def extract_names(text: str, *, is_file: bool = False) -> set[str]:
@@ -150,21 +156,23 @@ class ReferenceMatcher:
 
     def __contains__(self, filename: object) -> bool:
         """Return whether a name means the file with this path, relative to the store's root."""
-        return isinstance(filename, str) and (filename in self.names or self._matches(filename))
+        return isinstance(filename, str) and (filename in self.names or _in_any_spelling(filename, self._matches_path))
 
     def names_file(self, path: str) -> bool:
         """Return whether a name is this path or ends with it. Directories and patterns do not count."""
         return path in self.names or path in self._path_suffixes
 
-    def _matches(self, filename: str) -> bool:
-        plain = _normalize_path(filename)
-        if self._matches_path(plain):
-            return True
-        if not _is_text(plain) and self._matches_path(quote(plain, errors="surrogateescape")):
-            return True
-        # In text, a name with a space or a comma was cut into pieces.
-        pieces = [piece for piece in _SEPARATORS.split(plain) if piece.strip("/.")]
-        return len(pieces) > 1 and all(self._matches_path(piece.strip("/")) for piece in pieces)
+    def means_itself(self, path: str) -> bool:
+        """Return whether a name means this very file or directory, and not only a directory above it."""
+        return _in_any_spelling(path, self._matches_whole_path)
+
+    def _matches_whole_path(self, path: str) -> bool:
+        return (
+            self.names_file(path)
+            or path + DIRECTORY_SUFFIX in self.names
+            or any(f"/{end}" in self.names for end in _suffixes_of(path))
+            or self._patterns.match(path)
+        )
 
     def _matches_path(self, path: str) -> bool:
         """Return whether a name is the path, ends with it, or is the path of a directory that contains the file.
@@ -181,7 +189,7 @@ class ReferenceMatcher:
         for start, end in combinations(range(len(parts) + 1), 2):
             if "/" + "/".join(parts[start:end]) in self.names:
                 return True
-        return self._pattern is not None and self._pattern.match(path) is not None
+        return self._patterns.match_below(path)
 
     @cached_property
     def _path_suffixes(self) -> frozenset[str]:
@@ -191,14 +199,25 @@ class ReferenceMatcher:
         )
 
     @cached_property
-    def _pattern(self) -> re.Pattern[str] | None:
-        """Matches the names that contain variables, and the files below them."""
+    def _patterns(self) -> PathPatterns:
+        """The names that contain variables."""
         patterns = [name for name in self.names.paths_and_patterns if _is_pattern(name)]
         ends = {end for name in patterns for end in _suffixes_of(name)}
         # The root of the web server may be in the store.
         ends.update(f"*{name}" for name in patterns if name[0] == "/")
-        texts = [translate(end)[:-2] for end in sorted(ends) if end.strip("*/.")]
-        return re.compile(f"(?:{'|'.join(texts)})(?:/|\\Z)") if texts else None
+        return PathPatterns(end for end in ends if end.strip("*/."))
+
+
+def _in_any_spelling(filename: str, matches: Callable[[str], bool]) -> bool:
+    """Return whether a path matches in one of the forms that it can have in a text."""
+    plain = _normalize_path(filename)
+    if matches(plain):
+        return True
+    if not _is_text(plain) and matches(quote(plain, errors="surrogateescape")):
+        return True
+    # In text, a name with a space or a comma was cut into pieces.
+    pieces = [piece for piece in _SEPARATORS.split(plain) if piece.strip("/.")]
+    return len(pieces) > 1 and all(matches(piece.strip("/")) for piece in pieces)
 
 
 def _is_pattern(name: str) -> bool:

@@ -5,15 +5,16 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
+from typing import Any
 from urllib.parse import unquote
 
 from msgspec import Struct
 
 from agent.database.file_references import ReferenceMatcher, extract_names, iter_texts
-from agent.model import Record
+from agent.ports.file_store import StoredObject
 
 
-class FileReferrer(Struct, frozen=True):
+class FileReferrer(Struct, frozen=True, omit_defaults=True):
     """One field of an object that names a file. `field` is a path, such as `content.filename`."""
 
     filename: str
@@ -21,20 +22,39 @@ class FileReferrer(Struct, frozen=True):
     uid: str
     name: str | None
     field: str
+    through: tuple[str, ...] = ()
+    """The text files in between: the field names the first, and the last one names the file."""
+    size: int | None = None
+    """The bytes that the object records for the file."""
 
 
-def iter_filename_fields(records: Iterable[Record], root: Path) -> Iterator[FileReferrer]:
+def iter_filename_fields(records: Iterable[StoredObject], root: Path) -> Iterator[FileReferrer]:
     """Yield every field `filename`, at any depth, known or not, and every `file:` URL below the store's `root`."""
     store_url = re.compile(rf"file://{re.escape(str(root))}/(\w[^\s$*?#]*)")
     for record in records:
+        sizes = dict(_iter_sizes(record.body))
         for field, text, is_file in iter_texts(record.body):
             if is_file:
-                yield FileReferrer(text, record.kind, record.uid, record.name, field)
+                yield FileReferrer(text, record.kind, record.uid, record.name, field, size=sizes.get(field))
             elif (match := store_url.fullmatch(text)) and "\N{REPLACEMENT CHARACTER}" not in unquote(match[1]):
                 yield FileReferrer(unquote(match[1]), record.kind, record.uid, record.name, field)
 
 
-def find_referrers(paths: Sequence[str], records: Iterable[Record]) -> Iterator[FileReferrer]:
+def _iter_sizes(body: dict[str, Any]) -> Iterator[tuple[str, int]]:
+    """Yield each field `filename` that has a number `size` beside it, and that number."""
+    pending: list[tuple[str, Any]] = [("", body)]
+    while pending:
+        field, value = pending.pop()
+        if isinstance(value, list):
+            pending += [(f"{field}[{number}]", item) for number, item in enumerate(value)]
+        elif isinstance(value, dict):
+            prefix = f"{field}." if field else ""
+            pending += [(prefix + key, item) for key, item in value.items() if isinstance(item, dict | list)]
+            if "filename" in value and re.fullmatch("[0-9]{1,18}", str(value.get("size"))):
+                yield f"{prefix}filename", int(value["size"])
+
+
+def find_referrers(paths: Sequence[str], records: Iterable[StoredObject]) -> Iterator[FileReferrer]:
     """Yield every field that means a file by one of its paths, also in text such as a kernel command line or a URL."""
     for record in records:
         for field, text, is_file in iter_texts(record.body):

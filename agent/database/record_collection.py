@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from datetime import UTC, datetime
 from typing import TypeVar
 from uuid import uuid4
@@ -58,7 +58,19 @@ class RecordCollection:
 
     async def list_all(self) -> dict[str, Body]:
         """Return all records as the API shows them, by uid."""
-        return {record.uid: self.schema.view(record) for record in await self._store.list_records(self.schema.kind)}
+        return {record.uid: self.schema.view(record) for record in await self.list_records()}
+
+    async def list_records(self) -> Sequence[Record]:
+        """Return all records."""
+        return await self._store.list_records(self.schema.kind)
+
+    async def has(self, key: str) -> bool:
+        """Return whether a record has this uid or name."""
+        try:
+            await self.get(key)
+        except NotFound:
+            return False
+        return True
 
     async def get(self, key: str) -> Record:
         """Return the record with this uid or name. Raises NotFound."""

@@ -1,13 +1,15 @@
 """Names of files that an object had until a short time ago. They count as references for some time.
 
 Nodes may still boot from a file after its image has changed to a new file. Therefore the commit that removes names from
-an object also writes a record of `Kind.RELEASE` with these names.
+an object also writes a record of `Kind.RELEASE` with these names. The record does not expire while a boot configuration
+names that object, and the object is deleted or has no file.
 """
 
 from __future__ import annotations
 
+import asyncio
 import re
-from collections.abc import Iterable, Iterator, Sequence, Set
+from collections.abc import Container, Iterable, Iterator, Sequence, Set
 from datetime import datetime, timedelta
 from math import inf
 from typing import Annotated, Any, TypeVar
@@ -19,6 +21,7 @@ from msgspec.structs import replace
 
 from agent.config import FilesConfig
 from agent.database.file_references import DIRECTORY_SUFFIX, extract_names, find_references, iter_texts
+from agent.database.object_links import NOUNS, Link, find_links_without_file
 from agent.errors import AgentError
 from agent.model import OBJECT_KINDS, Kind, Record, rfc3339
 from agent.ports import Change, Delete, Put, RecordStore
@@ -33,6 +36,8 @@ _MAX_COMMIT_BYTES = 2**20
 """The most bytes in one commit. etcd accepts 1.5 MiB."""
 _MAX_RECORD_BYTES = 2**18
 """The most bytes of names in one record."""
+_MIN_RENEWAL_INTERVAL = 60.0
+"""Seconds."""
 _UID = re.compile(r"[A-Za-z0-9]{32}")
 _DESCRIPTIVE_FIELDS = ("name", "full_name", "description")
 
@@ -71,7 +76,7 @@ def build_change_releases(before: Record, after: Body | None, now: datetime) -> 
     if before.kind not in OBJECT_KINDS:
         return []
     removed = set(find_references(before.body)).difference(find_references(after or {}))
-    if not any(map(is_like_filename, removed)) and removed.isdisjoint(_find_certain_names(before.body)):
+    if not any(map(is_like_filename, removed)) and removed.isdisjoint(find_certain_names(before.body)):
         return []
     return list(_split_into_puts(removed, ReleasedNames(now, "change", before.kind, before.uid, before.name)))
 
@@ -102,6 +107,26 @@ async def commit_with_releases(store: RecordStore, change: Change, releases: Seq
 async def list_releases(store: RecordStore) -> list[ReleasedNames]:
     """Return all releases. Raises Unavailable."""
     return [_read(record) for record in await store.list_records(Kind.RELEASE)]
+
+
+async def find_held(store: RecordStore, releases: Sequence[ReleasedNames]) -> dict[ReleasedNames, Link]:
+    """Return the releases of objects that boot configurations still need, each with a link. Raises Unavailable."""
+    if not any(release.kind in NOUNS for release in releases):
+        return {}
+    objects = [record for kind in OBJECT_KINDS for record in await store.list_records(kind)]
+    links = {link.target: link for link in await asyncio.to_thread(find_links_without_file, objects)}
+    return {
+        release: links[release.kind, key]
+        for release in releases
+        for key in (release.uid, release.name)
+        if key and (release.kind, key) in links
+    }
+
+
+def find_formerly_held(releases: Sequence[ReleasedNames], unexpired: Sequence[ReleasedNames]) -> set[ReleasedNames]:
+    """Return the releases of objects that a boot configuration named a short time ago. Nodes may still boot them."""
+    named = {name for release in unexpired if release.kind == Kind.BOOTCONFIG for name in release.names}
+    return {release for release in releases if release.kind in NOUNS and release.uid in named}
 
 
 def expiry_time(release: ReleasedNames, now: datetime, files: FilesConfig) -> datetime:
@@ -137,10 +162,18 @@ def retention_reason(release: ReleasedNames, now: datetime, files: FilesConfig) 
     )
 
 
-async def delete_expired(store: RecordStore, now: datetime, files: FilesConfig, steady_for: float = inf) -> None:
-    """Delete expired releases. `steady_for` as for `is_expired`.
+async def delete_expired(
+    store: RecordStore,
+    now: datetime,
+    files: FilesConfig,
+    steady_for: float = inf,
+    held: Container[ReleasedNames] = (),
+    kept: Container[ReleasedNames] = (),
+) -> None:
+    """Delete expired releases, except those that are `held` or `kept`. `steady_for` as for `is_expired`.
 
-    A time after `now` is corrected. Otherwise a clock that was ahead would keep the names for too long.
+    A time after `now` is corrected. Otherwise a clock that was ahead would keep the names for too long. A release that
+    is `held` gets a new time halfway to its expiry, because heads with version 0.2.0 look at the time alone.
     Without a quorum nothing changes. Raises Unavailable if the database cannot be read.
     """
     if store.staleness is not None:
@@ -148,7 +181,10 @@ async def delete_expired(store: RecordStore, now: datetime, files: FilesConfig, 
     changes: list[Change] = []
     for record in await store.list_records(Kind.RELEASE):
         release = _read(record)
-        if is_expired(release, now, files, steady_for):
+        if release in held:
+            if abs(now - release.at).total_seconds() > max(_period(release, files) / 2, _MIN_RENEWAL_INTERVAL):
+                changes.append(_put(replace(release, at=now), record.uid, record.revision))
+        elif release not in kept and is_expired(release, now, files, steady_for):
             changes.append(Delete(Kind.RELEASE, record.uid, record.revision))
         elif release.at > now and steady_for >= _period(release, files):
             corrected = replace(release, at=now)
@@ -183,7 +219,7 @@ def _split_into_puts(names: Iterable[str], release: ReleasedNames) -> Iterator[P
         yield _put(replace(release, names=tuple(sorted(part))), uuid4().hex)
 
 
-def _find_certain_names(body: Body) -> set[str]:
+def find_certain_names(body: Body) -> set[str]:
     """Return the names outside of descriptions, where a word is hardly ever a file."""
     names: set[str] = set()
     for field, text, is_file in iter_texts(body):

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from datetime import datetime
 
+from agent.database.object_links import NOUNS
 from agent.diagnosis.finding import Finding, FindingAction, failed, format_duration, ok, warning
 from agent.disk_usage import DiskUsage
 from agent.model import KeptFile, format_bytes
@@ -16,7 +17,7 @@ WARN_BEFORE_EXPIRY = 7 * DAY
 """Seconds before the platform's token expires."""
 _STORE = "file store"
 _MAX_SHOWN = 3
-# These findings repeat the result of the last scan, which can be ten minutes old.
+# The last scan, and the platform's last answer, can be ten minutes old.
 _RESCAN = FindingAction("Rescan", "GET", "/head/files/unused")
 _RESCAN_MISSING = FindingAction("Rescan", "GET", "/head/files/missing")
 
@@ -54,10 +55,31 @@ def check_missing_files(referenced: int, here: Sequence[str], everywhere: Sequen
     return ok("missing files", _STORE, f"{_format_names(here)} missing here, but not on another head")
 
 
+def check_incomplete_files(problems: Mapping[str, str]) -> list[Finding]:
+    """Report files that are empty or too short, by name. Nodes get this head's copy even if another head has it all."""
+    if not problems:
+        return []
+    detail = _join([f"{filename} {problem}" for filename, problem in problems.items()])
+    todo = "copy the whole file into the store, or correct the object: cw-headctl files missing"
+    return [failed("incomplete files", _STORE, f"{detail}: nodes that need it cannot boot", todo, _RESCAN_MISSING)]
+
+
+def check_missing_objects(missing: Sequence[tuple[str, str, str]]) -> list[Finding]:
+    """Report boot configurations that name what does not exist: each one's name, and the kind and key that it names."""
+    if not missing:
+        return []
+    detail = _join([f"{name} names {NOUNS[kind]} {key}, which does not exist" for name, kind, key in missing])
+    todo = "change or delete the boot configuration: cw-headctl files missing"
+    return [failed("missing objects", "boot configurations", detail, todo, _RESCAN_MISSING)]
+
+
+def _join(texts: Sequence[str]) -> str:
+    more = len(texts) - _MAX_SHOWN
+    return ", ".join(sorted(texts)[:_MAX_SHOWN]) + (f" and {more} more" if more > 0 else "")
+
+
 def _format_names(filenames: Sequence[str]) -> str:
-    more = len(filenames) - _MAX_SHOWN
-    names = ", ".join(sorted(filenames)[:_MAX_SHOWN]) + (f" and {more} more" if more > 0 else "")
-    return f"{names} {'is' if len(filenames) == 1 else 'are'}"
+    return f"{_join(filenames)} {'is' if len(filenames) == 1 else 'are'}"
 
 
 def check_platform_token(path: str, expires: datetime | None, now: datetime) -> Finding:

@@ -21,10 +21,10 @@ from agent.files.finder import (
     UnusedFile,
     UnusedFileFinder,
     batches,
-    escape_non_utf8,
     result_meta,
 )
 from agent.files.missing_files import AskOtherHeads, MissingFiles
+from agent.files.paths import escape_non_utf8
 from agent.files.references import References
 from agent.files.trash import FileTotals, TrashService
 from agent.files.unused_rules import safety_refusal
@@ -196,7 +196,7 @@ class FileService:
 
     async def _scan(self) -> None:
         await self.finder.find()
-        await self.missing.refresh()
+        await self.missing.refresh(cached=True)  # The search has just asked the platform.
         await self.missing.compare_with_other_heads()
         if not self.finder.trusts_leases and not self._has_warned:
             self._has_warned = True

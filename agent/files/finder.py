@@ -16,6 +16,7 @@ from agent.config import LiveConfig
 from agent.database.file_references import ReferenceMatcher
 from agent.errors import Unavailable
 from agent.files.file_kinds import BACKING_KINDS
+from agent.files.paths import escape_non_utf8
 from agent.files.references import References
 from agent.files.unused_rules import effective_min_age, hard_link_reason, keep_reason, unused_reason
 from agent.model import FileInspection, FileStat, KeptFile, Progress, StoredFile, rfc3339
@@ -137,10 +138,7 @@ class UnusedFileFinder:
 
     async def _search(self, result: SearchResult) -> None:
         self._progress = Progress(0, 0, "scan the store")
-        names = await self._references.names()
-        scan = await self._store.scan(names.names)
-        referenced = await self._references.filter_matching(scan.unreferenced, names)
-        unreferenced = [filename for filename in scan.unreferenced if filename not in referenced]
+        scan, unreferenced, *_ = await self._references.search()
         result.scanned = scan.file_count
         result.referenced = scan.file_count - len(unreferenced)
         result.skipped = [KeptFile(escape_non_utf8(folder.filename), folder.reason) for folder in scan.skipped]
@@ -204,15 +202,6 @@ class UnusedFileFinder:
 def _stored_file(file: FileStat, kind: str, size: int) -> StoredFile:
     name = escape_non_utf8(file.filename)
     return StoredFile(name, kind, size, format_timestamp(file.mtime), unused_reason(file.filename))
-
-
-def escape_non_utf8(filename: str) -> str:
-    r"""Return a path as JSON can contain it. Bytes that are not UTF-8 become `\xNN`."""
-    try:
-        filename.encode()
-    except UnicodeEncodeError:
-        return filename.encode(errors="surrogateescape").decode(errors="backslashreplace")
-    return filename
 
 
 def format_timestamp(nanoseconds: int) -> str:

@@ -6,10 +6,12 @@ from collections.abc import Sequence
 
 from agent.errors import Conflict, NotFound
 from agent.files.file_service import FileService, RemovalResult
-from agent.files.finder import SearchResult, escape_non_utf8
+from agent.files.finder import SearchResult
+from agent.files.paths import escape_non_utf8
 from agent.files.unused_rules import is_partial_upload
-from agent.model import TrashedFile
+from agent.model import RecordFinding, TrashedFile
 from agent.ports import Leftover
+from agent.ports.file_store import StoredObject
 
 UPLOAD = "upload"
 EXPIRED_TRASH = "trash"
@@ -50,10 +52,10 @@ class LeftoverCleaner:
                 return file.size
         raise NotFound("is not in the trash any more")
 
-    async def find_missing(self, filenames: Sequence[str]) -> list[str]:
-        """Return the files that are not in the store."""
-        missing = await self._files.missing.find(filenames)
-        return [filename for filename in filenames if filename in missing]
+    async def check_files(self, objects: Sequence[StoredObject]) -> list[RecordFinding]:
+        """Return a finding for each field whose file is not in the store, or incomplete."""
+        missing = await self._files.missing.check(await self._files.missing.list_uses(objects))
+        return [RecordFinding(use.kind, use.uid, use.field, use.filename, use.problem) for use in missing]
 
     async def _remove_upload(self, filename: str) -> int:
         search = SearchResult(0.0)

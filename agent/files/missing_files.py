@@ -1,19 +1,52 @@
-"""Finds files to which objects refer and that are not in the store. Nodes that need them cannot boot from this head."""
+"""Finds what objects need and this head lacks: files that are absent or incomplete, and images that are gone."""
 
 from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Collection, Sequence
+from contextlib import suppress
 from pathlib import Path
+
+from msgspec import Struct
+from msgspec.structs import asdict
 
 from agent.database.file_references import possible_paths
 from agent.database.file_referrers import FileReferrer, iter_filename_fields
+from agent.database.object_links import find_broken_links, label
+from agent.errors import Unavailable
 from agent.files.finder import batches
 from agent.files.references import References
 from agent.ports import FileStore
+from agent.ports.file_store import PathStatus, StoredObject
+
+RECHECK_TIMEOUT = 1.5
+"""Seconds. The doctor gives a check two."""
 
 AskOtherHeads = Callable[[], Awaitable[Sequence[Collection[str]]]]
 """Returns the missing files of each other head that answers."""
+
+
+class MissingFile(FileReferrer, frozen=True, kw_only=True):
+    """A field whose file is not usable. `found` is its bytes in the store, or null if it is not there."""
+
+    found: int | None
+
+    @property
+    def problem(self) -> str:
+        """What is wrong, to follow the filename."""
+        if self.found is None:
+            return "is not in this head's file store; another head may have it"
+        return f"has only {self.found} of its {self.size} bytes" if self.found else "is empty"
+
+
+class MissingObject(Struct, frozen=True):
+    """A field of the boot configuration `uid` that names `target`, an object of `kind` that does not exist."""
+
+    uid: str
+    name: str
+    field: str
+    kind: str
+    target: str
 
 
 class MissingFiles:
@@ -34,27 +67,42 @@ class MissingFiles:
         """Files that are missing here, and that another head has."""
         self.referenced_count = 0
         """The number of files that objects name."""
-        self.uses: Sequence[FileReferrer] = ()
-        """The fields that name missing files."""
+        self.uses: Sequence[MissingFile] = ()
+        """The fields that name missing or incomplete files."""
+        self.objects: Sequence[MissingObject] = ()
 
     @property
     def on_this_head(self) -> set[str]:
         """The missing files."""
-        return {use.filename for use in self.uses}
+        return {use.filename for use in self.uses if use.found is None}
+
+    @property
+    def incomplete(self) -> dict[str, str]:
+        """The files that are empty or shorter than an object says, each with its problem."""
+        return {use.filename: use.problem for use in self.uses if use.found is not None}
 
     @property
     def on_all_heads(self) -> set[str]:
         """The missing files that no other head has, as far as the other heads answered."""
         return self.on_this_head - self._on_other_heads
 
-    async def refresh(self) -> None:
-        """Search again. If it raises Unavailable, the last result stays."""
-        objects = await self._references.objects()
-        uses = await asyncio.to_thread(lambda: list(iter_filename_fields(objects, self._root)))
-        filenames = {use.filename for use in uses}
-        missing = await self.find(filenames)
-        self.referenced_count = len(filenames)
-        self.uses = [use for use in uses if use.filename in missing]
+    async def refresh(self, *, cached: bool = False) -> None:
+        """Search again; with `cached`, without asking the platform. If it raises Unavailable, the last result stays."""
+        objects = await self._references.objects(cached=cached)
+        self.objects = [
+            MissingObject(link.bootconfig.uid, label(link.bootconfig), link.field, *link.target)
+            for link in await asyncio.to_thread(find_broken_links, objects)
+        ]
+        uses = await self.list_uses(objects)
+        self.uses = await self.check(uses)
+        self.referenced_count = len({use.filename for use in uses})
+
+    async def recheck(self) -> None:
+        """Bring the result up to date for a report. What fails or takes too long stays as it was."""
+        with suppress(Unavailable, TimeoutError):
+            async with asyncio.timeout(RECHECK_TIMEOUT):
+                await self.refresh(cached=True)
+                await self.compare_with_other_heads()
 
     async def compare_with_other_heads(self) -> None:
         """Ask the other heads whether they have the missing files."""
@@ -62,10 +110,22 @@ class MissingFiles:
         answers = await self._ask_other_heads() if missing else []
         self._on_other_heads = {filename for filename in missing if any(filename not in answer for answer in answers)}
 
-    async def find(self, filenames: Collection[str]) -> set[str]:
-        """Return the values of `filename` fields that no path of the store matches. Raises Unavailable."""
-        paths = {filename: possible_paths(filename) for filename in filenames}
-        existing: set[str] = set()
-        for batch in batches(sorted(set[str]().union(*paths.values()))):
-            existing |= await self._store.filter_existing(batch)
-        return {filename for filename, candidates in paths.items() if existing.isdisjoint(candidates)}
+    async def list_uses(self, objects: Sequence[StoredObject]) -> list[FileReferrer]:
+        """Return the fields of these objects that name files."""
+        return await asyncio.to_thread(lambda: list(iter_filename_fields(objects, self._root)))
+
+    async def check(self, uses: Sequence[FileReferrer]) -> list[MissingFile]:
+        """Return the fields whose file is not in the store, or incomplete. Raises Unavailable."""
+        missing = []
+        for batch in batches(uses):
+            paths = {use.filename: possible_paths(use.filename) for use in batch}
+            statuses = await self._store.stat_paths(sorted(set[str]().union(*paths.values())))
+            for use in batch:
+                found = [statuses[path] for path in paths[use.filename] if path in statuses]
+                if not any(_is_complete(status, use.size) for status in found):
+                    missing.append(MissingFile(**asdict(use), found=found[0].size if found else None))
+        return missing
+
+
+def _is_complete(status: PathStatus, recorded: int | None) -> bool:
+    return status.size is None or status.size >= max(1, recorded or 0)

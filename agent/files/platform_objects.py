@@ -1,4 +1,4 @@
-"""The platform's images, boot configurations and repositories, which refer to files of the store.
+"""The platform's images, boot configurations and other objects, which refer to files of the store.
 
 If an answer of the platform may be incomplete, all methods raise Unavailable. Then no file counts as unused.
 """
@@ -6,34 +6,46 @@ If an answer of the platform may be incomplete, all methods raise Unavailable. T
 from __future__ import annotations
 
 import asyncio
-import errno
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence, Set
 from typing import Any, NamedTuple
 
 import msgspec
 import structlog
 from msgspec import Struct
-from msgspec.structs import asdict, replace
+from msgspec.structs import replace
 from typing_extensions import override
 
 from agent.config import Config, LiveConfig
-from agent.config.values import duration
-from agent.database.file_references import find_references, iter_texts, possible_paths
+from agent.database.file_references import find_references, has_file, possible_paths
+from agent.database.object_links import find_links_without_file, hold_reason, targets_of
+from agent.database.released_names import find_certain_names
 from agent.errors import Conflict, Unavailable
-from agent.model import FileStat, Kind, Record
+from agent.files.remembered_names import RememberedNames, release_names
+from agent.model import FileStat, Kind
 from agent.ports import Clock, ObjectSource
 from agent.ports.persistent_state import PersistentState
 
 log = structlog.get_logger()
 
-COLLECTION_NAMES = {Kind.IMAGE: "images", Kind.BOOTCONFIG: "bootconfigs", Kind.REPO: "repos"}
+COLLECTION_NAMES: dict[str, str] = {Kind.IMAGE: "images", Kind.BOOTCONFIG: "bootconfigs", Kind.REPO: "repos"}
 """The name of each kind in the platform's URLs and in `cw-headctl files accept-empty`."""
+OPTIONAL_KINDS = {"gitrepo": "gitrepos", "distro": "distros"}
+"""The same for kinds that a platform may lack, or have without files. The agent has no records of these kinds."""
 STATE_FILE = "platform.json"
 """The file in the state directory that has the `PlatformState`."""
 
 Objects = dict[str, dict[str, Any]]
 """Objects by uid."""
-ObjectsByKind = Mapping[Kind, Objects]
+ObjectsByKind = Mapping[str, Objects]
+
+
+class PlatformObject(NamedTuple):
+    """A `StoredObject` of the platform."""
+
+    kind: str
+    uid: str
+    name: str | None
+    body: dict[str, Any]
 
 
 class ReferenceSummary(NamedTuple):
@@ -41,8 +53,12 @@ class ReferenceSummary(NamedTuple):
 
     names: frozenset[str]
     """All names in all objects (`find_references`)."""
-    empty_kinds: Mapping[Kind, int]
+    empty_kinds: Mapping[str, int]
     """The kinds in which no object refers to a file, each with the number of its objects."""
+    files: Mapping[str, tuple[str, ...]] = {}
+    """The names in each image and repository that has a file, by `kind/uid` and by `kind/name`."""
+    wanted: Mapping[str, str] = {}
+    """Such keys that boot configurations name and that are not in `files`, each with its `hold_reason`."""
 
 
 class PlatformState(Struct, frozen=True):
@@ -51,12 +67,13 @@ class PlatformState(Struct, frozen=True):
     names: frozenset[str] = frozenset()
     """All names in the last complete answer, and in refused answers since."""
     released: dict[str, float] = {}
-    """Names that are in no object any more, each with the time of the first answer without it.
-
-    The time is `Clock.monotonic`, the seconds since the machine booted, so a wrong date does no harm.
-    """
-    accepted: dict[Kind, str] = {}
+    """Names that are in no object any more (`release_names`)."""
+    accepted: dict[str, str] = {}
     """The kinds that may be empty, each with the `platform_url` for which root confirmed it."""
+    files: dict[str, tuple[str, ...]] = {}
+    """`ReferenceSummary.files`, and the last entries of objects that are gone while boot configurations name them."""
+    held: dict[str, str] = {}
+    """The names in those last entries, each with the reason. They are in `names`, too."""
 
 
 def references_unknown_reason(config: Config) -> str | None:
@@ -77,9 +94,22 @@ def summarize_references(objects: ObjectsByKind) -> ReferenceSummary:
     empty_kinds = {
         kind: len(bodies)
         for kind, bodies in objects.items()
-        if not any(is_file for body in bodies.values() for _, _, is_file in iter_texts(body))
+        if kind not in OPTIONAL_KINDS and not any(map(has_file, bodies.values()))
     }
-    return ReferenceSummary(frozenset(names), empty_kinds)
+    listed, files = _flatten(objects), dict[str, tuple[str, ...]]()
+    for one in listed:
+        if (targets := targets_of(one)) and has_file(one.body):
+            files |= dict.fromkeys(map("/".join, targets), tuple(sorted(find_certain_names(one.body))))
+    wanted = {"/".join(link.target): hold_reason(link) for link in find_links_without_file(listed)}
+    return ReferenceSummary(frozenset(names), empty_kinds, files, wanted)
+
+
+def _flatten(objects: ObjectsByKind) -> list[PlatformObject]:
+    return [
+        PlatformObject(kind, uid, name if isinstance(name := body.get("name"), str) else None, body)
+        for kind, bodies in objects.items()
+        for uid, body in bodies.items()
+    ]
 
 
 def _paths_in_urls(objects: Objects) -> list[str]:
@@ -87,7 +117,7 @@ def _paths_in_urls(objects: Objects) -> list[str]:
     return [path for name in names for path in possible_paths(name)]
 
 
-def unconfirmed_empty_kinds(answer: ReferenceSummary, state: PlatformState, url: str) -> list[Kind]:
+def unconfirmed_empty_kinds(answer: ReferenceSummary, state: PlatformState, url: str) -> list[str]:
     """Return the kinds that are empty without a confirmation."""
     return [kind for kind in answer.empty_kinds if state.accepted.get(kind) != url]
 
@@ -97,19 +127,12 @@ def update_state(state: PlatformState, answer: ReferenceSummary, url: str, now: 
     accepted = {kind: at for kind, at in state.accepted.items() if kind in answer.empty_kinds and at == url}
     state = replace(state, accepted=accepted)
     if unconfirmed_empty_kinds(answer, state, url):
-        return replace(state, names=state.names | answer.names)
-    released = {**state.released, **dict.fromkeys(state.names - answer.names, now)}
-    released = {
-        name: since
-        for name, since in released.items()
-        if name not in answer.names and _seconds_since(since, now) < min_age
-    }
-    return PlatformState(answer.names, released, accepted)
-
-
-def _seconds_since(since: float, now: float) -> float:
-    """Return the seconds that have passed at least. After a reboot, only the time since then counts."""
-    return now - since if since <= now else now
+        return replace(state, names=state.names | answer.names, files={**state.files, **answer.files})
+    gone = {key: state.files[key] for key in answer.wanted if key in state.files}
+    held = {name: answer.wanted[key] for key, names in gone.items() for name in names if name not in answer.names}
+    names = answer.names.union(held) if held else answer.names
+    released = release_names(state.released, state.names, names, now, min_age)
+    return PlatformState(names, released, accepted, {**gone, **answer.files}, held)
 
 
 class PlatformObjects(ObjectSource):
@@ -125,11 +148,11 @@ class PlatformObjects(ObjectSource):
     ) -> None:
         self._fetch = fetch
         self._stat_files = stat_files
-        self._state_file = state_file
+        self._state = RememberedNames(PlatformState, state_file, STATE_FILE, live)
         self._live = live
         self._clock = clock
-        self._state: PlatformState | None = None
-        self._is_state_saved = True
+        self._last_answer = b"{}"
+        """The objects as JSON, which takes a fifth of their memory."""
         self._lock = asyncio.Lock()
         self.failure: str | None = None
         """Why the last answer was not usable, or None."""
@@ -143,17 +166,18 @@ class PlatformObjects(ObjectSource):
         if not self._live.config.files.platform_url:
             return {}
         reason = "an object of the platform referred to it less than files.min_age ago"
-        return dict.fromkeys((await self._load_state()).released, reason)
+        state = await self._state.load()
+        return dict.fromkeys(state.released, reason) | state.held
 
     @override
-    async def list_objects(self) -> Sequence[Record]:
-        """Return all objects. They have no revision."""
+    async def list_objects(self, *, cached: bool = False) -> Sequence[PlatformObject]:
         if not self._live.config.files.platform_url:
             return ()
-        objects, _ = await self._read()
-        return [Record(kind, uid, 0, body) for kind, bodies in objects.items() for uid, body in bodies.items()]
+        if cached:
+            return await asyncio.to_thread(lambda: _flatten(msgspec.json.decode(self._last_answer)))
+        return await asyncio.to_thread(_flatten, (await self._read())[0])
 
-    async def accept_empty(self, kind: Kind) -> None:
+    async def accept_empty(self, kind: str) -> None:
         """Confirm that no object of this kind refers to a file. Raises Conflict if one does.
 
         The confirmation ends when an object of this kind refers to a file again.
@@ -163,7 +187,7 @@ class PlatformObjects(ObjectSource):
             if kind not in answer.empty_kinds:
                 name = COLLECTION_NAMES[kind]
                 raise Conflict(f"cannot accept that there are no {name}: the platform has {name} that refer to files")
-            state = await self._load_state()
+            state = await self._state.load()
             accepted = {**state.accepted, kind: self._live.config.files.platform_url}
             await self._save_state(replace(state, accepted=accepted))
 
@@ -180,12 +204,12 @@ class PlatformObjects(ObjectSource):
 
     async def _read_and_update_state(self) -> tuple[ObjectsByKind, Set[str]]:
         files = self._live.config.files
-        before = await self._load_state()
+        before = await self._state.load()
         objects = await self._fetch()
+        self._last_answer = await asyncio.to_thread(msgspec.json.encode, objects)
         answer = await self._summarize(objects)
         after = update_state(before, answer, files.platform_url, self._clock.monotonic(), files.min_age)
-        if after != before or not self._is_state_saved:
-            await self._save_state(after)
+        await self._save_state(after)
         if kinds := unconfirmed_empty_kinds(answer, after, files.platform_url):
             raise Unavailable(_empty_kinds_message(kinds, answer.empty_kinds))
         return objects, answer.names
@@ -198,38 +222,14 @@ class PlatformObjects(ObjectSource):
             paths = await asyncio.to_thread(_paths_in_urls, objects[kind])
             if paths and any(file.is_regular for file in await self._stat_files(paths)):
                 del empty_kinds[kind]
-        return ReferenceSummary(summary.names, empty_kinds)
-
-    async def _load_state(self) -> PlatformState:
-        if self._state is None:
-            path = self._live.config.state.directory / STATE_FILE
-            try:
-                self._state = msgspec.convert(await self._state_file.read() or {}, PlatformState)
-            except (Unavailable, msgspec.ValidationError) as err:
-                why = err.reason if isinstance(err, Unavailable) else f"cannot read {path}: {err}"
-                raise Unavailable(
-                    f"cannot tell which files were needed a short time ago: {why}. If no image, kernel or ISO was "
-                    f"replaced in the last {duration().format(self._live.config.files.min_age)}, run: rm {path}"
-                ) from err
-        return self._state
+        return summary._replace(empty_kinds=empty_kinds)
 
     async def _save_state(self, state: PlatformState) -> None:
-        """Save the state. On a full disk it stays in memory, because files must be removable then."""
-        try:
-            await self._state_file.write(asdict(state))
-            self._is_state_saved = True
-        except Unavailable as err:
-            if not (isinstance(err.__cause__, OSError) and err.__cause__.errno in (errno.ENOSPC, errno.EDQUOT)):
-                raise Unavailable(
-                    f"cannot save which files the platform's objects refer to: {err.reason}. "
-                    f"Run: ls -ld {self._live.config.state.directory}"
-                ) from err
-            self._is_state_saved = False
-            log.warning("Platform references not saved", reason=err.reason)
-        self._state = state
+        if problem := await self._state.save(state):
+            log.warning("Platform references not saved", reason=problem)
 
 
-def _empty_kinds_message(kinds: Collection[Kind], counts: Mapping[Kind, int]) -> str:
+def _empty_kinds_message(kinds: Collection[str], counts: Mapping[str, int]) -> str:
     found = " and ".join(f"none of its {COLLECTION_NAMES[kind]} ({counts[kind]})" for kind in kinds)
     commands = " && ".join(f"cw-headctl files accept-empty {COLLECTION_NAMES[kind]}" for kind in kinds)
     return (

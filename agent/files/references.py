@@ -3,29 +3,39 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence, Set
-from itertools import islice
+from collections.abc import Awaitable, Callable, Collection, Sequence, Set
 from math import inf
+from typing import NamedTuple
 
 from agent.config import LiveConfig
 from agent.database import released_names
 from agent.database.file_references import ReferenceMatcher, possible_paths
 from agent.database.file_referrers import FileReferrer, find_referrers, iter_filename_fields
+from agent.database.object_links import hold_reason
 from agent.errors import Unavailable
+from agent.files.paths import Links, add_aliases
+from agent.files.reference_chains import ReferenceChains
+from agent.files.text_files import TextFiles, TextNames
 from agent.files.trash_expiry import STEADY_TIME, ClockJumpDetector
 from agent.files.unused_rules import is_rsync_leftover, keep_pattern
 from agent.model import OBJECT_KINDS, Record, rfc3339
-from agent.ports import Clock, ObjectSource, RecordStore
-
-REFERENCES_UNKNOWN = "references-unknown"
-"""The error code if the agent cannot know which files are referenced."""
+from agent.ports import Clock, FileStore, ObjectSource, RecordStore, ScanResult
+from agent.ports.file_store import REFERENCES_UNKNOWN, StoredObject
+from agent.ports.persistent_state import PersistentState
 
 _CHECKSUM_SUFFIXES = frozenset(
     ["asc", "md5", "md5sum", "sha1", "sha1sum", "sha256", "sha256sum", "sha512", "sha512sum", "sig"]
 )
 """A file with such a suffix, like `a.iso.sha256`, is needed as long as the file without it."""
-_MAX_PATHS = 50
-"""The paths of one file for which the agent searches links. Without a limit, a link to its own directory never ends."""
+
+
+class ReferenceSearch(NamedTuple):
+    """The references to the files of the store at one moment."""
+
+    scan: ScanResult
+    unreferenced: list[str]
+    """The files to which no object refers, neither itself nor through text files."""
+    texts: TextNames
 
 
 class RecordObjects:
@@ -54,11 +64,13 @@ class RecordObjects:
         releases = await released_names.list_releases(self._store)
         if releases and steady_for >= STEADY_TIME and await self._is_clock_synchronized():
             steady_for = inf
-        await released_names.delete_expired(self._store, now, files, steady_for)
-        names: dict[str, str] = {}
-        for release in releases:
-            if released_names.is_expired(release, now, files, steady_for):
-                continue
+        unexpired = [one for one in releases if not released_names.is_expired(one, now, files, steady_for)]
+        held = await released_names.find_held(self._store, releases)
+        kept = released_names.find_formerly_held(releases, unexpired)
+        await released_names.delete_expired(self._store, now, files, steady_for, held, kept)
+        reason = "a boot configuration named its object less than files.min_age ago"
+        names = {name: reason for release in kept for name in release.names}
+        for release in unexpired:
             if release.everything:
                 until = rfc3339(released_names.expiry_time(release, now, files))
                 raise Unavailable(
@@ -67,9 +79,9 @@ class RecordObjects:
                     code=REFERENCES_UNKNOWN,
                 )
             names |= dict.fromkeys(release.names, released_names.retention_reason(release, now, files))
-        return names
+        return names | {name: hold_reason(link) for release, link in held.items() for name in release.names}
 
-    async def list_objects(self) -> list[Record]:
+    async def list_objects(self, *, cached: bool = False) -> list[Record]:
         """Return all images, boot configurations and repositories."""
         return [record for kind in OBJECT_KINDS for record in await self._store.list_records(kind)]
 
@@ -77,39 +89,51 @@ class RecordObjects:
 class References:
     """The references of all sources. Every method raises Unavailable if one source cannot be read completely.
 
-    `unknown_reason` returns why the sources cannot know all references, or None. `read_links` returns the symbolic
-    links of the store, each with the path to which it leads. An object may refer to a file through a link.
+    `unknown_reason` returns why the sources cannot know all references, or None. An object may refer to a file through
+    a symbolic link, or through a text file. `text_state` keeps the names in these text files.
     """
 
     def __init__(
         self,
         sources: Sequence[ObjectSource],
         unknown_reason: Callable[[], str | None],
-        read_links: Callable[[], Awaitable[Mapping[str, str]]],
+        store: FileStore,
+        text_state: PersistentState,
         live: LiveConfig,
         clock: Clock,
     ) -> None:
         self._sources = sources
         self._unknown_reason = unknown_reason
-        self._read_links = read_links
+        self._store = store
+        self._text_files = TextFiles(store, text_state, live, clock)
         self._live = live
         self._clock = clock
         self._links: dict[tuple[str, str], float] = {}
         """Each link and its target, with the monotonic time at which the link was found changed, or else infinity."""
 
-    async def names(self) -> ReferenceMatcher:
-        """Read the names in all objects."""
+    async def search(self, filenames: Collection[str] | None = None) -> ReferenceSearch:
+        """Scan the store, and find which of its files are unreferenced, or of `filenames`, which need not exist."""
         self._check_known()
         found = await asyncio.gather(*(source.list_references() for source in self._sources))
         sets = [names for names in found if names]
-        return await asyncio.to_thread(lambda: ReferenceMatcher(sets[0] if len(sets) == 1 else set().union(*sets)))
+        names = await asyncio.to_thread(lambda: ReferenceMatcher(sets[0] if len(sets) == 1 else set().union(*sets)))
+        scan = await self._store.scan(names.names)
+        files = await asyncio.to_thread(lambda: {*scan.unreferenced, *scan.other_paths, *(filenames or ())})
+        released, links = await self._released_by_sources(), await self._links_by_target()
+        texts, in_texts = await self._text_files.follow(names, released, files, links)
+        unreferenced = list(scan.unreferenced if filenames is None else filenames)
+        for matcher in (names, await asyncio.to_thread(ReferenceMatcher, in_texts)):
+            referenced = await self.filter_matching(unreferenced, matcher)
+            unreferenced = [filename for filename in unreferenced if filename not in referenced]
+        return ReferenceSearch(scan, unreferenced, texts)
 
     async def filter_referenced(self, filenames: Collection[str]) -> set[str]:
         """Return the files to which an object refers now, or referred a short time ago."""
         if not filenames:
             return set()
-        names, released = await self.names(), ReferenceMatcher(await self.recently_released())
-        return await self.filter_matching(filenames, names) | await self.filter_matching(filenames, released)
+        rest = (await self.search(filenames)).unreferenced
+        released = await self.filter_matching(rest, ReferenceMatcher(await self.recently_released()))
+        return set(filenames).difference(rest) | released
 
     async def filter_matching(self, filenames: Collection[str], names: ReferenceMatcher) -> set[str]:
         """Return the files that one of the names means."""
@@ -134,26 +158,48 @@ class References:
         )
 
     async def uses(self, filename: str = "") -> list[FileReferrer]:
-        """Return the fields that refer to this file, or without `filename` all fields that name a file."""
-        objects = await self.objects()
-        if not filename:
-            return await asyncio.to_thread(lambda: list(iter_filename_fields(objects, self._live.config.files.root)))
-        links = await self._links_by_target()
+        """Return the fields that refer to this file, or without `filename` all fields that name a file.
+
+        If the text files cannot be read, the direct references are still an answer: they show what needs those files.
+        """
+        objects, search, failure = await self.objects(), None, None
+        try:
+            search = await self.search(())
+        except Unavailable as err:
+            failure = err
+        links, root = await self._links_by_target(), self._live.config.files.root
         paths = [path for name in reversed(possible_paths(filename)) for path in _paths_of(name, links)]
-        return await asyncio.to_thread(lambda: list(find_referrers(paths, objects)))
+
+        def find() -> list[FileReferrer]:
+            uses = list(find_referrers(paths, objects) if filename else iter_filename_fields(objects, root))
+            if search is None or not search.texts:
+                return uses
+            chains, files = (
+                ReferenceChains(objects, search.texts, links),
+                search.scan.unreferenced + search.scan.other_paths,
+            )
+            return [*uses, *(chains.to_file(paths) if filename else chains.to_named_files(sorted(files)))]
+
+        uses = await asyncio.to_thread(find)
+        if failure is not None and not uses:
+            raise failure
+        return uses
 
     async def recently_released(self) -> dict[str, str]:
-        """Return names to which an object referred a short time ago, each with the reason why it still counts."""
+        """Return names that were referenced a short time before the last search, each with the reason why it counts."""
+        return await self._text_files.list_released() | await self._released_by_sources()
+
+    async def objects(self, *, cached: bool = False) -> list[StoredObject]:
+        """Return the objects of all sources. With `cached`, those of the platform are from its last answer."""
+        self._check_known()
+        return [record for source in self._sources for record in await source.list_objects(cached=cached)]
+
+    async def _released_by_sources(self) -> dict[str, str]:
         self._check_known()
         released: dict[str, str] = {}
         for source in self._sources:
             released |= await source.list_released()
         return released
-
-    async def objects(self) -> list[Record]:
-        """Return the objects of all sources."""
-        self._check_known()
-        return [record for source in self._sources for record in await source.list_objects()]
 
     def _check_known(self) -> None:
         if reason := self._unknown_reason():
@@ -161,7 +207,7 @@ class References:
 
     async def _links_by_target(self) -> dict[str, list[str]]:
         """Return the links. A former target counts for `files.min_age`, because nodes may still boot from it."""
-        present = dict.fromkeys((await self._read_links()).items(), inf)
+        present = dict.fromkeys((await self._store.symlink_targets()).items(), inf)
         now, min_age = self._clock.monotonic(), self._live.config.files.min_age
         former = {pair: min(since, now) for pair, since in self._links.items()}
         self._links = {pair: since for pair, since in former.items() if now - since < min_age} | present
@@ -171,24 +217,14 @@ class References:
         return links
 
 
-def _paths_of(filename: str, links: Mapping[str, Sequence[str]]) -> list[str]:
+def _paths_of(filename: str, links: Links) -> list[str]:
     """Return the paths by which an object can refer to a file.
 
     These are its own path, the path of the file whose checksum or signature it is, and the paths through symbolic
-    links. `links` has the links by the path to which they lead.
+    links.
     """
     paths = [filename]
     base, _, suffix = filename.rpartition(".")
     if base and suffix.lower() in _CHECKSUM_SUFFIXES:
         paths.append(base)
-    if not links:
-        return paths
-    # The list grows in this loop, because a path through one link can lead through another link.
-    for path in islice(paths, _MAX_PATHS):
-        parts = path.split("/")
-        for end in range(len(parts) + 1):
-            for link in links.get("/".join(parts[:end]), ()):
-                alias = "/".join((link, *parts[end:]))
-                if alias not in paths:
-                    paths.append(alias)
-    return paths
+    return add_aliases(paths, links)

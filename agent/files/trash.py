@@ -11,7 +11,8 @@ import structlog
 from agent.config import LiveConfig
 from agent.database.maintenance_lock import MaintenanceLock
 from agent.errors import Conflict, FieldError, InvalidValue, NotFound
-from agent.files.finder import batches, escape_non_utf8
+from agent.files.finder import batches
+from agent.files.paths import escape_non_utf8
 from agent.files.references import References
 from agent.files.trash_expiry import ClockJumpDetector, select_expired, select_for_early_removal
 from agent.model import FileStat, KeptFile, TrashedFile
@@ -107,7 +108,6 @@ class TrashService:
         """Delete all files in the trash, except those to which an object refers. `force` skips this check."""
         if not force:
             self._maintenance_lock.check_quorum("empty the trash")
-            await self._refresh_links()
             await self._restore_all_referenced()
         deleted, kept = await self._delete(await self._store.list_trash(), force=force)
         if deleted:
@@ -142,7 +142,6 @@ class TrashService:
         watermark = self._live.config.files.trash_watermark
         expired = select_expired(trash, now, self._live.config.files.trash_ttl)
         if expired or (await self._store.disk_usage()).percent > watermark:
-            await self._refresh_links()
             await self.delete_expired(expired)
             await self._free_space([file for file in trash if file not in expired], now, watermark)
 
@@ -188,13 +187,11 @@ class TrashService:
             self.expiry_blocked_reason = None
         return self.expiry_blocked_reason is None
 
-    async def _refresh_links(self) -> None:
-        """Scan the store for new symbolic links. An object may refer to a file through one."""
-        await self._store.scan((await self._references.names()).names)
-
     async def _restore_all_referenced(self) -> None:
+        """Repeat until no file comes back, because a restored text file can name further files."""
         filenames = {file.filename for file in await self._store.list_trash()}
-        await self.restore_referenced(await self._references.filter_referenced(filenames))
+        while restored := await self.restore_referenced(await self._references.filter_referenced(filenames)):
+            filenames -= restored
 
     async def _restore_one_copy(self, filenames: Collection[str], moved: Collection[FileStat]) -> Results:
         if not filenames:

@@ -4,10 +4,33 @@ from __future__ import annotations
 
 from collections.abc import Sequence, Set
 from dataclasses import dataclass, field
-from typing import Protocol
+from typing import Any, Protocol
 
 from agent.disk_usage import DiskUsage
-from agent.model import FileInspection, FileStat, KeptFile, Record, TrashedFile
+from agent.model import FileInspection, FileStat, KeptFile, RecordFinding, TrashedFile
+
+REFERENCES_UNKNOWN = "references-unknown"
+"""The error code if the agent cannot know which files are referenced."""
+
+
+class StoredObject(Protocol):
+    """An object that can refer to files: a `Record`, or an object of the platform, which has more kinds."""
+
+    @property
+    def kind(self) -> str:
+        """A kind in the singular, such as `image`."""
+
+    @property
+    def uid(self) -> str:
+        """The uid."""
+
+    @property
+    def name(self) -> str | None:
+        """The name, if it has one."""
+
+    @property
+    def body(self) -> dict[str, Any]:
+        """The fields."""
 
 
 class ObjectSource(Protocol):
@@ -24,8 +47,8 @@ class ObjectSource(Protocol):
         """Return names that objects had a short time ago, each with the reason why it still counts."""
         ...
 
-    async def list_objects(self) -> Sequence[Record]:
-        """Return all objects."""
+    async def list_objects(self, *, cached: bool = False) -> Sequence[StoredObject]:
+        """Return all objects. With `cached`, a source on the network returns those of its last answer."""
         ...
 
 
@@ -39,12 +62,26 @@ class ScanResult:
     """The number of all files."""
     skipped: list[KeptFile] = field(default_factory=list)
     """Directories that were not scanned, each with the reason and, if there is one, the command that fixes it."""
+    other_paths: list[str] = field(default_factory=list)
+    """The files that are among the names, all symbolic links, and the names that lead into skipped directories."""
+
+
+@dataclass(frozen=True, slots=True)
+class PathStatus:
+    """What a path leads to."""
+
+    size: int | None
+    """Bytes. None if it is no regular file, or hidden."""
+    version: int | None = None
+    """Changes with the file's content and permissions. None while a further change might not show."""
+    is_hidden: bool = False
+    """The agent may not look. The path may not exist."""
 
 
 class FileStore(Protocol):
     """The file store of this head. Every method raises Unavailable if its directory cannot be used.
 
-    Filenames are relative to the root. Symbolic links are never followed. If an operation on one file fails, the result
+    Filenames are relative to the root. Only reads follow symbolic links. If an operation on one file fails, the result
     has the reason at its place. The reason continues a sentence that begins with the filename.
     """
 
@@ -72,8 +109,15 @@ class FileStore(Protocol):
         """
         ...
 
-    async def filter_existing(self, paths: Sequence[str]) -> set[str]:
+    async def stat_paths(self, paths: Sequence[str]) -> dict[str, PathStatus]:
         """Return the paths that lead to a file or a directory, also through links, or that the agent may not check."""
+        ...
+
+    async def read_texts(self, paths: Sequence[str], limit: int) -> dict[str, str]:
+        """Return the first `limit` bytes of those paths that lead to text files, also through links.
+
+        Raises Unavailable (`REFERENCES_UNKNOWN`) if a file cannot be read.
+        """
         ...
 
     async def find_overlays(self, bases: Sequence[str]) -> dict[str, str]:
@@ -146,6 +190,6 @@ class FileStoreCleaner(Protocol):
         """
         ...
 
-    async def find_missing(self, filenames: Sequence[str]) -> list[str]:
-        """Return the files that are not in the store, in the same order."""
+    async def check_files(self, objects: Sequence[StoredObject]) -> list[RecordFinding]:
+        """Return a finding for each field that names a file which is not in the store, or incomplete."""
         ...

@@ -29,6 +29,7 @@ from agent.files.finder import UnusedFileFinder
 from agent.files.references import RecordObjects, References
 from agent.model import Kind
 from agent.ports import ABSENT, Put
+from tests.support.memory_state import MemoryState
 
 BASELINE = r"find {root} -type f -mmin +60 -printf '%P\n' | sort | comm -23 - {references}"
 LAYOUTS = ("flat", "cas")
@@ -72,7 +73,7 @@ def finder(database: SqliteStore, store: LocalFileStore) -> UnusedFileFinder:
     """Build the finder that GET /head/files/unused uses."""
     live, clock = LiveConfig(Config(files=FilesConfig(min_age=0.0))), SystemClock()
     objects = RecordObjects(database, live, clock, lambda: asyncio.sleep(0, result=True))
-    references = References([objects], lambda: None, store.symlink_targets, live, clock)
+    references = References([objects], lambda: None, store, MemoryState(), live, clock)
     return UnusedFileFinder(store, references, live, clock)
 
 

@@ -138,6 +138,14 @@ class FileStoreContract:
         assert await files.purge(trash[:1]) != [None]
         assert await files.restore(trash[:1]) != [None]
 
+    async def test_only_text_files_are_read(self, files: FileStore, put: Put) -> None:
+        put("d/text", b"caf\xe9 and more")
+        put("binary", b"hsqs\0")
+        paths = ["d/text", "binary", "gone", "../etc/passwd"]
+        assert {path: one.size for path, one in (await files.stat_paths(paths)).items()} == {"d/text": 13, "binary": 5}
+        assert await files.read_texts([*paths, "d"], 8) == {"d/text": "caf\udce9 and"}
+        assert (await files.scan({"binary", "gone"})).other_paths == ["binary"]
+
     async def test_usage_is_a_percentage(self, files: FileStore) -> None:
         assert 0 <= (await files.disk_usage()).percent <= 100
 

@@ -148,7 +148,13 @@ async def test_references_through_a_link_have_the_path_of_the_link(
 async def test_missing_files_are_listed_with_their_objects(http: aiohttp.ClientSession, setup: FilesSetup) -> None:
     status, answer = await _ask(http, "GET", "missing")
     assert (status, [row["filename"] for row in answer["data"]]) == (200, ["not-here"])
-    assert answer["meta"] == {"referenced": 3, "missing": 1, "missing_everywhere": 1}
+    assert answer["meta"] == {
+        "referenced": 3,
+        "missing": 1,
+        "missing_everywhere": 1,
+        "incomplete": 0,
+        "missing_objects": [],
+    }
 
 
 async def test_if_references_are_unknown_the_answer_has_the_reason(

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Callable
 from datetime import timedelta
 from pathlib import Path
 from typing import Any
@@ -12,7 +12,7 @@ import jwt
 import pytest
 from aiohttp import web
 
-from agent.adapters.platform_client import PlatformClient
+from agent.adapters.platform_client import PARALLEL_REQUESTS, PlatformClient
 from agent.adapters.state_file import JsonStateFile
 from agent.config import Config, FilesConfig, LiveConfig, StateConfig
 from agent.errors import Conflict, Unavailable
@@ -22,7 +22,7 @@ from tests.support.clock import StillClock
 from tests.support.etcd import server_certificate
 from tests.support.memory_files import MemoryFiles
 from tests.support.pki import authority
-from tests.support.platform_server import Respond, application, serving, success, tls
+from tests.support.platform_server import Respond, application, from_objects, serving, success, tls
 
 TOKEN = "secret.platform.token"
 IMAGE, BOOTCONFIG, REPO = ("a" * 32, "b" * 32, "c" * 32)
@@ -52,6 +52,10 @@ class Platform:
     def __init__(self, directory: Path) -> None:
         self.objects = everything()
         self.respond: Respond | None = None
+        self.collection = "images"
+        """The list that `respond` answers."""
+        self.respond_one: Respond | None = None
+        """Answers the routes of single objects."""
         self.requests: list[str] = []
         self.clock = StillClock()
         self.directory = directory
@@ -61,9 +65,11 @@ class Platform:
 
     async def answer(self, request: web.Request) -> web.StreamResponse:
         self.requests.append(request.path_qs)
-        if self.respond is not None and request.match_info["collection"] == "images":
+        if self.respond is not None and request.match_info.get("collection") == self.collection:
             return await self.respond(request)
-        return success(self.objects[request.match_info["collection"]])
+        if self.respond_one is not None and "uid" in request.match_info:
+            return await self.respond_one(request)
+        return from_objects(request, self.objects)
 
     def source(self, *, time_limit: float = 30.0, url: str | None = None, ca: str = "ca.pem") -> PlatformObjects:
         """A source as a newly started agent has it."""
@@ -182,8 +188,10 @@ async def same_page(request: web.Request) -> web.StreamResponse:
 @pytest.mark.parametrize(
     ("respond", "why"),
     [
-        (answering(success([IMAGE])), "Expected `object`, got `array`"),
-        (answering(success({IMAGE: "compute"})), "Expected `object`, got `str`"),
+        (answering(success(["compute"])), "'compute' is not a UID"),
+        (answering(success([{"name": "compute"}])), "'None' is not a UID"),
+        (answering(success([IMAGE, IMAGE])), "is listed twice"),
+        (answering(success(None)), "`data` is no list of objects"),
         (answering(success({"images": {}})), "'images' is not a UID"),
         (answering(web.json_response({"data": everything()["images"]})), "reports a failure"),
         (
@@ -220,6 +228,112 @@ async def test_an_incomplete_answer_is_refused(platform: Platform, respond: Resp
     assert why in reason
     curl = f'curl --cacert {platform.directory}/ca.pem --oauth2-bearer "$(cat {platform.token})" {platform.url}/images'
     assert reason.endswith(f". Run: {curl}")
+
+
+LISTS: dict[str, Callable[[dict[str, Any]], object]] = {
+    "uids": list,
+    "empty objects": lambda objects: {uid: {} for uid in objects},
+    "names": lambda objects: dict.fromkeys(objects, "name"),
+    "summaries": lambda objects: {uid: {"name": "name"} for uid in objects},
+    "a list of summaries": lambda objects: [{"uid": uid, "name": "name"} for uid in objects],
+}
+
+
+@pytest.mark.parametrize("form", LISTS)
+async def test_an_object_without_files_in_the_list_is_read_itself(platform: Platform, form: str) -> None:
+    platform.respond = answering(success(LISTS[form](platform.objects["images"])))
+    assert "image" in await platform.source().list_references()
+    assert [path for path in platform.requests if not path.endswith("s")] == [f"/api/v1/image/{IMAGE}"]
+
+
+async def test_objects_are_read_a_few_at_a_time(platform: Platform) -> None:
+    uids, waiting, most, enough = [f"{number:032}" for number in range(30)], set(), 0, asyncio.Event()
+
+    async def respond_one(request: web.Request) -> web.StreamResponse:
+        nonlocal most
+        waiting.add(uid := request.match_info["uid"])
+        if (most := max(most, len(waiting))) == PARALLEL_REQUESTS:
+            enough.set()
+        await enough.wait()
+        waiting.remove(uid)
+        return success({"content": stored(f"file{int(uid)}")})
+
+    platform.respond, platform.respond_one = answering(success(uids)), respond_one
+    assert {f"file{number}" for number in range(30)} <= await platform.source().list_references()
+    assert most == PARALLEL_REQUESTS
+
+
+@pytest.mark.parametrize(
+    ("answer", "why"),
+    [
+        (web.json_response({"success": False, "reason": "No image"}, status=404), "HTTP status 404 (No image)"),
+        (web.HTTPNotFound(), "HTTP status 404"),
+        (web.HTTPForbidden(), "needs the permission ImagesRead"),
+        (web.HTTPBadGateway(), "HTTP status 502"),
+        (success({}), "does not have this object"),
+        (success({IMAGE: {}}), "does not have this object"),
+        (success(image(1)), "does not have this object"),
+        (success([IMAGE]), "does not have this object"),
+    ],
+)
+async def test_a_listed_object_that_cannot_be_read_is_not_empty(
+    platform: Platform, answer: web.Response, why: str
+) -> None:
+    async def respond(_request: web.Request) -> web.StreamResponse:
+        return success({IMAGE: {"name": "compute"}})
+
+    platform.respond, platform.respond_one = respond, answering(answer)
+    reason = await refusal(platform.source())
+    assert f"{platform.url}/image/{IMAGE}: " in reason
+    assert why in reason
+    assert "accept-empty" not in reason
+
+
+async def test_an_object_that_is_deleted_during_the_reading_is_no_failure(platform: Platform) -> None:
+    lists = [[IMAGE], [IMAGE, "d" * 32]]
+
+    async def respond(_request: web.Request) -> web.StreamResponse:
+        return success(lists.pop())
+
+    platform.respond = respond
+    assert "image" in await platform.source().list_references()
+
+
+async def test_a_repository_with_urls_needs_no_route_of_its_own(platform: Platform) -> None:
+    platform.objects["repos"]["d" * 32] = {"urls": ["http://head1/storage/mirror"]}
+    platform.respond_one = answering(web.HTTPNotFound())
+    assert "/storage/mirror" in await platform.source().list_references()
+
+
+async def test_git_repositories_and_distributions_refer_to_files(platform: Platform) -> None:
+    platform.objects |= {"gitrepos": {}, "distros": {IMAGE: {"name": "rocky"}}}
+    assert "image" in await platform.source().list_references()
+    platform.objects["gitrepos"] = {REPO: {"archive": {"content": stored("archive")}}}
+    platform.objects["distros"] = {REPO: {"logo": stored("logo")}}
+    assert {"archive", "logo"} <= await platform.source().list_references()
+
+
+@pytest.mark.parametrize(("collection", "permission"), [("gitrepos", "GitReposRead"), ("distros", "DistrosRead")])
+async def test_a_missing_permission_is_named(platform: Platform, collection: str, permission: str) -> None:
+    platform.collection, platform.respond = collection, answering(web.HTTPForbidden())
+    assert f"needs the permission {permission}" in await refusal(platform.source())
+
+
+@pytest.mark.parametrize("key", [IMAGE, "compute"])
+async def test_the_file_of_a_deleted_image_is_held_while_it_is_booted(platform: Platform, key: str) -> None:
+    async def released() -> dict[str, str]:
+        platform.clock.move(3000)
+        source = platform.source()
+        await source.list_references()
+        return await source.list_released()
+
+    await released()
+    platform.objects["bootconfigs"][BOOTCONFIG] |= {"image": key, "name": "boot"}
+    platform.objects["images"] = image(1)
+    for _ in range(3):
+        assert (await released())["image"] == f"was a file of image {key}, which boot configuration boot still names"
+    del platform.objects["bootconfigs"][BOOTCONFIG]["image"]
+    assert ["image" in await released() for _ in range(3)] == [True, True, False]
 
 
 async def test_a_slow_answer_times_out(platform: Platform) -> None:

@@ -20,6 +20,7 @@ from agent.model import Kind, Record
 from agent.ports import FileStore
 from tests.support.clock import StillClock
 from tests.support.memory_files import MemoryFiles
+from tests.support.memory_state import MemoryState
 from tests.support.memory_store import MemoryStore
 
 SELF = "a" * 32
@@ -50,7 +51,7 @@ class SetReferences:
         """Return `recent`."""
         return self.recent
 
-    async def list_objects(self) -> list[Record]:
+    async def list_objects(self, *, cached: bool = False) -> list[Record]:
         """One image for each name."""
         if self.away:
             raise Unavailable(self.away)
@@ -83,6 +84,7 @@ class FilesSetup:
     loops: Loops = field(default_factory=Loops)
     records: MemoryStore = field(default_factory=MemoryStore)
     """Where the lock is, if the heads share a store."""
+    text_state: MemoryState = field(default_factory=MemoryState)
     uid: str = SELF
     gone: set[str] = field(default_factory=set)
     synchronized: bool = True
@@ -93,7 +95,7 @@ class FilesSetup:
     def __post_init__(self) -> None:
         self.lock = MaintenanceLock(self.records, self.uid, self.clock, self.gone.__contains__)
         self.all_references = References(
-            [self.references], lambda: self.refusal, self.store.symlink_targets, self.live, self.clock
+            [self.references], lambda: self.refusal, self.store, self.text_state, self.live, self.clock
         )
         self.service = FileService(
             self.store,

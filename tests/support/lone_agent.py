@@ -53,8 +53,8 @@ class Agent:
 
 
 @contextlib.contextmanager
-def lone_agent() -> Iterator[Agent]:
-    """Run an agent with its own file store and state directory, without D-Bus."""
+def lone_agent(files: str = "") -> Iterator[Agent]:
+    """Run an agent with its own file store and state directory, without D-Bus. `files` has lines for [files]."""
     place = Path(tempfile.mkdtemp(prefix="hostile-"))
     (place / "store").mkdir()
     (place / "state").mkdir(mode=0o700)
@@ -62,7 +62,7 @@ def lone_agent() -> Iterator[Agent]:
     subprocess.run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", str(place / "key")], check=True)
     (place / "ini").write_text(
         f"[head]\nuid = {'a' * 32}\n[api]\nlisten = 127.0.0.1:{port}\nsocket = {place}/s\n"
-        f"[auth]\nssh_key = {place}/key\n[files]\nroot = {place}/store\n"
+        f"[auth]\nssh_key = {place}/key\n[files]\nroot = {place}/store\n{files}"
         f"[state]\ndirectory = {place}/state\n[log]\nlevel = info\nformat = console\n"
     )
     environment = {"PATH": os.environ["PATH"], "DBUS_SYSTEM_BUS_ADDRESS": f"unix:path={place}/nobody"}

@@ -3,9 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
+from pathlib import Path
 
+from agent.database.file_referrers import iter_filename_fields
 from agent.errors import Conflict, NotFound, Unavailable
+from agent.model import RecordFinding
 from agent.ports import Leftover
+from agent.ports.file_store import StoredObject
 
 
 class MemoryFileCleaner:
@@ -31,10 +35,11 @@ class MemoryFileCleaner:
             raise NotFound("is not there any more")
         return leftover.bytes
 
-    async def find_missing(self, filenames: Sequence[str]) -> list[str]:
-        """Return the names that are not in `files`."""
+    async def check_files(self, objects: Sequence[StoredObject]) -> list[RecordFinding]:
+        """Report the fields whose files are not in `files`."""
         self._available()
-        return [name for name in filenames if name not in self.files]
+        uses = [use for use in iter_filename_fields(objects, Path("/store")) if use.filename not in self.files]
+        return [RecordFinding(use.kind, use.uid, use.field, use.filename, "is not there") for use in uses]
 
     def _available(self) -> None:
         if self.away:

@@ -14,6 +14,7 @@ from agent.files.file_kinds import detect_kind
 from agent.files.unused_rules import is_temporary
 from agent.model import FileInspection, FileStat, KeptFile, TrashedFile
 from agent.ports import ScanResult
+from agent.ports.file_store import PathStatus
 
 SECOND = 10**9
 _BLOCK = 4096
@@ -105,16 +106,26 @@ class MemoryFiles:
         for filename in filter(_is_scanned, self.files):
             if filename not in names:
                 unreferenced.append(filename)
-        return ScanResult(unreferenced, sum(map(_is_scanned, self.files)), list(self.skipped))
+        others = [filename for filename in self.files if filename in names] + list(self.symlinks)
+        return ScanResult(unreferenced, sum(map(_is_scanned, self.files)), list(self.skipped), others)
 
-    async def filter_existing(self, paths: Sequence[str]) -> set[str]:
+    async def stat_paths(self, paths: Sequence[str]) -> dict[str, PathStatus]:
+        """The size of those that are there."""
+        return {path: PathStatus(len(file.content), file.inode) for path, file in self._resolve(paths).items()}
+
+    async def read_texts(self, paths: Sequence[str], limit: int) -> dict[str, str]:
+        """The contents without NUL."""
+        contents = {path: file.content[:limit] for path, file in self._resolve(paths).items()}
+        return {path: text.decode(errors="surrogateescape") for path, text in contents.items() if b"\0" not in text}
+
+    def _resolve(self, paths: Sequence[str]) -> dict[str, _File]:
         """Follow a link at the beginning of each path."""
         self._available()
         split = {path: path.partition("/") for path in paths}
         return {
-            path
+            path: file
             for path, (first, slash, rest) in split.items()
-            if (self.symlinks.get(first, first) + slash + rest).lstrip("/") in self.files
+            if (file := self.files.get((self.symlinks.get(first, first) + slash + rest).lstrip("/")))
         }
 
     async def find_overlays(self, bases: Sequence[str]) -> dict[str, str]:

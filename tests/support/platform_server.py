@@ -13,7 +13,7 @@ from __future__ import annotations
 import json
 import ssl
 import sys
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Any
@@ -22,7 +22,7 @@ from aiohttp import web
 
 PREFIX = "/api/v1"
 Respond = Callable[[web.Request], Awaitable[web.StreamResponse]]
-"""Answers `GET /api/v1/<collection>`. `request.match_info["collection"]` is the collection."""
+"""Answers `GET /api/v1/<collection>` and `GET /api/v1/<kind>/<uid>`. `request.match_info` has these parts."""
 
 
 def success(objects: Any, **beside: Any) -> web.Response:
@@ -30,11 +30,20 @@ def success(objects: Any, **beside: Any) -> web.Response:
     return web.json_response({"success": True, "data": objects, **beside})
 
 
+def from_objects(request: web.Request, collections: Mapping[str, Any]) -> web.Response:
+    """Answer with a list or with one object, or with the platform's 404."""
+    uid = request.match_info.get("uid")
+    objects = collections.get(f"{request.match_info['kind']}s" if uid else request.match_info["collection"])
+    if objects is None or (uid and uid not in objects):
+        return web.json_response({"success": False, "reason": "Not found"}, status=404)
+    return success({uid: objects[uid]} if uid else objects)
+
+
 def from_files(directory: Path) -> Respond:
     """Answer with the objects in the directory's files."""
 
     async def respond(request: web.Request) -> web.StreamResponse:
-        return success(json.loads((directory / f"{request.match_info['collection']}.json").read_text()))
+        return from_objects(request, {path.stem: json.loads(path.read_text()) for path in directory.glob("*.json")})
 
     return respond
 
@@ -48,7 +57,8 @@ def application(token: str, respond: Respond) -> web.Application:
         return await respond(request)
 
     app = web.Application()
-    app.router.add_get(PREFIX + "/{collection:images|bootconfigs|repos}", answer)
+    app.router.add_get(PREFIX + "/{collection:[a-z]+s}", answer)
+    app.router.add_get(PREFIX + "/{kind:[a-z]+}/{uid}", answer)
     return app
 
 

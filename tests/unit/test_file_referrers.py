@@ -4,8 +4,10 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from agent.database.clean_plan import find_missing_files, find_missing_images
+import pytest
+
 from agent.database.file_referrers import iter_filename_fields
+from agent.database.object_links import find_broken_links, to_finding
 from agent.model import Kind, Record
 
 A, B = "a" * 32, "b" * 32
@@ -29,16 +31,10 @@ def test_fields_filename_are_found_at_any_depth() -> None:
     }
 
 
-def test_each_reference_to_a_missing_file_is_a_finding() -> None:
-    records = [
-        Record(Kind.BOOTCONFIG, uid, 1, {"kernel": {"filename": "vmlinuz"}, "initramfs": {"filename": "here"}})
-        for uid in (A, B)
-    ]
-    findings = list(find_missing_files(list(iter_filename_fields(records, Path("/store"))), {"vmlinuz"}))
-    assert [(f.kind, f.uid, f.field, f.target) for f in findings] == [
-        ("bootconfig", A, "kernel.filename", "vmlinuz"),
-        ("bootconfig", B, "kernel.filename", "vmlinuz"),
-    ]
+def test_a_recorded_size_belongs_to_the_filename_beside_it() -> None:
+    body = {"size": 1, "a": {"filename": "a", "size": "3"}, "b": [{"filename": "b", "size": 4}], "c": {"filename": "c"}}
+    uses = iter_filename_fields([Record(Kind.IMAGE, A, 1, body)], Path("/store"))
+    assert {use.filename: use.size for use in uses} == {"a": 3, "b": 4, "c": None}
 
 
 def test_only_unknown_images_are_findings() -> None:
@@ -46,4 +42,23 @@ def test_only_unknown_images_are_findings() -> None:
     given = ["rocky", A, None, "gone", ["odd"]]
     records = [Record(Kind.BOOTCONFIG, str(n), 1, {"image": image}) for n, image in enumerate(given)]
     records.append(Record(Kind.BOOTCONFIG, "without", 1, {}))
-    assert [(f.uid, f.target) for f in find_missing_images(records, images)] == [("3", "gone"), ("4", "['odd']")]
+    findings = map(to_finding, find_broken_links([*records, *images]))
+    assert [(f.uid, f.target) for f in findings] == [("3", "gone"), ("4", "['odd']")]
+
+
+@pytest.mark.parametrize(
+    ("body", "missing"),
+    [
+        ({"repo": "Rocky 9"}, []),
+        ({"repo": "alma"}, [("repo", "alma")]),
+        ({"image": "Rocky 9"}, [("image", "Rocky 9")]),
+        ({"cmdline": "inst.repo=http://h/api/v1/repo/Rocky%209/content/ quiet"}, []),
+        ({"cmdline": "inst.repo=<BASE_URL>/api/v1/repo/alma/content/"}, [("repo", "alma")]),
+        ({"cmdline": f"root=live:http://h/api/v1/image/{B}"}, [("image", B)]),
+        ({"cmdline": "inst.repo=http://mirror/repo/alma/"}, []),
+        ({"cmdline": "root=http://h/api/v1/image/node-${role}/content"}, []),
+    ],
+)
+def test_a_boot_configuration_names_objects_in_fields_and_in_urls(body: dict[str, str], missing: list[object]) -> None:
+    objects = [Record(Kind.REPO, A, 1, {}, "Rocky 9"), Record(Kind.BOOTCONFIG, B, 1, body)]
+    assert [link.target for link in find_broken_links(objects)] == missing

@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import pytest
+
+from agent.model import Kind, Record
 from tests.support.files import FilesSetup
 from tests.support.memory_files import MemoryFiles
 from tests.support.small_store import setup, store
@@ -12,7 +15,36 @@ __all__ = ["setup", "store"]
 async def test_missing_files_are_found_in_any_spelling(setup: FilesSetup, store: MemoryFiles) -> None:
     store.put("e\u0301.img")
     asked = ["image", "./kernel", "gone", "e\u0301.img", "../etc/passwd"]
-    assert await setup.leftovers.find_missing(asked) == ["gone", "../etc/passwd"]
+    findings = await setup.leftovers.check_files([Record(Kind.IMAGE, name, 1, {"filename": name}) for name in asked])
+    assert [finding.target for finding in findings] == ["gone", "../etc/passwd"]
+
+
+async def test_each_reference_to_a_missing_file_is_a_finding(setup: FilesSetup) -> None:
+    body = {"kernel": {"filename": "vmlinuz"}, "initramfs": {"filename": "initramfs"}}
+    findings = await setup.leftovers.check_files([Record(Kind.BOOTCONFIG, uid, 1, body) for uid in "ab"])
+    assert [(f.kind, f.uid, f.field, f.target) for f in findings] == [
+        ("bootconfig", "a", "kernel.filename", "vmlinuz"),
+        ("bootconfig", "b", "kernel.filename", "vmlinuz"),
+    ]
+
+
+@pytest.mark.parametrize(
+    ("content", "size", "problems"),
+    [
+        (b"abc", 3, []),
+        (b"abc", None, []),
+        (b"abcd", 3, []),
+        (b"ab", 3, ["has only 2 of its 3 bytes"]),
+        (b"", 3, ["is empty"]),
+        (b"", None, ["is empty"]),
+    ],
+)
+async def test_a_short_or_empty_file_is_a_finding(
+    setup: FilesSetup, store: MemoryFiles, content: bytes, size: int | None, problems: list[str]
+) -> None:
+    store.put("a", content)
+    findings = await setup.leftovers.check_files([Record(Kind.IMAGE, "a", 1, {"filename": "a", "size": size})])
+    assert [finding.reason for finding in findings] == problems
 
 
 async def test_a_file_on_another_head_is_not_missing_everywhere(setup: FilesSetup) -> None:

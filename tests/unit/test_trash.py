@@ -77,7 +77,7 @@ async def test_emptying_the_trash_keeps_referenced_files(setup: FilesSetup, stor
 async def test_a_reference_while_the_trash_is_emptied_keeps_the_file(setup: FilesSetup, store: MemoryFiles) -> None:
     await setup.service.remove()
     store.stuck["unused"] = "cannot be put back"
-    setup.references.then = {setup.references.readings + 3: "unused"}
+    setup.references.then = {setup.references.readings + 2: "unused"}
     gone, kept = await setup.service.trash.empty()
     assert (gone, [item.filename for item in kept]) == ([], ["unused"])
     setup.records.staleness = 7.0

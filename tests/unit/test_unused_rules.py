@@ -5,7 +5,8 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
-from agent.files.finder import escape_non_utf8, format_timestamp
+from agent.files.finder import format_timestamp
+from agent.files.paths import escape_non_utf8
 from agent.files.trash_expiry import select_expired, select_for_early_removal
 from agent.files.unused_rules import (
     effective_min_age,

@@ -28,12 +28,14 @@ from agent.adapters.filestore.permission_problems import MoveRights, read_proble
 from agent.adapters.filestore.scanner import Scanner, find_overlays, resolve_symlinks
 from agent.adapters.filestore.store_root import REMOVED_ERRORS, StoreRoot
 from agent.adapters.filestore.syscalls import BTRFS, shared_bytes, sync_filesystem
+from agent.adapters.filestore.text_reader import read_text
 from agent.adapters.filestore.trash_directory import DISK_FULL_ERRORS, TRASH_NAME, TrashDirectory, path_in_trash
 from agent.disk_usage import DiskUsage, read_disk_usage
 from agent.errors import Unavailable
 from agent.files.file_kinds import OTHER_KIND, detect_kind
 from agent.model import FileInspection, FileStat, TrashedFile
 from agent.ports import ScanResult
+from agent.ports.file_store import PathStatus
 
 T = TypeVar("T")
 
@@ -112,9 +114,15 @@ class LocalFileStore:
         links = self._symlinks
         return await self._run_in_thread(lambda store: resolve_symlinks(store.path, links)) if links else {}
 
-    async def filter_existing(self, paths: Sequence[str]) -> set[str]:
+    async def stat_paths(self, paths: Sequence[str]) -> dict[str, PathStatus]:
         """Return the paths that exist, or that the agent may not check."""
-        return await self._run_in_thread(lambda store: set(filter(store.may_exist, paths)))
+        return await self._run_in_thread(lambda store: {path: one for path in paths if (one := store.stat_path(path))})
+
+    async def read_texts(self, paths: Sequence[str], limit: int) -> dict[str, str]:
+        """Read the text files among the paths."""
+        return await self._run_in_thread(
+            lambda store: {path: text for path in paths if (text := read_text(store, path, limit)) is not None}
+        )
 
     async def find_overlays(self, bases: Sequence[str]) -> dict[str, str]:
         """Search the store and its trash for qcow2 images that are based on these files."""

@@ -33,7 +33,7 @@ class Scanner:
         self._names = referenced_names
         self._is_referenced = referenced_names.__contains__  # For a subclass of set, this is faster than `in`.
         self._unreferenced: list[str] = []
-        self._referenced_count = 0
+        self._referenced: list[str] = []
         self._skipped: list[KeptFile] = []
         self.symlinks: list[str] = []
         """All symbolic links in the store, and the referenced paths in skipped directories, which may be links."""
@@ -52,12 +52,14 @@ class Scanner:
         if self._skipped:
             below = re.compile(f"(?<![^/])(?:{'|'.join(re.escape(one.filename) for one in self._skipped)})/.+")
             self.symlinks += [match[0] for match in map(below.search, self._names) if match]
-        return ScanResult(self._unreferenced, self._referenced_count + len(self._unreferenced), self._skipped)
+        count = len(self._referenced) + len(self._unreferenced)
+        return ScanResult(self._unreferenced, count, self._skipped, self._referenced + self.symlinks)
 
     def _scan_directory(self, store: StoreRoot, directory: str) -> list[str]:
         """Scan the files of one directory. Return its subdirectories. Raises OSError if it cannot be read."""
         prefix = f"{directory}/" if directory else ""
-        path, is_referenced, referenced = f"{store.path}/{prefix}", self._is_referenced, 0
+        path, is_referenced = f"{store.path}/{prefix}", self._is_referenced
+        referenced: list[str] = []
         unreferenced: list[str] = []
         subdirectories: list[str] = []
         with os.scandir(path) as entries:
@@ -65,7 +67,7 @@ class Scanner:
                 filename = prefix + entry.name
                 is_file = entry.is_file(follow_symlinks=False)
                 if is_file and is_referenced(filename):  # Nearly all entries of a large store end here.
-                    referenced += 1
+                    referenced.append(filename)
                 elif entry.is_symlink():
                     self.symlinks.append(filename)
                 elif entry.name[0] == "." and not ("/." in f"/{directory}" or is_temporary(entry.name)):
@@ -83,7 +85,7 @@ class Scanner:
             if not os.access(path, os.X_OK, effective_ids=True):
                 raise PermissionError(errno.EACCES, os.strerror(errno.EACCES))
             self._unreferenced += unreferenced
-        self._referenced_count += referenced
+        self._referenced += referenced
         return subdirectories
 
 

@@ -6,6 +6,7 @@ import errno
 import os
 import re
 import stat
+import time
 from pathlib import Path
 from types import TracebackType
 from typing import Self
@@ -13,6 +14,7 @@ from typing import Self
 from agent.adapters.filestore.permission_problems import MoveRights, store_group
 from agent.adapters.filestore.syscalls import BTRFS, XFS, filesystem_type, read_attributes
 from agent.model import FileStat
+from agent.ports.file_store import PathStatus
 
 DIRECTORY_FLAGS = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC
 FILE_FLAGS = os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC
@@ -20,6 +22,8 @@ FILE_FLAGS = os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC
 REMOVED_ERRORS = (errno.ENOENT, errno.ENOTDIR, errno.ELOOP)
 """The errors of opening a path that was removed or replaced after the scan."""
 
+_TIMESTAMP_STEP = 2.0
+"""Seconds within which a file system may give two changes the same time."""
 _INVALID_PATH = re.compile(r"(?:^|/)\.{0,2}(?:/|\Z)|\0|[\ud800-\udc7f\udd00-\udfff]")
 """A part of a path that is empty, "." or "..", and characters that no name on a disk has (PEP 383)."""
 
@@ -80,13 +84,15 @@ class StoreRoot(OpenDirectory):
         """Return the absolute path of a file in the store."""
         return f"{self.path}/{filename}" if filename else self.path
 
-    def may_exist(self, path: str) -> bool:
-        """Return False if the path certainly leads to nothing. Follows links."""
+    def stat_path(self, path: str) -> PathStatus | None:
+        """Return None if the path certainly leads to nothing. Follows links."""
         try:
-            os.stat(check_path(path), dir_fd=self.fd)
+            status = os.stat(check_path(path), dir_fd=self.fd)
         except OSError as err:
-            return err.errno not in (*REMOVED_ERRORS, errno.ENAMETOOLONG)
-        return True
+            return None if err.errno in (*REMOVED_ERRORS, errno.ENAMETOOLONG) else PathStatus(None, is_hidden=True)
+        version = hash((status.st_dev, status.st_ino, status.st_size, status.st_mtime_ns, status.st_ctime_ns))
+        is_settled = abs(time.time() - status.st_ctime) > _TIMESTAMP_STEP
+        return PathStatus(status.st_size if stat.S_ISREG(status.st_mode) else None, version if is_settled else None)
 
     def stat_file(self, filename: str) -> FileStat:
         """Return the status of a file, directory or link. Raises OSError."""

@@ -12,7 +12,9 @@ from agent.api.request_context import RequestContext, Result
 from agent.api.router import SCOPE, Route, RouteAccess
 from agent.database.file_referrers import FileReferrer
 from agent.errors import InvalidValue
-from agent.files.finder import escape_non_utf8, format_timestamp
+from agent.files.finder import format_timestamp
+from agent.files.missing_files import MissingFile, MissingObject
+from agent.files.paths import escape_non_utf8
 from agent.files.platform_objects import COLLECTION_NAMES
 from agent.model import KeptFile, Progress, StoredFile, TrashedFile
 
@@ -78,6 +80,9 @@ class MissingMeta(TypedDict):
     referenced: int
     missing: int
     missing_everywhere: int
+    incomplete: int
+    """The number of files that are empty, or shorter than an object says."""
+    missing_objects: list[MissingObject]
 
 
 @Route("GET", "/head/files/unused", RouteAccess.KNOWN_HEAD, parameters=(SCOPE,), data=list[StoredFile], meta=UnusedMeta)
@@ -135,17 +140,21 @@ async def list_references(request: RequestContext) -> Result:
     return Result(await request.ctx.file_references.uses(request.query_param("filename")))
 
 
-@Route("GET", "/head/files/missing", RouteAccess.KNOWN_HEAD, data=list[FileReferrer], meta=MissingMeta)
+@Route("GET", "/head/files/missing", RouteAccess.KNOWN_HEAD, data=list[MissingFile], meta=MissingMeta)
 async def list_missing(request: RequestContext) -> Result:
     """List the files that objects name and that are not in this head's store."""
     missing = request.ctx.files.missing
-    await missing.refresh()
-    if request.caller.local or OPERATOR_HEADER in request.http.headers:  # Other agents call this route to compare.
+    is_operator = request.caller.local or OPERATOR_HEADER in request.http.headers
+    # Other agents call this route to compare, at each check of their status.
+    await missing.refresh(cached=not is_operator and request.caller.authenticated_by == "certificate")
+    if is_operator:
         await missing.compare_with_other_heads()
     meta = {
         "referenced": missing.referenced_count,
         "missing": len(missing.on_this_head),
         "missing_everywhere": len(missing.on_all_heads),
+        "incomplete": len(missing.incomplete),
+        "missing_objects": missing.objects,
     }
     return Result(missing.uses, meta=meta)
 

@@ -2,13 +2,25 @@
 
 from __future__ import annotations
 
-from typing import Any
+import asyncio
+from collections.abc import Awaitable, Callable
+from typing import Any, NotRequired, TypedDict
 
 from agent.api.request_context import RequestContext, Result
 from agent.api.router import Route, RouteAccess
 from agent.database import RecordCollection, RecordSchema
+from agent.database.object_links import iter_links
+from agent.database.record_schema import Body, Guard
+from agent.errors import Unavailable
+from agent.files.change_warnings import new_files, warn_about_bootconfig, warn_about_users
 from agent.files.object_types import BOOTCONFIGS, IMAGES, REPOS
-from agent.model import Record
+from agent.model import Kind, Record
+
+
+class ChangeMeta(TypedDict):
+    """What a change has broken. The change was made all the same."""
+
+    warnings: NotRequired[list[str]]
 
 
 def object_routes(schema: RecordSchema, plural: str, singular: str, permission: str) -> tuple[Route, ...]:
@@ -20,8 +32,19 @@ def object_routes(schema: RecordSchema, plural: str, singular: str, permission: 
     def records(request: RequestContext) -> RecordCollection:
         return request.ctx.objects[schema.kind]
 
-    def record_result(record: Record) -> Result:
-        return Result({record.uid: schema.view(record)}, revision=record.revision)
+    def record_result(record: Record, meta: dict[str, Any] | None = None) -> Result:
+        return Result({record.uid: schema.view(record)}, revision=record.revision, meta=meta)
+
+    async def change(
+        request: RequestContext, write: Callable[[str, Body, int | None, Guard], Awaitable[Record]]
+    ) -> Result:
+        replaced: list[Body] = []  # The guard sees the body that each attempt replaces.
+        body, uid = await request.body(), request.path_param("uid")
+        after = await write(uid, body, request.if_match, lambda old, _: replaced.append(old))
+        if not replaced:
+            return record_result(after)
+        before = Record(after.kind, after.uid, 0, replaced[-1], replaced[-1].get("name"))
+        return record_result(after, await _change_meta(request, before, after))
 
     @Route("GET", plural, access, read, summary=f"List the {plural[1:]} by uid", data=by_uid)
     async def list_all(request: RequestContext) -> Result:
@@ -35,6 +58,7 @@ def object_routes(schema: RecordSchema, plural: str, singular: str, permission: 
         summary=f"Create {noun}",
         body=schema.full_body_type,
         data=str,
+        meta=ChangeMeta,
         status=201,
         has_etag=True,
     )
@@ -42,7 +66,8 @@ def object_routes(schema: RecordSchema, plural: str, singular: str, permission: 
         record = await records(request).create(await request.body())
         request.audit_fields["object"] = record.uid
         location = f"/api/v1{singular}/{record.uid}"
-        return Result(record.uid, status=201, revision=record.revision, headers={"Location": location})
+        meta = await _change_meta(request, None, record)
+        return Result(record.uid, status=201, revision=record.revision, headers={"Location": location}, meta=meta)
 
     @Route(
         "GET",
@@ -67,11 +92,11 @@ def object_routes(schema: RecordSchema, plural: str, singular: str, permission: 
         summary=f"Change some fields of {noun}. null resets a field to its default",
         body=schema.patch_body_type,
         data=by_uid,
+        meta=ChangeMeta,
         has_etag=True,
     )
     async def patch(request: RequestContext) -> Result:
-        uid = request.path_param("uid")
-        return record_result(await records(request).patch(uid, await request.body(), request.if_match))
+        return await change(request, records(request).patch)
 
     @Route(
         "PUT",
@@ -81,17 +106,51 @@ def object_routes(schema: RecordSchema, plural: str, singular: str, permission: 
         summary=f"Change all fields of {noun}",
         body=schema.full_body_type,
         data=by_uid,
+        meta=ChangeMeta,
         has_etag=True,
     )
     async def replace(request: RequestContext) -> Result:
-        uid = request.path_param("uid")
-        return record_result(await records(request).replace(uid, await request.body(), request.if_match))
+        return await change(request, records(request).replace)
 
-    @Route("DELETE", path, access, write, summary=f"Delete {noun}, but not its files", data=str, has_etag=True)
+    @Route(
+        "DELETE",
+        path,
+        access,
+        write,
+        summary=f"Delete {noun}, but not its files",
+        data=str,
+        meta=ChangeMeta,
+        has_etag=True,
+    )
     async def delete(request: RequestContext) -> Result:
-        return Result((await records(request).delete(request.path_param("uid"), request.if_match)).uid)
+        record = await records(request).delete(request.path_param("uid"), request.if_match)
+        return Result(record.uid, meta=await _change_meta(request, record, None))
 
     return (list_all, create, describe, read_one, patch, replace, delete)
+
+
+async def _change_meta(request: RequestContext, before: Record | None, after: Record | None) -> dict[str, Any] | None:
+    """Return the warnings about a change that is committed. No failure here makes it look undone."""
+    objects, warnings = request.ctx.objects, []
+    try:
+        if after is not None and after.kind is Kind.BOOTCONFIG:
+            missing = [
+                link for link in iter_links([after]) if not await objects[Kind(link.target[0])].has(link.target[1])
+            ]
+            warnings += warn_about_bootconfig(before, after, missing)
+        elif before is not None and before.kind is not Kind.BOOTCONFIG:
+            warnings += await asyncio.to_thread(
+                warn_about_users, before, after, await objects[Kind.BOOTCONFIG].list_records()
+            )
+        if (
+            before is not None
+            and after is not None
+            and (named := new_files(before, after, request.ctx.live.config.files.root))
+        ):
+            warnings += [f"{file.filename} {file.problem}." for file in await request.ctx.files.missing.check(named)]
+    except Unavailable as err:
+        warnings.append(f"the agent could not check what this change breaks: {err.reason}")
+    return {"warnings": warnings} if warnings else None
 
 
 ROUTES = (

@@ -36,7 +36,7 @@ def add_arguments(parser: ArgumentParser) -> None:
     )
     references = add_command(commands, "references", list_references, "List which objects refer to which files")
     references.add_argument("filename", metavar="FILE", nargs="?", help="only this file")
-    summary = "List files that objects refer to and that are not in the store; status 3 if there are some"
+    summary = "List needed files that are missing or incomplete, and missing images; status 3 if there are some"
     add_command(commands, "missing", list_missing, summary)
     summary = "Confirm that the platform has no files of a kind on purpose"
     empty = add_command(commands, "accept-empty", accept_empty, summary, scope="this head", changes=True, root=True)
@@ -123,18 +123,30 @@ def list_references(arguments: Namespace) -> CommandResult:
 
 
 def list_missing(arguments: Namespace) -> CommandResult:
-    """List the files that objects refer to and that are not in the store. Degraded if there are some."""
+    """List the files that are not in the store or incomplete, and the objects that are gone. Degraded if any is."""
     reply = request(arguments.agent, "GET", "/head/files/missing", doing="list the missing files")
     missing, referenced = reply.meta["missing"], reply.meta["referenced"]
-    if not reply.data:
-        return CommandResult([], lines=[f"Every file that an object refers to is in the store ({referenced})."])
-    lines = [
-        f"Missing here: {missing} of {format_count(referenced, 'file')} that objects refer to. "
-        f"Missing on every head: {reply.meta['missing_everywhere']}. Nodes that boot from this head need them."
-    ]
-    if missing == referenced:
+    lines = [] if reply.data else [f"Every file that an object refers to is in the store ({referenced})."]
+    if missing:
+        lines.append(
+            f"Missing here: {missing} of {format_count(referenced, 'file')} that objects refer to. "
+            f"Missing on every head: {reply.meta['missing_everywhere']}. Nodes that boot from this head need them."
+        )
+    if missing and missing == referenced:
         lines.append("None of them is there. Is the store's file system mounted? Run: findmnt")
-    return CommandResult(reply.data, _REFERENCE_COLUMNS, _reference_rows(reply.data), lines, degraded_if(reply.data))
+    lines += dict.fromkeys(
+        f"Incomplete: {file['filename']} "
+        + (f"has only {file['found']} of its {file['size']} bytes." if file["found"] else "is empty.")
+        for file in reply.data
+        if file.get("found") is not None
+    )
+    gone = reply.meta.get("missing_objects", [])
+    lines += [
+        f"Boot configuration {one['name']} names {one['kind']} {one['target']}, which does not exist." for one in gone
+    ]
+    return CommandResult(
+        reply.data, _REFERENCE_COLUMNS, _reference_rows(reply.data), lines, degraded_if(reply.data or gone)
+    )
 
 
 def accept_empty(arguments: Namespace) -> CommandResult:
@@ -218,7 +230,14 @@ def _largest_first(files: list[dict[str, Any]]) -> list[dict[str, Any]]:
 
 
 def _reference_rows(references: list[dict[str, Any]]) -> list[tuple[Any, ...]]:
-    return [(one["filename"], f"{one['kind']} {one['name'] or one['uid']}", one["field"]) for one in references]
+    return [
+        (
+            one["filename"],
+            f"{one['kind']} {one['name'] or one['uid']}",
+            " -> ".join([one["field"], *one.get("through", ())]),
+        )
+        for one in references
+    ]
 
 
 def _trash_rows(files: list[dict[str, Any]]) -> list[tuple[Any, ...]]:

@@ -1,0 +1,55 @@
+"""Reads small text files of the store. It follows symbolic links, as the server does that gives them to the nodes."""
+
+from __future__ import annotations
+
+import codecs
+import errno
+import os
+import stat
+from contextlib import suppress
+
+from agent.adapters.filestore.permission_problems import read_problem, shell_quote
+from agent.adapters.filestore.store_root import FILE_FLAGS, REMOVED_ERRORS, StoreRoot, check_path
+from agent.errors import Unavailable
+from agent.files.paths import escape_non_utf8
+from agent.ports.file_store import REFERENCES_UNKNOWN
+
+_FIRST_READ = 4096
+"""Bytes. Nearly every binary file has a NUL in them."""
+
+
+def read_text(store: StoreRoot, path: str, limit: int) -> str | None:
+    """Return the first `limit` bytes of a text file, or None if there is none. Raises Unavailable."""
+    try:
+        fd = os.open(check_path(path), FILE_FLAGS & ~os.O_NOFOLLOW, dir_fd=store.fd)
+        try:
+            return _read(fd, limit) if stat.S_ISREG(os.fstat(fd).st_mode) else None
+        finally:
+            os.close(fd)
+    except OSError as err:
+        if err.errno in REMOVED_ERRORS:
+            return None
+        reason = f"{path} is referenced and may name other files, but {_problem(store, path, err)}"
+        raise Unavailable(
+            f"cannot tell which files are needed: {escape_non_utf8(reason)}", code=REFERENCES_UNKNOWN
+        ) from err
+
+
+def _read(fd: int, limit: int) -> str | None:
+    content = os.read(fd, min(limit, _FIRST_READ))
+    is_utf16 = content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))  # Answer files of Windows.
+    if b"\0" in content and not is_utf16:
+        return None
+    while part := os.read(fd, limit - len(content)):
+        content += part
+    if is_utf16:
+        return content.decode("utf-16", "replace")
+    return content.removeprefix(codecs.BOM_UTF8).decode(errors="surrogateescape")
+
+
+def _problem(store: StoreRoot, path: str, err: OSError) -> str:
+    full_path = store.full_path(path)
+    if err.errno == errno.EACCES:
+        with suppress(OSError):
+            return f"it {read_problem(full_path, os.stat(full_path), store.group)}"
+    return f"it cannot be read: {err.strerror}. Run: namei -l {shell_quote(full_path)}"

@@ -1,0 +1,80 @@
+"""Links from boot configurations to the images and repositories that they boot."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Iterator, Sequence
+from typing import NamedTuple
+from urllib.parse import unquote
+
+from agent.database.file_references import has_file
+from agent.model import Kind, RecordFinding
+from agent.ports.file_store import StoredObject
+
+NOUNS: dict[str, str] = {Kind.IMAGE: "image", Kind.REPO: "repository"}
+"""The kinds to which a link can lead."""
+
+_KEY = r"[^\s/?#\"',;$<>{}*]+"
+_API_PATH = re.compile(rf"/api/v1/(image|repo)/({_KEY})(?![^\s/?#\"',;])")
+"""The platform's URL of an object or of its content, by uid or name. A key with a variable does not match."""
+
+Target = tuple[str, str]
+"""A kind, and the uid or the name of an object."""
+
+
+class Link(NamedTuple):
+    """A field of a boot configuration that names an image or a repository."""
+
+    bootconfig: StoredObject
+    field: str
+    target: Target
+
+
+def iter_links(objects: Iterable[StoredObject]) -> Iterator[Link]:
+    """Yield the fields `image` and `repo` of the boot configurations, and such URLs in their command lines."""
+    for record in objects:
+        if record.kind != Kind.BOOTCONFIG:
+            continue
+        for kind in NOUNS:
+            if key := record.body.get(kind):
+                yield Link(record, str(kind), (kind, str(key)))
+        for kind, key in dict.fromkeys(_API_PATH.findall(str(record.body.get("cmdline")))):
+            yield Link(record, "cmdline", (kind, unquote(key)))
+
+
+def targets_of(record: StoredObject) -> list[Target]:
+    """Return what a link to this object can have as its target."""
+    return [(record.kind, key) for key in (record.uid, record.name) if key and record.kind in NOUNS]
+
+
+def find_broken_links(objects: Sequence[StoredObject]) -> list[Link]:
+    """Return the links to objects that do not exist."""
+    existing = {target for record in objects for target in targets_of(record)}
+    return [link for link in iter_links(objects) if link.target not in existing]
+
+
+def find_links_without_file(objects: Sequence[StoredObject]) -> list[Link]:
+    """Return the links to objects that do not exist, or that have no file."""
+    by_target = {target: record for record in objects for target in targets_of(record)}
+    return [
+        link
+        for link in iter_links(objects)
+        if link.target not in by_target or not has_file(by_target[link.target].body)
+    ]
+
+
+def label(record: StoredObject) -> str:
+    """Return the name of an object, or else its uid."""
+    return record.name or record.uid
+
+
+def to_finding(link: Link) -> RecordFinding:
+    """Describe a broken link."""
+    kind, key = link.target
+    return RecordFinding(Kind.BOOTCONFIG, link.bootconfig.uid, link.field, key, f"there is no such {NOUNS[kind]}")
+
+
+def hold_reason(link: Link) -> str:
+    """Return why a former file of the link's target is still needed."""
+    kind, key = link.target
+    return f"was a file of {NOUNS[kind]} {key}, which boot configuration {label(link.bootconfig)} still names"

@@ -1,0 +1,36 @@
+"""Paths of the store: those by which one file can be reached, and how an answer shows them."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from itertools import islice
+
+Links = Mapping[str, Sequence[str]]
+"""The symbolic links of the store, by the path to which they lead."""
+
+_MAX_PATHS = 50
+"""The paths of one file for which the agent searches links. Without a limit, a link to its own directory never ends."""
+
+
+def escape_non_utf8(filename: str) -> str:
+    r"""Return a path as JSON can contain it. Bytes that are not UTF-8 become `\xNN`."""
+    try:
+        filename.encode()
+    except UnicodeEncodeError:
+        return filename.encode(errors="surrogateescape").decode(errors="backslashreplace")
+    return filename
+
+
+def add_aliases(paths: list[str], links: Links) -> list[str]:
+    """Add the paths through symbolic links to a list of paths, and return it."""
+    if not links:
+        return paths
+    # The list grows in this loop, because a path through one link can lead through another link.
+    for path in islice(paths, _MAX_PATHS):
+        parts = path.split("/")
+        for end in range(len(parts) + 1):
+            for link in links.get("/".join(parts[:end]), ()):
+                alias = "/".join((link, *parts[end:]))
+                if alias not in paths:
+                    paths.append(alias)
+    return paths

@@ -1,0 +1,207 @@
+"""Follows references through small text files of the store, such as kickstart files and iPXE scripts."""
+
+from __future__ import annotations
+
+import asyncio
+import posixpath
+import re
+import shlex
+import sys
+from collections import ChainMap
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence, Set
+from dataclasses import dataclass, field
+from itertools import islice
+
+from msgspec import Struct
+
+from agent.config import LiveConfig
+from agent.database.file_references import DIRECTORY_SUFFIX, ReferenceMatcher, extract_names
+from agent.errors import Unavailable
+from agent.files.paths import Links, add_aliases, escape_non_utf8
+from agent.files.remembered_names import RememberedNames, release_names
+from agent.ports import Clock, FileStore
+from agent.ports.file_store import REFERENCES_UNKNOWN, PathStatus
+from agent.ports.persistent_state import PersistentState
+
+STATE_FILE = "text-files.json"
+"""The file in the state directory that has the `TextFileState`."""
+MAX_FILE_SIZE = 2**20
+"""Bytes. A larger file is not read."""
+MAX_TOTAL_SIZE = 64 * 2**20
+"""Bytes of all text files."""
+MAX_NAMES = 500_000
+"""Different words in all text files."""
+MAX_DEPTH = 100
+"""Text files in one chain. Each step costs a pass over the list of all files."""
+_BATCH_FILES, _BATCH_BYTES = 1000, 4 * 2**20
+_BOOT_FILE = re.compile(
+    r"(?:\.(?:ks|i?pxe|cfg|seed|preseed|ign|menu)|(?:^|/)(?:(?:user|vendor)-data|pxelinux\.cfg/[^/]+))\Z"
+)
+"""Names of files that installers and boot loaders read."""
+
+TextNames = dict[str, tuple[str, ...]]
+"""The names in each text file. A file comes after the one through which it was found."""
+
+
+class TextFileState(Struct, frozen=True):
+    """The names in the text files at the last search, and those that have gone since (`release_names`)."""
+
+    names: frozenset[str] = frozenset()
+    released: dict[str, float] = {}
+
+
+@dataclass(slots=True)
+class _Reading:
+    """What one search has read."""
+
+    files: Collection[str]
+    links: Links
+    by_version: dict[int, tuple[str, ...]] = field(default_factory=dict)
+    """The names in each small file, by `PathStatus.version`."""
+    visited: set[str] = field(default_factory=set)
+    names: set[str] = field(default_factory=set)
+    size: int = 0
+
+
+class TextFiles:
+    """The referenced text files of the store. Runs one search at a time."""
+
+    def __init__(self, store: FileStore, state_file: PersistentState, live: LiveConfig, clock: Clock) -> None:
+        self._store = store
+        self._state = RememberedNames(TextFileState, state_file, STATE_FILE, live)
+        self._live = live
+        self._clock = clock
+        self._lock = asyncio.Lock()
+        self._by_version: dict[int, tuple[str, ...]] = {}
+        self._in_released_files: Set[str] = frozenset()
+
+    async def follow(
+        self, names: ReferenceMatcher, released: Collection[str], files: Collection[str], links: Links
+    ) -> tuple[TextNames, Set[str]]:
+        """Read the text files among `files` that the names mean, then those that these name, and so on.
+
+        Returns the names by file, and all of them. The names in files that only `released` means count as released.
+        Raises Unavailable if a small file cannot be read, or at a limit.
+        """
+        async with self._lock:
+            reading, before = _Reading(files, links), await self._state.load()
+            found = await self._follow(names, reading)
+            present, now = frozenset(reading.names), self._clock.monotonic()
+            dropped = release_names(before.released, before.names, present, now, self._live.config.files.min_age)
+            await self._state.save(TextFileState(present, dropped))
+            await self._follow(ReferenceMatcher([*released, *dropped]), reading)
+            self._in_released_files = reading.names - present
+            self._by_version = reading.by_version
+            return found, present
+
+    async def list_released(self) -> dict[str, str]:
+        """Return the names that referenced text files had a short time before the last search, with the reason."""
+        return {
+            **dict.fromkeys(self._in_released_files, "a text file names it that was referenced a short time ago"),
+            **dict.fromkeys((await self._state.load()).released, "a text file named it less than files.min_age ago"),
+        }
+
+    async def _follow(self, names: ReferenceMatcher, reading: _Reading) -> TextNames:
+        found = TextNames()
+        for _ in range(MAX_DEPTH + 1):
+            paths = await asyncio.to_thread(_select, names, reading) if names.names else []
+            if not paths:
+                return found
+            reading.visited.update(paths)
+            step = await self._read(paths, reading)
+            if not step:
+                return found
+            found |= step
+            names = await asyncio.to_thread(_match_all, step.values())
+        raise _unknown(f"more than {MAX_DEPTH} text files name each other in a row", next(reversed(found)))
+
+    async def _read(self, paths: Sequence[str], reading: _Reading) -> TextNames:
+        """Return the names in the text files among these. An unchanged file is not opened again."""
+        found, rest = TextNames(), iter(paths)
+        while batch := list(islice(rest, _BATCH_FILES)):
+            statuses = await self._store.stat_paths(batch)
+            for small in _split_by_size({path: one for path, one in statuses.items() if _may_be_text(path, one)}):
+                changed = [path for path, status in small.items() if status.version not in self._by_version]
+                texts = await self._store.read_texts(changed, MAX_FILE_SIZE) if changed else {}
+                found |= await asyncio.to_thread(self._collect_names, small, texts, reading)
+        return found
+
+    def _collect_names(self, files: Mapping[str, PathStatus], texts: Mapping[str, str], reading: _Reading) -> TextNames:
+        found, known = TextNames(), ChainMap(self._by_version, reading.by_version)
+        for path, status in files.items():
+            names = None if status.version is None else known.get(status.version)
+            if names is None:
+                names = tuple(map(sys.intern, extract_names(texts[path]))) if path in texts else ()
+            if status.version is not None:
+                reading.by_version[status.version] = names
+            if not names:
+                continue
+            found[path] = names + tuple(_relative_paths(path, names, reading))
+            reading.names.update(found[path])
+            reading.size += status.size or 0
+            if reading.size > MAX_TOTAL_SIZE:
+                raise _unknown(f"the referenced text files have more than {MAX_TOTAL_SIZE // 2**20} MiB", path)
+            if len(reading.names) > MAX_NAMES:
+                raise _unknown(f"the referenced text files have more than {MAX_NAMES:,} different words", path)
+        return found
+
+
+def _match_all(groups: Iterable[Iterable[str]]) -> ReferenceMatcher:
+    return ReferenceMatcher(set[str]().union(*groups))
+
+
+def _select(names: ReferenceMatcher, reading: _Reading) -> list[str]:
+    """Return the files to read next.
+
+    Deep below a referenced directory, only boot files count. The rest is a mirror or a root file system, whose
+    thousands of texts would name nearly anything.
+    """
+
+    def is_followed(path: str) -> bool:
+        if path not in names:
+            return False
+        return names.means_itself(path) or bool(_BOOT_FILE.search(path)) or names.means_itself(posixpath.dirname(path))
+
+    return sorted(
+        path
+        for path in reading.files
+        if path not in reading.visited
+        and (path in names.names or any(map(is_followed, add_aliases([path], reading.links))))
+    )
+
+
+def _may_be_text(path: str, status: PathStatus) -> bool:
+    """Return whether a file is small. In a directory that the agent may not enter, only the name tells."""
+    if status.is_hidden:
+        return bool(_BOOT_FILE.search(path))
+    return status.size is not None and 0 < status.size <= MAX_FILE_SIZE
+
+
+def _split_by_size(files: Mapping[str, PathStatus]) -> Iterator[dict[str, PathStatus]]:
+    batch, size = dict[str, PathStatus](), 0
+    for path, status in files.items():
+        batch[path], size = status, size + (status.size or 0)
+        if size >= _BATCH_BYTES:
+            yield batch
+            batch, size = {}, 0
+    if batch:
+        yield batch
+
+
+def _relative_paths(path: str, names: Sequence[str], reading: _Reading) -> Iterator[str]:
+    """Yield what the names mean beside the text file: `kernel vmlinuz` in `boot/menu.ipxe` is `boot/vmlinuz`."""
+    for directory in {alias.rpartition("/")[0] for alias in add_aliases([path], reading.links)} - {""}:
+        if escape_non_utf8(directory) != directory:
+            continue  # A name must be valid UTF-8.
+        for name in names:
+            relative = f"{directory}/{name}"
+            if name[0] != "/" and (relative in reading.files or "*" in name or name.endswith(DIRECTORY_SUFFIX)):
+                yield relative
+
+
+def _unknown(why: str, path: str) -> Unavailable:
+    return Unavailable(
+        f"cannot tell which files are needed: {why}. To see what refers to one of them, run: "
+        f"cw-headctl files references {shlex.quote(escape_non_utf8(path))}",
+        code=REFERENCES_UNKNOWN,
+    )

@@ -1,0 +1,140 @@
+"""A change says what it breaks, the needed file stays, and the status tells the truth. With a complete agent."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+from aiohttp import web
+
+from agent.ctl.result import ExitStatus
+from tests.support.agent_with_store import AgentWithStore, agent_with_store
+from tests.support.platform_server import from_objects
+
+
+@pytest.fixture
+async def head(tmp_path: Path) -> AsyncIterator[AgentWithStore]:
+    """The boot configuration `boot` boots the image `compute`."""
+    async with agent_with_store(tmp_path) as made:
+        for name in ("root.img", "vmlinuz"):
+            (made.store / name).write_bytes(b"12345\0")
+        await made.ask("POST", "/images", {"name": "compute", "content": {"filename": "root.img", "size": 6}})
+        await made.ask("POST", "/bootconfigs", {"name": "boot", "image": "compute", "kernel": {"filename": "vmlinuz"}})
+        yield made
+
+
+async def unused_after_min_age(head: AgentWithStore) -> set[str]:
+    """Return the unused files once a file that is written now is among them."""
+    await head.unused()
+    (head.store / "clock").write_text("tick")
+    async with asyncio.timeout(30):
+        while "clock" not in (unused := await head.unused()):  # noqa: ASYNC110  Nothing signals an age.
+            await asyncio.sleep(0.2)
+    return unused - {"clock"}
+
+
+async def warnings(head: AgentWithStore, method: str, path: str, body: Any = None) -> str:
+    return " ".join((await head.ask(method, path, body)).get("meta", {}).get("warnings", ()))
+
+
+async def test_a_deleted_image_that_is_booted_keeps_its_file_and_fails_the_status(head: AgentWithStore) -> None:
+    assert await head.failures() == {}
+    assert "boot configuration boot still boots it" in await warnings(head, "DELETE", "/image/compute")
+    assert (await head.failures())["missing objects"].startswith("boot names image ")
+    assert (await head.ctl("files", "missing")).returncode == ExitStatus.DEGRADED
+    assert await unused_after_min_age(head) == set()
+    assert "which boot configuration boot still names" in (await head.ctl("files", "unused")).stdout
+    plan = (await head.ask("POST", "/database/clean"))["data"]
+    assert [finding["reason"] for finding in plan["findings"]] == ["there is no such image"]
+    assert await head.unused() == {"clock"}
+
+
+async def test_a_change_that_breaks_something_says_so(head: AgentWithStore) -> None:
+    assert await warnings(head, "PATCH", "/image/compute", {"name": "node", "description": "renamed"}) == ""
+    await head.ask("POST", "/repos", {"name": "rocky"})
+    cmdline = "inst.repo=http://h/api/v1/repo/{}/content/ root=live:http://h/api/v1/image/node"
+    assert "repository alma" in await warnings(head, "PATCH", "/bootconfig/boot", {"cmdline": cmdline.format("alma")})
+    assert await warnings(head, "PATCH", "/bootconfig/boot", {"cmdline": cmdline.format("rocky")}) == ""
+    assert "boots it by the old name" in await warnings(head, "PATCH", "/image/node", {"name": "compute"})
+    assert "boot configuration boot" in await warnings(head, "DELETE", "/repo/rocky")
+    assert (await head.failures())["missing objects"] == (
+        "boot names image node, which does not exist, boot names repository rocky, which does not exist"
+    )
+
+    assert "has no file any more" in await warnings(head, "PUT", "/image/compute", {"name": "compute"})
+    assert await unused_after_min_age(head) == set()
+    assert "typo.img is not in" in await warnings(
+        head, "PATCH", "/image/compute", {"content": {"filename": "typo.img"}}
+    )
+    assert "has no kernel any more" in await warnings(head, "PUT", "/bootconfig/boot", {"name": "boot"})
+
+
+async def test_the_status_sees_a_damaged_store_without_a_scan(head: AgentWithStore) -> None:
+    assert await head.failures() == {}
+    (head.store / "root.img").write_bytes(b"12")
+    (head.store / "vmlinuz").write_bytes(b"")
+    assert (await head.failures())["incomplete files"].startswith(
+        "root.img has only 2 of its 6 bytes, vmlinuz is empty"
+    )
+    done = await head.ctl("files", "missing")
+    assert (done.returncode, "Every file" in done.stdout) == (ExitStatus.DEGRADED, False)
+    assert "Incomplete: root.img has only 2 of its 6 bytes." in done.stdout
+    assert len((await head.ask("GET", "/database/clean"))["data"]["findings"]) == 2
+
+    (head.store / "root.img").unlink()
+    assert (await head.failures())["missing files"].startswith("root.img is missing")
+    (head.store / "vmlinuz").unlink()
+    assert "Is the store's file system mounted?" in (await head.failures())["missing files"]
+    for name in ("root.img", "vmlinuz"):
+        (head.store / name).write_bytes(b"12345\0")
+    assert await head.failures() == {}
+
+
+async def test_the_references_show_the_chain_of_text_files(head: AgentWithStore, tmp_path: Path) -> None:
+    (head.store / "menu.ipxe").write_text("#!ipxe\nkernel vmlinuz inst.ks=http://head1/storage/node.ks\n")
+    (tmp_path / "node.ks").write_text("liveimg --url=http://head1/storage/live.img\n", "utf-16")
+    (head.store / "node.ks").symlink_to(tmp_path / "node.ks")
+    (head.store / "live.img").write_bytes(b"hsqs\0")
+    await head.ask("PATCH", "/bootconfig/boot", {"cmdline": "script=http://head1/storage/menu.ipxe"})
+    assert await unused_after_min_age(head) == set()
+    for named in (["live.img"], []):
+        rows = [" ".join(line.split()) for line in (await head.ctl("files", "references", *named)).stdout.splitlines()]
+        assert "live.img bootconfig boot cmdline -> menu.ipxe -> node.ks" in rows
+
+    (tmp_path / "node.ks").write_text("liveimg --url=http://head1/storage/next.img\n", "utf-16")
+    assert await head.unused() == {"clock"}
+    assert await unused_after_min_age(head) == {"live.img"}
+
+
+async def test_the_platforms_objects_are_checked_without_a_request_for_each_status(tmp_path: Path) -> None:
+    def stored(name: str) -> dict[str, Any]:
+        return {"name": name, "content": {"filename": name, "size": 6}}
+
+    objects = {
+        "images": {"1" * 32: stored("compute"), "2" * 32: stored("login")},
+        "bootconfigs": {"3" * 32: {**stored("boot"), "image": "compute"}},
+        "repos": {"4" * 32: stored("rocky")},
+        "gitrepos": {"5" * 32: {"name": "git", "archive": stored("archive")}},
+    }
+    requests = []
+
+    async def respond(request: web.Request) -> web.StreamResponse:
+        requests.append(request.path)
+        return from_objects(request, objects)
+
+    async with agent_with_store(tmp_path, respond) as head:
+        for name in ("compute", "login", "boot", "rocky", "archive"):
+            (head.store / name).write_bytes(b"12345\0")
+        assert await unused_after_min_age(head) == set()
+        del objects["images"]["1" * 32]
+        assert await unused_after_min_age(head) == set()
+        (head.store / "archive").write_bytes(b"1")
+        requests.clear()
+        assert await head.failures() == {
+            "missing objects": "boot names image compute, which does not exist",
+            "incomplete files": "archive has only 1 of its 6 bytes: nodes that need it cannot boot",
+        }
+        assert requests == []

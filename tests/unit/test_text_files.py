@@ -1,0 +1,127 @@
+"""References through small text files of the store."""
+
+from __future__ import annotations
+
+import pytest
+
+from agent.errors import Unavailable
+from agent.files.text_files import MAX_DEPTH, MAX_FILE_SIZE, MAX_NAMES, MAX_TOTAL_SIZE
+from tests.support.files import FilesSetup, SetReferences
+from tests.support.memory_files import MemoryFiles
+from tests.support.small_store import setup, store
+
+__all__ = ["setup", "store"]
+
+HOUR = 3600.0
+BINARY = b"hsqs\0"
+
+
+@pytest.mark.parametrize(
+    ("reference", "texts", "needed"),
+    [
+        ("ks.cfg", {"ks.cfg": "liveimg --url=http://head1/storage/root.img"}, "root.img"),
+        ("/storage/preseed", {"preseed": "d-i live-installer/net-image string http://h/my%20root"}, "my root"),
+        ("a.ipxe", {"a.ipxe": "chain b.ipxe", "b.ipxe": "chain a.ipxe\ninitrd root.img"}, "root.img"),
+        ("boot/menu", {"boot/menu": "kernel vmlinuz"}, "boot/vmlinuz"),
+        ("boot/menu", {"boot/menu": "initrd initrd-${arch}.img"}, "boot/initrd-arm.img"),
+        ("boot/menu", {"boot/menu": "initrd ../images/root"}, "images/root"),
+        ("/hosts/${mac}", {"hosts/aa-bb": "initrd /images/root"}, "images/root"),
+        ("/seed/", {"seed/anything": "uri: http://h/root.img"}, "root.img"),
+        ("/tree/", {"tree/EFI/BOOT/grub.cfg": "initrd /root.img"}, "root.img"),
+        ("ks.cfg", {"ks.cfg": "root.img".rjust(MAX_FILE_SIZE)}, "root.img"),
+    ],
+    ids=lambda value: str(value)[:20],
+)
+async def test_a_referenced_text_file_refers_to_files(
+    setup: FilesSetup, store: MemoryFiles, reference: str, texts: dict[str, str], needed: str
+) -> None:
+    for path, text in texts.items():
+        store.put(path, text.encode())
+    store.put(needed, BINARY)
+    assert needed in await setup.unused()
+    setup.references.filenames.add(reference)
+    assert await setup.unused() == ["unused"]
+    assert [use.through for use in await setup.all_references.uses(needed)] == [tuple(texts)]
+
+
+@pytest.mark.parametrize(
+    ("path", "content"),
+    [
+        ("tree/ks.cfg", b"unused".rjust(MAX_FILE_SIZE + 1)),
+        ("tree/ks.cfg", b"\0 unused"),
+        ("tree/usr/share/README", b"unused"),
+    ],
+    ids=["large", "binary", "deep in a tree"],
+)
+async def test_other_files_refer_to_nothing(setup: FilesSetup, store: MemoryFiles, path: str, content: bytes) -> None:
+    store.put(path, content)
+    setup.references.filenames.add("/tree/")
+    assert await setup.unused() == ["unused"]
+
+
+async def test_a_text_file_is_followed_through_a_link(setup: FilesSetup, store: MemoryFiles) -> None:
+    store.put("v2/menu", b"kernel vmlinuz")
+    store.put("v2/vmlinuz", BINARY)
+    store.symlinks = {"current": "v2"}
+    setup.references.filenames.add("current/menu")
+    assert await setup.unused() == ["unused"]
+
+
+async def test_a_dropped_name_counts_for_min_age_also_after_a_restart(store: MemoryFiles) -> None:
+    def start(before: FilesSetup) -> FilesSetup:
+        return FilesSetup(store, before.references, before.clock, before.live, text_state=before.text_state)
+
+    setup = FilesSetup(store, SetReferences({"image", "initramfs", "kernel"}))
+    setup.set(min_age=HOUR)
+    store.put("kernel", b"initrd unused")
+    await setup.wait(2 * HOUR)
+    assert await setup.unused() == []
+    store.put("kernel", b"initrd other")
+    setup = start(setup)
+    assert await setup.kept() == {"unused": "a text file named it less than files.min_age ago"}
+    await setup.wait(HOUR - 1)
+    setup = start(setup)
+    assert await setup.unused() == []
+    await setup.wait(1)
+    assert await setup.unused() == ["unused"]
+
+
+async def test_a_released_text_file_keeps_its_files(setup: FilesSetup, store: MemoryFiles) -> None:
+    store.put("ks.cfg", b"unused")
+    setup.references.recent = {"ks.cfg": "a backup was restored"}
+    assert set(await setup.kept()) == {"ks.cfg", "unused"}
+
+
+async def test_a_text_file_that_is_referenced_during_the_removal_keeps_its_files(
+    setup: FilesSetup, store: MemoryFiles
+) -> None:
+    store.put("ks.cfg", b"unused")
+    setup.references.then = {2: "ks.cfg"}
+    assert (await setup.service.remove()).removed == []
+
+
+async def test_a_whole_chain_comes_back_from_the_trash(setup: FilesSetup, store: MemoryFiles) -> None:
+    store.put("boot/menu", b"chain next")
+    store.put("boot/next", b"initrd /unused")
+    assert len((await setup.service.remove(force=True)).removed) == 3
+    setup.references.filenames.add("boot/menu")
+    assert await setup.service.trash.empty() == ([], [])
+    assert {"boot/menu", "boot/next", "unused"} <= store.files.keys()
+
+
+@pytest.mark.parametrize("limit", ["in a row", "MiB", "different words"])
+async def test_beyond_a_limit_nothing_is_unused(setup: FilesSetup, store: MemoryFiles, limit: str) -> None:
+    if limit == "in a row":
+        store.put("kernel", b"n0")
+        for number in range(MAX_DEPTH + 1):
+            store.put(f"n{number}", f"n{number + 1}".encode())
+    elif limit == "MiB":
+        store.put("hosts/first", b"x".rjust(MAX_FILE_SIZE))
+        for number in range(MAX_TOTAL_SIZE // MAX_FILE_SIZE):
+            store.link("hosts/first", f"hosts/{number}")
+    else:
+        for number in range(MAX_NAMES // 100_000 + 1):
+            store.put(f"hosts/{number}", " ".join(f"{number}_{word}" for word in range(100_000)).encode())
+    setup.references.filenames.add("/hosts/")
+    with pytest.raises(Unavailable, match=limit):
+        await setup.unused()
