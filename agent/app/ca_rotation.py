@@ -116,7 +116,7 @@ class CaRotation(CaRotator):
                 if has_left:
                     self._restart()  # Then the head takes a member again.
                 raise
-        return RotationResult(_hashes(new)[0], [self._uid], steps.all)
+        return RotationResult(_hashes(new)[0], [self._uid], [step.step for step in steps.all])
 
     async def _switch(self) -> None:
         former = self._database.identity().ca_pem

@@ -14,7 +14,7 @@ from agent.ctl.result import CliError, CommandResult, ExitStatus
 
 WATCHABLE = frozenset(
     [
-        *("status", "doctor", "ca", "config", "config check", "token ls"),
+        *("status", "doctor", "ca", "ca show", "config", "config check", "token ls"),
         *("heads", "heads ls", "heads show", "heads down"),
         *("services", "services ls", "services status", "services show"),
         *("files unused", "files references", "files missing", "files trash"),

@@ -26,7 +26,7 @@ class RotationResult(Struct, frozen=True):
 
     ca_sha256: str
     heads: list[str]
-    steps: list[Step]
+    steps: list[str]
 
 
 class CaRotator(Protocol):

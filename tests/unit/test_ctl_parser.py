@@ -24,7 +24,7 @@ def test_each_command_has_help_and_a_function(command: str) -> None:
 def test_the_documentation_describes_the_json_of_each_command() -> None:
     paths = {command for command, parser in COMMANDS.items() if not [*walk(parser)]}
     assert paths <= set(documented_shapes())
-    assert {name.partition(" --")[0] for name in documented_shapes()} <= paths
+    assert {name.partition(" --")[0] for name in documented_shapes()} <= set(COMMANDS)
 
 
 @pytest.mark.parametrize("words", ["--timeout 5 services ls", "services --timeout 5 ls", "services ls --timeout 5"])

@@ -5,7 +5,7 @@ from __future__ import annotations
 from agent.api.request_context import RequestContext, Result
 from agent.api.router import Route, RouteAccess
 from agent.heads.ca_state import CaState, RotationResult
-from agent.heads.membership_results import Step
+from agent.model import Progress
 
 
 @Route("GET", "/head/ca", RouteAccess.KNOWN_HEAD, data=CaState)
@@ -20,7 +20,8 @@ async def rotate_ca(request: RequestContext) -> Result:
     return Result(await request.ctx.ca.rotate())
 
 
-@Route("GET", "/heads/ca/rotate", RouteAccess.LOCAL, data=list[Step] | None)
+@Route("GET", "/heads/ca/rotate", RouteAccess.LOCAL, data=Progress | None)
 async def show_rotation_progress(request: RequestContext) -> Result:
-    """Show the steps of a running rotation of this head's CA, or null."""
-    return Result(await request.ctx.ca.progress())
+    """Show the progress of a running rotation of this head's CA, or null."""
+    steps = await request.ctx.ca.progress()
+    return Result(None if steps is None else Progress(max(0, len(steps) - 1), 0, steps[-1].step if steps else ""))
