@@ -16,12 +16,12 @@ pytest = tests/with-tmp $(python) -m pytest -q
 say = @printf '\n\033[1m== %s\033[0m\n'
 
 ifneq ($(shell id -u),0)
-ifneq ($(filter test test-unit test-system test-release coverage,$(MAKECMDGOALS)),)
+ifneq ($(filter test test-unit test-system test-release record-release coverage,$(MAKECMDGOALS)),)
 $(error these tests need root. Without root, run: make test-without-root (tests/unit, and the tests of --dev))
 endif
 endif
 
-.PHONY: help setup packages lock lint test test-without-root test-unit test-system test-release coverage bench soak run install man deb rpm check-packages etc clean
+.PHONY: help setup packages lock lint test test-without-root test-unit test-system test-release record-release coverage bench soak run install man deb rpm check-packages etc clean
 
 help:
 	@echo 'make run           run the agent: as root in a temporary container (HEADS=3 for a cluster), else with --dev'
@@ -30,6 +30,7 @@ help:
 	@echo 'make test-without-root the unit tests, and the tests of --dev'
 	@echo 'make test-system   tests on booted heads only'
 	@echo 'make test-release  clusters, upgrades, both releases of Debian, a browser'
+	@echo 'make record-release COMMIT=...  record the names and the state that later versions must keep'
 	@echo 'make coverage      the lines of agent/ that the tests run'
 	@echo 'make lint          ruff, mypy, import-linter'
 	@echo 'make bench         benchmarks'
@@ -123,6 +124,7 @@ test: lint
 	    'A booted head: installation to units' '$(pytest) $(wildcard tests/system/test_[i-z]*.py)' \
 	    'Cases from users, on booted heads' '$(pytest) tests/field --ignore-glob="*/test_cluster*"' \
 	    'Integration tests: manual to units' '$(pytest) $(wildcard tests/integration/test_[m-z]*.py)' \
+	    'Names and state of earlier releases' '$(pytest) tests/releases' \
 	    'Unit tests' '$(pytest) tests/unit'
 
 # Slow by nature: clusters of booted heads, upgrades, other releases of Debian, a browser.
@@ -137,11 +139,14 @@ test-release: setup
 	$(say) 'An upgrade under load'
 	@$(pytest) tests/system/packages -m alone
 
+record-release: setup
+	@tests/with-tmp $(python) -m tests.releases.add '$(COMMIT)'
+
 # The daemons on booted heads are measured too.
 coverage: setup
 	@rm -rf .coverage .coverage.* build/coverage
 	@HEADS_COVERAGE=$(CURDIR)/build/coverage COVERAGE_CORE=ctrace tests/with-tmp $(python) -m coverage run -m \
-	    pytest -q $${TESTS:-tests/unit tests/integration tests/system tests/field}
+	    pytest -q $${TESTS:-tests/unit tests/integration tests/system tests/field tests/releases}
 	@$(python) -m coverage combine --quiet . build/coverage
 	@$(python) -m coverage report
 

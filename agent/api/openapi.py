@@ -12,6 +12,7 @@ import msgspec
 
 from agent import __version__
 from agent.api.cluster_scope import SCOPES, ClusterScopeMeta
+from agent.api.error_codes import ERROR_CODES
 from agent.api.request_context import RequestContext, Result
 from agent.api.router import SCOPE, Route, RouteAccess
 
@@ -84,7 +85,11 @@ _COMPONENTS: dict[str, Any] = {
             "properties": {
                 "success": {"const": False},
                 "reason": {"type": "string", "description": "What failed, why, and what to do. The text may change."},
-                "code": {"type": "string", "description": "A word for programs. It does not change."},
+                "code": {
+                    "type": "string",
+                    "description": "A word for programs. It does not change. The examples are all of this version.",
+                    "examples": ERROR_CODES,
+                },
                 "errors": {"type": "array", "items": {"$ref": "#/components/schemas/FieldError"}},
                 "data": {"description": "Partial results."},
             },

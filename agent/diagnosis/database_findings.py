@@ -26,6 +26,8 @@ MAX_COPY_AGE = 180.0
 """Seconds. The agent updates its copy of etcd's records every 10 s, or every minute if the database is large."""
 MAX_START_TIME = 180.0
 """Seconds after its join or its start within which a head gets its member, even if it must wait for other heads."""
+MAX_BACKUP_AGE = 30 * 86400.0
+"""Seconds. A daily backup that fails is reported much earlier, by the check of the loops."""
 _MEMBERS = "database members"
 _QUOTA = 2 * 2**30
 """Bytes at which the agent's etcd refuses writes."""
@@ -81,6 +83,16 @@ def check_database(facts: DatabaseFacts) -> list[Finding]:
         todo = f"check whether the disk of the state directory is full or hangs; see {_AGENT_JOURNAL}"
         found.append(warning("database", "copy on this head's disk", detail, todo))
     return found
+
+
+def check_backups(count: int, age: float | None) -> list[Finding]:
+    """Check the age of the newest backup, in seconds. None if there is no backup."""
+    if age is None:
+        return [ok("backups", "database", "none yet")]
+    detail = f"{count} kept, the newest is {format_duration(max(0.0, age))} old"
+    if age > MAX_BACKUP_AGE:
+        return [warning("backups", "database", detail, "make one now with `cw-headctl database backup`")]
+    return [ok("backups", "database", detail)]
 
 
 def check_members(

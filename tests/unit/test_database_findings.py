@@ -6,7 +6,13 @@ from collections.abc import Sequence
 
 import pytest
 
-from agent.diagnosis.database_findings import DatabaseFacts, check_database, check_members, merge_quorum_findings
+from agent.diagnosis.database_findings import (
+    DatabaseFacts,
+    check_backups,
+    check_database,
+    check_members,
+    merge_quorum_findings,
+)
 from agent.diagnosis.finding import Level
 from agent.diagnosis.head_findings import DAY, HeadFacts, check_clocks, check_head_states, check_names
 from agent.ports import EtcdMemberStatus
@@ -17,6 +23,21 @@ NO_QUORUM = DatabaseFacts("etcd", 0, staleness=20.0)
 
 def member(head: str, *, well: bool = True, voter: bool = True) -> EtcdMemberStatus:
     return EtcdMemberStatus(head, f"https://{head}:52392", is_voter=voter, healthy=well)
+
+
+@pytest.mark.parametrize(
+    ("age", "level", "text"),
+    [
+        (None, Level.OK, "none yet"),
+        (-5, Level.OK, "0 s old"),
+        (DAY, Level.OK, "1 day"),
+        (31 * DAY, Level.WARNING, "31 days"),
+    ],
+)
+def test_the_age_of_the_newest_backup_is_reported(age, level, text) -> None:
+    (finding,) = check_backups(2, age)
+    assert (finding.check, finding.level) == ("backups", level)
+    assert text in finding.detail
 
 
 def test_the_agents_remove_the_member_of_a_removed_head() -> None:

@@ -12,6 +12,8 @@ from openapi_spec_validator import OpenAPIV31SpecValidator, validate
 from agent.api.openapi import build_document, cached_document
 from agent.api.router import Route, RouteAccess
 from agent.api.routes import ROUTES
+from tests.releases.surface import error_codes
+from tests.support.documents import ROOT
 
 PERMISSIONS = {
     f"{noun}{verb}" for noun in ("Heads", "Images", "BootConfigs", "Repos") for verb in ("Read", "Write")
@@ -98,6 +100,11 @@ def test_only_a_clean_has_an_optional_body() -> None:
         if not operation.get("requestBody", {"required": True}).get("required")
     }
     assert optional == {"POST /database/clean"}
+
+
+def test_every_error_code_is_listed() -> None:
+    listed = DOCUMENT["components"]["schemas"]["Error"]["properties"]["code"]["examples"]
+    assert set(listed) == error_codes(ROOT), "edit ERROR_CODES"
 
 
 def test_the_document_is_built_once() -> None:

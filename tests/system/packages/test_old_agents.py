@@ -8,7 +8,7 @@ from tests.support import packages
 from tests.support.heads.head import wait_for
 from tests.support.installing import dpkg, platform, put
 
-OK, FAILED, DEGRADED = 0, 1, 3
+OK, FAILED, USAGE, DEGRADED = range(4)
 CONFIG = "[files]\nroot = /srv/store\nmin_age = 1s\n"
 UNIT = "[Service]\nExecStart=/bin/sleep infinity\n[Install]\nWantedBy=multi-user.target\n"
 IN_BOTH = """\
@@ -27,7 +27,6 @@ services enable --now clusterware-x
 services restart clusterware-x
 files unused
 files references
-files references used.iso
 files rm --dry-run
 files rm used.iso --yes
 files rm old.iso --yes
@@ -39,8 +38,6 @@ database check
 database backup
 database backups
 database restore $(cw-headctl database backup) --yes
-database save /root/saved.json
-database load /root/saved.json --yes
 database clean --yes
 token --lifespan 1h --permissions HeadsRead
 ca
@@ -48,7 +45,7 @@ config check
 database migrate
 token --join""".splitlines()
 """Commands for which both releases have the routes."""
-SINCE_C16CA8E = """\
+ONLY_C16CA8E = """\
 services status clusterware-x
 services show clusterware-x
 services pause --all --for 1h
@@ -56,8 +53,10 @@ services resume --all
 heads maintenance self --for 1h
 heads maintenance self --end
 files missing
+files references used.iso
 token ls
 database remove-backup $(cw-headctl database backup) --yes --force""".splitlines()
+ONLY_674B54B = ["database save /root/saved.json --force", "database load /root/saved.json --yes"]
 REFUSED = ["leave --yes", "database recover --yes", "heads evict self --yes", "status --ignore 0", "token revoke 0"]
 
 
@@ -75,15 +74,15 @@ def test_each_command_works_or_says_why_not(boot, current, commit):
 
     def run(command, *statuses, says=""):
         done = head.run("sh", "-c", f"/opt/new/usr/bin/cw-headctl {command}", check=False, timeout=120)
-        print("$", command, done.returncode, "\n", done.stdout[:1500], done.stderr)
         if done.returncode not in statuses or "Traceback" in done.stderr or says not in done.stderr:
             wrong.append((command, done.returncode, done.stderr[-300:]))
 
-    for command in SINCE_C16CA8E:
-        if commit == "674b54b":
-            run(command, FAILED, says="another version")
-        else:
-            run(command, OK, DEGRADED)
+    head.write("/root/saved.json", '{"records": []}')
+    has, lacks = (ONLY_674B54B, ONLY_C16CA8E) if commit == "674b54b" else (ONLY_C16CA8E, ONLY_674B54B)
+    for command in lacks:
+        run(command, FAILED, USAGE, says="another version")
+    for command in has:
+        run(command, OK, DEGRADED)
     for command in REFUSED:
         run(command, FAILED, says="cannot ")
     for command in IN_BOTH:

@@ -1,0 +1,40 @@
+"""`make record-release COMMIT=...`: record the surface and the state of a release, and make it the previous one."""
+
+from __future__ import annotations
+
+import argparse
+import shutil
+import subprocess
+import tempfile
+from pathlib import Path
+
+from tests.releases.state import write_state
+
+from tests.releases.surface import RELEASES, read_surface, write_surface
+from tests.support import packages
+from tests.support.daemon import ROOT
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("commit")
+    name = parser.parse_args().commit
+    argv = ["git", "rev-parse", "--verify", "--quiet", "--end-of-options", f"{name}^{{commit}}"]
+    commit = subprocess.run(argv, cwd=ROOT, capture_output=True, text=True, check=False).stdout.strip()
+    if not commit:
+        parser.error(f"{name!r} is not a commit")
+    directory = RELEASES / commit[:7]
+    if directory.exists():
+        parser.error(f"{directory} exists. What a release had never changes")
+    with tempfile.TemporaryDirectory() as temporary:
+        recorded, tree = Path(temporary, "recorded"), Path(temporary, "tree")
+        tree.mkdir()
+        write_surface(read_surface(packages.previous_tree(tree, commit)), recorded / "surface")
+        write_state(commit, recorded / "state")
+        shutil.move(recorded, directory)
+    (ROOT / "packaging/previous-version").write_text(f"{commit}\n")
+    print(f"Wrote {directory.relative_to(ROOT)} and packaging/previous-version. Raise the version, and commit them.")
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,158 @@
+"""The surface of a source tree: one line for each name on which a program may depend.
+
+The API is read from a running agent, and the rest from the programs' parsers and from the files that are installed. So
+modules can move, and the same code reads an earlier commit.
+"""
+
+from __future__ import annotations
+
+import ast
+import http.client
+import json
+import os
+import re
+import socket
+import subprocess
+import sys
+import tempfile
+from collections.abc import Iterator
+from contextlib import closing
+from pathlib import Path
+
+from tests.releases.api_surface import api_lines
+from tests.support.daemon import configure, started
+
+RELEASES = Path(__file__).parent
+
+
+def read_surface(tree: Path) -> dict[str, set[str]]:
+    """Return the lines of each part of the surface."""
+    catalogs = "\n".join(path.read_text() for path in tree.glob("systemd/*.catalog"))
+    return {
+        "api": set(api_lines(_openapi(tree))),
+        "error-codes": error_codes(tree),
+        "commands": {*_parser_lines(tree), *_json_shapes(tree)},
+        "keys": set(_keys(tree)),
+        "metrics": set(_metrics(tree)),
+        "alerts": set(re.findall(r"alert: (\w+)", (tree / "packaging/prometheus/alerts.yml").read_text())),
+        "message-ids": set(re.findall(r"(?m)^-- (\w{32})$", catalogs)),
+        "units": {path.name for path in (tree / "systemd").iterdir() if path.suffix != ".catalog"},
+    }
+
+
+def write_surface(surface: dict[str, set[str]], directory: Path) -> None:
+    directory.mkdir(parents=True)
+    for part, lines in surface.items():
+        (directory / f"{part}.txt").write_text("".join(f"{line}\n" for line in sorted(lines)))
+
+
+def is_below(line: str, name: str) -> bool:
+    """Return whether a line is about this name or a part of it, such as a field of a route."""
+    return line == name or line.startswith((f"{name} ", f"{name}.", f"{name}["))
+
+
+def _environment(tree: Path) -> dict[str, str]:
+    return {"PYTHONPATH": str(tree), "PYTHONSAFEPATH": "1"}
+
+
+def _openapi(tree: Path) -> dict:
+    with (
+        tempfile.TemporaryDirectory() as directory,
+        started(configure(Path(directory)), **_environment(tree)) as daemon,
+        closing(http.client.HTTPConnection("head")) as connection,
+    ):
+        assert "READY" in daemon.heard()
+        connection.sock = socket.socket(socket.AF_UNIX)
+        connection.sock.connect(str(daemon.unix))
+        connection.request("GET", "/openapi.json")
+        return json.load(connection.getresponse())
+
+
+def error_codes(tree: Path) -> set[str]:
+    """Return the words that the source gives to `code` or `default_code`, directly or through a constant."""
+    constants: dict[str, str] = {}
+    values: list[ast.expr] = []
+    for path in tree.glob("agent/**/*.py"):
+        for name, value in _named_values(ast.parse(path.read_text())):
+            if name in ("code", "default_code"):
+                values.append(value)
+            elif name.isupper() and isinstance(value, ast.Constant):
+                constants[name] = value.value
+    words = set()
+    for value in values:
+        match value:
+            case ast.IfExp():
+                values += [value.body, value.orelse]
+            case ast.BoolOp():
+                values += value.values
+            case ast.Constant():
+                words.add(value.value)
+            case ast.Name(id=name) | ast.Attribute(attr=name):
+                words.add(constants.get(name))
+    return {word for word in words if isinstance(word, str) and re.fullmatch(r"[a-z][a-z-]*", word)}
+
+
+def _named_values(module: ast.Module) -> Iterator[tuple[str, ast.expr]]:
+    for node in ast.walk(module):
+        match node:
+            case (
+                ast.keyword(arg=str(name), value=value)
+                | ast.Assign(targets=[ast.Name(id=name)], value=value)
+                | ast.AnnAssign(target=ast.Name(id=name), value=ast.expr() as value)
+            ):
+                yield name, value
+            case ast.Dict():
+                pairs = zip(node.keys, node.values, strict=True)
+                yield from ((str(key.value), value) for key, value in pairs if isinstance(key, ast.Constant))
+
+
+def _parser_lines(tree: Path) -> list[str]:
+    argv = [sys.executable, "-B", str(RELEASES / "command_surface.py")]
+    return subprocess.check_output(argv, env={**os.environ, **_environment(tree)}, text=True).splitlines()
+
+
+def _table(tree: Path, name: str) -> str:
+    """Return a marked table of the documents. Other tests compare these tables with the programs."""
+    text = "\n".join(path.read_text() for path in tree.glob("docs/*.md"))
+    return "".join(re.findall(f"(?s)<!-- {name}: begin -->(.*?)<!-- {name}: end -->", text))
+
+
+def _json_shapes(tree: Path) -> Iterator[str]:
+    for commands, shape in re.findall(r"(?m)^\| (`.*?`) \| `([\[{].*?)`", _table(tree, "shapes")):
+        for command in re.findall("`(.*?)`", commands):
+            command = command.replace("token make", "token")  # `make` is the default of `token`.
+            yield from (f"cw-headctl {command} --json {path}" for path in _shape_paths(shape))
+
+
+def _shape_paths(shape: str) -> Iterator[str]:
+    """Yield `.a`, `.b`, `.b[]` and `.b[].c` for `{a, b: [{c}]}`."""
+    enclosing, path, before = [], "", ""
+    for token in re.findall(r"[\[\]{},:]|\w+", shape):
+        if token == "[":
+            yield (path := f"{path}[]")
+        if token in "[{":
+            enclosing.append(path)
+        elif token in "]}":
+            enclosing.pop()
+        elif token not in ",:" and before in "{,":
+            yield (path := f"{enclosing[-1]}.{token}")
+        before = token
+
+
+def _keys(tree: Path) -> Iterator[str]:
+    section, words = "", []
+    for line in (tree / "etc/head-agent.ini").read_text().splitlines():
+        if header := re.fullmatch(r"#?(\[.*\])", line):
+            section = header[1]
+        elif allowed := re.fullmatch(r"# Allowed: one (?:or more )?of (.*)\.", line):
+            words = allowed[1].split(", ")
+        elif pair := re.fullmatch(r"#(\w+) =(.*)", line):
+            yield f"{section} {pair[1]} default {pair[2].strip()}".strip()
+            yield from (f"{section} {pair[1]} allows {word}" for word in words)
+            words = []
+
+
+def _metrics(tree: Path) -> Iterator[str]:
+    for name, kind, labels in re.findall(r"(?m)^\| `(\w+)` \| (\w+) \|(.*?)\|", _table(tree, "metrics")):
+        yield f"{name} is {kind}"
+        yield from (f"{name} label {label}" for label in re.findall(r"\w+", labels))

@@ -1,0 +1,95 @@
+"""No name of a release is lost, except those that exceptions.toml lists with a reason."""
+
+from __future__ import annotations
+
+import re
+import shutil
+import subprocess
+import sys
+import tomllib
+
+import pytest
+
+from tests.releases.api_surface import ANY
+from tests.releases.surface import RELEASES, is_below, read_surface
+from tests.support.daemon import ROOT, configure
+
+PARTS = sorted(RELEASES.glob("*/surface/*.txt"))
+EXCEPTIONS = tomllib.loads((RELEASES / "exceptions.toml").read_text())["exception"]
+
+
+@pytest.fixture(scope="module")
+def today():
+    return read_surface(ROOT)
+
+
+def excepted(release, part):
+    return [name for one in EXCEPTIONS if one["release"] == release for name in one.get(part, ())]
+
+
+def lost_lines(file, surface):
+    lost = set(file.read_text().splitlines()) - surface[file.stem]
+    return {line for line in lost if re.sub(" allows .*", f" allows {ANY}", line) not in surface[file.stem]}
+
+
+def is_accepted(line, keys, directory):
+    """Return whether a key that the template no longer shows is still accepted, with the value in the line."""
+    section, key, _, value = re.fullmatch(r"(\[.*?\]) (\w+) (default|allows) ?(.*)", line).groups()
+    if any(is_below(other, f"{section} {key}") for other in keys):
+        return False
+    config = configure(directory)
+    text = config.read_text() + ("" if section in config.read_text() else f"{section}\n")
+    config.write_text(text.replace(f"{section}\n", f"{section}\n{key} = {value}\n"))
+    argv = [sys.executable, "-m", "agent", "--check-config", "--config", str(config)]
+    return subprocess.run(argv, cwd=ROOT, capture_output=True, check=False).returncode == 0
+
+
+@pytest.mark.parametrize("file", PARTS, ids=lambda file: f"{file.parts[-3]}-{file.stem}")
+def test_no_name_is_lost(file, today, tmp_path):
+    lost, names = lost_lines(file, today), excepted(file.parts[-3], file.stem)
+    if file.stem == "keys":
+        lost = {line for line in lost if not is_accepted(line, today["keys"], tmp_path)}
+
+    assert sorted(line for line in lost if not any(is_below(line, name) for name in names)) == []
+    is_back = "these exceptions are not lost. Remove them, unless a retired name has got another meaning"
+    assert [name for name in names if not any(is_below(line, name) for line in lost)] == [], is_back
+
+
+def test_every_release_has_every_part(today):
+    previous = (ROOT / "packaging/previous-version").read_text()[:7]
+    for release in {previous, *(file.parts[-3] for file in PARTS)}:
+        assert {file.stem for file in (RELEASES / release / "surface").iterdir() if file.read_text()} == set(today)
+
+
+def test_the_manual_lists_the_retired_names():
+    manual = (ROOT / "docs/upgrade.md").read_text()
+    for one in EXCEPTIONS:
+        assert one["reason"]
+        for part in ("message-ids", "alerts", "error-codes"):
+            assert [name for name in one.get(part, ()) if f"`{name}`" not in manual] == []
+
+
+def test_a_renamed_name_of_each_part_is_noticed(tmp_path, today):
+    for name in ("agent", "docs", "etc", "systemd", "packaging/prometheus"):
+        shutil.copytree(ROOT / name, tmp_path / name, ignore=shutil.ignore_patterns("__pycache__"))
+    renamed = {
+        "api": "kept_total",
+        "error-codes": "local-only",
+        "commands": "--unignore",
+        "keys": "trash_ttl",
+        "metrics": "clusterware_head_build_info",
+        "alerts": min(today["alerts"]),
+        "message-ids": min(today["message-ids"]),
+    }
+    pattern = re.compile("|".join(renamed.values()))
+    for path in tmp_path.rglob("*"):
+        if path.suffix in (".py", ".md", ".ini", ".catalog", ".yml"):
+            path.write_text(pattern.sub(lambda found: f"{found[0][:-1]}x", path.read_text()))
+    renamed["units"] = "clusterware-head-agent.socket"
+    (tmp_path / "systemd" / renamed["units"]).unlink()
+
+    changed = read_surface(tmp_path)
+
+    for part, lines in today.items():
+        assert lines - changed[part], part
+        assert all(renamed[part] in line for line in lines - changed[part])
