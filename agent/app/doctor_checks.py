@@ -6,7 +6,7 @@ import asyncio
 import contextlib
 import os
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
-from datetime import timedelta
+from datetime import datetime, timedelta
 from pathlib import Path
 
 from msgspec import Struct
@@ -292,11 +292,11 @@ class DoctorChecks(Struct, frozen=True, kw_only=True):
         return DoctorCheckResult([file_findings.check_disk("state directory", usage, _STATE_DISK_TODO)])
 
     async def _check_backups(self) -> DoctorCheckResult:
-        """Only report the newest backup. If a backup fails, the loop has the reason."""
         backups = await self.backups.list_backups()
         newest = backups[0] if backups else None
         line = BackupLine(newest.name, newest.path, newest.made, newest.bytes) if newest else None
-        return DoctorCheckResult([], {"backup": line})
+        age = (self.clock.now() - datetime.fromisoformat(newest.made)).total_seconds() if newest else None
+        return DoctorCheckResult(database_findings.check_backups(len(backups), age), {"backup": line})
 
     async def _check_configuration(self) -> DoctorCheckResult:
         return DoctorCheckResult(await asyncio.to_thread(self._read_configuration))

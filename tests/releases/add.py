@@ -9,7 +9,6 @@ import tempfile
 from pathlib import Path
 
 from tests.releases.state import write_state
-
 from tests.releases.surface import RELEASES, read_surface, write_surface
 from tests.support import packages
 from tests.support.daemon import ROOT
