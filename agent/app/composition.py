@@ -234,7 +234,8 @@ async def build_agent(
             lambda: store.gate.failures,
             lost_log_lines,
         ),
-        dependencies=dependencies,
+        # The doctor has its own finding about a head without a vote.
+        dependencies=(*dependencies, Dependency("database vote", etcd.vote.problem)) if etcd else dependencies,
         doctor=doctor,
         openapi_json=cached_document(ROUTES),
         database_cleaner=cleaner,
