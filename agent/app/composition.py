@@ -16,6 +16,7 @@ from agent.adapters.clock import SystemClock
 from agent.adapters.disk import Disk
 from agent.adapters.etcd.divergence_check import DivergenceCheck
 from agent.adapters.etcd.member_supervisor import MemberSupervisor
+from agent.adapters.filestore.dev_store import TrustingFileStore
 from agent.adapters.filestore.local_store import LocalFileStore
 from agent.adapters.health_probe import HealthProbe
 from agent.adapters.jwt_tokens import JwtMaker, JwtVerifier
@@ -150,7 +151,8 @@ async def build_agent(
     )
 
     # The file store and the maintenance of the database.
-    file_store, state_disk = LocalFileStore(config.files.root), Disk(state)
+    store_type = TrustingFileStore if mode.trusts_every_filesystem else LocalFileStore
+    file_store, state_disk = store_type(config.files.root), Disk(state)
     for opened in (file_store, state_disk):
         stack.callback(opened.close)
     platform_client = PlatformClient(live, clock)

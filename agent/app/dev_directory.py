@@ -21,6 +21,7 @@ from agent.config.loader import saved_uid
 from agent.config.mode import DEV_CONFIG, DEV_LOG, DEV_MARKER
 from agent.durable_files import write_atomically
 from agent.errors import Conflict, Unavailable
+from agent.forms import FormError
 
 ADDRESS = "127.0.0.1"
 SOCKET, STORE, STATE, SSH_KEY = "agent.sock", "store", "state", "ssh_key"
@@ -119,8 +120,8 @@ def _set_keys(text: str, values: Mapping[tuple[str, str], object]) -> str:
 
 
 def _check_name(directory: Path) -> None:
-    """Raise Conflict if the configuration would read the path as another one, as it does with ` #`."""
-    with contextlib.suppress(ConfigError):
+    """Raise Conflict if the configuration cannot have the path, or would read it as another one."""
+    with contextlib.suppress(ConfigError, FormError):
         text = _set_keys(_FIRST_CONFIG.format(uid="0" * 32), _fixed_keys(directory, 1))
         if load(directory / DEV_CONFIG, {}, text).files.root == directory / STORE:
             return

@@ -28,6 +28,7 @@ def adapt_arguments(arguments: Namespace) -> None:
     arguments.root = False  # The agent knows its owner.
     arguments.run = _REPLACED.get(command, arguments.run)
     if command.startswith("services") and (directory / DEV_MARKER).read_text().strip() == SystemdAccess.USER:
+        arguments.has_user_units = True
         arguments.run = partial(_run_on_user_units, arguments.run)
     if arguments.config == DEFAULT_CONFIG:
         arguments.config = str(directory / DEV_CONFIG)

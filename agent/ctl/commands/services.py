@@ -34,6 +34,7 @@ class _Names(Action):
 def add_arguments(parser: ArgumentParser) -> None:
     """Add the subcommands. `cw-headctl services` alone lists the services."""
     set_command(parser, list_services)
+    parser.set_defaults(has_user_units=False)
     commands = add_subcommands(parser, required=False)
     summary = "List the services of a head; status 3 if an enabled one is down"
     add_command(commands, "ls", list_services, summary, aliases=["list"])
@@ -242,7 +243,8 @@ def _read_journal(arguments: Namespace, unit: str) -> list[str]:
     """Return the last lines of a service. For another head, return the command that shows them there."""
     import subprocess
 
-    command = ["journalctl", "--quiet", "--no-pager", "--no-hostname", "--lines=10", f"--unit={unit}"]
+    kind = "user-unit" if arguments.has_user_units else "unit"
+    command = ["journalctl", "--quiet", "--no-pager", "--no-hostname", "--lines=10", f"--{kind}={unit}"]
     if arguments.agent.head:
         return [f"To see its journal, run on that head: {shlex.join(command)}"]
     try:
