@@ -33,7 +33,9 @@ from agent.database.file_references import has_file, iter_texts
 from agent.diagnosis.finding import format_duration
 from agent.errors import Unavailable
 from agent.files.platform_objects import COLLECTION_NAMES, OPTIONAL_KINDS, Objects, ObjectsByKind
+from agent.forms import FormError
 from agent.ports import Clock
+from agent.token_file import MAX_BYTES, find_token
 
 TIMEOUT = 30.0
 """Seconds for one list with all its pages, or for one object."""
@@ -231,16 +233,13 @@ def _tls_context(ca: Path | None) -> ssl.SSLContext:
 def _read_token(path: Path) -> str:
     """Read the token from its file. Raises Unavailable."""
     try:
-        token = path.read_text("ascii").strip()
-        why = "" if len(token.split()) == 1 and token.isprintable() else "it does not have one token in one line"
-    except (OSError, UnicodeDecodeError) as err:
-        token, why = "", getattr(err, "strerror", None) or "it is not a text file"
-    if why:
+        with path.open("rb") as file:
+            return find_token(file.read(MAX_BYTES + 1))
+    except (OSError, FormError) as err:
         raise Unavailable(
-            f"cannot read the platform's token: {path}: {why}. Write the token to this file, then run: "
-            f"chgrp clusterware-agent {path} && chmod 0640 {path}"
-        )
-    return token
+            f"cannot read the platform's token: {path}: {getattr(err, 'strerror', None) or err}. Write the token to "
+            f"this file, then run: chgrp clusterware-agent {path} && chmod 0640 {path}"
+        ) from None
 
 
 def _token_expiry(token: str) -> datetime | None:

@@ -204,6 +204,8 @@ def _syntax_hint(raw: bytes) -> str:
         return '. Names and texts need plain double quotes, which a shell may have removed: {"name": "text"}'
     if re.match(rb"\s*\w+=", raw):
         return '. Send an object, not a form: {"name": "text"}'
+    if re.search(rb"(?m)^\s*(?://|/\*|#|```)", raw):
+        return ". Remove the comments, and all text around the object"
     return ""
 
 

@@ -4,11 +4,24 @@ from __future__ import annotations
 
 from agent.api import openapi
 from agent.api.compat import with_old_names
-from agent.api.handlers import ca, database, doctor, files, heads, health, join, objects, peers, services, tokens
+from agent.api.handlers import (
+    ca,
+    config,
+    database,
+    doctor,
+    files,
+    heads,
+    health,
+    join,
+    objects,
+    peers,
+    services,
+    tokens,
+)
 from agent.api.metrics import endpoint
 from agent.api.router import Route
 
-_MODULES = (heads, join, ca, services, files, database, tokens, doctor, health, endpoint, openapi, peers)
+_MODULES = (heads, join, ca, services, files, database, tokens, config, doctor, health, endpoint, openapi, peers)
 
 ROUTES: tuple[Route, ...] = with_old_names(
     *(route for module in _MODULES for route in vars(module).values() if isinstance(route, Route)),

@@ -7,6 +7,7 @@ import contextlib
 import os
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from datetime import datetime, timedelta
+from functools import partial
 from pathlib import Path
 
 from msgspec import Struct
@@ -16,6 +17,7 @@ from agent.adapters.disk import Disk
 from agent.adapters.platform_client import PlatformClient
 from agent.adapters.ssh_keys import has_ssh_key_changed
 from agent.api.http_server import are_sockets_configured
+from agent.app import pattern_checks
 from agent.app.certificate import CertificateService
 from agent.app.database_manager import DatabaseManager
 from agent.app.peer_checks import PeerChecks
@@ -91,6 +93,7 @@ class DoctorChecks(Struct, frozen=True, kw_only=True):
             DoctorCheck("names", self.peer_checks.check_names),
             *(DoctorCheck(dependency.name, self._dependency_check(dependency)) for dependency in self.dependencies),
             DoctorCheck("services", self._check_services),
+            DoctorCheck("service patterns", partial(pattern_checks.check_services, self.live, self.supervisor)),
             DoctorCheck("health checks", self._check_health),
             DoctorCheck("heads", self.peer_checks.check_heads),
             DoctorCheck("cluster", self.peer_checks.check_split),
@@ -100,6 +103,7 @@ class DoctorChecks(Struct, frozen=True, kw_only=True):
             DoctorCheck("upgrade", self.upgrade.check),
             DoctorCheck("SSH key", self._check_ssh_key),
             DoctorCheck("file store", self._check_files),
+            DoctorCheck("files to keep", partial(pattern_checks.check_keep, self.live, self.files)),
             DoctorCheck("platform", self._check_platform),
             DoctorCheck("disk", self._check_store_disk),
             DoctorCheck("disk", self._check_state_disk),

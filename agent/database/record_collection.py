@@ -11,7 +11,8 @@ from uuid import uuid4
 from agent.database.record_schema import Body, Guard, RecordSchema, allow_change, is_uid
 from agent.database.released_names import build_change_releases, commit_with_releases, find_record_references
 from agent.errors import Conflict, NotFound, PreconditionFailed
-from agent.model import Record
+from agent.forms import normalize_uid
+from agent.model import Kind, Record
 from agent.ports import ABSENT, Delete, Put, RecordStore
 
 T = TypeVar("T")
@@ -35,6 +36,13 @@ async def retry_on_stale_revision(attempt: Callable[[], Awaitable[T]], expect: i
             if expect is not None:
                 raise
     raise Conflict("cannot change it: other requests change it all the time. Try again", code="busy")
+
+
+async def find_record(store: RecordStore, kind: Kind, key: str, *, has_names: bool = True) -> Record | None:
+    """Return the record with this uid or name. A name wins over a uid in capitals or with dashes."""
+    if has_names and not is_uid(key) and _is_utf8(key) and (record := await store.get_by_name(kind, key)):
+        return record
+    return await store.get(kind, uid) if is_uid(uid := normalize_uid(key)) else None
 
 
 def build_put(spec: RecordSchema, uid: str, body: Body, expect: int) -> Put:
@@ -74,11 +82,7 @@ class RecordCollection:
 
     async def get(self, key: str) -> Record:
         """Return the record with this uid or name. Raises NotFound."""
-        record = None
-        if is_uid(key):
-            record = await self._store.get(self.schema.kind, key)
-        elif self.schema.name and _is_utf8(key):
-            record = await self._store.get_by_name(self.schema.kind, key)
+        record = await find_record(self._store, self.schema.kind, key, has_names=self.schema.name is not None)
         if record is None:
             field = "uid or name" if self.schema.name else "uid"
             raise NotFound(f"no {self.schema.kind} has the {field} {key[:100]!r}")

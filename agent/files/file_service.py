@@ -223,7 +223,7 @@ class FileService:
         for name in sorted(others):
             reason = "is not in the store, or is not a regular file"
             if name.startswith("/"):
-                reason = "is an absolute path. Use the name that `cw-headctl files unused` shows"
+                reason = "is not below the file store. Use the name that `cw-headctl files unused` shows"
             elif name in referenced:
                 reason = f"an object refers to it. See: cw-headctl files references {quote(name)}"
             kept.append(KeptFile(name, reason))

@@ -56,6 +56,10 @@ class SearchResult:
     referenced: int = 0
     """The number of files in the store to which objects refer."""
     duration: float = 0.0
+    keep: tuple[str, ...] = ()
+    """The value of `files.keep` during the search."""
+    unmatched_keep: list[str] = field(default_factory=list)
+    """Its parts that match no file."""
 
     @property
     def meta(self) -> dict[str, Any]:
@@ -73,6 +77,7 @@ def result_meta(files: Sequence[StoredFile], kept: Sequence[KeptFile], search: S
         "kept": kept[:MAX_KEPT_LISTED],
         "kept_total": len(kept),
         "skipped": search.skipped,
+        "unmatched_keep": search.unmatched_keep,
     }
 
 
@@ -93,6 +98,8 @@ class SearchTotals:
     unused_bytes: int = 0
     kept: int = 0
     skipped: Sequence[KeptFile] = ()
+    keep: tuple[str, ...] = ()
+    unmatched_keep: Sequence[str] = ()
 
     def add(self, search: SearchResult) -> None:
         """Count a successful search."""
@@ -102,6 +109,7 @@ class SearchTotals:
         self.scanned, self.referenced = search.scanned, search.referenced
         self.unused, self.unused_bytes = len(search.unused), search.meta["bytes"]
         self.kept, self.skipped = len(search.kept), search.skipped
+        self.keep, self.unmatched_keep = search.keep, search.unmatched_keep
 
 
 class UnusedFileFinder:
@@ -142,6 +150,8 @@ class UnusedFileFinder:
         result.scanned = scan.file_count
         result.referenced = scan.file_count - len(unreferenced)
         result.skipped = [KeptFile(escape_non_utf8(folder.filename), folder.reason) for folder in scan.skipped]
+        result.keep = self._live.config.files.keep
+        result.unmatched_keep = await self._references.unmatched_keep(result.keep, scan)
         await self.classify(unreferenced, result)
 
     @property

@@ -8,8 +8,10 @@ from typing import Annotated, Literal
 from msgspec import Meta, Struct
 
 from agent.database import RecordCollection, RecordSchema
+from agent.database.record_collection import find_record
 from agent.database.record_schema import Body, invalid_body, is_uid
 from agent.errors import Conflict, FieldError
+from agent.forms import normalize_uid
 from agent.model import FileReference, Kind
 from agent.ports import RecordStore
 
@@ -112,7 +114,7 @@ def _check_repo_name(name: str) -> str:
 
 
 def _check_uid(value: str) -> str:
-    if not is_uid(value):
+    if not is_uid(value := normalize_uid(value)):
         raise ValueError("must be a uid: 32 lower-case letters and digits")
     return value
 
@@ -132,7 +134,7 @@ async def _resolve_image(store: RecordStore, before: Body, after: Body) -> Body:
     image = after.get("image")
     if image is None or image == before.get("image"):
         return after
-    record = await store.get(Kind.IMAGE, image) if is_uid(image) else await store.get_by_name(Kind.IMAGE, image)
+    record = await find_record(store, Kind.IMAGE, image)
     if record is None:
         raise invalid_body("a boot configuration", [FieldError("image", "there is no image with that uid or name")])
     return {**after, "image": record.uid}

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Collection, Sequence, Set
+from itertools import chain
 from math import inf
 from typing import NamedTuple
 
@@ -13,11 +14,13 @@ from agent.database.file_references import ReferenceMatcher, possible_paths
 from agent.database.file_referrers import FileReferrer, find_referrers, iter_filename_fields
 from agent.database.object_links import hold_reason
 from agent.errors import Unavailable
+from agent.files.keep_patterns import KeepPatterns, compile_keep
 from agent.files.paths import Links, add_aliases
 from agent.files.reference_chains import ReferenceChains
 from agent.files.text_files import TextFiles, TextNames
 from agent.files.trash_expiry import STEADY_TIME, ClockJumpDetector
-from agent.files.unused_rules import is_rsync_leftover, keep_pattern
+from agent.files.typed_names import store_paths
+from agent.files.unused_rules import is_rsync_leftover
 from agent.model import OBJECT_KINDS, Record, rfc3339
 from agent.ports import Clock, FileStore, ObjectSource, RecordStore, ScanResult
 from agent.ports.file_store import REFERENCES_UNKNOWN, StoredObject
@@ -152,10 +155,21 @@ class References:
         """Return the files that `files.keep` protects, also through a link, each with the pattern."""
         if not (keep := self._live.config.files.keep):
             return {}
-        links = await self._links_by_target()
+        patterns, links = await self._keep_patterns(keep), await self._links_by_target()
         return await asyncio.to_thread(
-            lambda: {name: pattern for name in filenames if (pattern := keep_pattern(_paths_of(name, links), keep))}
+            lambda: {name: pattern for name in filenames if (pattern := patterns.match(_paths_of(name, links)))}
         )
+
+    async def unmatched_keep(self, keep: tuple[str, ...], scan: ScanResult) -> list[str]:
+        """Return the parts of `files.keep` that match no file, no link, and no directory that was skipped."""
+        if not keep:
+            return []
+        patterns, links = await self._keep_patterns(keep), await self._links_by_target()
+        names = chain(scan.unreferenced, scan.other_paths, (skipped.filename for skipped in scan.skipped))
+        return await asyncio.to_thread(patterns.unmatched, (path for name in names for path in _paths_of(name, links)))
+
+    async def _keep_patterns(self, keep: tuple[str, ...]) -> KeepPatterns:
+        return await asyncio.to_thread(lambda: compile_keep(keep, store_paths(self._live.config.files.root)))
 
     async def uses(self, filename: str = "") -> list[FileReferrer]:
         """Return the fields that refer to this file, or without `filename` all fields that name a file.

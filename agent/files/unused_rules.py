@@ -6,7 +6,7 @@ Why was a file not removed? `cw-headctl files unused` shows the reason. It is th
    are not in the output. `cw-headctl files references FILE` shows the objects. See `references.py`.
 2. An object referred to it less than `files.min_age` ago, or before a backup was restored. See `released_names.py`.
 3. It matches a pattern of `files.keep`, it is on another file system, the agent's user may not move it, or it is
-   younger than `files.min_age`. See `keep_pattern` and `keep_reason`.
+   younger than `files.min_age`. See `keep_patterns.py` and `keep_reason`.
 4. A process has it open, or the agent cannot read it. See `adapters/filestore/leases.py`.
 5. It is the backing file of a qcow2 image in the store. See `adapters/filestore/scanner.py`.
 6. It has another name (a hard link) that is not unused. See `hard_link_reason`.
@@ -17,9 +17,7 @@ If the agent cannot read all objects, no file is unused. `finder.py` applies the
 from __future__ import annotations
 
 import re
-from collections.abc import Sequence
 
-from agent.files.keep_patterns import compile_keep
 from agent.model import FileStat
 
 MIN_AGE_WITHOUT_LEASES = 86400.0
@@ -40,11 +38,6 @@ _RSYNC_FILE = re.compile(r"\..+\.(?=.+[A-Z])(?=.*[a-z])[A-Za-z0-9]{6}")
 """Only suffixes that a person would not choose: `Xa81Qz`, but not `sha256`, `Backup` or `README`."""
 _TEMPORARY_DIRECTORIES = (".rsync-partial", ".~tmp~")
 """The directories in which `rsync --partial-dir` (by its usual name) and `--delay-updates` keep unfinished files."""
-
-
-def keep_pattern(paths: Sequence[str], keep: Sequence[str]) -> str | None:
-    """Return the pattern of `files.keep` that matches one of a file's paths, its name, or a directory above it."""
-    return compile_keep(tuple(keep), ()).match(paths)
 
 
 def keep_reason(file: FileStat, now: int, min_age: float) -> str | None:

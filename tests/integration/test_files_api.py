@@ -63,7 +63,7 @@ async def test_unused_files_are_listed_with_their_kind_and_reason(http: aiohttp.
     kept = [{"filename": "open", "reason": "is in use", "size": 4096}]
     assert answer["meta"] == {
         **{"files": 2, "bytes": 40960, "scanned": 5, "took": 0.0},
-        **{"kept": kept, "kept_total": 1, "skipped": []},
+        **{"kept": kept, "kept_total": 1, "skipped": [], "unmatched_keep": []},
     }
 
 

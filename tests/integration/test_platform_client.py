@@ -380,7 +380,7 @@ async def test_a_refused_token_is_reported_with_the_command(platform: Platform) 
 
 @pytest.mark.parametrize(
     ("content", "why"),
-    [(None, "No such file"), ("", "not have one token"), ("a b", "not have one token")],
+    [(None, "No such file"), ("", "it is empty"), ("a b", "it has no token")],
 )
 async def test_an_unreadable_token_is_reported_with_the_command(
     platform: Platform, content: str | None, why: str

@@ -71,6 +71,12 @@ def test_what_matches_no_file_is_named(line, unmatched):
     assert patterns(line).unmatched(FILES) == unmatched
 
 
+def test_a_pattern_matches_a_whole_name_or_directory():
+    for pattern in ("rescue*", "old/*", "old", "old/"):
+        assert patterns(f"x, {pattern}").match(["old/rescue-7.iso"]) == pattern
+    assert patterns("rescue").match(["old/rescue-7.iso"]) is None
+
+
 @seed(1)
 @given(st.text("ab*?[]{}(),;#'\"\\/.- ", max_size=14), st.text("ab[]{};#,- ", min_size=1, max_size=3))
 def test_any_line_keeps_at_least_what_its_plain_words_match(line, name):

@@ -26,6 +26,7 @@ def test_a_body_can_have_the_encodings_of_windows(encoding):
         (b"{status: start}", "double quotes"),
         (b"{'status': 'start'}", "double quotes"),
         (b"status=start&services=httpd", "not a form"),
+        (b'// start it\n{"a": 1}', "Remove the comments"),
         (b'{"a": 1,}', "trailing comma"),
     ],
 )

@@ -12,7 +12,6 @@ from agent.files.unused_rules import (
     effective_min_age,
     hard_link_reason,
     is_temporary,
-    keep_pattern,
     keep_reason,
     safety_refusal,
     unused_reason,
@@ -41,10 +40,7 @@ def test_an_mtime_in_the_future_does_not_keep_a_file() -> None:
     assert "clock was set back" in (keep_reason(replace(OLD, ctime=NOW + 1), NOW, 0.0) or "")
 
 
-def test_patterns_mounts_and_missing_rights_keep_a_file() -> None:
-    for pattern in ("rescue*", "old/*", "old", "old/"):
-        assert keep_pattern(["old/rescue-7.iso"], ["x", pattern]) == pattern
-    assert keep_pattern(["old/rescue-7.iso"], ["rescue"]) is None
+def test_mounts_and_missing_rights_keep_a_file() -> None:
     assert "another file system" in (keep_reason(replace(OLD, on_other_filesystem=True), NOW, HOUR) or "")
     assert keep_reason(replace(OLD, blocked_reason="chmod g+w"), NOW, HOUR) == "chmod g+w"
 

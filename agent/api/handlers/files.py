@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+import asyncio
+from collections.abc import Iterable, Sequence
 from typing import Any, Literal, NotRequired, TypedDict
 
 from msgspec import Struct
@@ -16,6 +17,7 @@ from agent.files.finder import format_timestamp
 from agent.files.missing_files import MissingFile, MissingObject
 from agent.files.paths import escape_non_utf8
 from agent.files.platform_objects import COLLECTION_NAMES
+from agent.files.typed_names import names_in_store
 from agent.model import KeptFile, Progress, StoredFile, TrashedFile
 
 _KIND_BY_COLLECTION = {name: kind for kind, name in COLLECTION_NAMES.items()}
@@ -57,6 +59,8 @@ class UnusedMeta(Totals):
     kept_total: int
     skipped: list[KeptFile]
     """Directories that the agent cannot read, each with the reason."""
+    unmatched_keep: list[str]
+    """The patterns of `files.keep` that match no file."""
 
 
 class RemovalMeta(UnusedMeta):
@@ -118,8 +122,12 @@ async def remove_unused(request: RequestContext) -> Result:
 async def remove_named(request: RequestContext) -> Result:
     """Move some of the unused files to the trash, by name."""
     body = await request.body_as(RemoveFilesRequest)
-    request.audit_fields["filename"] = sorted(body.filenames)
-    return await _remove(request, body.filenames)
+    request.audit_fields["filename"] = filenames = await _names_in_store(request, sorted(body.filenames))
+    return await _remove(request, frozenset(filenames))
+
+
+async def _names_in_store(request: RequestContext, typed: Iterable[str]) -> list[str]:
+    return await asyncio.to_thread(names_in_store, typed, request.ctx.live.config.files.root)
 
 
 async def _remove(request: RequestContext, filenames: frozenset[str] | None) -> Result:
@@ -137,7 +145,8 @@ async def show_progress(request: RequestContext) -> Result:
 @Route("GET", "/head/files/references", RouteAccess.KNOWN_HEAD, parameters=("filename",), data=list[FileReferrer])
 async def list_references(request: RequestContext) -> Result:
     """List the fields of objects that name files. With `filename`, list every field that means this file."""
-    return Result(await request.ctx.file_references.uses(request.query_param("filename")))
+    (filename,) = await _names_in_store(request, [request.query_param("filename")])
+    return Result(await request.ctx.file_references.uses(filename))
 
 
 @Route("GET", "/head/files/missing", RouteAccess.KNOWN_HEAD, data=list[MissingFile], meta=MissingMeta)
@@ -189,8 +198,8 @@ async def list_trash(request: RequestContext) -> Result:
 async def restore_files(request: RequestContext) -> Result:
     """Restore files from the trash: all named files, or none. Never replaces another file."""
     body = await request.body_as(RestoreFilesRequest)
-    request.audit_fields["filename"] = list(body.filenames)
-    restored, kept = await request.ctx.files.trash.restore(body.filenames, body.slot)
+    request.audit_fields["filename"] = filenames = await _names_in_store(request, body.filenames)
+    restored, kept = await request.ctx.files.trash.restore(filenames, body.slot)
     return _trash_result(restored, kept)
 
 

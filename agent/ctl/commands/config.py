@@ -1,4 +1,4 @@
-"""cw-headctl config: apply the configuration to files that only root can write."""
+"""cw-headctl config: show the configuration, and apply it to files that only root can write."""
 
 from __future__ import annotations
 
@@ -12,11 +12,12 @@ from pathlib import Path
 
 from agent import __version__, system_files
 from agent.config import Config, ConfigError, check_readable, load
+from agent.config.description import Setting, describe
 from agent.ctl import pip_setup, storage_directories
-from agent.ctl.agent_client import AgentEndpoint
+from agent.ctl.agent_client import AgentEndpoint, request
 from agent.ctl.command_journal import CommandJournal
 from agent.ctl.commands.doctor import get_doctor_report
-from agent.ctl.parser import add_command, add_config_option, add_subcommands, set_command
+from agent.ctl.parser import DEFAULT_CONFIG, add_command, add_config_option, add_subcommands, set_command
 from agent.ctl.result import CliError, CommandResult, ExitStatus, degraded_if
 from agent.durable_files import write_atomically
 from agent.errors import Unavailable
@@ -39,8 +40,40 @@ def add_arguments(parser: ArgumentParser) -> None:
     commands = add_subcommands(parser, required=False)
     summary = "Check the configuration, and whether it is applied; status 3 if it is not"
     add_config_option(add_command(commands, "check", check, summary, scope="this head"))
+    summary = "Show the values in force, and where each comes from; with --config, those of that file"
+    add_config_option(add_command(commands, "show", show, summary, scope="this head"))
     summary = "Write the polkit rule and the drop-ins for the configuration; status 3 if something is left to do"
     add_config_option(add_command(commands, "apply", apply, summary, scope="this head", root=True))
+
+
+def show(arguments: Namespace) -> CommandResult:
+    """Show the values that the agent uses. Without an answer from it, show those of the file."""
+    path, settings, lines = Path(arguments.config), None, []
+    if arguments.config == DEFAULT_CONFIG or path.parent == arguments.dev_directory:
+        try:
+            settings = request(arguments.agent, "GET", "/head/config", doing="ask the agent").data
+            lines = _describe_pending(path, settings)
+        except CliError as err:
+            lines = [f"These are the values of {path}. A running agent may use others: {err}"]
+    shown = settings or describe(_load_config(path))
+    rows = [(f"[{one['section']}] {one['key']}", one["value"], one["origin"]) for one in shown]
+    return CommandResult({"in_force": settings is not None, "settings": shown}, ("key", "value", "from"), rows, lines)
+
+
+def _describe_pending(path: Path, in_force: Sequence[Setting]) -> list[str]:
+    """Return a line for each value of the file that the agent does not use yet."""
+    try:
+        written = describe(load(path, {}))
+    except ConfigError as err:
+        return [f"Cannot compare these values with the file: {err}"]
+    used = {(one["section"], one["key"]): one for one in in_force}
+    lines = []
+    for one in written:
+        old = used.get((one["section"], one["key"]), {"value": "", "origin": ""})
+        # Only root can read base.ini, so values from there are not compared.
+        if old["value"] != one["value"] and f"{path}:" in f"{old['origin']} {one['origin']}":
+            lines.append(f"Not in force yet: [{one['section']}] {one['key']} = {one['value']}")
+    return [*lines, "To see what puts them in force: cw-headctl status"] if lines else []
 
 
 def check(arguments: Namespace) -> CommandResult:
@@ -52,6 +85,7 @@ def check(arguments: Namespace) -> CommandResult:
     todo += storage_directories.find_problems(config)
     data = {"config": str(arguments.config), "uid": config.head.uid, "todo": todo}
     lines = [f"Configuration OK: {arguments.config}. This head is {config.head.uid}", *(f"  {line}" for line in todo)]
+    lines += [f"Warning: {warning}" for warning in config.retired.warnings()]
     return CommandResult(data, lines=lines, exit_status=degraded_if(todo))
 
 

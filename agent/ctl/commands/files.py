@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from argparse import ArgumentParser, Namespace
 from urllib.parse import quote
 
@@ -68,9 +69,8 @@ def remove(arguments: Namespace) -> CommandResult:
         f"remove {format_count(len(arguments.filename), 'file')}" if arguments.filename else "remove the unused files"
     )
     reply = _request_removal(arguments, doing, "?dry_run=1")
-    due = set(arguments.filename)
+    due = {file["filename"] for file in reply.data}
     if reply.data:
-        due |= {file["filename"] for file in reply.data}
         plan = _plan_removal(arguments, doing, reply)
         if arguments.dry_run:
             return plan
@@ -88,7 +88,7 @@ def remove(arguments: Namespace) -> CommandResult:
         )
     elif not arguments.filename:
         lines.append("Nothing to remove.")
-    stays = due & {file["filename"] for file in kept}
+    stays = kept if arguments.filename else due & {file["filename"] for file in kept}
     return CommandResult({"removed": reply.data, "kept": kept}, lines=lines, exit_status=degraded_if(stays))
 
 
@@ -96,8 +96,15 @@ def _request_removal(arguments: Namespace, doing: str, query: str) -> ApiRespons
     with show_progress(arguments.agent, _PROGRESS_ROUTE, doing):
         if not arguments.filename:
             return request(arguments.agent, "DELETE", f"/head/files/unused{query}", doing=doing)
-        body = {"filenames": arguments.filename}
+        body = {"filenames": [_resolve(arguments, name) for name in arguments.filename]}
         return request(arguments.agent, "POST", f"/head/files/remove{query}", body, doing=doing)
+
+
+def _resolve(arguments: Namespace, name: str) -> str:
+    """Return the absolute path if `./NAME` or `../NAME` is a file here. Other names are relative to the store."""
+    if arguments.agent.head or not name.startswith(("./", "../")) or not os.path.isfile(name):
+        return name
+    return os.path.join(os.path.realpath(os.path.dirname(name)), os.path.basename(name))
 
 
 def _plan_removal(arguments: Namespace, doing: str, reply: ApiResponse) -> CommandResult:
@@ -116,7 +123,7 @@ def _plan_removal(arguments: Namespace, doing: str, reply: ApiResponse) -> Comma
 
 def list_references(arguments: Namespace) -> CommandResult:
     """List which objects refer to which files, or to one file."""
-    query = f"?filename={quote(arguments.filename, safe='')}" if arguments.filename else ""
+    query = f"?filename={quote(_resolve(arguments, arguments.filename), safe='')}" if arguments.filename else ""
     data = request(arguments.agent, "GET", f"/head/files/references{query}", doing="list the references").data
     lines = [] if data else [f"No object refers to {arguments.filename or 'any file'}."]
     return CommandResult(data, _REFERENCE_COLUMNS, _reference_rows(data), lines)
@@ -195,11 +202,16 @@ def empty_trash(arguments: Namespace) -> CommandResult:
 
 def _format_kept(reply: ApiResponse, *, named: bool = False) -> list[str]:
     """Say why files stay, and which directories could not be read. Every file that was named has its line."""
+    patterns = reply.meta.get("unmatched_keep", ())  # The agent of an earlier release does not send it.
+    warnings = [
+        f"Warning: `{pattern}` of [files] keep matches no file, so it protects nothing." for pattern in patterns
+    ]
     if named:
-        return [f"Not removed: {file['filename']}: {file['reason']}" for file in reply.meta["kept"]]
+        return [*(f"Not removed: {file['filename']}: {file['reason']}" for file in reply.meta["kept"]), *warnings]
     return [
         *_format_reasons("Kept", reply.meta["kept"], reply.meta["kept_total"]),
         *_format_reasons("Not scanned:", reply.meta["skipped"], len(reply.meta["skipped"])),
+        *warnings,
     ]
 
 

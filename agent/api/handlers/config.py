@@ -1,0 +1,13 @@
+"""The configuration that this agent uses."""
+
+from __future__ import annotations
+
+from agent.api.request_context import RequestContext, Result
+from agent.api.router import Route, RouteAccess
+from agent.config.description import Setting, describe
+
+
+@Route("GET", "/head/config", RouteAccess.LOCAL, data=list[Setting])
+async def show_config(request: RequestContext) -> Result:
+    """List the values that this agent uses, and where each comes from."""
+    return Result(describe(request.ctx.live.config))

@@ -1,0 +1,25 @@
+"""Names of files of the store as people type them: with `./`, or with the path of the store."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterable
+from pathlib import Path, PurePosixPath
+
+
+def store_paths(root: Path) -> tuple[str, ...]:
+    """Return the absolute paths of the store: as it is configured, and without links. Blocks."""
+    return tuple(dict.fromkeys((str(root), os.path.realpath(root))))
+
+
+def names_in_store(typed: Iterable[str], root: Path) -> list[str]:
+    """Return the names relative to the store. A path outside of it stays as it is. Blocks."""
+    roots = store_paths(root)
+    return [_name_in_store(name, roots) for name in typed]
+
+
+def _name_in_store(name: str, roots: Iterable[str]) -> str:
+    path = PurePosixPath(name)
+    if path.is_absolute():
+        path = next((path.relative_to(root) for root in roots if path.is_relative_to(root)), path)
+    return name if path.is_absolute() or not path.parts else str(path)
