@@ -29,6 +29,11 @@ class Link(NamedTuple):
     field: str
     target: Target
 
+    @property
+    def path(self) -> str:
+        """The target as `kind/key`. A source that holds the target's files lists this among its released names."""
+        return "/".join(self.target)
+
 
 def iter_links(objects: Iterable[StoredObject]) -> Iterator[Link]:
     """Yield the fields `image` and `repo` of the boot configurations, and such URLs in their command lines."""

@@ -18,7 +18,7 @@ from agent.errors import Unavailable
 from agent.files.file_kinds import BACKING_KINDS
 from agent.files.paths import escape_non_utf8
 from agent.files.references import References
-from agent.files.unused_rules import effective_min_age, hard_link_reason, keep_reason, unused_reason
+from agent.files.unused_rules import effective_min_age, hard_link_reason, keep_reason, untraced_reason, unused_reason
 from agent.model import FileInspection, FileStat, KeptFile, Progress, StoredFile, rfc3339
 from agent.ports import Clock, FileStore
 
@@ -160,7 +160,7 @@ class UnusedFileFinder:
         return self._store.has_reliable_leases or self._live.mode.trusts_every_filesystem
 
     async def classify(self, filenames: Sequence[str], result: SearchResult) -> None:
-        """Add each unreferenced file to the unused or the kept files. These are rules 2 to 6 of `unused_rules`."""
+        """Add each unreferenced file to the unused or the kept files. These are rules 2 to 7 of `unused_rules`."""
         now, config = await self._store.filesystem_time(), self._live.config.files
         min_age = effective_min_age(config.min_age, has_reliable_leases=self.trusts_leases)
         released = await self._references.recently_released()
@@ -170,6 +170,7 @@ class UnusedFileFinder:
         def keep(file: FileStat, reason: str) -> None:
             result.kept.append(KeptFile(escape_non_utf8(file.filename), reason, file.allocated))
 
+        untraced = await self._references.find_untraced(released) if filenames else []
         candidates: list[tuple[FileStat, FileInspection]] = []
         for number, batch in enumerate(batches(filenames)):
             self._progress = Progress(number * BATCH_SIZE, len(filenames), "check the files")
@@ -186,8 +187,8 @@ class UnusedFileFinder:
                 else:
                     closed.append(file)
             for file, inspection in zip(closed, await self._store.inspect_files(closed), strict=True):
-                if inspection.busy_reason:
-                    keep(file, inspection.busy_reason)
+                if reason := inspection.busy_reason or untraced_reason(file.filename, inspection.kind, untraced):
+                    keep(file, reason)
                 else:
                     candidates.append((file, inspection))
 

@@ -100,7 +100,7 @@ def summarize_references(objects: ObjectsByKind) -> ReferenceSummary:
     for one in listed:
         if (targets := targets_of(one)) and has_file(one.body):
             files |= dict.fromkeys(map("/".join, targets), tuple(sorted(find_certain_names(one.body))))
-    wanted = {"/".join(link.target): hold_reason(link) for link in find_links_without_file(listed)}
+    wanted = {link.path: hold_reason(link) for link in find_links_without_file(listed)}
     return ReferenceSummary(frozenset(names), empty_kinds, files, wanted)
 
 
@@ -129,7 +129,7 @@ def update_state(state: PlatformState, answer: ReferenceSummary, url: str, now: 
     if unconfirmed_empty_kinds(answer, state, url):
         return replace(state, names=state.names | answer.names, files={**state.files, **answer.files})
     gone = {key: state.files[key] for key in answer.wanted if key in state.files}
-    held = {name: answer.wanted[key] for key, names in gone.items() for name in names if name not in answer.names}
+    held = {name: answer.wanted[key] for key, names in gone.items() for name in (*names, key)}
     names = answer.names.union(held) if held else answer.names
     released = release_names(state.released, state.names, names, now, min_age)
     return PlatformState(names, released, accepted, {**gone, **answer.files}, held)

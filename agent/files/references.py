@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Collection, Sequence, Set
+from collections.abc import Awaitable, Callable, Collection, Container, Sequence, Set
 from itertools import chain
 from math import inf
 from typing import NamedTuple
@@ -12,7 +12,7 @@ from agent.config import LiveConfig
 from agent.database import released_names
 from agent.database.file_references import ReferenceMatcher, possible_paths
 from agent.database.file_referrers import FileReferrer, find_referrers, iter_filename_fields
-from agent.database.object_links import hold_reason
+from agent.database.object_links import NOUNS, Link, find_broken_links, hold_reason
 from agent.errors import Unavailable
 from agent.files.keep_patterns import KeepPatterns, compile_keep
 from agent.files.paths import Links, add_aliases
@@ -82,7 +82,9 @@ class RecordObjects:
                     code=REFERENCES_UNKNOWN,
                 )
             names |= dict.fromkeys(release.names, released_names.retention_reason(release, now, files))
-        return names | {name: hold_reason(link) for release, link in held.items() for name in release.names}
+        for release, link in held.items():
+            names |= dict.fromkeys((*release.names, link.path), hold_reason(link))
+        return names
 
     async def list_objects(self, *, cached: bool = False) -> list[Record]:
         """Return all images, boot configurations and repositories."""
@@ -121,9 +123,8 @@ class References:
         sets = [names for names in found if names]
         names = await asyncio.to_thread(lambda: ReferenceMatcher(sets[0] if len(sets) == 1 else set().union(*sets)))
         scan = await self._store.scan(names.names)
-        files = await asyncio.to_thread(lambda: {*scan.unreferenced, *scan.other_paths, *(filenames or ())})
         released, links = await self._released_by_sources(), await self._links_by_target()
-        texts, in_texts = await self._text_files.follow(names, released, files, links)
+        texts, in_texts = await self._text_files.follow(names, released, scan, filenames or (), links)
         unreferenced = list(scan.unreferenced if filenames is None else filenames)
         for matcher in (names, await asyncio.to_thread(ReferenceMatcher, in_texts)):
             referenced = await self.filter_matching(unreferenced, matcher)
@@ -165,7 +166,7 @@ class References:
         if not keep:
             return []
         patterns, links = await self._keep_patterns(keep), await self._links_by_target()
-        names = chain(scan.unreferenced, scan.other_paths, (skipped.filename for skipped in scan.skipped))
+        names = chain(scan.unreferenced, scan.referenced, scan.symlinks, (skipped.filename for skipped in scan.skipped))
         return await asyncio.to_thread(patterns.unmatched, (path for name in names for path in _paths_of(name, links)))
 
     async def _keep_patterns(self, keep: tuple[str, ...]) -> KeepPatterns:
@@ -188,10 +189,8 @@ class References:
             uses = list(find_referrers(paths, objects) if filename else iter_filename_fields(objects, root))
             if search is None or not search.texts:
                 return uses
-            chains, files = (
-                ReferenceChains(objects, search.texts, links),
-                search.scan.unreferenced + search.scan.other_paths,
-            )
+            chains, scan = ReferenceChains(objects, search.texts, links), search.scan
+            files = {*scan.unreferenced, *scan.referenced, *scan.symlinks, *search.texts}
             return [*uses, *(chains.to_file(paths) if filename else chains.to_named_files(sorted(files)))]
 
         uses = await asyncio.to_thread(find)
@@ -202,6 +201,14 @@ class References:
     async def recently_released(self) -> dict[str, str]:
         """Return names that were referenced a short time before the last search, each with the reason why it counts."""
         return await self._text_files.list_released() | await self._released_by_sources()
+
+    async def find_untraced(self, released: Container[str]) -> list[Link]:
+        """Return the fields that name a missing object whose files no source remembers.
+
+        A URL does not count, because it may be that of another cluster.
+        """
+        links = await asyncio.to_thread(find_broken_links, await self.objects(cached=True))
+        return [link for link in links if link.field in NOUNS and link.path not in released]
 
     async def objects(self, *, cached: bool = False) -> list[StoredObject]:
         """Return the objects of all sources. With `cached`, those of the platform are from its last answer."""

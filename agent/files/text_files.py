@@ -15,11 +15,11 @@ from itertools import islice
 from msgspec import Struct
 
 from agent.config import LiveConfig
-from agent.database.file_references import DIRECTORY_SUFFIX, ReferenceMatcher, extract_names
+from agent.database.file_references import DIRECTORY_SUFFIX, ReferenceMatcher, extract_names, possible_paths
 from agent.errors import Unavailable
 from agent.files.paths import Links, add_aliases, escape_non_utf8
 from agent.files.remembered_names import RememberedNames, release_names
-from agent.ports import Clock, FileStore
+from agent.ports import Clock, FileStore, ScanResult
 from agent.ports.file_store import REFERENCES_UNKNOWN, PathStatus
 from agent.ports.persistent_state import PersistentState
 
@@ -54,8 +54,10 @@ class TextFileState(Struct, frozen=True):
 class _Reading:
     """What one search has read."""
 
-    files: Collection[str]
+    files: Set[str]
     links: Links
+    unscanned: Set[str]
+    """The last parts of the paths below which the scan did not look: links, and skipped directories."""
     by_version: dict[int, tuple[str, ...]] = field(default_factory=dict)
     """The names in each small file, by `PathStatus.version`."""
     visited: set[str] = field(default_factory=set)
@@ -76,15 +78,16 @@ class TextFiles:
         self._in_released_files: Set[str] = frozenset()
 
     async def follow(
-        self, names: ReferenceMatcher, released: Collection[str], files: Collection[str], links: Links
+        self, names: ReferenceMatcher, released: Collection[str], scan: ScanResult, extra: Iterable[str], links: Links
     ) -> tuple[TextNames, Set[str]]:
-        """Read the text files among `files` that the names mean, then those that these name, and so on.
+        """Read the text files that the names mean, then those that these name, and so on.
 
+        `extra` are paths that count as files of the store, though they may be in the trash.
         Returns the names by file, and all of them. The names in files that only `released` means count as released.
         Raises Unavailable if a small file cannot be read, or at a limit.
         """
         async with self._lock:
-            reading, before = _Reading(files, links), await self._state.load()
+            reading, before = await asyncio.to_thread(_start_reading, scan, extra, links), await self._state.load()
             found = await self._follow(names, reading)
             present, now = frozenset(reading.names), self._clock.monotonic()
             dropped = release_names(before.released, before.names, present, now, self._live.config.files.min_age)
@@ -146,6 +149,12 @@ class TextFiles:
         return found
 
 
+def _start_reading(scan: ScanResult, extra: Iterable[str], links: Links) -> _Reading:
+    outward = set(scan.symlinks).difference(*links.values())
+    unscanned = {posixpath.basename(path) for path in (*outward, *(directory.filename for directory in scan.skipped))}
+    return _Reading({*scan.unreferenced, *scan.referenced, *outward, *extra}, links, unscanned)
+
+
 def _match_all(groups: Iterable[Iterable[str]]) -> ReferenceMatcher:
     return ReferenceMatcher(set[str]().union(*groups))
 
@@ -162,12 +171,16 @@ def _select(names: ReferenceMatcher, reading: _Reading) -> list[str]:
             return False
         return names.means_itself(path) or bool(_BOOT_FILE.search(path)) or names.means_itself(posixpath.dirname(path))
 
-    return sorted(
+    paths = {
         path
         for path in reading.files
-        if path not in reading.visited
-        and (path in names.names or any(map(is_followed, add_aliases([path], reading.links))))
-    )
+        if path in names.names or any(map(is_followed, add_aliases([path], reading.links)))
+    }
+    for name in names.names:  # A scan does not list hidden files either.
+        is_unscanned = name[0] == "." or "/." in name or (reading.unscanned and reading.unscanned & {*name.split("/")})
+        if is_unscanned and not name.endswith(DIRECTORY_SUFFIX):
+            paths.update(possible_paths(name))
+    return sorted(paths - reading.visited)
 
 
 def _may_be_text(path: str, status: PathStatus) -> bool:

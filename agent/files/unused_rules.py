@@ -10,6 +10,7 @@ Why was a file not removed? `cw-headctl files unused` shows the reason. It is th
 4. A process has it open, or the agent cannot read it. See `adapters/filestore/leases.py`.
 5. It is the backing file of a qcow2 image in the store. See `adapters/filestore/scanner.py`.
 6. It has another name (a hard link) that is not unused. See `hard_link_reason`.
+7. It may be the file of a missing object that a boot configuration names. See `untraced_reason`.
 
 If the agent cannot read all objects, no file is unused. `finder.py` applies the rules.
 """
@@ -17,8 +18,16 @@ If the agent cannot read all objects, no file is unused. `finder.py` applies the
 from __future__ import annotations
 
 import re
+from collections.abc import Sequence
 
-from agent.model import FileStat
+from agent.database.object_links import NOUNS, Link, label
+from agent.model import FileStat, Kind
+
+CONTENT_KINDS: dict[str, tuple[str, ...]] = {
+    Kind.IMAGE: ("squashfs", "disk image", "qcow2", "tar"),
+    Kind.REPO: ("ISO 9660",),
+}
+"""The kinds of files that an image or a repository has."""
 
 MIN_AGE_WITHOUT_LEASES = 86400.0
 """The lowest `min_age`, in seconds, on file systems where leases may not show every user of a file."""
@@ -56,6 +65,15 @@ def keep_reason(file: FileStat, now: int, min_age: float) -> str | None:
         return "was changed in the future: the clock was set back. If the clock is right now, touch the file"
     if age < min_age:
         return f"is only {int(age)} s old: files.min_age is {min_age:g} s"
+    return None
+
+
+def untraced_reason(filename: str, kind: str, untraced: Sequence[Link]) -> str | None:
+    """Return why a file of this kind may be that of a missing object whose files are not known, or None."""
+    for link in untraced if unused_reason(filename) != "leftover" else ():
+        missing, key = link.target
+        if kind in CONTENT_KINDS[missing]:
+            return f"may be the file of {NOUNS[missing]} {key}, which boot configuration {label(link.bootconfig)} names"
     return None
 
 

@@ -62,8 +62,10 @@ class ScanResult:
     """The number of all files."""
     skipped: list[KeptFile] = field(default_factory=list)
     """Directories that were not scanned, each with the reason and, if there is one, the command that fixes it."""
-    other_paths: list[str] = field(default_factory=list)
-    """The files that are among the names, all symbolic links, and the names that lead into skipped directories."""
+    referenced: list[str] = field(default_factory=list)
+    """Paths that are among the names."""
+    symlinks: list[str] = field(default_factory=list)
+    """All symbolic links, and the names that lead into skipped directories."""
 
 
 @dataclass(frozen=True, slots=True)

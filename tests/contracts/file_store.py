@@ -144,7 +144,7 @@ class FileStoreContract:
         paths = ["d/text", "binary", "gone", "../etc/passwd"]
         assert {path: one.size for path, one in (await files.stat_paths(paths)).items()} == {"d/text": 13, "binary": 5}
         assert await files.read_texts([*paths, "d"], 8) == {"d/text": "caf\udce9 and"}
-        assert (await files.scan({"binary", "gone"})).other_paths == ["binary"]
+        assert (await files.scan({"binary", "gone"})).referenced == ["binary"]
 
     async def test_usage_is_a_percentage(self, files: FileStore) -> None:
         assert 0 <= (await files.disk_usage()).percent <= 100

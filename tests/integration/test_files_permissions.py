@@ -14,8 +14,10 @@ import pytest
 
 from agent.adapters.filestore.local_store import LocalFileStore
 from agent.errors import Unavailable
+from agent.files.text_files import MAX_FILE_SIZE
 from agent.model import KeptFile
 from tests.support.file_trees import present, write
+from tests.support.files import FilesSetup, SetReferences
 from tests.support.loop_disk import loop_disk
 
 AGENT = 65534
@@ -61,6 +63,23 @@ def files(root: Path) -> Iterator[LocalFileStore]:
 def run(command: str) -> None:
     """Do what a reason says."""
     subprocess.run(["bash", "-ec", command.partition("Run: ")[2]], check=True)
+
+
+async def test_a_small_referenced_file_that_cannot_be_read_may_name_any_file(root: Path, files: LocalFileStore) -> None:
+    write(root, ["root.img", "old.img", "large"])
+    (root / "ks.cfg").write_text("liveimg --url=http://head1/root.img")
+    os.truncate(root / "large", MAX_FILE_SIZE + 1)
+    for name in ("ks.cfg", "large"):
+        (root / name).chmod(0o600)
+    references = FilesSetup(files, SetReferences({"ks.cfg", "large"})).all_references
+    with as_agent(), pytest.raises(Unavailable, match=r"ks\.cfg is referenced") as caught:
+        await references.search()
+    assert caught.value.code == "references-unknown"
+    with as_agent():
+        assert len(await references.uses("ks.cfg")) == 1
+    run(caught.value.reason)
+    with as_agent():
+        assert (await references.search()).unreferenced == ["old.img"]
 
 
 async def test_a_directory_that_cannot_be_read_hides_only_itself(root: Path, files: LocalFileStore) -> None:

@@ -94,15 +94,15 @@ async def test_the_status_sees_a_damaged_store_without_a_scan(head: AgentWithSto
 
 
 async def test_the_references_show_the_chain_of_text_files(head: AgentWithStore, tmp_path: Path) -> None:
-    (head.store / "menu.ipxe").write_text("#!ipxe\nkernel vmlinuz inst.ks=http://head1/storage/node.ks\n")
+    (head.store / "menu.ipxe").write_text("#!ipxe\nkernel vmlinuz inst.ks=http://head1/storage/ks/node.ks\n")
     (tmp_path / "node.ks").write_text("liveimg --url=http://head1/storage/live.img\n", "utf-16")
-    (head.store / "node.ks").symlink_to(tmp_path / "node.ks")
+    (head.store / "ks").symlink_to(tmp_path)
     (head.store / "live.img").write_bytes(b"hsqs\0")
     await head.ask("PATCH", "/bootconfig/boot", {"cmdline": "script=http://head1/storage/menu.ipxe"})
     assert await unused_after_min_age(head) == set()
     for named in (["live.img"], []):
         rows = [" ".join(line.split()) for line in (await head.ctl("files", "references", *named)).stdout.splitlines()]
-        assert "live.img bootconfig boot cmdline -> menu.ipxe -> node.ks" in rows
+        assert "live.img bootconfig boot cmdline -> menu.ipxe -> ks/node.ks" in rows
 
     (tmp_path / "node.ks").write_text("liveimg --url=http://head1/storage/next.img\n", "utf-16")
     assert await head.unused() == {"clock"}

@@ -106,8 +106,10 @@ class MemoryFiles:
         for filename in filter(_is_scanned, self.files):
             if filename not in names:
                 unreferenced.append(filename)
-        others = [filename for filename in self.files if filename in names] + list(self.symlinks)
-        return ScanResult(unreferenced, sum(map(_is_scanned, self.files)), list(self.skipped), others)
+        referenced = [filename for filename in self.files if filename in names]
+        return ScanResult(
+            unreferenced, sum(map(_is_scanned, self.files)), list(self.skipped), referenced, list(self.symlinks)
+        )
 
     async def stat_paths(self, paths: Sequence[str]) -> dict[str, PathStatus]:
         """The size of those that are there."""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from typing import Any
@@ -10,7 +11,7 @@ import msgspec
 import pytest
 
 from agent.config import FilesConfig
-from agent.database import find_record_references
+from agent.database import RecordCollection, find_record_references
 from agent.database.released_names import (
     ReleasedNames,
     build_change_releases,
@@ -18,12 +19,17 @@ from agent.database.released_names import (
     commit_with_releases,
     delete_expired,
     expiry_time,
+    find_formerly_held,
     is_expired,
     list_releases,
     split_into_commits,
 )
+from agent.files.object_types import object_records
+from agent.files.references import RecordObjects
 from agent.model import Kind, Record
 from agent.ports import Delete, Put
+from tests.support.files import FilesSetup
+from tests.support.memory_files import MemoryFiles
 from tests.support.memory_store import MemoryStore
 
 A = "a" * 32
@@ -68,6 +74,54 @@ def test_only_possible_filenames_are_released(
 ) -> None:
     assert expected <= names(build_change_releases(image(before), after, NOW))
     assert bool(build_change_releases(image(before), after, NOW)) == bool(expected)
+
+
+async def boot_a_deleted_image(files: MemoryFiles) -> tuple[FilesSetup, RecordCollection]:
+    """Return a file service over real records, and the boot configurations."""
+    setup = FilesSetup(files)
+    setup.clock.set_back((setup.clock.now() - datetime.now(UTC)).total_seconds())  # A change has the machine's time.
+    setup.set(min_age=3600.0)
+    setup.references = RecordObjects(setup.records, setup.live, setup.clock, lambda: asyncio.sleep(0, result=True))
+    setup = replace(setup)
+    objects = object_records(setup.records)
+    await objects[Kind.IMAGE].create({"name": "rocky", "content": {"filename": "root"}})
+    await objects[Kind.BOOTCONFIG].create({"name": "boot", "image": "rocky"})
+    await objects[Kind.IMAGE].delete("rocky")
+    for name in ("root", "other"):
+        files.put(name, b"hsqs\0")
+    return setup, objects[Kind.BOOTCONFIG]
+
+
+async def test_the_file_of_a_deleted_image_is_held_while_it_is_booted() -> None:
+    setup, bootconfigs = await boot_a_deleted_image(MemoryFiles())
+    for _ in range(3):
+        await setup.wait(30 * 86400)
+        assert await setup.unused() == ["other"]
+        (release,) = await list_releases(setup.records)
+        assert not is_expired(release, setup.clock.now(), FILES), "an older head would remove the file"
+    await bootconfigs.delete("boot")
+    assert await setup.unused() == ["other"]
+    await setup.wait(2 * 3600)
+    assert await setup.unused() == ["root", "other"]
+
+
+async def test_if_the_file_of_a_missing_image_is_not_known_all_images_stay() -> None:
+    files = MemoryFiles()
+    setup, _ = await boot_a_deleted_image(files)
+    for record in await setup.records.list_records(Kind.RELEASE):
+        await setup.records.commit(Delete(Kind.RELEASE, record.uid))
+    files.put("notes")
+    files.put("upload.part", b"hsqs\0")
+    await setup.wait(2 * 3600)
+    assert await setup.unused() == ["notes", "upload.part"]
+    assert (await setup.kept())["root"].endswith("which boot configuration boot names")
+
+
+def test_a_release_stays_while_a_boot_configuration_named_its_image_a_short_time_ago() -> None:
+    deleted = ReleasedNames(NOW, "change", "image", A, "rocky", ("root",))
+    changed = ReleasedNames(NOW, "change", "bootconfig", "b" * 32, "boot", (A,))
+    assert find_formerly_held([deleted, changed], [changed]) == {deleted}
+    assert find_formerly_held([deleted, changed], []) == set()
 
 
 def test_other_records_release_nothing() -> None:

@@ -26,6 +26,7 @@ BINARY = b"hsqs\0"
         ("boot/menu", {"boot/menu": "initrd initrd-${arch}.img"}, "boot/initrd-arm.img"),
         ("boot/menu", {"boot/menu": "initrd ../images/root"}, "images/root"),
         ("/hosts/${mac}", {"hosts/aa-bb": "initrd /images/root"}, "images/root"),
+        ("/storage/.private/ks", {".private/ks": "liveimg /root.img"}, "root.img"),
         ("/seed/", {"seed/anything": "uri: http://h/root.img"}, "root.img"),
         ("/tree/", {"tree/EFI/BOOT/grub.cfg": "initrd /root.img"}, "root.img"),
         ("ks.cfg", {"ks.cfg": "root.img".rjust(MAX_FILE_SIZE)}, "root.img"),

@@ -53,7 +53,7 @@ class Scanner:
             below = re.compile(f"(?<![^/])(?:{'|'.join(re.escape(one.filename) for one in self._skipped)})/.+")
             self.symlinks += [match[0] for match in map(below.search, self._names) if match]
         count = len(self._referenced) + len(self._unreferenced)
-        return ScanResult(self._unreferenced, count, self._skipped, self._referenced + self.symlinks)
+        return ScanResult(self._unreferenced, count, self._skipped, self._referenced, self.symlinks)
 
     def _scan_directory(self, store: StoreRoot, directory: str) -> list[str]:
         """Scan the files of one directory. Return its subdirectories. Raises OSError if it cannot be read."""
