@@ -151,7 +151,7 @@ async def list_references(request: RequestContext) -> Result:
 
 @Route("GET", "/head/files/missing", RouteAccess.KNOWN_HEAD, data=list[MissingFile], meta=MissingMeta)
 async def list_missing(request: RequestContext) -> Result:
-    """List the files that objects name and that are not in this head's store."""
+    """List the files that objects name and that are not in this head's store, or are incomplete."""
     missing = request.ctx.files.missing
     is_operator = request.caller.local or OPERATOR_HEADER in request.http.headers
     # Other agents call this route to compare, at each check of their status.
