@@ -19,7 +19,7 @@ from agent.adapters.etcd.etcd_unit import EtcdUnit
 from agent.adapters.tls.peer_tls_files import HEAD_CERTIFICATE_FILE, PeerTlsFiles
 from agent.compat import old_files
 from agent.compat.shared_ca import has_old_ca_file, import_ca
-from agent.config import Config
+from agent.config import Config, StateConfig
 from agent.durable_files import fsync_path, write_atomically
 from agent.errors import Unavailable
 from agent.heads.membership_directories import (
@@ -45,7 +45,7 @@ async def import_old_state(config: Config, units: UnitManager) -> None:
     """Take over what the first release stored, if there is any. Call this first. Raises Unavailable."""
     state = config.state.directory
     try:
-        directory = await asyncio.to_thread(_prepare, state, config.retired.path or state / old_files.DATABASE)
+        directory = await asyncio.to_thread(_prepare, state, config.retired.path)
         if directory is not None:
             with contextlib.suppress(Unavailable):  # The start of the member stops the old one too.
                 await EtcdUnit(state, units, config.etcd.binary).stop()
@@ -58,13 +58,13 @@ async def import_old_state(config: Config, units: UnitManager) -> None:
         ) from err
 
 
-def _prepare(state: Path, database: Path) -> MembershipDirectory | None:
+def _prepare(state: Path, configured: Path | None) -> MembershipDirectory | None:
     """Return the directory of an import that lacks only `_finish`. None if there is nothing to import."""
     for steps in state.glob(f"{DIRECTORIES}/*/{_STEPS_FILE}"):
         return MembershipDirectory(steps.parent)
     if _has_records(state):
         return None
-    engine = old_files.read_engine(state)
+    engine, database = old_files.read_engine(state), configured or _default_database(state)
     if engine.engine == SQLITE and not any(path.exists() for path in (database, Path(f"{database}.restored"))):
         _check_nothing_missing(state, database)
         return None
@@ -106,6 +106,12 @@ def _finish(state: Path, directory: MembershipDirectory) -> None:
     steps.unlink()
     fsync_path(directory.path)
     log.info("State of the first release imported", engine=membership.engine, old=str(state / old_files.IMPORTED))
+
+
+def _default_database(state: Path) -> Path:
+    """The default of `[database] path` did not follow `[state] directory`."""
+    here, fixed = state / old_files.DATABASE, StateConfig().directory / old_files.DATABASE
+    return fixed if has_old_ca_file(state) and not here.exists() and old_files.is_old_database(fixed) else here
 
 
 def _has_records(state: Path) -> bool:

@@ -21,7 +21,7 @@ from agent.config import Config
 from agent.database.released_names import split_into_commits
 from agent.diagnosis.doctor import DoctorCheckResult
 from agent.diagnosis.finding import THIS_HEAD, failed
-from agent.errors import Conflict, NotFound, PreconditionFailed, Unavailable
+from agent.errors import AgentError, Conflict, NotFound, PreconditionFailed, Unavailable
 from agent.heads.cluster_members import ClusterMembers
 from agent.heads.identity import HeadIdentity
 from agent.heads.membership_directories import SQLITE, MembershipDirectory
@@ -55,7 +55,7 @@ class UpgradedRecords:
         own = self.directory.own_objects_path
         ignored = await asyncio.to_thread(find_ignored_databases, self.config.state.directory, self.config.retired.path)
         self._files = [*([own] if await asyncio.to_thread(own.exists) else []), *ignored]
-        with contextlib.suppress(Unavailable):
+        with contextlib.suppress(AgentError):  # The loop tries again, and reports it.
             await self.reconcile()
         self.unlisted_tokens_end = await asyncio.to_thread(find_unlisted_tokens_end, self.config.state.directory)
         self.store.on_change(lambda kinds: self.changed.set() if self._files or Kind.HEAD in kinds else None)

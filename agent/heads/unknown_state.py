@@ -10,19 +10,21 @@ from agent.errors import Unavailable
 
 _WITHOUT_RECORDS = (
     *(".*", "lost+found", "*.damaged", "backups"),
-    *("uid", "address", "services.json", "platform.json", "ignored-findings.json"),
+    *("uid", "address", "services.json", "platform.json", "ignored-findings.json", "text-files.json"),
     *("*.key", "*.pem", "*.crl", "issued"),
     *("etcd.yaml", "etcd.data", "etcd.begins", "etcd.needs-reload"),
     *("current", "memberships"),
 )
 """The entries of the state directory that need no database. The database itself refuses to start beside backups."""
+_PUT_AWAY = ("imported", "*.before-*")
+"""Earlier states of the database. Beside backups they need no warning, because the agent then offers a restore."""
 _IN_NEW_MEMBERSHIP = (".*", "membership.json", "records.db.part*")
 _MAX_NAMES = 10
 
 
 def check_no_unknown_state(state: Path) -> None:
     """Raise Unavailable if the state directory has more than a first start leaves. Raises OSError. Blocks."""
-    unknown = _others(state, _WITHOUT_RECORDS)
+    unknown = _others(state, _WITHOUT_RECORDS + (_PUT_AWAY if any(state.glob("backups/*.db")) else ()))
     for directory in sorted(state.glob("memberships/*")):
         unknown += _others(directory, _IN_NEW_MEMBERSHIP) if directory.is_dir() else [directory]
     if unknown:

@@ -256,3 +256,12 @@ def test_added_objects_replace_nothing_and_are_added_once():
     assert {put.uid for put in puts}.isdisjoint(one.uid for one in present)
     present += [Record(put.kind, put.uid, 2, put.body, put.name) for put in puts]
     assert list(plan_additions(own, present, "head2" + "0" * 27)) == []
+
+
+async def test_a_head_that_was_imported_can_still_restore_a_backup_after_it_lost_its_memberships(tmp_path):
+    head = OldHead(tmp_path, "cluster-etcd")
+    await head.start()
+    (head.state / "memberships").rename(head.state / "memberships.damaged")
+    (head.state / "current").unlink()
+    async with SqliteStore.open((await head.start()).records_path, head.state / "backups") as store:
+        assert "backups of it exist" in store.problem

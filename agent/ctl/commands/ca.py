@@ -6,6 +6,7 @@ import time
 from argparse import ArgumentParser, Namespace
 
 from agent.ctl.agent_client import get_cluster_info, request, wait_for_restart
+from agent.ctl.commands.token import read_ca_sha256
 from agent.ctl.head_lookup import with_witnesses
 from agent.ctl.parser import add_command, add_subcommands, set_command
 from agent.ctl.progress import show_progress
@@ -37,8 +38,14 @@ def show_cas(arguments: Namespace) -> CommandResult:
 
 def show_hashes(arguments: Namespace) -> CommandResult:
     """Show the CA that has issued this head's certificate, and during a rotation the next or the former one."""
-    data = request(arguments.agent, "GET", "/head/ca", doing="show the CA").data
-    return CommandResult(data, ("ca", "sha256"), [(ca, data[ca]) for ca in ("issuing", "next", "former") if data[ca]])
+    try:
+        found = request(arguments.agent, "GET", "/head/ca", doing="show the CA").data
+    except CliError as err:
+        if err.http_status != 404:
+            raise
+        found = {"issuing": read_ca_sha256(arguments.agent, "show the CA")}  # An earlier agent, which never rotates.
+    data = {ca: found.get(ca) for ca in ("issuing", "next", "former")}
+    return CommandResult(data, ("ca", "sha256"), [(ca, sha256) for ca, sha256 in data.items() if sha256])
 
 
 def rotate(arguments: Namespace) -> CommandResult:

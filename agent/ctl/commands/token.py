@@ -71,7 +71,7 @@ def _make_join_command(arguments: Namespace) -> CommandResult:
     data = {
         "url": head["url"],
         "token": made["token"],
-        "ca_sha256": _ca_sha256(agent, doing),
+        "ca_sha256": read_ca_sha256(agent, doing),
         "expires": made["expires"],
     }
     join = f"cw-headctl join {shlex.quote(data['url'])} --ca-sha256 {data['ca_sha256']} --token-file -"
@@ -96,7 +96,7 @@ def form_cluster(arguments: Namespace, run: str) -> dict[str, Any]:
     return dict(data)
 
 
-def _ca_sha256(agent: AgentEndpoint, doing: str) -> str:
+def read_ca_sha256(agent: AgentEndpoint, doing: str) -> str:
     """Return the SHA-256 of this head's CA, the first certificate in its `ca_pem`."""
     first = get_cluster_info(agent, doing)["ca_pem"].strip().partition(ssl.PEM_FOOTER)[0]
     return hashlib.sha256(ssl.PEM_cert_to_DER_cert(first + ssl.PEM_FOOTER)).hexdigest()

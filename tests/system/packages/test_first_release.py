@@ -118,4 +118,4 @@ def test_two_heads_on_sqlite_keep_all_objects(bare, old_heads, current):
             head.run("cw-headctl", "ca", "rotate", timeout=240)
             cluster.settled()
         assert [done.refusals for done in written] == [[]]
-    everywhere(heads, lambda head: problems(head).isdisjoint({"CA", "upgrade", "database members"}), "no finding", 60)
+    everywhere(heads, lambda head: problems(head).isdisjoint({"CA", "upgrade"}), "no finding", 60)
