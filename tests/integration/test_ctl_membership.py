@@ -136,6 +136,17 @@ def test_a_recovery_needs_a_lost_quorum(tmp_path: Path) -> None:
     assert f"Left behind: {TWO}" in done.stdout
 
 
+def test_a_recovery_says_which_records_it_takes_before_it_asks(tmp_path: Path) -> None:
+    answers: Answers = {
+        "GET /head/peerurl": restarting(),
+        "GET /heads": ok(THREE_HEADS, stale=12),
+        "GET /database/recover": ok({"source": "member", "reason": "it is newer", "images": 7, "copy_age": 12.0}),
+    }
+    with scripted(tmp_path, answers) as agent:
+        refusal = ctl(agent.socket, "database", "recover")
+    assert "come from this head's member of the database: it is newer.\nThe member has 7 images" in refusal.stderr
+
+
 @pytest.mark.parametrize("store", ["sqlite", "etcd"])
 def test_a_recovery_that_would_be_refused_asks_nobody(tmp_path: Path, store: str) -> None:
     with scripted(tmp_path, token_answers(store)) as agent:

@@ -16,7 +16,7 @@ from agent.database.checker import CheckResult
 from agent.database.cleaner import CleanPlan, CleanResult
 from agent.database.load_plan import LoadPlan, SavedRecords
 from agent.database.record_transfer import LoadResult
-from agent.heads.membership_results import LeaveResult, MigrationResult, RecoveryResult
+from agent.heads.membership_results import LeaveResult, MigrationResult, RecoveryPlan, RecoveryResult
 from agent.model import Progress
 from agent.ports import MAX_LIST_RESPONSE_BYTES
 
@@ -82,9 +82,15 @@ async def migrate(request: RequestContext) -> Result:
     return Result(await request.ctx.membership.form_cluster())
 
 
+@Route("GET", "/database/recover", RouteAccess.ROOT, data=RecoveryPlan)
+async def plan_recovery(request: RequestContext) -> Result:
+    """Show whether this head would continue with the records of its etcd member, or with the agent's copy."""
+    return Result(await request.ctx.membership.plan_recovery())
+
+
 @Route("POST", "/database/recover", RouteAccess.ROOT, data=RecoveryResult)
 async def recover(request: RequestContext) -> Result:
-    """Continue alone with this head's copy of the records after the other heads are lost. Writes a backup first."""
+    """Continue alone with this head's newest records after the other heads are lost. Writes a backup first."""
     return Result(await request.ctx.membership.recover())
 
 
@@ -97,6 +103,8 @@ async def list_backups(request: RequestContext) -> Result:
 @Route("POST", "/database/backups", RouteAccess.LOCAL, data=Backup, status=201)
 async def make_backup(request: RequestContext) -> Result:
     """Make a backup."""
+    if request.ctx.staleness() is not None:
+        await request.ctx.membership.load_newest_records()
     return Result(await request.ctx.backups.create(), status=201)
 
 

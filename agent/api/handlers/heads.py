@@ -15,6 +15,7 @@ from agent.errors import Conflict, Forbidden
 from agent.heads.eviction import DownHead, KeptHead
 from agent.heads.head_record import HEADS, HeadNew, check_identity_unchanged
 from agent.heads.head_status import ClusterView, HeadState, QuorumState
+from agent.heads.membership_results import RecordSource
 from agent.heads.stop_check import StopCheck
 from agent.model import Record
 
@@ -43,10 +44,11 @@ class HeadsMeta(ClusterViewMeta):
 
 
 class EvictionMeta(ClusterViewMeta):
-    """`alone` is true if this head left the other one of a cluster of two."""
+    """`alone` is true if this head left the other one of a cluster of two. `records` then says what it kept."""
 
     dry_run: bool
     alone: bool
+    records: NotRequired[RecordSource]
 
 
 class MaintenanceRequest(Struct, forbid_unknown_fields=True):
@@ -140,6 +142,7 @@ async def delete_down_heads(request: RequestContext) -> Result:
     """
     heads = request.ctx.heads
     dry_run, force = request.flag("dry_run"), request.flag("force")
+    recovery = {}
     if force and not request.caller.has_root_rights:
         raise Forbidden("?force=1 needs root on this head's Unix socket. Use sudo", code="root-only")
     try:
@@ -150,9 +153,10 @@ async def delete_down_heads(request: RequestContext) -> Result:
             raise
         removed, kept, alone = heads.list_down(), [], True
         if not dry_run:
-            await request.ctx.membership.recover()
+            done = await request.ctx.membership.recover()
+            recovery["records"] = RecordSource(done.source, done.reason)
     request.audit_fields["head_uid"] = [head["uid"] for head in removed]
-    meta = {"dry_run": dry_run, "alone": alone, **_cluster_view_meta(heads.cluster_view())}
+    meta = {"dry_run": dry_run, "alone": alone, **recovery, **_cluster_view_meta(heads.cluster_view())}
     return Result(removed, extra_fields={"kept": kept}, meta=meta)
 
 

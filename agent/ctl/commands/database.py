@@ -217,15 +217,37 @@ def _has_quorum(agent: AgentEndpoint) -> bool:
         return False
 
 
-def describe_copy(agent: AgentEndpoint) -> str:
-    """Return what is lost if this head continues alone. A head that was off, or has just joined, can lack much."""
+def describe_source(origin: dict[str, Any]) -> list[str]:
+    """Return a line that says which records a recovery takes. None for an agent that does not say it."""
+    names = {"member": "this head's member of the database", "copy": "the agent's copy"}
+    return [f"The records come from {names[origin['source']]}: {origin['reason']}."] if "source" in origin else []
+
+
+def describe_recovery(agent: AgentEndpoint) -> list[str]:
+    """Return what this head keeps if it continues alone. A head that was off, or has just joined, can lack much."""
+    try:
+        plan = request(agent, "GET", "/database/recover", doing="plan the recovery").data
+    except CliError:  # Agents before 0.3.0 lack this route, and take their copy.
+        return [_describe_copy(agent)]
+    if plan["source"] == "member":
+        content = f"The member has {format_count(plan['images'], 'image')}. Changes that it did not get are lost."
+    else:
+        content = _copy_line(plan["images"], plan["copy_age"])
+    return [*describe_source(plan), content]
+
+
+def _describe_copy(agent: AgentEndpoint) -> str:
     try:
         reply = request(agent, "GET", "/images", doing="list the images")
     except CliError:
         return "Changes that only the other heads know are lost."
+    return _copy_line(len(reply.data), reply.stale_seconds or 0)
+
+
+def _copy_line(images: int, age: float) -> str:
     return (
-        f"The copy on this head has {format_count(len(reply.data), 'image')}, and is {reply.stale_seconds or 0:.0f} s "
-        "old. Later changes are lost, also those made while this head was off."
+        f"The copy on this head has {format_count(images, 'image')}, and is {age:.0f} s old. Later changes are lost, "
+        "also those made while this head was off."
     )
 
 
@@ -240,8 +262,8 @@ def recover(arguments: Namespace) -> CommandResult:
         reason = "the database has its quorum. To remove a head that will not come back: cw-headctl heads evict"
         raise CliError(f"cannot {doing}: {reason}")
     lines = [
-        "This head continues alone, with its copy of the records.",
-        describe_copy(agent),
+        "This head continues alone, with its own records.",
+        *describe_recovery(agent),
         "First make sure that the other heads are off, and stay off. Otherwise both sides accept changes.",
     ]
     confirm(arguments, doing, CommandResult(None, lines=lines), word="recover")
@@ -249,6 +271,7 @@ def recover(arguments: Namespace) -> CommandResult:
     wait_for_restart(agent, info["run"], doing)
     lines = [
         f"This head continues alone with {data['records']} records. Make new tokens: cw-headctl token",
+        *describe_source(data),
         f"The backup is {data['backup']['name']}.",
     ]
     lines += [f"Left behind: {uid}. To add it again, run here: cw-headctl token --join" for uid in data["others"]]

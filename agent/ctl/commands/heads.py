@@ -5,7 +5,7 @@ from __future__ import annotations
 import time
 
 from agent.ctl.agent_client import ApiResponse, get_cluster_info, request, wait_for_restart
-from agent.ctl.commands.database import describe_copy
+from agent.ctl.commands.database import describe_recovery, describe_source
 from agent.ctl.output import check_plan_not_grown, confirm, format_count
 from agent.ctl.parser import add_command, add_config_option, add_subcommands, parse_seconds, set_command
 from agent.ctl.result import CliError, CommandResult, ExitStatus, degraded_if
@@ -199,7 +199,7 @@ def _evict_down(arguments: Namespace) -> CommandResult:
         if arguments.force:
             lines.append("If this head cannot write to the database, it continues alone. Keep the other head off.")
             if reply.meta.get("alone"):
-                lines.append(describe_copy(agent))
+                lines += describe_recovery(agent)
         rows = [(head["uid"], head.get("last_seen"), head["description"]) for head in reply.data]
         plan = CommandResult({"removed": reply.data, "kept": kept}, ("uid", "last seen", "description"), rows, lines)
         if arguments.dry_run:
@@ -214,6 +214,7 @@ def _evict_down(arguments: Namespace) -> CommandResult:
     kept = reply.envelope["kept"]
     lines = [f"Removed {head['uid']}  {head['description']}" for head in reply.data]
     lines += [f"Kept {head['uid']}: {head['reason']}" for head in kept]
+    lines += describe_source(reply.meta.get("records", {}))
     data = {"removed": reply.data, "kept": kept}
     return CommandResult(data, lines=lines or ["No head is down."], exit_status=degraded_if(kept))
 
