@@ -1,5 +1,7 @@
 """Values of a site that go into the agent's drop-ins, and that systemd must be able to use."""
 
+import json
+
 import pytest
 
 from tests.support.heads.head import CONFIG, UNIT, wait_for
@@ -17,7 +19,7 @@ def head(heads):
 
 def assert_removes_a_file(head, store):
     head.run("sh", "-c", 'echo old > "$0/old.iso"', store)
-    wait_for(lambda: "old.iso" in head.run("cw-headctl", "files", "unused", check=False).stdout, "an unused file")
+    wait_for(lambda: json.loads(head.run("cw-headctl", "files", "unused", "--json").stdout)["unused"], "an unused file")
     head.run("cw-headctl", "files", "rm", "--yes", "--force", "old.iso")
     assert not head.path(f"{store}/old.iso").exists()
 
@@ -35,7 +37,8 @@ def test_the_group_of_the_store_is_from_active_directory(head):
 
 def test_paths_and_addresses_with_characters_of_unit_files(head):
     odd = "/srv/a \"b\" 'c' %n $HOME ${x}\\t:ü"
-    head.run("sh", "-c", 'mkdir "$0" && cp /etc/ssh/ssh_host_ed25519_key "$0/key"', odd)
+    head.run("sh", "-c", 'mkdir "$0" && mount -t tmpfs -o mode=755 odd "$0"', odd)
+    head.run("sh", "-c", 'cp /etc/ssh/ssh_host_ed25519_key "$0/key"', odd)
     head.run("ip", "address", "add", "fe80::5/64", "dev", "lo", "nodad")
     listen = "0.0.0.0:52390, [fe80::5%lo]:01234, [0:0::1]:52390"
     api = f"[api]\nlisten = {listen}\nsocket = /run/50% of it.sock\n"

@@ -1,5 +1,6 @@
 """Every way to install with pip gives both programs, and they work outside the checkout, without root."""
 
+import json
 import shutil
 import tempfile
 import zipfile
@@ -43,7 +44,9 @@ def use(programs: Path) -> None:
         with user.agent() as agent:
             file = Path(agent.fact("directory"), "store/old.iso")
             agent.output(f"echo example > {file}")
-            wait_for(lambda: "old.iso" in agent.run("cw-headctl files unused").stdout, "an unused file", 60, 0.5)
+            command = "cw-headctl files unused --json"
+            unused = wait_for(lambda: json.loads(agent.output(command))["unused"], "an unused file", 60, 0.5)
+            assert [entry["filename"] for entry in unused] == ["old.iso"]
             agent.output("cw-headctl files rm --yes --force old.iso")
             assert not file.exists()
             agent.output("cw-headctl files restore old.iso")
