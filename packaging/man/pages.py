@@ -110,6 +110,7 @@ def command_page() -> Iterator[str]:
     for status, text in EXIT_STATUSES.items():
         yield from item(f"\\fB{status}\\fR", sentence(text))
     yield ".SH ENVIRONMENT"
+    yield from item("\\fBCW_HEADCTL_SOCKET\\fR", "The agent's socket, unless an option names one.")
     yield from item("\\fBNO_COLOR\\fR", "If it is set, the output has no colours. Files and pipes never have any.")
     yield from item("\\fBCOLUMNS\\fR", "The width of tables. watch(1) sets it.")
     yield ".SH FILES"

@@ -81,5 +81,5 @@ def try_make_run(*variables: str, wrap: Callable[..., Sequence[str]] = lambda *a
                 assert json.loads(shell.screen)["success"] is True, f"{command}: {shell.screen}"
             outputs.append(shell.screen)
     assert STOPPED in make.screen, make.screen
-    assert "Traceback" not in make.screen
+    assert "Traceback" not in make.screen, make.screen
     return make.screen, outputs

@@ -26,7 +26,8 @@ _ENDING = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 
 def _stop(_number: int, _frame: FrameType | None) -> None:
     for number in _ENDING:
-        signal.signal(number, signal.SIG_IGN)  # Nothing may interrupt the removal.
+        # Nothing may interrupt the removal. With SIG_IGN, Python reports a second signal that has already arrived.
+        signal.signal(number, lambda *_: None)
     raise Stopped
 
 
