@@ -35,6 +35,7 @@ from agent.errors import Unavailable
 from agent.files.platform_objects import COLLECTION_NAMES, OPTIONAL_KINDS, Objects, ObjectsByKind
 from agent.forms import FormError
 from agent.ports import Clock
+from agent.shell import shell_quote
 from agent.token_file import MAX_BYTES, find_token
 
 TIMEOUT = 30.0
@@ -96,7 +97,7 @@ class PlatformClient:
     def _explain_error(self, err: Exception, kind: str, url: str, token: str) -> tuple[str, str]:
         """Return why a request failed, and what to do."""
         files = self._live.config.files
-        new_token = f"Run: cw-adminctl token --lifespan 365d > {files.platform_token}"
+        new_token = f"Run: cw-adminctl token --lifespan 365d > {shell_quote(files.platform_token)}"
         ca = f" --cacert {files.platform_ca}" if files.platform_ca else ""
         retry = f'Run: curl{ca} --oauth2-bearer "$(cat {files.platform_token})" {url}'
         match err:
@@ -227,7 +228,9 @@ def _tls_context(ca: Path | None) -> ssl.SSLContext:
         why = "it has no certificate in PEM format" if isinstance(err, ssl.SSLError) else err.strerror
         if ca is None:
             raise Unavailable(f"cannot read the system's CAs: {why}. Set [files] platform_ca") from err
-        raise Unavailable(f"cannot read the platform's CA: {ca}: {why}. Run: openssl x509 -in {ca}") from err
+        raise Unavailable(
+            f"cannot read the platform's CA: {ca}: {why}. Run: openssl x509 -in {shell_quote(ca)}"
+        ) from err
 
 
 def _read_token(path: Path) -> str:
@@ -238,7 +241,7 @@ def _read_token(path: Path) -> str:
     except (OSError, FormError) as err:
         raise Unavailable(
             f"cannot read the platform's token: {path}: {getattr(err, 'strerror', None) or err}. Write the token to "
-            f"this file, then run: chgrp clusterware-agent {path} && chmod 0640 {path}"
+            f"this file, then run: chgrp clusterware-agent {shell_quote(path)} && chmod 0640 {shell_quote(path)}"
         ) from None
 
 

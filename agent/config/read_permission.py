@@ -7,9 +7,9 @@ import pwd
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
-from shlex import quote
 
 from agent.config.loader import CONFIG_PATH, ConfigError
+from agent.shell import shell_quote
 
 _SANDBOXED_PATHS = tuple(map(Path, ("/boot", "/home", "/root", "/run/user", "/tmp", "/var/tmp")))
 """The sandbox of the agent's unit hides these."""
@@ -48,7 +48,7 @@ def check_readable(path: Path, user: str) -> None:
         if closed is None and _has_access(path, os.R_OK):
             return
     place, mode = (path, "g+r") if closed is None else (closed, "g+x")
-    run = f"chgrp {user} {quote(str(place))} && chmod {mode} {quote(str(place))}"
+    run = f"chgrp {user} {shell_quote(place)} && chmod {mode} {shell_quote(place)}"
     raise ConfigError(f"{path}: cannot be read by the user {user}. Run: {run}")
 
 

@@ -17,6 +17,7 @@ from agent.ctl.head_lookup import with_witnesses
 from agent.ctl.output import eprint, format_count, sanitize
 from agent.ctl.result import CliError, CommandResult, ExitStatus, degraded_if
 from agent.message_ids import MESSAGE_IDS
+from agent.shell import shell_quote
 from agent.system_files import AGENT_UNIT
 
 _KEY_CHANGED_EVENT = "Head key changed"
@@ -51,8 +52,11 @@ def evict_compromised(arguments: Namespace, head: dict[str, Any]) -> CommandResu
     eprint(f"Revoked {format_count(len(revoked), 'token')}")
     unconfirmed = list(_confirm_changed_heads(arguments, head))
     secrets = _list_shared_secrets(arguments.config)
-    lines = [f"Not revoked: token {token}. Run: cw-headctl token revoke {token}" for token in failed]
-    lines += [f"Not confirmed: {one}. To remove it: cw-headctl heads evict {one} --compromised" for one in unconfirmed]
+    lines = [f"Not revoked: token {token}. Run: cw-headctl token revoke {shell_quote(token)}" for token in failed]
+    lines += [
+        f"Not confirmed: {one}. To remove it: cw-headctl heads evict {shell_quote(one)} --compromised"
+        for one in unconfirmed
+    ]
     lines += [f"The head also knew {secret}" for secret in secrets]
     lines.append("It could read all records. Change passwords in kernel command lines and URLs, if there are any.")
     lines.append(

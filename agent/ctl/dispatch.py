@@ -13,6 +13,7 @@ from agent.ctl.output import print_result
 from agent.ctl.parser import DEFAULT_SOCKET
 from agent.ctl.result import CliError, CommandResult, ExitStatus
 from agent.forms import FormError
+from agent.shell import shell_quote
 from agent.token_file import MAX_BYTES, find_token
 
 
@@ -60,7 +61,7 @@ def run_on_head(arguments: Namespace, agent: AgentEndpoint) -> CommandResult | N
             raise
         raise CliError(
             f"cannot run `{arguments.command}`: the answer of head {agent.head} has an unknown form. "
-            f"Its agent may have another version. Run: cw-headctl heads show {agent.head}"
+            f"Its agent may have another version. Run: cw-headctl heads show {shell_quote(agent.head)}"
         ) from None
     return result
 

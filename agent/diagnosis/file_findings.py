@@ -9,6 +9,7 @@ from agent.database.object_links import NOUNS
 from agent.diagnosis.finding import Finding, FindingAction, failed, format_duration, ok, warning
 from agent.disk_usage import DiskUsage
 from agent.model import KeptFile, format_bytes
+from agent.shell import shell_quote
 
 DAY = 86400.0
 FULL_PERCENT, NEARLY_FULL_PERCENT = 98.0, 90.0
@@ -92,7 +93,7 @@ def check_platform_token(path: str, expires: datetime | None, now: datetime) -> 
         return ok("platform", "token", f"it {when}")
     finding = failed if left <= 0 else warning
     detail = f"it {when}; without a valid token, unused files can be neither listed nor removed"
-    return finding("platform", "token", detail, f"run `cw-adminctl token --lifespan 365d > {path}`")
+    return finding("platform", "token", detail, f"run `cw-adminctl token --lifespan 365d > {shell_quote(path)}`")
 
 
 def check_disk(subject: str, usage: DiskUsage, todo: str, watermark: float = NEARLY_FULL_PERCENT) -> Finding:

@@ -12,6 +12,7 @@ from msgspec import Struct
 
 from agent.diagnosis.finding import THIS_HEAD, Finding, failed, format_duration, head_name, ok, warning
 from agent.model import Head
+from agent.shell import shell_quote
 
 DAY = 86400.0
 WARN_CLOCK_OFFSET = 5.0
@@ -85,7 +86,7 @@ def check_names(unresolved: Mapping[str, Sequence[str]]) -> list[Finding]:
     if not unresolved:
         return []
     detail = f"etcd needs the names of the other heads, and these do not resolve: {', '.join(unresolved)}"
-    lines = ", ".join(f"`{addresses[0]} {name}`" for name, addresses in unresolved.items() if addresses)
+    lines = ", ".join(f"`{addresses[0]} {shell_quote(name)}`" for name, addresses in unresolved.items() if addresses)
     return [failed("names", THIS_HEAD, detail, "fix DNS" + (f", or add to /etc/hosts: {lines}" if lines else ""))]
 
 

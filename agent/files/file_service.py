@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable, Collection, Sequence
 from dataclasses import dataclass, field, replace
-from shlex import quote
 from typing import Any
 
 import structlog
@@ -31,6 +30,7 @@ from agent.files.unused_rules import safety_refusal
 from agent.loops import Loops, run_periodically
 from agent.model import OBJECT_KINDS, KeptFile, Kind, Progress, StoredFile
 from agent.ports import Clock, FileStore
+from agent.shell import shell_quote
 
 log = structlog.get_logger()
 
@@ -225,7 +225,8 @@ class FileService:
             if name.startswith("/"):
                 reason = "is not below the file store. Use the name that `cw-headctl files unused` shows"
             elif name in referenced:
-                reason = f"an object refers to it. See: cw-headctl files references {quote(name)}"
+                argument = ("-- " if name.startswith("-") else "") + shell_quote(name)
+                reason = f"an object refers to it. See: cw-headctl files references {argument}"
             kept.append(KeptFile(name, reason))
         return replace(search, unused=unused, kept=kept)
 

@@ -14,6 +14,7 @@ from agent.config import LiveConfig
 from agent.config.values import duration
 from agent.errors import Unavailable
 from agent.ports.persistent_state import PersistentState
+from agent.shell import shell_quote
 
 S = TypeVar("S", bound=Struct)
 
@@ -58,7 +59,8 @@ class RememberedNames(Generic[S]):
                 why = err.reason if isinstance(err, Unavailable) else f"cannot read {path}: {err}"
                 raise Unavailable(
                     f"cannot tell which files were needed a short time ago: {why}. If no image, kernel or ISO was "
-                    f"replaced in the last {duration().format(self._live.config.files.min_age)}, run: rm {path}"
+                    f"replaced in the last {duration().format(self._live.config.files.min_age)}, "
+                    f"run: rm {shell_quote(path)}"
                 ) from err
         return self._state
 
@@ -75,7 +77,8 @@ class RememberedNames(Generic[S]):
         except Unavailable as err:
             if not (isinstance(err.__cause__, OSError) and err.__cause__.errno in (errno.ENOSPC, errno.EDQUOT)):
                 raise Unavailable(
-                    f"cannot save which files are needed: {err.reason}. Run: ls -ld {self._live.config.state.directory}"
+                    f"cannot save which files are needed: {err.reason}. "
+                    f"Run: ls -ld {shell_quote(self._live.config.state.directory)}"
                 ) from err
             problem = err.reason
         self._state, self._is_saved = state, problem is None

@@ -30,6 +30,7 @@ from agent.disk_usage import read_disk_usage
 from agent.errors import Unavailable
 from agent.heads.join_protocol import HeadEndpoint
 from agent.heads.unknown_state import check_no_unknown_state
+from agent.shell import shell_quote
 
 log = structlog.get_logger()
 
@@ -110,7 +111,7 @@ class MembershipDirectory:
         except msgspec.MsgspecError as err:
             raise Unavailable(
                 f"{path} is damaged, or a newer agent wrote it: {str(err)[:100]}. Install that agent, or restore the "
-                f"file. If you have no copy of it, run `cd {self.path.parents[1]} && "
+                f"file. If you have no copy of it, run `cd {shell_quote(self.path.parents[1])} && "
                 f"mv {DIRECTORIES} {DIRECTORIES}.damaged && rm -f {CURRENT} {NEXT} {FORMER}`. Then start the agent, "
                 "restore a backup, and join the cluster again"
             ) from err
@@ -146,7 +147,8 @@ class MembershipDirectories:
                 link = self._state / CURRENT
                 raise Unavailable(
                     f"{link} is missing or is not a symbolic link. To use the newest records, move it away if it "
-                    f"exists, and run `ln -s -T {newest} {link} && chown -h --reference={self._state} {link}`"
+                    f"exists, and run `ln -s -T {shell_quote(newest)} {shell_quote(link)} && "
+                    f"chown -h --reference={shell_quote(self._state)} {shell_quote(link)}`"
                 )
             check_no_unknown_state(self._state)
             self.use(self.create(Membership()))

@@ -54,3 +54,7 @@ def test_the_platforms_token_is_a_finding_before_it_expires(days: int | None, le
     assert finding.level is level
     assert finding.detail.startswith(detail)
     assert level is Level.OK or "> /etc/token" in str(finding.todo)
+
+
+def test_path_of_the_token_is_quoted_in_the_command():
+    assert check_platform_token("/etc/my token", NOW - timedelta(days=1), NOW).todo.endswith("> '/etc/my token'`")

@@ -24,7 +24,7 @@ from agent.adapters.filestore.leases import (
     is_unchanged,
     open_with_lease,
 )
-from agent.adapters.filestore.permission_problems import MoveRights, read_problem, shell_quote, store_group
+from agent.adapters.filestore.permission_problems import MoveRights, read_problem, store_group
 from agent.adapters.filestore.scanner import Scanner, find_overlays, resolve_symlinks
 from agent.adapters.filestore.store_root import REMOVED_ERRORS, StoreRoot
 from agent.adapters.filestore.syscalls import BTRFS, shared_bytes, sync_filesystem
@@ -36,6 +36,7 @@ from agent.files.file_kinds import OTHER_KIND, detect_kind
 from agent.model import FileInspection, FileStat, TrashedFile
 from agent.ports import ScanResult
 from agent.ports.file_store import PathStatus
+from agent.shell import shell_quote
 
 T = TypeVar("T")
 

@@ -8,11 +8,12 @@ import os
 import stat
 from contextlib import suppress
 
-from agent.adapters.filestore.permission_problems import read_problem, shell_quote
+from agent.adapters.filestore.permission_problems import read_problem
 from agent.adapters.filestore.store_root import FILE_FLAGS, REMOVED_ERRORS, StoreRoot, check_path
 from agent.errors import Unavailable
 from agent.files.paths import escape_non_utf8
 from agent.ports.file_store import REFERENCES_UNKNOWN
+from agent.shell import shell_quote
 
 _FIRST_READ = 4096
 """Bytes. Nearly every binary file has a NUL in them."""
