@@ -1,0 +1,73 @@
+"""The cost of a search with many variables in URLs: `python -m tests.bench.bench_references`.
+
+Each case has an agent of its own. Time is that of the agent's processors, memory the rise of its peak.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import tempfile
+from pathlib import Path
+from typing import Any
+
+from tests.support.agent_with_store import agent_with_store
+
+Case = tuple[list[tuple[str, dict[str, Any]]], list[str]]
+"""The path and the body of each object, and the files."""
+
+
+def many_urls(count: int) -> Case:
+    """One repository, and 20 files."""
+    urls = [f"http://mirror/pub/site/repo{number}/$releasever/$basearch/os" for number in range(count)]
+    return [("/repos", {"name": "many", "urls": urls})], [f"{number}.img" for number in range(20)]
+
+
+def many_objects(count: int) -> Case:
+    """Objects with `$releasever` or `${mac}`, and two files for each, of which one is referenced."""
+    objects, files = [], []
+    for n in range(count):
+        if n % 2:
+            objects.append(("/repos", {"name": f"r{n}", "urls": [f"http://head1/pub/el$releasever/repo{n}"]}))
+            files.append(f"el9/repo{n}/a.rpm")
+        else:
+            objects.append(("/bootconfigs", {"name": f"b{n}", "cmdline": f"root=http://head1/n/${{mac}}/root{n}.img"}))
+            files.append(f"n/aa-bb/root{n}.img")
+        files.append(f"old/{n}.iso")
+    return objects, files
+
+
+def _usage(pid: int) -> tuple[float, float]:
+    """Return the seconds of processor time, and the peak of the memory in MiB."""
+    fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
+    peak = Path(f"/proc/{pid}/status").read_text().split("VmHWM:")[1].split()[0]
+    return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK"), int(peak) / 1024
+
+
+async def measure(title: str, case: Case, directory: Path) -> None:
+    """Print the cost of one search."""
+    objects, files = case
+    async with agent_with_store(directory) as head:
+        for path, body in objects:
+            await head.ask("POST", path, body)
+        for name in files:
+            (head.store / name).parent.mkdir(parents=True, exist_ok=True)
+            (head.store / name).write_bytes(b"\0")
+        pid = head.agent.process.pid
+        await asyncio.to_thread(Path(f"/proc/{pid}/clear_refs").write_text, "5")
+        before = _usage(pid)
+        await head.unused()
+        seconds, memory = (after - start for start, after in zip(before, _usage(pid), strict=True))
+        print(f"{title}: {seconds:.2f} s, +{memory:.0f} MiB", flush=True)
+
+
+def main() -> None:
+    """Measure each case in two sizes."""
+    with tempfile.TemporaryDirectory() as directory:
+        for build, counts in ((many_urls, (1200, 12_000)), (many_objects, (500, 5000))):
+            for count in counts:
+                asyncio.run(measure(f"{build.__name__} {count}", build(count), Path(directory)))
+
+
+if __name__ == "__main__":
+    main()
