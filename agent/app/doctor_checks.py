@@ -247,6 +247,10 @@ class DoctorChecks(Struct, frozen=True, kw_only=True):
 
     async def _check_files(self) -> DoctorCheckResult:
         totals, missing = self.files.totals, self.files.missing
+        with contextlib.suppress(Unavailable):  # The finding about the database has the reason.
+            own = self.members().heads.get(self.live.config.head.uid)
+            if own is not None and own.witness:  # No node boots from it.
+                return DoctorCheckResult(file_findings.check_scan(totals.failure, totals.skipped))
         await missing.recheck()
         return DoctorCheckResult(
             [
