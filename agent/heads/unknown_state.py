@@ -9,7 +9,7 @@ from pathlib import Path
 from agent.errors import Unavailable
 
 _WITHOUT_RECORDS = (
-    *(".*", "lost+found", "*.damaged", "backups"),
+    *(".*", "lost+found", "*.damaged", "backups", "backups.kept"),
     *("uid", "address", "services.json", "platform.json", "ignored-findings.json", "text-files.json"),
     *("*.key", "*.pem", "*.crl", "issued"),
     *("etcd.yaml", "etcd.data", "etcd.begins", "etcd.needs-reload"),

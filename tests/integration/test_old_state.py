@@ -33,6 +33,7 @@ from agent.ports import Delete, Put
 from tests.releases.state import KINDS, RELEASES, expected, unpack_state
 from tests.support.crashes import Crasher
 from tests.support.etcd_unit import EtcdProcess
+from tests.support.head_daemons import running
 
 
 class OldHead:
@@ -265,3 +266,12 @@ async def test_a_head_that_was_imported_can_still_restore_a_backup_after_it_lost
     (head.state / "current").unlink()
     async with SqliteStore.open((await head.start()).records_path, head.state / "backups") as store:
         assert "backups of it exist" in store.problem
+
+
+async def test_no_file_of_this_version_counts_as_unknown_state(tmp_path):
+    with running(tmp_path, 1) as (head,):
+        await head.data("POST", "/database/backups")
+        head.ended()
+    shutil.rmtree(head.directory / "state/memberships")
+    (head.directory / "state/current").unlink()
+    assert MembershipDirectories(head.directory / "state").current().read() == Membership()

@@ -10,7 +10,7 @@ from agent.ctl.commands.token import read_ca_sha256
 from agent.ctl.head_lookup import with_witnesses
 from agent.ctl.parser import add_command, add_subcommands, set_command
 from agent.ctl.progress import show_progress
-from agent.ctl.result import CliError, CommandResult
+from agent.ctl.result import CliError, CommandResult, ExitStatus
 
 ROTATION_TIMEOUT = 120.0
 """Seconds for the request, and again for the return of this head's member of the database."""
@@ -41,9 +41,10 @@ def show_hashes(arguments: Namespace) -> CommandResult:
     try:
         found = request(arguments.agent, "GET", "/head/ca", doing="show the CA").data
     except CliError as err:
-        if err.http_status != 404:
+        # An earlier agent, which never rotates, takes `ca` for the uid of a head. For that, other heads need a token.
+        if err.http_status != 404 and not (arguments.agent.head and err.exit_status is ExitStatus.DENIED):
             raise
-        found = {"issuing": read_ca_sha256(arguments.agent, "show the CA")}  # An earlier agent, which never rotates.
+        found = {"issuing": read_ca_sha256(arguments.agent, "show the CA")}
     data = {ca: found.get(ca) for ca in ("issuing", "next", "former")}
     return CommandResult(data, ("ca", "sha256"), [(ca, sha256) for ca, sha256 in data.items() if sha256])
 
