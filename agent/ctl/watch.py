@@ -14,8 +14,8 @@ from agent.ctl.result import CliError, CommandResult, ExitStatus
 
 WATCHABLE = frozenset(
     [
-        *("status", "doctor", "ca", "ca show", "config", "config check", "token ls"),
-        *("heads", "heads ls", "heads show", "heads down"),
+        *("status", "doctor", "ca", "ca show", "config", "config check", "config show", "token ls"),
+        *("heads", "heads ls", "heads show", "heads down", "heads ok-to-stop"),
         *("services", "services ls", "services status", "services show"),
         *("files unused", "files references", "files missing", "files trash"),
         *("database check", "database backups"),

@@ -42,6 +42,7 @@ database clean --yes
 token --lifespan 1h --permissions HeadsRead
 ca
 config check
+config show
 database migrate
 token --join""".splitlines()
 """Commands for which both releases have the routes."""
@@ -57,6 +58,7 @@ files references used.iso
 token ls
 database remove-backup $(cw-headctl database backup) --yes --force""".splitlines()
 ONLY_674B54B = ["database save /root/saved.json --force", "database load /root/saved.json --yes"]
+IN_NEITHER = ["heads ok-to-stop", "database restore $(cw-headctl database backup) --dry-run"]
 REFUSED = ["leave --yes", "database recover --yes", "heads evict self --yes", "status --ignore 0", "token revoke 0"]
 
 
@@ -79,7 +81,7 @@ def test_each_command_works_or_says_why_not(boot, current, commit):
 
     head.write("/root/saved.json", '{"records": []}')
     has, lacks = (ONLY_674B54B, ONLY_C16CA8E) if commit == "674b54b" else (ONLY_C16CA8E, ONLY_674B54B)
-    for command in lacks:
+    for command in (*lacks, *IN_NEITHER):
         run(command, FAILED, USAGE, says="another version")
     for command in has:
         run(command, OK, DEGRADED)

@@ -87,6 +87,8 @@ def test_a_rolling_upgrade_keeps_everything(cluster: Cluster, client: Host, curr
     with watching(heads, every=0.1) as seen, writing(heads, every=0.1) as written:
         for head in heads:
             wait_for_more_writes(written)
+            if head is not first:
+                first.run("cw-headctl", "heads", "ok-to-stop", head.uid, "--wait", "50")
             install(head, current)
             everywhere([head], lambda one: answering(one) == __version__, "the new version")
             cluster.settled()

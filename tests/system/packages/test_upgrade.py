@@ -91,6 +91,18 @@ def test_an_upgrade_drops_no_request_of_200_a_second(
     assert not [line for line in reported.stdout.splitlines() if line.startswith((f"{NAME}:", "To do"))]
 
 
+def test_the_previous_release_opens_the_records_again(boot: Callable[[], Head], previous: Path, current: Path) -> None:
+    head = boot()
+    platform(head)
+    dpkg(head, current)
+    image = head.api("POST", "/images", IMAGE).data
+
+    apt(head, previous, *KEEP)
+
+    assert answering(head) != __version__
+    assert head.api("GET", f"/image/{image}").data[image]["name"] == "kept"
+
+
 def test_the_backup_before_a_migration_allows_to_go_back(
     boot: Callable[[], Head], current: Path, following: Path
 ) -> None:
@@ -157,7 +169,7 @@ def test_an_interrupted_upgrade_can_be_finished(boot: Callable[[], Head], curren
     head = boot()
     platform(head)
     dpkg(head, current)
-    stuck = head.write("/usr/local/sbin/systemd-sysusers", "#!/bin/sh\nsleep 999\n", 0o755)  # Run by the postinst.
+    stuck = head.write("/usr/sbin/systemd-sysusers", "#!/bin/sh\nsleep 999\n", 0o755)  # Run by the postinst.
     argv = head.argv(*QUIET, "dpkg", "--install", put(head, following))
     with subprocess.Popen(argv, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL):
         wait_for(lambda: "sleep 999" in head.run("ps", "-eo", "args").stdout, "the postinst to be stuck", TIMEOUT)
