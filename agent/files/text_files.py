@@ -7,7 +7,6 @@ import posixpath
 import re
 import shlex
 import sys
-from collections import ChainMap
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence, Set
 from dataclasses import dataclass, field
 from itertools import islice
@@ -130,17 +129,19 @@ class TextFiles:
         return found
 
     def _collect_names(self, files: Mapping[str, PathStatus], texts: Mapping[str, str], reading: _Reading) -> TextNames:
-        found, known = TextNames(), ChainMap(self._by_version, reading.by_version)
+        found, known = TextNames(), reading.by_version
         for path, status in files.items():
-            names = None if status.version is None else known.get(status.version)
+            names = None if status.version is None else self._by_version.get(status.version, known.get(status.version))
             if names is None:
                 names = tuple(map(sys.intern, extract_names(texts[path]))) if path in texts else ()
             if status.version is not None:
-                reading.by_version[status.version] = names
+                known[status.version] = names
             if not names:
                 continue
-            found[path] = names + tuple(_relative_paths(path, names, reading))
-            reading.names.update(found[path])
+            if "/" in path or reading.links:
+                names += tuple(_relative_paths(path, names, reading))
+            found[path] = names
+            reading.names.update(names)
             reading.size += status.size or 0
             if reading.size > MAX_TOTAL_SIZE:
                 raise _unknown(f"the referenced text files have more than {MAX_TOTAL_SIZE // 2**20} MiB", path)

@@ -6,6 +6,8 @@ from collections.abc import Sequence, Set
 from dataclasses import dataclass, field
 from typing import Any, Protocol
 
+from msgspec import Struct
+
 from agent.disk_usage import DiskUsage
 from agent.model import FileInspection, FileStat, KeptFile, RecordFinding, TrashedFile
 
@@ -68,8 +70,7 @@ class ScanResult:
     """All symbolic links, and the names that lead into skipped directories."""
 
 
-@dataclass(frozen=True, slots=True)
-class PathStatus:
+class PathStatus(Struct, frozen=True):
     """What a path leads to."""
 
     size: int | None
