@@ -158,5 +158,5 @@ def _reserve_port() -> socket.socket:
 
 
 def _show(text: str) -> None:
-    with contextlib.suppress(OSError):  # As after `| head`.
-        print(f"\n{text}\n", flush=True)
+    with contextlib.suppress(OSError):  # As after `| head`. A buffer would fail again at the exit.
+        os.write(1, os.fsencode(f"\n{text}\n\n"))

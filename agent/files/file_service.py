@@ -198,7 +198,7 @@ class FileService:
         await self.finder.find()
         await self.missing.refresh(cached=True)  # The search has just asked the platform.
         await self.missing.compare_with_other_heads()
-        if not self.finder.trusts_leases and not self._has_warned:
+        if not self._store.has_reliable_leases and not self._has_warned:
             self._has_warned = True
             log.warning(
                 "File store is on a file system where the agent may not notice open files",

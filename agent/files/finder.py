@@ -154,15 +154,10 @@ class UnusedFileFinder:
         result.unmatched_keep = await self._references.unmatched_keep(result.keep, scan)
         await self.classify(unreferenced, result)
 
-    @property
-    def trusts_leases(self) -> bool:
-        """Return whether `files.min_age` holds as it is set."""
-        return self._store.has_reliable_leases or self._live.mode.trusts_every_filesystem
-
     async def classify(self, filenames: Sequence[str], result: SearchResult) -> None:
         """Add each unreferenced file to the unused or the kept files. These are rules 2 to 7 of `unused_rules`."""
         now, config = await self._store.filesystem_time(), self._live.config.files
-        min_age = effective_min_age(config.min_age, has_reliable_leases=self.trusts_leases)
+        min_age = effective_min_age(config.min_age, has_reliable_leases=self._store.has_reliable_leases)
         released = await self._references.recently_released()
         was_referenced = await self._references.filter_matching(filenames, ReferenceMatcher(released))
         patterns = await self._references.match_keep(filenames)
