@@ -21,6 +21,8 @@ LINGERING_TIME = 120.0
 Many clients send their whole body before they read. If the connection closed earlier, they would never see the answer.
 The connection of an unauthenticated client still ends after `connection_limits.TIMEOUT`.
 """
+LINGERING_TIMEOUT = 5.0
+"""Seconds without a byte of a refused body after which its connection is closed."""
 MAX_BYTES_AHEAD = 32 * 1024
 """Bytes that a client may send ahead of the request in progress, or for the header of one request."""
 
@@ -36,6 +38,7 @@ class HttpConnection(web.RequestHandler):
         "_handle_protocol_error",
         "_limiter",
         "_limits",
+        "_lingering_timer",
         "_slow_limiter",
         "accepted_socket",
         "idle_since",
@@ -66,6 +69,7 @@ class HttpConnection(web.RequestHandler):
         """Bytes that came since the latest request began, without its body."""
         self._body: StreamReader | None = None
         """The body of the latest request."""
+        self._lingering_timer: asyncio.TimerHandle | None = None
         self.is_answering = False
         self.idle_since = 0.0
         """The event loop's time of the last response, or of the connection's start."""
@@ -130,6 +134,15 @@ class HttpConnection(web.RequestHandler):
     def end_request(self) -> None:
         """End a request: its response is ready."""
         self.is_answering, self.idle_since = False, asyncio.get_running_loop().time()
+        self._restart_lingering_timer()
+
+    def _restart_lingering_timer(self) -> None:
+        """Close the connection if the rest of a refused body does not come. aiohttp only limits the whole time."""
+        if self._lingering_timer is not None:
+            self._lingering_timer.cancel()
+        self._lingering_timer = None
+        if self._body is not None and not self.is_answering and not self._body.is_eof():
+            self._lingering_timer = asyncio.get_running_loop().call_later(LINGERING_TIMEOUT, self.force_close)
 
     @override
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
@@ -142,6 +155,7 @@ class HttpConnection(web.RequestHandler):
         """Parse the data. More than `MAX_BYTES_AHEAD` bytes ahead of a request end the connection."""
         is_ahead = self._body is None or self._body.is_eof()
         super().data_received(data)
+        self._restart_lingering_timer()
         if is_ahead:
             self._bytes_ahead += len(data)
             if self._bytes_ahead > MAX_BYTES_AHEAD:  # A request in this data must begin first.
@@ -177,6 +191,7 @@ class HttpConnection(web.RequestHandler):
             self._body.feed_eof()  # Otherwise aiohttp would wait for the rest of a refused body.
         # Both refer to this object, which would then wait for the garbage collector.
         self._body = self.on_lost = None
+        self._restart_lingering_timer()
 
     @override
     def handle_error(

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import re
 
+from agent import token_file
+from agent.adapters import platform_answers, platform_client
 from agent.adapters.change_checks import MAX_OBJECTS_SIZE
 from agent.adapters.etcd.etcd_settings import QUOTA_BYTES
 from agent.api import connection_limits, connections, event_streams, request_context
@@ -11,13 +13,14 @@ from agent.api.handlers import heads, services, tokens
 from agent.config import Config
 from agent.database.cleaner import MAX_FINDINGS
 from agent.database.record_schema import MAX_ERRORS
-from agent.files import object_types
+from agent.files import object_types, text_files
 from agent.files.finder import MAX_KEPT_LISTED
 from agent.heads.head_record import HEADS
 from agent.heads.join_server import MAX_HEADS
 from agent.heads.token_claims import MAX_TOKEN_BYTES
 from agent.journald import MAX_VALUE_LENGTH
 from agent.ports.peer_client import MAX_LIST_RESPONSE_BYTES
+from agent.services import action_requests
 from tests.support.documents import ROOT
 
 UNITS = {"KiB": 2**10, "MiB": 2**20, "GiB": 2**30, "hours": 3600, "days": 86400}
@@ -38,7 +41,7 @@ LIMITS = {
     "bodies that clients with tokens send at the same time": request_context.MAX_CONCURRENT_BODY_BYTES,
     "header of a request": connections.MAX_BYTES_AHEAD,
     "time for a body to arrive": request_context.BODY_TIMEOUT,
-    "time for the rest of a refused body": connections.LINGERING_TIME,
+    "time for the rest of a refused body": (connections.LINGERING_TIME, connections.LINGERING_TIMEOUT),
     "time for a client without credentials to send a request": connection_limits.TIMEOUT,
     "connections of each kind: local, with a token, without credentials": connection_limits.MAX_CONNECTIONS,
     "connections of one address or user": connection_limits.MAX_CONNECTIONS_PER_ORIGIN,
@@ -62,14 +65,29 @@ LIMITS = {
     "kept files that one answer lists": MAX_KEPT_LISTED,
     "findings that a check or clean of the database lists": MAX_FINDINGS,
     "value in a line of the journal": MAX_VALUE_LENGTH,
+    "actions in one request for services": action_requests._MAX_ACTIONS,
+    "file with a token": token_file.MAX_BYTES,
+    "all answers of the platform in one search": (
+        platform_answers.MAX_BYTES,
+        platform_answers.MAX_VALUES,
+        platform_answers.MAX_OBJECTS,
+        platform_answers.MAX_PAGES,
+    ),
+    "time for one list or object of the platform": (
+        platform_client.TIMEOUT,
+        platform_client.TIMEOUT * platform_client.TIMEOUTS_IN_ALL,
+    ),
+    "text file whose references are followed": text_files.MAX_FILE_SIZE,
+    "all referenced text files": (text_files.MAX_TOTAL_SIZE, text_files.MAX_NAMES, text_files.MAX_DEPTH),
 }
-"""By the first cell of each row."""
+"""The numbers of each row, by its first cell."""
 
 
 def test_table_has_the_limits_of_the_code():
     rows = re.findall(r"^\| (.+?) \| (.+?) \|", (ROOT / "docs/limits.md").read_text(), re.MULTILINE)[1:]
     documented = {}
     for what, limit in rows:
-        number, _, unit = limit.partition(" ")
-        documented[what] = int(number.replace(",", "")) * UNITS.get(unit, 1)
+        found = re.findall(r"(\d+) ?([A-Za-z]*)", limit.replace(",", ""))
+        numbers = tuple(int(number) * UNITS.get(unit, 1) for number, unit in found)
+        documented[what] = numbers[0] if len(numbers) == 1 else numbers
     assert documented == LIMITS
