@@ -18,7 +18,13 @@ from agent.api.routes import ROUTES
 from tests.support.hostile import RAW, UID, exchange, faults, request, requests, sound, taken_apart
 from tests.support.lone_agent import Agent, lone_agent
 
-IN_JSON = [route for route in ROUTES if {"application/json"}.issuperset(route.media_types)]
+RESTARTING = ("POST", "/heads/ca/rotate")
+"""It has no input that could be invalid, and ends the agent that all tests share."""
+IN_JSON = [
+    route
+    for route in ROUTES
+    if {"application/json"}.issuperset(route.media_types) and (route.method, route.path) != RESTARTING
+]
 """Those that answer no text and go on for no time."""
 
 PARALLEL = 8
@@ -35,7 +41,7 @@ def agent() -> Iterator[Agent]:
         yield made
 
 
-WITH_PATHS = ("/database/backups", "/database/clean", "/head/doctor", "/head/report")
+WITH_PATHS = ("/database/backups", "/database/clean", "/head/config", "/head/doctor", "/head/report")
 """Where the Unix socket is told paths: of backups, and in the configuration."""
 
 
