@@ -30,7 +30,7 @@ class BaseIni:
 
     def __init__(self, path: Path, text: str) -> None:
         self._lines = split_lines(text)
-        self._is_damaged = False
+        self._invalid_line = 0
         self._parser = self._parse(path, _CleanValues())
         self._literal = self._parse(path, configparser.BasicInterpolation())
 
@@ -42,8 +42,8 @@ class BaseIni:
         parser.read_dict({"DEFAULT": {name: value.replace("%", "%%") for name, value in here.items()}})
         try:
             parser.read_file([f"[{_NO_SECTION}]", *self._lines])
-        except configparser.ParsingError:  # It is raised at the end, and the other lines are read.
-            self._is_damaged = True
+        except configparser.ParsingError as err:  # It is raised at the end, and the other lines are read.
+            self._invalid_line = err.errors[0][0] - 1
         return parser
 
     def get(self, key: str) -> str:
@@ -60,22 +60,24 @@ class BaseIni:
         above, dots, below = f"{path}/".rpartition("/../")
         return os.path.join(os.path.realpath(above + dots), below) if dots and path.startswith("/") else path
 
-    def possible_stores(self, key: str, default: Path) -> list[Path] | None:
-        """Return each directory that some reading of the file makes the store. None if it can be any directory."""
+    def possible_stores(self, key: str, default: Path) -> list[Path]:
+        """Return each directory that some reading of the file makes the store. Raises FormError if it can be any."""
         try:
             store = self.store(key)
             sections = [name for name in self._parser.sections() if self._parser.has_option(name, key)]
             paths = [self._value(self._parser, name, key) for name in sections]
-        except FormError:
-            return None
+        except FormError as err:
+            raise FormError(f"{key} {str(err).partition(';')[0]}") from None
         pairs = (re.split("[=:]", line, maxsplit=1) for line in self._lines)
         paths += [clean_value(pair[-1].strip()) for pair in pairs if pair[0].strip().lower() == key.lower()]
-        if self._is_damaged or (store and not re.fullmatch(r"/[^$%{\"'#;\ud800-\udfff]*", store)):
-            return None
+        if self._invalid_line:
+            raise FormError(f"line {self._invalid_line} is not `key = value`")
+        if store and not re.fullmatch(r"/[^$%{\"'#;\ud800-\udfff]*", store):
+            raise FormError(f"{key} is not a plain absolute path")
         if not store:  # Another version of the platform may have another name for the key, or it is in another file.
             values = list(self._all_values())
             if any(value.startswith("config:") for value in values):
-                return None
+                raise FormError(f"it has no {key}, and takes settings from another file")
             paths += [str(default), *(value for value in values if value.strip("/"))]
         return [Path(path) for path in (store, *paths) if path.startswith("/") and path.isprintable()]
 

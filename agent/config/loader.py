@@ -61,25 +61,20 @@ def load(path: Path, environ: Mapping[str, str] | None = None, text: str | None 
     origins = {f"{section}.{name}": where for section in given for name, (where, _) in given[section].items() if name}
     head, files = config.head, config.files
     base, exists, origin = _read_base_ini(config, env)
-    stores = base.possible_stores(head.base_ini_storage_key, FilesConfig().root) if base else None
-    if not exists:
-        stores = []
+    stores, doubt = _platform_stores(base, head.base_ini_storage_key, origin) if exists else ([], "")
     if not head.uid:
         uid = _base_value(base.get, head.base_ini_uid_key, UID, origin) if base else None
         origins["head.uid"] = f"{origin}: {head.base_ini_uid_key}"
         if not uid and text is None and not path.exists():
-            uid, stores = saved_uid(config.state.directory), None  # The default store is the platform's.
+            uid, stores = saved_uid(config.state.directory), [files.root]  # The default store is the platform's.
             origins["head.uid"] = str(config.state.directory / UID_FILE)
         if not uid:
             raise UidMissing(
                 f"{path}: [head] uid: is not set, and {origin} has no {head.base_ini_uid_key}. Run: cw-headctl setup"
             )
         head = replace(head, uid=uid)
-    if (
-        base
-        and "files.root" not in origins
-        and (root := _base_value(base.store, head.base_ini_storage_key, PATH, origin))
-    ):
+    needs_root = "files.root" not in origins
+    if base and needs_root and (root := _base_value(base.store, head.base_ini_storage_key, PATH, origin)):
         files, origins["files.root"] = replace(files, root=root), f"{origin}: {head.base_ini_storage_key}"
     config = replace(
         config,
@@ -87,11 +82,20 @@ def load(path: Path, environ: Mapping[str, str] | None = None, text: str | None 
         files=files,
         origins=origins,
         peer_url=_peer_url(base),
-        store_from_platform=stores is None or any(_overlap(files.root, store) for store in stores),
+        store_from_platform=bool(doubt) or any(_overlap(files.root, store) for store in stores),
+        store_doubt=doubt,
     )
     _check_state_outside_store(config, path)
     _check_heartbeat(config, path)
     return config
+
+
+def _platform_stores(base: BaseIni | None, key: str, origin: str) -> tuple[list[Path], str]:
+    """Return the directories that can be the platform's store, or else why it can be any directory."""
+    try:
+        return (base.possible_stores(key, FilesConfig().root), "") if base else ([], origin)
+    except FormError as err:
+        return [], f"{origin} ({err})"
 
 
 def _base_value(read: Callable[[str], str], key: str, kind: ValueType[T], origin: str) -> T | None:
@@ -144,9 +148,9 @@ def reload(live: LiveConfig, path: Path, environ: Mapping[str, str] | None = Non
         section, _, name = key.partition(".")
         kept = {name: getattr(getattr(live.config, section), name)}
         fresh = replace(fresh, **{section: replace(getattr(fresh, section), **kept)})
-    live.config = replace(
-        fresh, origins=origins, peer_url=live.config.peer_url, store_from_platform=live.config.store_from_platform
-    )
+    used = live.config
+    fresh = replace(fresh, store_from_platform=used.store_from_platform, store_doubt=used.store_doubt)
+    live.config = replace(fresh, origins=origins, peer_url=used.peer_url)
     return changed, later
 
 

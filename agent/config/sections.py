@@ -338,6 +338,8 @@ class Config:
     """`etcd.peer_url` of base.ini, or an empty string."""
     store_from_platform: bool = False
     """True if there is a base.ini, unless it is certain that `files.root` is not the file store of the platform."""
+    store_doubt: str = ""
+    """If base.ini does not tell which directory that store is: its path, with the reason."""
     origins: Mapping[str, str] = field(default_factory=dict, compare=False)
     """Where each value that is not a default comes from, by `section.key`."""
 

@@ -80,8 +80,11 @@ def references_unknown_reason(config: Config) -> str | None:
     """Return why the configured sources do not know all references, and the two ways out. None if they do."""
     if not config.needs_platform_url:
         return None
+    store = "is the platform's file store"
+    if config.store_doubt:
+        store = f"may be the platform's file store, because {config.store_doubt} leaves this open"
     return (
-        f"cannot tell which files are needed: {config.files.root} is the platform's file store, and the agent does not "
+        f"cannot tell which files are needed: {config.files.root} {store}, and the agent does not "
         "read the platform's objects. Set [files] platform_url in /etc/clusterware-head-agent/head-agent.ini. Or set "
         "[files] records_complete = yes if the agent's own records name every file that is needed. Then run: "
         "systemctl reload clusterware-head-agent"

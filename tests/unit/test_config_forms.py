@@ -1,5 +1,6 @@
 """head-agent.ini and the platform's base.ini, as people write them."""
 
+import contextlib
 from pathlib import Path
 
 import pytest
@@ -10,6 +11,7 @@ from agent.config import ConfigError, load
 from agent.config.base_ini import BaseIni
 from agent.config.editor import set_key
 from agent.config.sections import SECTIONS, keys
+from agent.files.platform_objects import references_unknown_reason
 from agent.forms import FormError
 
 UID = "3f2a9c0e5b7d4e1f8a6b2c4d9e0f1a3b"
@@ -142,6 +144,11 @@ def test_in_doubt_the_store_is_the_platforms(tmp_path, line):
     assert with_base(tmp_path, f"{APP}{line}\n", "[files]\nroot = /srv/store").store_from_platform
 
 
+def test_the_refusal_to_list_unused_files_names_the_doubt(tmp_path):
+    config = with_base(tmp_path, f"{APP}storage.path /srv/other\n", "[files]\nroot = /srv/store")
+    assert f"{tmp_path}/base.ini (line 6 is not `key = value`)" in references_unknown_reason(config)
+
+
 def test_a_base_ini_that_cannot_be_read_makes_the_store_the_platforms(tmp_path):
     text = f"[head]\nuid = {UID}\nbase_ini = {tmp_path}\n[files]\nroot = /srv/store"
     assert load(Path("/head-agent.ini"), {}, text).store_from_platform
@@ -199,8 +206,8 @@ def test_any_value_gives_a_configuration_or_an_error_with_its_file(place, value)
 @given(texts("\n[app:main]\n", "\n[DEFAULT]\n", "\nk = ", "\nget k = ", "\nuse = main", "%(k)s", "%(here)s", "/../"))
 def test_any_base_ini_gives_a_store_that_counts_as_the_platforms_or_an_error(text):
     base = BaseIni(Path("/conf/base.ini"), text)
-    stores = base.possible_stores("k", Path("/default"))
-    if stores is not None:
+    with contextlib.suppress(FormError):
+        stores = base.possible_stores("k", Path("/default"))
         assert Path(base.store("k") or "/default") in stores
 
 
