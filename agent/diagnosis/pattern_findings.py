@@ -10,7 +10,7 @@ from agent.diagnosis.finding import Finding, warning
 
 def check_keep_patterns(unmatched: Sequence[str]) -> list[Finding]:
     """Return a finding for each part of `files.keep` that matches no file."""
-    todo = "correct or remove it in [files] keep, then run `cw-headctl setup`"
+    todo = "correct or remove it in [files] keep, then run `systemctl reload clusterware-head-agent`"
     return [warning("files to keep", part, "matches no file, so it protects nothing", todo) for part in unmatched]
 
 

@@ -204,7 +204,7 @@ def test_a_lost_database_is_not_replaced_by_an_empty_one(head: Head) -> None:
     [
         (f"mv {CONFIG} /home/head.ini; ln -s /home/head.ini {CONFIG}", "sandbox hides"),
         (f"mkdir -m 700 /data; sed -i 's|^root = .*|root = /data/images|' {CONFIG}", "chmod o+x /data"),
-        (f"sed -i 's|^root = .*|&  # big disk|' {CONFIG}", "a comment"),
+        (f"sed -i 's|^root = .*|&  # big disk|' {CONFIG}", "all well"),
         (f"sed -i '/^.state.$/a directory = /srv/state' {CONFIG}", "cp -a /var/lib/clusterware-head-agent /srv/state"),
         (f"sed -i '/^.api.$/a socket = /run/cw.sock' {CONFIG}", "all well"),
     ],
