@@ -47,7 +47,8 @@ _ENVIRONMENT = {
     # before it opens a socket. The agent's sandbox allows no network namespace.
     "HTTPS_PROXY": "http://127.0.0.1:65536",
     "NO_PROXY": ".invalid",
-    # Each thread has a stack, which counts for MAX_MEMORY.
+    # etcd reads its whole log into memory. Garbage and the stacks of threads count for MAX_MEMORY too.
+    "GOGC": "10",
     "GOMAXPROCS": "1",
     "MALLOC_ARENA_MAX": "1",
 }
