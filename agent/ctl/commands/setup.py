@@ -77,7 +77,7 @@ def setup(arguments: Namespace) -> CommandResult:
     done += applied.data["done"]
     commands = [todo for todo in applied.data["todo"] if todo.startswith("systemctl ")]
     if IS_PIP and (installed := pip_setup.install()):
-        done.append(f"Wrote the units and the commands of {sys.prefix} to {pip_files.PREFIX}")
+        done.append(f"Wrote the units and the commands for {pip_setup.find_python()} below {pip_files.PREFIX}")
         is_restarted = any(command.startswith("systemctl restart") for command in commands)
         if pip_files.UNITS / system_files.SERVICE_UNIT in installed and not is_restarted:
             commands = [system_files.restart_command([system_files.SERVICE_UNIT])]
