@@ -108,7 +108,7 @@ def _log_invalid_configuration(reason: str) -> bool:
         return False
     import structlog
 
-    from agent.log import Logging
+    from agent.log.setup import Logging
 
     logging = Logging("info", "journal")
     structlog.get_logger().error("Configuration refused", reason=reason, todo="fix this, then run `cw-headctl setup`")

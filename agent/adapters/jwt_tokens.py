@@ -27,7 +27,7 @@ from agent.heads.token_claims import (
     issuer_key,
     read_claims,
 )
-from agent.ports import Clock
+from agent.ports.environment import Clock
 
 CACHE_SIZE = 1024
 """Verified tokens that are cached. A check of a signature takes 0.1 ms, several times as long as a small request."""

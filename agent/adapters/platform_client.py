@@ -34,7 +34,7 @@ from agent.diagnosis.finding import format_duration
 from agent.errors import Unavailable
 from agent.files.platform_objects import COLLECTION_NAMES, OPTIONAL_KINDS, Objects, ObjectsByKind
 from agent.forms import FormError
-from agent.ports import Clock
+from agent.ports.environment import Clock
 from agent.shell import shell_quote
 from agent.token_file import MAX_BYTES, find_token
 

@@ -12,10 +12,10 @@ from agent.api.heartbeat_connections import HeartbeatConnections
 from agent.api.http_metrics import HttpMetrics
 from agent.api.metrics.sources import MetricSources
 from agent.config import LiveConfig
-from agent.database import RecordCollection
 from agent.database.backups import BackupManager
 from agent.database.checker import DatabaseChecker
 from agent.database.cleaner import DatabaseCleaner
+from agent.database.record_collection import RecordCollection
 from agent.database.record_transfer import RecordTransfer
 from agent.diagnosis.doctor import Doctor
 from agent.files.file_service import FileService
@@ -31,7 +31,10 @@ from agent.heads.token_claims import TokenMaker
 from agent.heads.token_store import TokenStore
 from agent.loops import Loops
 from agent.model import Kind
-from agent.ports import Dependency, LocalEtcdMember, PeerClient, RecordStore
+from agent.ports.environment import Dependency
+from agent.ports.etcd_member import LocalEtcdMember
+from agent.ports.peer_client import PeerClient
+from agent.ports.record_store import RecordStore
 from agent.services.supervisor import Supervisor
 
 

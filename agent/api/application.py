@@ -23,7 +23,7 @@ from agent.api.request_context import RequestContext, Result
 from agent.api.request_log import DENIED_STATUSES, RequestLog, RequestLogger
 from agent.api.router import SCOPE, Route, add_routes, find_route
 from agent.forms import normalize_uid
-from agent.log import REQUEST_ID
+from agent.log.setup import REQUEST_ID
 
 log = structlog.get_logger()
 

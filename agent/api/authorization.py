@@ -30,7 +30,7 @@ from agent.heads.peer_authentication import (
     normalize_address,
 )
 from agent.heads.token_claims import TokenVerifier, check_permission
-from agent.ports import Clock
+from agent.ports.environment import Clock
 
 log = structlog.get_logger()
 

@@ -10,7 +10,7 @@ from agent.api.request_context import RequestContext, Result
 from agent.api.router import API_PREFIX, SCOPE, Route
 from agent.errors import AgentError, InvalidValue
 from agent.heads.head_status import HeadState
-from agent.ports import MAX_LIST_RESPONSE_BYTES
+from agent.ports.peer_client import MAX_LIST_RESPONSE_BYTES
 
 SCOPES = ("head", "cluster")
 _CONCURRENT_READS = 4

@@ -11,8 +11,8 @@ from agent.api.event_streams import EVENT_STREAM_TYPE, split_at_events
 from agent.api.request_context import RequestContext, Result, parse_object, read_body
 from agent.api.router import API_PREFIX, Route, RouteAccess
 from agent.errors import AgentError, Forbidden, InvalidValue, Unauthorized
-from agent.log import REQUEST_ID
-from agent.ports import MAX_LIST_RESPONSE_BYTES, PeerResponse
+from agent.log.setup import REQUEST_ID
+from agent.ports.peer_client import MAX_LIST_RESPONSE_BYTES, PeerResponse
 
 OPERATOR_HEADER = "X-Operator"
 """The operator who sent the request, for the other head's journal. It has no influence on access."""

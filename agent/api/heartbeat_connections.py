@@ -18,7 +18,7 @@ from agent.heads.heartbeat_cipher import KEY_HEADER, HeartbeatCipher, generate_k
 from agent.heads.heartbeat_message import PROTOCOL, UPGRADE_HEADERS, HeartbeatMessage, decode
 from agent.heads.outage import Outage
 from agent.heads.peer_authentication import normalize_address
-from agent.log import run_outside_request
+from agent.log.setup import run_outside_request
 from agent.tls_transport import TlsTransport
 
 log = structlog.get_logger()

@@ -21,7 +21,7 @@ from agent.errors import AgentError
 from agent.forms import YES
 from agent.heads.heartbeat_message import HEARTBEAT_PATH
 from agent.heads.peer_authentication import normalize_address
-from agent.log import CALLER
+from agent.log.setup import CALLER
 
 log = structlog.get_logger()
 

@@ -19,8 +19,8 @@ from typing_extensions import override
 from agent.adapters.tls.ca_files import CaFiles
 from agent.adapters.tls.peer_certificate import fingerprint
 from agent.app.cluster_services import ClusterServices
-from agent.database import build_put, retry_on_stale_revision
 from agent.database.backups import BackupManager
+from agent.database.record_collection import build_put, retry_on_stale_revision
 from agent.errors import AgentError, Conflict, Unavailable
 from agent.heads import audit_log
 from agent.heads.ca_certificates import is_rotating, parse_cas

@@ -8,7 +8,7 @@ from collections.abc import Awaitable, Callable
 
 from agent.diagnosis.finding import Finding
 from agent.errors import Unavailable
-from agent.ports import RecordStore
+from agent.ports.record_store import RecordStore
 
 INTERVAL = 5.0
 """Seconds between two comparisons."""

@@ -49,7 +49,7 @@ from agent.heads.membership_manager import MembershipManager
 from agent.heads.shared_failure_detector import SharedFailureDetector
 from agent.loops import Loops
 from agent.model import Head
-from agent.ports import UnitManager
+from agent.ports.service_manager import UnitManager
 
 log = structlog.get_logger()
 

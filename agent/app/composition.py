@@ -71,7 +71,7 @@ from agent.heads.membership_cache import MembershipCache
 from agent.heads.token_store import TokenStore
 from agent.loops import BackgroundTasks, Loops
 from agent.model import Kind
-from agent.ports import Dependency
+from agent.ports.environment import Dependency
 from agent.services.health_checker import HealthChecker
 from agent.services.supervisor import Supervisor
 from agent.system_files import read_drop_ins

@@ -22,7 +22,7 @@ from agent.api.http_server import open_sockets, run_server
 from agent.app.composition import AgentComponents, build_agent
 from agent.config import ConfigError, LiveConfig, reload
 from agent.errors import AgentError
-from agent.log import Logging
+from agent.log.setup import Logging
 from agent.loops import BackgroundTasks, Loops
 
 log = structlog.get_logger()

@@ -30,7 +30,8 @@ from agent.heads.membership_directories import ETCD, Membership, MembershipDirec
 from agent.heads.membership_results import RecordSource
 from agent.loops import Loops
 from agent.model import Record
-from agent.ports import EtcdMemberStatus, UnitManager
+from agent.ports.etcd_member import EtcdMemberStatus
+from agent.ports.service_manager import UnitManager
 
 
 @dataclass(slots=True)

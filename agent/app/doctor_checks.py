@@ -48,7 +48,8 @@ from agent.heads.head_service import HeadService
 from agent.heads.head_status import HeadState
 from agent.loops import Loops
 from agent.model import Kind, rfc3339
-from agent.ports import Clock, Dependency, Unit
+from agent.ports.environment import Clock, Dependency
+from agent.ports.service_manager import Unit
 from agent.services.health_checker import HealthChecker
 from agent.services.supervisor import Supervisor
 from agent.services.unit_status import full_name, to_service

@@ -25,7 +25,8 @@ from agent.heads.head_status import HeadState, HeadStatus
 from agent.heads.heartbeat_message import PROTOCOL
 from agent.heads.split_clusters import find_split_heads
 from agent.model import Head
-from agent.ports import Clock, PeerResponse
+from agent.ports.environment import Clock
+from agent.ports.peer_client import PeerResponse
 
 PEER_TIMEOUT = 1.5
 """Seconds. A whole check has 2 s."""

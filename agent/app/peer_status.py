@@ -8,7 +8,7 @@ from agent.errors import AgentError
 from agent.heads.head_service import HeadService
 from agent.heads.head_status import HeadState, HeadStatus
 from agent.heads.membership_cache import MembershipCache
-from agent.ports import MAX_LIST_RESPONSE_BYTES, PeerClient
+from agent.ports.peer_client import MAX_LIST_RESPONSE_BYTES, PeerClient
 
 _TIMEOUT = 10.0
 """Seconds."""

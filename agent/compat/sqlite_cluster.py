@@ -11,7 +11,7 @@ from agent.database.cluster_records import CLUSTER_RECORD_UID
 from agent.heads.cluster_members import ClusterMembers
 from agent.heads.membership_directories import SQLITE
 from agent.model import Kind
-from agent.ports import Put, RecordStore
+from agent.ports.record_store import Put, RecordStore
 
 STEPS = (
     "upgrade all heads. Then run `cw-headctl token --join` on one of them, and the printed command on each other "

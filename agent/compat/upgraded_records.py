@@ -26,8 +26,9 @@ from agent.heads.cluster_members import ClusterMembers
 from agent.heads.identity import HeadIdentity
 from agent.heads.membership_directories import SQLITE, MembershipDirectory
 from agent.model import Kind, Record
-from agent.ports import Clock, Delete, RecordStore
+from agent.ports.environment import Clock
 from agent.ports.file_store import REFERENCES_UNKNOWN
+from agent.ports.record_store import Delete, RecordStore
 
 _TOMBSTONE = cast("Kind", "tombstone")
 """The first release's record of a removed head."""

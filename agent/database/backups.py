@@ -19,7 +19,8 @@ from agent.database.object_changes import ObjectChange, compare_objects, read_ob
 from agent.database.released_names import build_restore_releases, is_like_filename
 from agent.errors import AgentError, Conflict, InvalidValue, NotFound, Unavailable
 from agent.model import OBJECT_KINDS, rfc3339
-from agent.ports import Clock, Put, RecordStore
+from agent.ports.environment import Clock
+from agent.ports.record_store import Put, RecordStore
 
 log = structlog.get_logger()
 

@@ -11,7 +11,7 @@ from agent.database.cleaner import MAX_FINDINGS, DatabaseCleaner
 from agent.database.record_schema import RecordSchema
 from agent.errors import AgentError, InvalidValue
 from agent.model import Kind, Record, RecordFinding
-from agent.ports import RecordStore
+from agent.ports.record_store import RecordStore
 
 
 class CheckResult(Struct, frozen=True):

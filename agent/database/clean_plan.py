@@ -12,7 +12,7 @@ from msgspec import Struct
 
 from agent.database.backup_directory import Backup, backup_name, select_surplus
 from agent.model import CleanAction, Kind, Record, rfc3339
-from agent.ports import Leftover
+from agent.ports.file_store import Leftover
 
 
 class CleanKind(StrEnum):

@@ -25,7 +25,9 @@ from agent.database.maintenance_lock import MaintenanceLock, RenewableLock
 from agent.database.object_links import find_broken_links, to_finding
 from agent.errors import AgentError, Conflict, Unavailable
 from agent.model import OBJECT_KINDS, CleanAction, Kind, Progress, RecordFinding
-from agent.ports import Clock, Delete, FileStoreCleaner, Leftover, RecordStore
+from agent.ports.environment import Clock
+from agent.ports.file_store import FileStoreCleaner, Leftover
+from agent.ports.record_store import Delete, RecordStore
 
 log = structlog.get_logger()
 

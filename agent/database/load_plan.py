@@ -18,7 +18,7 @@ from agent.database.record_schema import RecordSchema
 from agent.database.released_names import build_change_releases, split_into_commits
 from agent.errors import Conflict, FieldError, InvalidValue
 from agent.model import OBJECT_KINDS, Kind, Record, format_bytes
-from agent.ports import ABSENT, Put
+from agent.ports.record_store import ABSENT, Put
 
 FORMAT, VERSION = "clusterware-head-agent/records", 1
 

@@ -17,7 +17,8 @@ from msgspec import Struct
 
 from agent.errors import AgentError, Conflict, NotFound, PreconditionFailed, Unavailable
 from agent.model import Kind, Record, rfc3339
-from agent.ports import ABSENT, Change, Clock, Delete, Put, RecordStore
+from agent.ports.environment import Clock
+from agent.ports.record_store import ABSENT, Change, Delete, Put, RecordStore
 
 log = structlog.get_logger()
 

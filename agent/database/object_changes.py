@@ -8,7 +8,7 @@ from typing import Literal
 from msgspec import Struct
 
 from agent.model import OBJECT_KINDS, Kind, Record
-from agent.ports import RecordStore
+from agent.ports.record_store import RecordStore
 
 
 class ObjectChange(Struct, frozen=True):

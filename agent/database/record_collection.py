@@ -13,7 +13,7 @@ from agent.database.released_names import build_change_releases, commit_with_rel
 from agent.errors import Conflict, NotFound, PreconditionFailed
 from agent.forms import normalize_uid
 from agent.model import Kind, Record
-from agent.ports import ABSENT, Delete, Put, RecordStore
+from agent.ports.record_store import ABSENT, Delete, Put, RecordStore
 
 T = TypeVar("T")
 

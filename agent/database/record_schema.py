@@ -15,7 +15,7 @@ from msgspec.structs import FieldInfo
 from agent.errors import FieldError, InvalidValue
 from agent.forms import normalize_uid
 from agent.model import UID_PATTERN, Kind, Record
-from agent.ports import RecordStore
+from agent.ports.record_store import RecordStore
 
 Body = dict[str, Any]
 Guard = Callable[[Body, Body | None], None]

@@ -15,7 +15,8 @@ from agent.database.load_plan import FORMAT, VERSION, LoadPlan, SavedRecord, Sav
 from agent.database.object_changes import read_objects
 from agent.errors import AgentError, Conflict
 from agent.model import OBJECT_KINDS, Kind, rfc3339
-from agent.ports import Clock, Put, RecordStore
+from agent.ports.environment import Clock
+from agent.ports.record_store import Put, RecordStore
 
 log = structlog.get_logger()
 

@@ -24,7 +24,7 @@ from agent.database.file_references import DIRECTORY_SUFFIX, extract_names, find
 from agent.database.object_links import NOUNS, Link, find_links_without_file
 from agent.errors import AgentError
 from agent.model import OBJECT_KINDS, Kind, Record, rfc3339
-from agent.ports import Change, Delete, Put, RecordStore
+from agent.ports.record_store import Change, Delete, Put, RecordStore
 
 Body = dict[str, Any]
 C = TypeVar("C", bound=Change)

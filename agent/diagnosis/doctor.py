@@ -14,7 +14,7 @@ from agent.diagnosis.doctor_report import Report, ReportFields
 from agent.diagnosis.finding import Finding, Level, failed, redact_paths, sort_findings, warning, worst_level
 from agent.diagnosis.ignored_findings import IgnoredFinding, IgnoredFindings, compute_id
 from agent.errors import AgentError, NotFound, TimedOut
-from agent.ports import Clock
+from agent.ports.environment import Clock
 
 log = structlog.get_logger()
 

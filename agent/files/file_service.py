@@ -29,7 +29,8 @@ from agent.files.trash import FileTotals, TrashService
 from agent.files.unused_rules import safety_refusal
 from agent.loops import Loops, run_periodically
 from agent.model import OBJECT_KINDS, KeptFile, Kind, Progress, StoredFile
-from agent.ports import Clock, FileStore
+from agent.ports.environment import Clock
+from agent.ports.file_store import FileStore
 from agent.shell import shell_quote
 
 log = structlog.get_logger()

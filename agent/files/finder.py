@@ -20,7 +20,8 @@ from agent.files.paths import escape_non_utf8
 from agent.files.references import References
 from agent.files.unused_rules import effective_min_age, hard_link_reason, keep_reason, untraced_reason, unused_reason
 from agent.model import FileInspection, FileStat, KeptFile, Progress, StoredFile, rfc3339
-from agent.ports import Clock, FileStore
+from agent.ports.environment import Clock
+from agent.ports.file_store import FileStore
 
 log = structlog.get_logger()
 

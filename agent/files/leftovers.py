@@ -10,8 +10,7 @@ from agent.files.finder import SearchResult
 from agent.files.paths import escape_non_utf8
 from agent.files.unused_rules import is_partial_upload
 from agent.model import RecordFinding, TrashedFile
-from agent.ports import Leftover
-from agent.ports.file_store import StoredObject
+from agent.ports.file_store import Leftover, StoredObject
 
 UPLOAD = "upload"
 EXPIRED_TRASH = "trash"

@@ -16,8 +16,7 @@ from agent.database.object_links import find_broken_links, label
 from agent.errors import Unavailable
 from agent.files.finder import batches
 from agent.files.references import References
-from agent.ports import FileStore
-from agent.ports.file_store import PathStatus, StoredObject
+from agent.ports.file_store import FileStore, PathStatus, StoredObject
 
 RECHECK_TIMEOUT = 1.5
 """Seconds. The doctor gives a check two."""

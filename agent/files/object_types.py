@@ -7,13 +7,12 @@ from typing import Annotated, Literal
 
 from msgspec import Meta, Struct
 
-from agent.database import RecordCollection, RecordSchema
-from agent.database.record_collection import find_record
-from agent.database.record_schema import Body, invalid_body, is_uid
+from agent.database.record_collection import RecordCollection, find_record
+from agent.database.record_schema import Body, RecordSchema, invalid_body, is_uid
 from agent.errors import Conflict, FieldError
 from agent.forms import normalize_uid
 from agent.model import FileReference, Kind
-from agent.ports import RecordStore
+from agent.ports.record_store import RecordStore
 
 MAX_NAME_LENGTH = 255
 MAX_TEXT_LENGTH = 65536

@@ -22,7 +22,8 @@ from agent.database.released_names import find_certain_names
 from agent.errors import Conflict, Unavailable
 from agent.files.remembered_names import RememberedNames, release_names
 from agent.model import FileStat, Kind
-from agent.ports import Clock, ObjectSource
+from agent.ports.environment import Clock
+from agent.ports.file_store import ObjectSource
 from agent.ports.persistent_state import PersistentState
 
 log = structlog.get_logger()

@@ -22,9 +22,10 @@ from agent.files.trash_expiry import STEADY_TIME, ClockJumpDetector
 from agent.files.typed_names import store_paths
 from agent.files.unused_rules import is_rsync_leftover
 from agent.model import OBJECT_KINDS, Record, rfc3339
-from agent.ports import Clock, FileStore, ObjectSource, RecordStore, ScanResult
-from agent.ports.file_store import REFERENCES_UNKNOWN, StoredObject
+from agent.ports.environment import Clock
+from agent.ports.file_store import REFERENCES_UNKNOWN, FileStore, ObjectSource, ScanResult, StoredObject
 from agent.ports.persistent_state import PersistentState
+from agent.ports.record_store import RecordStore
 
 _CHECKSUM_SUFFIXES = frozenset(
     ["asc", "md5", "md5sum", "sha1", "sha1sum", "sha256", "sha256sum", "sha512", "sha512sum", "sig"]

@@ -18,8 +18,8 @@ from agent.database.file_references import DIRECTORY_SUFFIX, ReferenceMatcher, e
 from agent.errors import Unavailable
 from agent.files.paths import Links, add_aliases, escape_non_utf8
 from agent.files.remembered_names import RememberedNames, release_names
-from agent.ports import Clock, FileStore, ScanResult
-from agent.ports.file_store import REFERENCES_UNKNOWN, PathStatus
+from agent.ports.environment import Clock
+from agent.ports.file_store import REFERENCES_UNKNOWN, FileStore, PathStatus, ScanResult
 from agent.ports.persistent_state import PersistentState
 
 STATE_FILE = "text-files.json"

@@ -16,7 +16,8 @@ from agent.files.paths import escape_non_utf8
 from agent.files.references import References
 from agent.files.trash_expiry import ClockJumpDetector, select_expired, select_for_early_removal
 from agent.model import FileStat, KeptFile, TrashedFile
-from agent.ports import Clock, FileStore
+from agent.ports.environment import Clock
+from agent.ports.file_store import FileStore
 
 log = structlog.get_logger()
 

@@ -14,9 +14,9 @@ from agent.heads.head_status import ClusterView, HeadState, HeadStatus, QuorumSt
 from agent.heads.heartbeat_message import MAX_AGE, PROTOCOL, HeartbeatMessage
 from agent.heads.monitored_peer import NEVER, MonitoredPeer
 from agent.heads.state_rules import ObserverState, is_silent, next_state
-from agent.log import run_outside_request
+from agent.log.setup import run_outside_request
 from agent.model import rfc3339
-from agent.ports import Clock
+from agent.ports.environment import Clock
 
 TICKS_PER_INTERVAL = 4
 """How often `tick` must be called in each heartbeat interval."""

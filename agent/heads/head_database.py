@@ -9,7 +9,7 @@ from typing import Protocol
 from agent.heads.membership_directories import Membership, MembershipDirectory
 from agent.heads.membership_results import RecordSource
 from agent.model import Record
-from agent.ports import EtcdMemberStatus
+from agent.ports.etcd_member import EtcdMemberStatus
 
 
 class HeadDatabase(Protocol):

@@ -10,8 +10,7 @@ from urllib.parse import urlsplit
 
 from msgspec import Meta, Struct
 
-from agent.database import RecordSchema
-from agent.database.record_schema import Body
+from agent.database.record_schema import Body, RecordSchema
 from agent.errors import Forbidden
 from agent.forms import normalize_url
 from agent.heads.head_status import HeadStatus

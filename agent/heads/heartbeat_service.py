@@ -17,7 +17,8 @@ from agent.heads.membership_cache import MembershipCache
 from agent.heads.outage import Outage
 from agent.histogram import Histogram
 from agent.loops import Loops, run_forever, seconds_until_next
-from agent.ports import CREDENTIALS_CHANGED, Clock, HeartbeatConnection, PeerClient
+from agent.ports.environment import Clock
+from agent.ports.peer_client import CREDENTIALS_CHANGED, HeartbeatConnection, PeerClient
 
 log = structlog.get_logger()
 

@@ -27,7 +27,8 @@ from agent.errors import (
 from agent.heads.heartbeat_message import PROTOCOL
 from agent.heads.join_protocol import ClusterInfo, HeadEndpoint, JoinRequest, JoinResponse, check_clocks
 from agent.model import Head
-from agent.ports import Clock, PeerResponse, UnverifiedPeerClient
+from agent.ports.environment import Clock
+from agent.ports.peer_client import PeerResponse, UnverifiedPeerClient
 
 T = TypeVar("T")
 

@@ -9,7 +9,7 @@ from urllib.parse import urlsplit
 import msgspec
 
 from agent import __version__
-from agent.database import build_put, retry_on_stale_revision
+from agent.database.record_collection import build_put, retry_on_stale_revision
 from agent.errors import AgentError, Conflict, Forbidden, NotFound, PreconditionFailed
 from agent.heads import audit_log
 from agent.heads.head_record import HEADS
@@ -17,7 +17,9 @@ from agent.heads.join_protocol import JoinRequest, JoinResponse, check_clocks, c
 from agent.heads.membership_cache import MembershipCache
 from agent.heads.token_claims import ADMIN_PERMISSION, Claims
 from agent.model import Kind, Record, rfc3339
-from agent.ports import ABSENT, Clock, Put, RecordStore, UnverifiedPeerClient
+from agent.ports.environment import Clock
+from agent.ports.peer_client import UnverifiedPeerClient
+from agent.ports.record_store import ABSENT, Put, RecordStore
 
 MAX_HEADS = 15
 """Every pair of heads has two connections. Larger clusters were never tested."""

@@ -15,7 +15,7 @@ from agent.heads.membership_directories import (
 )
 from agent.heads.voters import removal_refusal
 from agent.model import OBJECT_KINDS
-from agent.ports import RecordStore
+from agent.ports.record_store import RecordStore
 
 
 class MembershipChecks(Struct, frozen=True):

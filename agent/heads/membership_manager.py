@@ -45,7 +45,8 @@ from agent.heads.membership_results import (
 from agent.heads.split_clusters import standalone_cluster
 from agent.heads.token_store import TokenStore
 from agent.model import Head, Kind, Record, rfc3339
-from agent.ports import Clock, Delete, RecordStore
+from agent.ports.environment import Clock
+from agent.ports.record_store import Delete, RecordStore
 
 log = structlog.get_logger()
 

@@ -19,7 +19,8 @@ from agent.heads.head_status import ClusterView, HeadState, HeadStatus, QuorumSt
 from agent.heads.membership_directories import ETCD
 from agent.heads.monitored_peer import MonitoredPeer
 from agent.model import Kind, Record
-from agent.ports import ABSENT, Change, Clock, Delete, Put, RecordStore
+from agent.ports.environment import Clock
+from agent.ports.record_store import ABSENT, Change, Delete, Put, RecordStore
 
 log = structlog.get_logger()
 

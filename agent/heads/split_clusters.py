@@ -11,7 +11,8 @@ from agent.database.cluster_records import CLUSTER_RECORD_UID
 from agent.errors import AgentError
 from agent.heads.cluster_members import ClusterMembers
 from agent.model import Kind, rfc3339
-from agent.ports import RecordStore, UnverifiedPeerClient
+from agent.ports.peer_client import UnverifiedPeerClient
+from agent.ports.record_store import RecordStore
 
 LOST_HEADS_TTL = timedelta(days=30)
 """A recovered head looks for the lost heads for this time."""

@@ -9,7 +9,7 @@ from msgspec import Struct
 
 from agent.heads.voters import quorum_size
 from agent.model import Head
-from agent.ports import EtcdMemberStatus
+from agent.ports.etcd_member import EtcdMemberStatus
 
 
 class StopObstacle(StrEnum):

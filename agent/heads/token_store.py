@@ -8,12 +8,13 @@ from datetime import datetime
 import msgspec
 from msgspec import Struct
 
-from agent.database import retry_on_stale_revision
+from agent.database.record_collection import retry_on_stale_revision
 from agent.errors import NotFound, PreconditionFailed, Unavailable
 from agent.heads.membership_cache import MembershipCache
 from agent.heads.token_claims import Claims
 from agent.model import Kind, Record, rfc3339
-from agent.ports import ABSENT, Clock, Delete, Put, RecordStore
+from agent.ports.environment import Clock
+from agent.ports.record_store import ABSENT, Delete, Put, RecordStore
 
 KEPT_RECORDS = 100
 """The records that stay after their tokens have expired, because the clock may be ahead. Revoked ones stay too."""

@@ -12,7 +12,8 @@ import structlog
 from msgspec import Struct
 
 from agent.errors import AgentError, Conflict, DependencyFailed, Forbidden, TimedOut
-from agent.ports import Clock, JobType, ServiceManager, Unit, UnitDetails
+from agent.ports.environment import Clock
+from agent.ports.service_manager import JobType, ServiceManager, Unit, UnitDetails
 from agent.services import result_messages
 from agent.services.action_requests import ServiceAction
 from agent.services.unit_status import ENABLED_STATES

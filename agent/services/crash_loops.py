@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from agent.ports import Clock, Unit
+from agent.ports.environment import Clock
+from agent.ports.service_manager import Unit
 
 CRASH_LOOP_WINDOW = 600.0
 """Seconds after which a restart does not count any more."""

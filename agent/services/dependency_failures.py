@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from agent.ports import ServiceManager, Unit
+from agent.ports.service_manager import ServiceManager, Unit
 from agent.services.saved_state import PersistentStateFile
 from agent.services.unit_status import ENABLED_STATES, ONE_SHOT
 

@@ -13,7 +13,8 @@ import structlog
 
 from agent.config import LiveConfig
 from agent.errors import Unavailable
-from agent.ports import Clock, Unit
+from agent.ports.environment import Clock
+from agent.ports.service_manager import Unit
 from agent.services.action_requests import ServiceAction
 from agent.services.actions import ActionResult, ActionRunner, ActionStatus
 from agent.services.saved_state import InterruptedRequest, PersistentStateFile

@@ -18,7 +18,7 @@ from dataclasses import dataclass, field
 from enum import StrEnum
 
 from agent.config import ServicesConfig
-from agent.ports import Unit, UnitDetails
+from agent.ports.service_manager import Unit, UnitDetails
 from agent.services.unit_status import ENABLED_STATES, ONE_SHOT, OWN_UNIT, short_name
 
 HOUR = 3600.0

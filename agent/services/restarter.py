@@ -11,7 +11,8 @@ import structlog
 
 from agent.config import LiveConfig
 from agent.model import rfc3339
-from agent.ports import Clock, ServiceManager, Unit
+from agent.ports.environment import Clock
+from agent.ports.service_manager import ServiceManager, Unit
 from agent.services.dependency_failures import DependencyFailures
 from agent.services.restart_policy import HOUR, DecisionType, RestartContext, RestartDecision, decide_restart
 from agent.services.saved_state import ALL_SERVICES, PersistentStateFile

@@ -5,7 +5,7 @@ from __future__ import annotations
 import shlex
 from collections.abc import Sequence
 
-from agent.ports import Unit, UnitDetails
+from agent.ports.service_manager import Unit, UnitDetails
 from agent.services.action_requests import ServiceAction
 from agent.services.unit_status import short_name
 

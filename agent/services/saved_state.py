@@ -10,8 +10,8 @@ import structlog
 from msgspec import Struct, field
 
 from agent.errors import Unavailable
-from agent.ports import Unit
 from agent.ports.persistent_state import PersistentState
+from agent.ports.service_manager import Unit
 from agent.services.unit_status import ONE_SHOT
 
 log = structlog.get_logger()

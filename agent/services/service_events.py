@@ -7,7 +7,15 @@ from enum import StrEnum
 from typing import Any, NamedTuple
 
 from agent.model import Service
-from agent.ports import JobEnded, SystemdDisconnected, Unit, UnitChanged, UnitEvent, UnitRemoved, UnitSnapshot
+from agent.ports.service_manager import (
+    JobEnded,
+    SystemdDisconnected,
+    Unit,
+    UnitChanged,
+    UnitEvent,
+    UnitRemoved,
+    UnitSnapshot,
+)
 from agent.services.unit_status import short_name, to_service
 
 MAX_PENDING = 1000

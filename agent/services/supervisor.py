@@ -15,8 +15,9 @@ from agent.config import ConfigError, LiveConfig
 from agent.errors import AgentError, Conflict, FieldError, InvalidValue, Unavailable
 from agent.loops import Loops, run_forever, run_periodically
 from agent.model import rfc3339
-from agent.ports import (
-    Clock,
+from agent.ports.environment import Clock
+from agent.ports.persistent_state import PersistentState
+from agent.ports.service_manager import (
     JobEnded,
     ServiceManager,
     SystemdDisconnected,
@@ -27,7 +28,6 @@ from agent.ports import (
     UnitRemoved,
     UnitSnapshot,
 )
-from agent.ports.persistent_state import PersistentState
 from agent.services.action_requests import ActionRequest, ServiceAction, parse_request, unknown_names
 from agent.services.actions import ActionResult, ActionRunner, ActionStatus, ServiceResult
 from agent.services.crash_loops import CrashLoopDetector

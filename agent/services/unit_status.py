@@ -6,7 +6,7 @@ import shlex
 from datetime import UTC, datetime, timedelta
 
 from agent.model import Service
-from agent.ports import Unit
+from agent.ports.service_manager import Unit
 
 OWN_UNIT = "clusterware-head-agent.service"
 """The unit of this agent."""

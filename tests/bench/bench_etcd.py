@@ -16,7 +16,7 @@ from agent.adapters.clock import SystemClock
 from agent.adapters.etcd.etcd_store import EtcdStore
 from agent.errors import Unavailable
 from agent.model import Kind
-from agent.ports import Put
+from agent.ports.record_store import Put
 from tests.support.etcd import Etcd, EtcdMember, etcd
 
 COMMITS = 500

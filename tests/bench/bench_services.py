@@ -24,7 +24,7 @@ from agent.adapters.clock import SystemClock
 from agent.adapters.systemd.unit_manager import SystemdUnitManager
 from agent.config import Config, LiveConfig
 from agent.loops import Loops
-from agent.ports import UnitEvent
+from agent.ports.service_manager import UnitEvent
 from agent.services.supervisor import Supervisor
 from tests.support.heads import Head, Heads
 from tests.support.heads.head import SOCKET, UNIT, wait_for

@@ -11,7 +11,7 @@ from collections.abc import Callable
 
 from agent.heads.failure_detector import TICKS_PER_INTERVAL, FailureDetector
 from agent.heads.heartbeat_message import HeartbeatMessage, decode, encode
-from agent.ports import Clock
+from agent.ports.environment import Clock
 from tests.simulator.cluster import Cluster
 from tests.simulator.link import Network
 

@@ -28,7 +28,7 @@ from agent.config import Config, FilesConfig, LiveConfig
 from agent.files.finder import UnusedFileFinder
 from agent.files.references import RecordObjects, References
 from agent.model import Kind
-from agent.ports import ABSENT, Put
+from agent.ports.record_store import ABSENT, Put
 from tests.support.memory_state import MemoryState
 
 BASELINE = r"find {root} -type f -mmin +60 -printf '%P\n' | sort | comm -23 - {references}"

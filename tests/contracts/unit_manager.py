@@ -9,7 +9,7 @@ from typing import Protocol
 import pytest
 
 from agent.errors import Conflict, DependencyFailed, NotFound, TimedOut
-from agent.ports import (
+from agent.ports.service_manager import (
     JobEnded,
     JobType,
     ServiceManager,

@@ -21,7 +21,7 @@ from agent.api.request_context import RequestContext, Result
 from agent.api.request_log import UserNames
 from agent.api.router import Route, RouteAccess
 from agent.errors import Conflict, Unavailable
-from agent.log import CALLER
+from agent.log.setup import CALLER
 from tests.support.cluster_members import OTHER
 from tests.support.connected_heads import ConnectedHead, ConnectedHeads, connected_heads
 from tests.support.http import client, served

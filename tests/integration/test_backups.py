@@ -14,7 +14,7 @@ from agent.database.backups import BackupManager
 from agent.database.released_names import list_releases
 from agent.errors import Conflict, InvalidValue, NotFound, Unavailable
 from agent.model import Kind
-from agent.ports import Delete, Put
+from agent.ports.record_store import Delete, Put
 from tests.support.database_services import DAY, DatabaseServices, uid
 from tests.support.memory_store import MemoryStore
 

@@ -17,7 +17,7 @@ from agent.adapters.etcd.quorum_check import MAX_WATCH_LAG
 from agent.adapters.sqlite.archive import ArchivedRecord
 from agent.errors import Unavailable
 from agent.model import Kind, Record
-from agent.ports import Delete, Put
+from agent.ports.record_store import Delete, Put
 from tests.support.etcd import Etcd, client, etcd, one_etcd, open_store, root
 from tests.support.etcd_relay import relaying
 from tests.support.logs import log_lines

@@ -17,7 +17,8 @@ from typing_extensions import override
 from agent.database.cleaner import MAX_FINDINGS, DatabaseCleaner
 from agent.errors import AgentError, Conflict, Unavailable
 from agent.model import Kind
-from agent.ports import Leftover, Put
+from agent.ports.file_store import Leftover
+from agent.ports.record_store import Put
 from tests.support.database_services import DatabaseServices, uid
 from tests.support.maintenance_lock import make_lock
 from tests.support.memory_file_cleaner import MemoryFileCleaner

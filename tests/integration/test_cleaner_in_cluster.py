@@ -12,7 +12,7 @@ from agent.database.cleaner import CleanResult
 from agent.database.maintenance_lock import MAINTENANCE_LOCK
 from agent.errors import Conflict, DependencyFailed, Unavailable
 from agent.model import Kind, Progress
-from agent.ports import Change, Put
+from agent.ports.record_store import Change, Put
 from tests.support.database_services import DatabaseServices, uid
 from tests.support.memory_store import MemoryStore
 

@@ -12,7 +12,7 @@ from agent.adapters.etcd.etcd_store import EtcdStore
 from agent.database.maintenance_lock import MaintenanceLock
 from agent.errors import Conflict, PreconditionFailed, Unavailable
 from agent.model import Kind
-from agent.ports import ABSENT, Delete, Put
+from agent.ports.record_store import ABSENT, Delete, Put
 from tests.support.etcd import Etcd, one_etcd, open_store, root
 from tests.support.etcd_relay import Relay, relaying
 from tests.support.waiting import wait_for

@@ -15,7 +15,7 @@ import pytest
 
 from agent.api.event_streams import EventStreams
 from agent.api.routes import ROUTES
-from agent.ports import SystemdDisconnected, Unit, UnitChanged, UnitRemoved, UnitSnapshot
+from agent.ports.service_manager import SystemdDisconnected, Unit, UnitChanged, UnitRemoved, UnitSnapshot
 from agent.services.service_events import ServiceEvents
 from tests.support.http import served
 from tests.support.service_events import supervisor_with

@@ -14,7 +14,7 @@ from agent.database.backups import BackupManager
 from agent.database.cleaner import DatabaseCleaner
 from agent.errors import Unavailable
 from agent.model import Kind
-from agent.ports import Put
+from agent.ports.record_store import Put
 from tests.support.etcd import Etcd, etcd
 from tests.support.maintenance_lock import make_lock
 from tests.support.memory_file_cleaner import MemoryFileCleaner

@@ -15,7 +15,7 @@ from agent.adapters.clock import SystemClock
 from agent.adapters.etcd.etcd_store import EtcdStore
 from agent.errors import Unavailable
 from agent.model import Kind
-from agent.ports import Put
+from agent.ports.record_store import Put
 from tests.support.etcd import Etcd, EtcdMember, etcd
 from tests.support.waiting import wait_for
 

@@ -14,7 +14,7 @@ from agent.errors import InvalidValue
 from agent.files.object_types import BOOTCONFIGS, IMAGES, MAX_LIST_LENGTH, REPOS, object_records
 from agent.heads.head_record import HEADS
 from agent.model import Kind
-from agent.ports import Put
+from agent.ports.record_store import Put
 from tests.support.http import served
 
 LONG = "a" * 900_000

@@ -22,7 +22,7 @@ from agent.adapters.sqlite import archive
 from agent.adapters.sqlite.archive import ArchivedRecord
 from agent.errors import Conflict
 from agent.model import OBJECT_KINDS, Kind, Record
-from agent.ports import Delete, Put
+from agent.ports.record_store import Delete, Put
 from tests.support.etcd import Etcd, client, one_etcd, open_store, root
 from tests.support.etcd_relay import relaying
 from tests.support.waiting import wait_for

@@ -17,7 +17,7 @@ from agent.errors import Unavailable
 from agent.heads.heartbeat_cipher import KEY_HEADER, HeartbeatCipher
 from agent.heads.heartbeat_message import HeartbeatMessage, encode
 from agent.model import Kind
-from agent.ports import Delete
+from agent.ports.record_store import Delete
 from tests.support.connected_heads import INTERVAL, SUSPECT, ConnectedHead, ConnectedHeads, connected_heads, uid
 from tests.support.logs import log_lines
 from tests.support.waiting import wait_for

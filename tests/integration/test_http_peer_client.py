@@ -18,7 +18,7 @@ from agent.config import Config, LiveConfig
 from agent.errors import NotFound, Unavailable
 from agent.heads.identity import HeadIdentity
 from agent.model import Head
-from agent.ports import MAX_LIST_RESPONSE_BYTES, MAX_RESPONSE_BYTES
+from agent.ports.peer_client import MAX_LIST_RESPONSE_BYTES, MAX_RESPONSE_BYTES
 from tests.support.cluster_members import ME, OTHER, PEER, SOME_KEY, Roster, members
 from tests.support.fake_server import FakeServer, fake_server, http_answer
 from tests.support.pki import Holder, around_now, authority, certificate

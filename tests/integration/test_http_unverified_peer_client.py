@@ -11,7 +11,7 @@ import pytest
 from agent.adapters.clock import SystemClock
 from agent.adapters.peers.http_unverified_peer_client import HttpUnverifiedPeerClient
 from agent.errors import Unavailable
-from agent.ports import PeerResponse
+from agent.ports.peer_client import PeerResponse
 from tests.support.cluster_members import CLUSTER, PEER
 from tests.support.connected_heads import connected_heads
 from tests.support.fake_server import fake_server, http_answer

@@ -22,7 +22,8 @@ from agent.adapters.sqlite import archive
 from agent.database.backup_directory import BackupDirectory
 from agent.errors import Unavailable
 from agent.model import Kind
-from agent.ports import Clock, Delete, Put
+from agent.ports.environment import Clock
+from agent.ports.record_store import Delete, Put
 from tests.support.clock import StillClock
 from tests.support.etcd import Etcd, client, etcd, one_etcd, open_store, root
 from tests.support.etcd_relay import relaying

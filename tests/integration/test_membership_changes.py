@@ -20,7 +20,7 @@ from agent.heads.join_protocol import HeadEndpoint
 from agent.heads.membership_checks import MembershipChecks
 from agent.heads.membership_directories import ETCD, SQLITE, JoinAttempt, Membership, MembershipDirectories
 from agent.model import Kind
-from agent.ports import Put
+from agent.ports.record_store import Put
 from tests.support.cluster_heads import ClusterHead, cluster_heads
 from tests.support.logs import log_lines
 from tests.support.pki import authority

@@ -13,7 +13,7 @@ from agent.adapters.etcd.transaction import build_transaction
 from agent.adapters.sqlite.store import SqliteStore
 from agent.errors import ContentTooLarge
 from agent.model import Kind
-from agent.ports import Delete, Put
+from agent.ports.record_store import Delete, Put
 
 MIB = 2**20
 UIDS = [f"{number:032d}" for number in range(MAX_OBJECTS_SIZE // MIB)]

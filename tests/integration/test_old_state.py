@@ -29,7 +29,7 @@ from agent.heads.membership_cache import MembershipCache
 from agent.heads.membership_directories import ETCD, Membership, MembershipDirectories
 from agent.heads.token_store import TokenStore
 from agent.model import OBJECT_KINDS, Kind, Record
-from agent.ports import Delete, Put
+from agent.ports.record_store import Delete, Put
 from tests.releases.state import KINDS, RELEASES, expected, unpack_state
 from tests.support.crashes import Crasher
 from tests.support.etcd_unit import EtcdProcess

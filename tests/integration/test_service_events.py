@@ -13,7 +13,7 @@ import pytest
 
 from agent.api.event_streams import EventStreams, event_stream
 from agent.api.routes import ROUTES
-from agent.ports import SystemdDisconnected, Unit, UnitChanged, UnitRemoved, UnitSnapshot
+from agent.ports.service_manager import SystemdDisconnected, Unit, UnitChanged, UnitRemoved, UnitSnapshot
 from agent.services.service_events import ServiceEvents
 from tests.support.events import PATH, events, next_of, rest_of
 from tests.support.http import client, served

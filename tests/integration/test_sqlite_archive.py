@@ -11,7 +11,7 @@ from agent.adapters.sqlite.archive import Archive, ArchivedRecord
 from agent.adapters.sqlite.store import SqliteStore
 from agent.errors import InvalidValue, Unavailable
 from agent.model import Kind, Record
-from agent.ports import Put
+from agent.ports.record_store import Put
 from tests.support.sqlite_files import execute
 
 A, B = "a" * 32, "b" * 32

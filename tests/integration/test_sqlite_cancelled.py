@@ -8,7 +8,7 @@ from pathlib import Path
 
 from agent.adapters.sqlite.store import SqliteStore
 from agent.model import Kind
-from agent.ports import Put
+from agent.ports.record_store import Put
 from tests.support.sqlite_files import UID
 
 

@@ -15,7 +15,7 @@ from agent.adapters.sqlite import database_file as sqlite_file
 from agent.adapters.sqlite.store import SqliteStore
 from agent.errors import InvalidValue, Unavailable
 from agent.model import Kind, Record
-from agent.ports import Put
+from agent.ports.record_store import Put
 from tests.support.sqlite_files import UID, create_first_version, execute, fill, value
 
 _SCHEMA = "SELECT group_concat(sql, ';') FROM (SELECT sql FROM sqlite_schema ORDER BY name)"

@@ -12,7 +12,7 @@ import pytest
 from agent.adapters.sqlite.store import SqliteStore
 from agent.errors import Unavailable
 from agent.model import Kind
-from agent.ports import Put
+from agent.ports.record_store import Put
 from tests.support.small_disk import SmallDisk, small_disk
 from tests.support.sqlite_files import UID, fill
 

@@ -11,7 +11,7 @@ import pytest
 
 from agent.adapters.systemd.unit_manager import SystemdUnitManager
 from agent.errors import Forbidden, Unavailable
-from agent.ports import JobType, SystemdDisconnected, UnitSnapshot
+from agent.ports.service_manager import JobType, SystemdDisconnected, UnitSnapshot
 from tests.contracts.unit_details import UnitDetailsContract
 from tests.contracts.unit_manager import (
     ONE,

@@ -9,7 +9,7 @@ from typing_extensions import override
 
 from agent.errors import Unavailable
 from agent.model import Kind
-from agent.ports import Change
+from agent.ports.record_store import Change
 from tests.simulator.world import World
 from tests.support.memory_store import MemoryStore
 

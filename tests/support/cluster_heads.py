@@ -40,7 +40,8 @@ from agent.heads.join_server import JoinServer
 from agent.heads.membership_manager import MembershipManager
 from agent.heads.token_store import TokenStore
 from agent.loops import BackgroundTasks, Loops, run_periodically
-from agent.ports import Change, EtcdMemberStatus
+from agent.ports.etcd_member import EtcdMemberStatus
+from agent.ports.record_store import Change
 from tests.support.etcd_unit import EtcdProcess
 from tests.support.private_network import private_network
 from tests.support.ssh import pair

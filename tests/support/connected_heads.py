@@ -41,7 +41,7 @@ from agent.heads.identity import HeadIdentity
 from agent.heads.membership_cache import MembershipCache
 from agent.loops import Loops
 from agent.model import Head, Kind
-from agent.ports import Put
+from agent.ports.record_store import Put
 from agent.services.service_events import ServiceEvents
 from tests.support.cluster_members import CLUSTER
 from tests.support.http import unix_listener

@@ -12,7 +12,7 @@ from pathlib import Path
 
 from agent.adapters.etcd.etcd_settings import DATA_LINK, DATABASE_FILE, NEW_MEMBER_FILE
 from agent.errors import NotFound
-from agent.ports import JobType, UnitEvent
+from agent.ports.service_manager import JobType, UnitEvent
 from agent.system_files import ETCD_UNIT
 
 

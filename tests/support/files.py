@@ -17,7 +17,7 @@ from agent.files.leftovers import LeftoverCleaner
 from agent.files.references import References
 from agent.loops import Loops
 from agent.model import Kind, Record
-from agent.ports import FileStore
+from agent.ports.file_store import FileStore
 from tests.support.clock import StillClock
 from tests.support.memory_files import MemoryFiles
 from tests.support.memory_state import MemoryState

@@ -13,7 +13,7 @@ from agent.heads.head_service import HeadService
 from agent.heads.head_status import ClusterView, HeadStatus, QuorumState
 from agent.heads.membership_cache import MembershipCache
 from agent.model import Head
-from agent.ports import EtcdMemberStatus
+from agent.ports.etcd_member import EtcdMemberStatus
 from tests.support.clock import StillClock
 from tests.support.cluster_members import ME
 from tests.support.memory_store import MemoryStore

@@ -8,7 +8,7 @@ from typing import Any
 
 import structlog
 
-from agent.log import add_request_fields
+from agent.log.setup import add_request_fields
 
 
 @contextlib.contextmanager

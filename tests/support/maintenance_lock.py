@@ -6,7 +6,7 @@ from collections.abc import Collection
 
 from agent.adapters.clock import SystemClock
 from agent.database.maintenance_lock import MaintenanceLock
-from agent.ports import RecordStore
+from agent.ports.record_store import RecordStore
 
 
 def make_lock(store: RecordStore, gone: Collection[str] = ()) -> MaintenanceLock:

@@ -8,8 +8,7 @@ from pathlib import Path
 from agent.database.file_referrers import iter_filename_fields
 from agent.errors import Conflict, NotFound, Unavailable
 from agent.model import RecordFinding
-from agent.ports import Leftover
-from agent.ports.file_store import StoredObject
+from agent.ports.file_store import Leftover, StoredObject
 
 
 class MemoryFileCleaner:

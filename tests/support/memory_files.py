@@ -13,8 +13,7 @@ from agent.errors import Unavailable
 from agent.files.file_kinds import detect_kind
 from agent.files.unused_rules import is_temporary
 from agent.model import FileInspection, FileStat, KeptFile, TrashedFile
-from agent.ports import ScanResult
-from agent.ports.file_store import PathStatus
+from agent.ports.file_store import PathStatus, ScanResult
 
 SECOND = 10**9
 _BLOCK = 4096

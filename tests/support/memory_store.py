@@ -12,7 +12,7 @@ import msgspec
 from agent.adapters.change_checks import check_objects_size, check_revision, name_conflict, object_size
 from agent.errors import InvalidValue, NotFound, Unavailable
 from agent.model import Kind, Record
-from agent.ports import Change, Delete, ReleaseBuilder
+from agent.ports.record_store import Change, Delete, ReleaseBuilder
 
 Key = tuple[Kind, str]
 

@@ -23,7 +23,8 @@ from agent.heads.identity import HeadIdentity
 from agent.histogram import Histogram
 from agent.loops import Loops
 from agent.model import Head
-from agent.ports import EtcdMemberStatus, Unit
+from agent.ports.etcd_member import EtcdMemberStatus
+from agent.ports.service_manager import Unit
 from agent.services.action_requests import ServiceAction
 from agent.services.actions import ActionStatus
 from agent.services.check_state import CheckState

@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from agent.ports import Unit
+from agent.ports.service_manager import Unit
 from agent.services.crash_loops import CRASH_LOOP_WINDOW, CrashLoopDetector, is_crash_loop
 from tests.support.clock import StillClock
 

@@ -15,7 +15,7 @@ from agent.diagnosis.database_findings import (
 )
 from agent.diagnosis.finding import Level
 from agent.diagnosis.head_findings import DAY, HeadFacts, check_clocks, check_head_states, check_names
-from agent.ports import EtcdMemberStatus
+from agent.ports.etcd_member import EtcdMemberStatus
 
 HEADS = ("a", "b", "c", "d", "e")
 NO_QUORUM = DatabaseFacts("etcd", 0, staleness=20.0)

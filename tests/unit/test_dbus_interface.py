@@ -10,7 +10,7 @@ from agent.adapters.systemd import dbus_interface
 from agent.adapters.systemd.bus import CLOSED, NO_REPLY, BusError
 from agent.adapters.systemd.jobs import UNKNOWN_RESULT, JobResults
 from agent.errors import AgentError, Conflict, DependencyFailed, Forbidden, NotFound, TimedOut, Unavailable
-from agent.ports import Unit
+from agent.ports.service_manager import Unit
 
 
 def test_an_object_path_contains_the_unit_name() -> None:

@@ -15,7 +15,7 @@ from agent.api.handlers import health
 from agent.api.request_context import Caller, RequestContext
 from agent.errors import Unavailable
 from agent.loops import Loops
-from agent.ports import Dependency
+from agent.ports.environment import Dependency
 
 
 def call(loops: Loops, *dependencies: Dependency, local: bool = False) -> RequestContext:

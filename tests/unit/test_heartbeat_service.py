@@ -20,7 +20,8 @@ from agent.heads.heartbeat_service import HeartbeatService
 from agent.heads.membership_cache import MembershipCache
 from agent.loops import Loops
 from agent.model import Head, Kind
-from agent.ports import CREDENTIALS_CHANGED, Delete, Put
+from agent.ports.peer_client import CREDENTIALS_CHANGED
+from agent.ports.record_store import Delete, Put
 from tests.support.clock import StillClock
 from tests.support.cluster_members import ME, OTHER, PEER, SOME_KEY
 from tests.support.logs import log_lines

@@ -21,7 +21,8 @@ from agent.heads.membership_cache import MembershipCache
 from agent.heads.token_claims import ADMIN_PERMISSION, JOIN_PERMISSION, Claims
 from agent.heads.token_store import TokenStore
 from agent.model import Head, Kind
-from agent.ports import Delete, PeerResponse, Put, UnverifiedPeerClient
+from agent.ports.peer_client import PeerResponse, UnverifiedPeerClient
+from agent.ports.record_store import Delete, Put
 from tests.support.clock import StillClock
 from tests.support.cluster_members import ME, OTHER, PEER, SOME_KEY
 from tests.support.memory_store import MemoryStore

@@ -23,7 +23,7 @@ from agent.database.maintenance_lock import (
 )
 from agent.errors import Conflict, PreconditionFailed, Unavailable
 from agent.model import Kind, Record
-from agent.ports import ABSENT, Put
+from agent.ports.record_store import ABSENT, Put
 from tests.support.clock import StillClock
 from tests.support.memory_store import MemoryStore
 from tests.support.skipping_loop import without_waiting

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from agent.database import RecordCollection
+from agent.database.record_collection import RecordCollection
 from agent.errors import Conflict, InvalidValue, NotFound
 from agent.files.object_types import object_records
 from agent.model import OBJECT_KINDS, Kind

@@ -7,7 +7,7 @@ from contextvars import copy_context
 
 import structlog
 
-from agent.log import REQUEST_ID, run_outside_request
+from agent.log.setup import REQUEST_ID, run_outside_request
 from tests.support.logs import log_lines
 
 

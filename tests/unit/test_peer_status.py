@@ -6,7 +6,7 @@ from typing import cast
 
 from agent.app.peer_status import PeerStatus
 from agent.heads.head_status import HeadState, HeadStatus, QuorumState
-from agent.ports import PeerClient
+from agent.ports.peer_client import PeerClient
 from tests.support.cluster_members import ME, PEER
 from tests.support.head_records import HeadRecords, body
 

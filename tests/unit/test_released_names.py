@@ -11,7 +11,7 @@ import msgspec
 import pytest
 
 from agent.config import FilesConfig
-from agent.database import RecordCollection, find_record_references
+from agent.database.record_collection import RecordCollection
 from agent.database.released_names import (
     ReleasedNames,
     build_change_releases,
@@ -20,6 +20,7 @@ from agent.database.released_names import (
     delete_expired,
     expiry_time,
     find_formerly_held,
+    find_record_references,
     is_expired,
     list_releases,
     split_into_commits,
@@ -27,7 +28,7 @@ from agent.database.released_names import (
 from agent.files.object_types import object_records
 from agent.files.references import RecordObjects
 from agent.model import Kind, Record
-from agent.ports import Delete, Put
+from agent.ports.record_store import Delete, Put
 from tests.support.files import FilesSetup
 from tests.support.memory_files import MemoryFiles
 from tests.support.memory_store import MemoryStore

@@ -10,7 +10,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from agent.config import ServicesConfig
-from agent.ports import Unit, UnitDetails
+from agent.ports.service_manager import Unit, UnitDetails
 from agent.services.restart_policy import HOUR, DecisionType, RestartContext, RestartDecision, decide_restart
 from agent.services.unit_status import OWN_UNIT
 

@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from agent.ports import SystemdDisconnected, Unit, UnitChanged, UnitRemoved, UnitSnapshot
+from agent.ports.service_manager import SystemdDisconnected, Unit, UnitChanged, UnitRemoved, UnitSnapshot
 from agent.services.service_events import (
     MAX_PENDING,
     ServiceEvent,

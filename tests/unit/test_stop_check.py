@@ -6,7 +6,7 @@ import pytest
 
 from agent.heads.stop_check import StopObstacle, check_stop
 from agent.model import Head
-from agent.ports import EtcdMemberStatus
+from agent.ports.etcd_member import EtcdMemberStatus
 
 
 @pytest.mark.parametrize(

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from agent.ports import Unit
+from agent.ports.service_manager import Unit
 from agent.services.unit_status import (
     full_name,
     journal_command,

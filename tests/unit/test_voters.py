@@ -20,7 +20,7 @@ from agent.heads.voters import (
     removal_refusal,
 )
 from agent.model import Head
-from agent.ports import EtcdMemberStatus
+from agent.ports.etcd_member import EtcdMemberStatus
 
 A, B, C, D = "a", "b", "c", "d"
 WANTED = {1: 1, 2: 2, 3: 3, 4: 3, 5: 5, 6: 5, 7: 5}

@@ -16,12 +16,12 @@ from agent.adapters.etcd.key_layout import KeyLayout
 from agent.adapters.sqlite.archive import ArchivedRecord
 from agent.adapters.tls.peer_tls_files import PeerTlsFiles
 from agent.config import Config
-from agent.database import find_record_references
+from agent.database.released_names import find_record_references
 from agent.errors import AgentError, Conflict, Unavailable
 from agent.heads.identity import HeadIdentity
 from agent.heads.membership_directories import ETCD, Membership, MembershipDirectory
 from agent.model import Kind, Record
-from agent.ports import Clock
+from agent.ports.environment import Clock
 
 BOOTSTRAP_TIMEOUT = 60.0
 """Seconds until the first member must answer."""

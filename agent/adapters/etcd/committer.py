@@ -19,7 +19,8 @@ from agent.adapters.etcd.messages import RequestBody, TxnResponse, compare_mod_r
 from agent.adapters.etcd.quorum_check import QuorumCheck
 from agent.adapters.etcd.transaction import build_transaction
 from agent.errors import AgentError, Conflict, ContentTooLarge, NotFound, PreconditionFailed
-from agent.ports import Change, Clock
+from agent.ports.environment import Clock
+from agent.ports.record_store import Change
 
 
 class Committer:

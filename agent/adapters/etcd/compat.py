@@ -7,7 +7,7 @@ from typing import Any
 from msgspec.structs import replace
 
 from agent.adapters.etcd.key_layout import StoredRecord
-from agent.database import find_record_references
+from agent.database.released_names import find_record_references
 from agent.model import OBJECT_KINDS
 
 

@@ -18,7 +18,7 @@ from agent.durable_files import write_atomically
 from agent.errors import AgentError
 from agent.heads.heartbeat_service import CONNECT_SPACING
 from agent.model import Head
-from agent.ports import UnverifiedPeerClient
+from agent.ports.peer_client import UnverifiedPeerClient
 
 PEER_TIMEOUT = 3.0
 """Seconds that another head has to answer."""

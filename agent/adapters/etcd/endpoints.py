@@ -7,7 +7,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from agent.adapters.etcd.etcd_tls import proxy_url
 from agent.adapters.etcd.messages import ListedMember
 from agent.model import Head
-from agent.ports import Clock
+from agent.ports.environment import Clock
 
 RETRY_AFTER = 5.0
 """Seconds after which a member that failed is tried again."""

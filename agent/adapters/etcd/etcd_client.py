@@ -31,7 +31,7 @@ from agent.adapters.etcd.messages import (
 )
 from agent.adapters.peers.client_errors import describe_error
 from agent.errors import AgentError, Unavailable
-from agent.ports import Clock
+from agent.ports.environment import Clock
 from agent.system_files import ETCD_UNIT
 
 ATTEMPT_TIMEOUT = 1.0

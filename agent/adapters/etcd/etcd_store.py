@@ -30,7 +30,8 @@ from agent.adapters.sqlite.archive import ArchivedRecord, archive_put
 from agent.errors import AgentError, Conflict, Unavailable
 from agent.loops import Loops, run_forever
 from agent.model import Kind, Record
-from agent.ports import Change, Clock, Delete, ReleaseBuilder
+from agent.ports.environment import Clock
+from agent.ports.record_store import Change, Delete, ReleaseBuilder
 
 log = structlog.get_logger()
 

@@ -20,7 +20,7 @@ from agent.adapters.etcd.etcd_settings import DATA_LINK, DATABASE_FILE, NEW_MEMB
 from agent.adapters.etcd.etcd_versions import format_version, parse_version
 from agent.adapters.tls.peer_tls_files import RELOAD_FILE
 from agent.errors import DependencyFailed, Forbidden, NotFound, TimedOut, Unavailable
-from agent.ports import JobType, UnitManager
+from agent.ports.service_manager import JobType, UnitManager
 from agent.system_files import ETCD_UNIT
 
 log = structlog.get_logger()

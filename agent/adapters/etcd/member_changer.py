@@ -23,7 +23,9 @@ from agent.heads.head_status import ClusterView, HeadState
 from agent.heads.membership_cache import MembershipCache
 from agent.heads.voters import MemberAction, MemberChange, next_member_change
 from agent.model import Head, Kind
-from agent.ports import Clock, Delete, EtcdMemberStatus, RecordStore
+from agent.ports.environment import Clock
+from agent.ports.etcd_member import EtcdMemberStatus
+from agent.ports.record_store import Delete, RecordStore
 
 log = structlog.get_logger()
 

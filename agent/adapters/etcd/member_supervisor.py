@@ -36,7 +36,9 @@ from agent.heads.membership_cache import REMOVED_MESSAGE, MembershipCache
 from agent.heads.membership_directories import Membership, MembershipDirectory
 from agent.heads.voters import may_close_connections
 from agent.model import Head, wanted_voters
-from agent.ports import Clock, RecordStore, UnverifiedPeerClient
+from agent.ports.environment import Clock
+from agent.ports.peer_client import UnverifiedPeerClient
+from agent.ports.record_store import RecordStore
 from agent.system_files import ETCD_UNIT
 
 log = structlog.get_logger()

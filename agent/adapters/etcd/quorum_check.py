@@ -16,7 +16,7 @@ from agent.adapters.etcd.messages import Alarm, RangeResponse, range_request
 from agent.errors import AgentError, Unavailable
 from agent.loops import Loops, seconds_until_next
 from agent.model import Kind
-from agent.ports import Clock
+from agent.ports.environment import Clock
 
 log = structlog.get_logger()
 

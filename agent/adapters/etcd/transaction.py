@@ -11,7 +11,7 @@ from agent.adapters.etcd.cache import Cache
 from agent.adapters.etcd.key_layout import Key, KeyLayout, NameKey, RecordKey, encode_record
 from agent.adapters.etcd.messages import RequestBody, compare_mod_revision, delete_op, put_op
 from agent.model import OBJECT_KINDS
-from agent.ports import Change, Put
+from agent.ports.record_store import Change, Put
 
 _NEW_REVISION = -1
 """The revision of a record that this commit writes. No change can expect it."""

@@ -14,7 +14,7 @@ from agent.errors import AgentError
 from agent.heads.head_status import ClusterView, HeadState
 from agent.heads.membership_cache import MembershipCache
 from agent.heads.own_vote import ShutdownStep, is_vote_due, next_shutdown_step
-from agent.ports import RecordStore
+from agent.ports.record_store import RecordStore
 
 log = structlog.get_logger()
 

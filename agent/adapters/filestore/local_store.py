@@ -34,8 +34,7 @@ from agent.disk_usage import DiskUsage, read_disk_usage
 from agent.errors import Unavailable
 from agent.files.file_kinds import OTHER_KIND, detect_kind
 from agent.model import FileInspection, FileStat, TrashedFile
-from agent.ports import ScanResult
-from agent.ports.file_store import PathStatus
+from agent.ports.file_store import PathStatus, ScanResult
 from agent.shell import shell_quote
 
 T = TypeVar("T")

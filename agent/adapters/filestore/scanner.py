@@ -20,7 +20,7 @@ from agent.adapters.filestore.trash_directory import TRASH_NAME, path_in_trash
 from agent.files.file_kinds import backing_file
 from agent.files.unused_rules import is_temporary
 from agent.model import KeptFile, TrashedFile
-from agent.ports import ScanResult
+from agent.ports.file_store import ScanResult
 
 _LOST_AND_FOUND = "lost+found"
 """The directory in which fsck puts files that it repaired. Only root can read it."""

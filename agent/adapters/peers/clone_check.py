@@ -11,7 +11,7 @@ from agent.adapters.peers.ssl_contexts import member_context
 from agent.errors import Conflict, Unavailable
 from agent.heads.identity import HeadIdentity, https_url
 from agent.model import Head
-from agent.ports import Clock
+from agent.ports.environment import Clock
 
 _TIMEOUT = 3.0
 """Seconds."""

@@ -19,7 +19,7 @@ from agent.adapters.peers.http_client import CONNECT_TIMEOUT, api_url, client_se
 from agent.errors import Forbidden, Unavailable
 from agent.heads.heartbeat_cipher import KEY_HEADER, HeartbeatCipher
 from agent.heads.heartbeat_message import HEARTBEAT_PATH, UPGRADE_HEADERS
-from agent.ports import CREDENTIALS_CHANGED, HeartbeatConnection, PeerResponse
+from agent.ports.peer_client import CREDENTIALS_CHANGED, HeartbeatConnection, PeerResponse
 from agent.tls_transport import TlsTransport
 
 T = TypeVar("T")

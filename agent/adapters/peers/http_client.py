@@ -15,8 +15,8 @@ import msgspec
 from agent.adapters.peers.client_errors import CLIENT_ERRORS, describe_error
 from agent.adapters.peers.ssl_contexts import server_name
 from agent.errors import Unavailable
-from agent.log import REQUEST_ID
-from agent.ports import MAX_RESPONSE_BYTES, PeerResponse
+from agent.log.setup import REQUEST_ID
+from agent.ports.peer_client import MAX_RESPONSE_BYTES, PeerResponse
 
 API_PREFIX = "/api/v1"
 CONNECT_TIMEOUT = 3.0

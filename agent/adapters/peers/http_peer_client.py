@@ -22,7 +22,8 @@ from agent.heads.cluster_members import ClusterMembers
 from agent.heads.identity import HeadIdentity
 from agent.heads.peer_authentication import NotAuthenticated, authenticate_server
 from agent.model import Head
-from agent.ports import CREDENTIALS_CHANGED, MAX_RESPONSE_BYTES, Clock, PeerClient, PeerResponse
+from agent.ports.environment import Clock
+from agent.ports.peer_client import CREDENTIALS_CHANGED, MAX_RESPONSE_BYTES, PeerClient, PeerResponse
 
 ACK_TIMEOUT_INTERVALS = 1.3
 """A connection breaks after this many heartbeat intervals without an acknowledgement.

@@ -19,7 +19,7 @@ from agent.adapters.sqlite.sqlite_errors import DatabaseDamaged, translate_os_er
 from agent.durable_files import fsync_path
 from agent.errors import InvalidValue, Unavailable
 from agent.model import Kind, Record
-from agent.ports import Put, ReleaseBuilder
+from agent.ports.record_store import Put, ReleaseBuilder
 
 _decode = msgspec.json.Decoder(dict[str, Any]).decode
 _KINDS = frozenset(Kind)

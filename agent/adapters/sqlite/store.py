@@ -23,7 +23,7 @@ from agent.adapters.sqlite.sqlite_errors import DatabaseDamaged
 from agent.database.file_references import NameSet
 from agent.errors import InvalidValue, NotFound, Unavailable
 from agent.model import OBJECT_KINDS, Kind, Record
-from agent.ports import Change, Put, ReleaseBuilder
+from agent.ports.record_store import Change, Put, ReleaseBuilder
 
 log = structlog.get_logger()
 

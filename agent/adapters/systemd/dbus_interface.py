@@ -10,7 +10,7 @@ from typing import Any, NamedTuple
 
 from agent.adapters.systemd.bus import CLOSED, NO_REPLY, BusError, unpack_values
 from agent.errors import AgentError, Conflict, DependencyFailed, Forbidden, NotFound, TimedOut, Unavailable
-from agent.ports import Unit
+from agent.ports.service_manager import Unit
 
 SYSTEMD_NAME = "org.freedesktop.systemd1"
 SYSTEMD_PATH = "/org/freedesktop/systemd1"

@@ -12,7 +12,7 @@ from agent.adapters.systemd.proxy import SystemdProxy
 from agent.adapters.systemd.unit_manager import SystemdUnitManager
 from agent.config.mode import SystemdAccess
 from agent.errors import Forbidden
-from agent.ports import SystemdDisconnected, UnitEvent
+from agent.ports.service_manager import SystemdDisconnected, UnitEvent
 
 NO_SYSTEMD = "there is no systemd on this machine"
 READ_ONLY = "with --dev, the agent only shows the system's units"

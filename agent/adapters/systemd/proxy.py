@@ -22,7 +22,7 @@ from agent.adapters.systemd.dbus_interface import (
     SYSTEMD_PATH,
     UNIT_INTERFACE,
 )
-from agent.ports import Unit
+from agent.ports.service_manager import Unit
 
 log = structlog.get_logger()
 

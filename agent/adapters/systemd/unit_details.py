@@ -9,7 +9,7 @@ from contextlib import suppress
 from typing import Any
 
 from agent.adapters.systemd.proxy import SystemdProxy
-from agent.ports import UnitDetails
+from agent.ports.service_manager import UnitDetails
 
 Properties = Mapping[str, Any]
 

@@ -11,7 +11,7 @@ from agent.adapters.tls.identity_files import IdentityFiles
 from agent.errors import Unavailable
 from agent.heads.identity import HeadIdentity
 from agent.loops import Loop, Loops, run_periodically, seconds_until_next
-from agent.ports import Clock
+from agent.ports.environment import Clock
 
 CHECK_INTERVAL = 60.0
 """Seconds between two checks. A check takes a millisecond."""

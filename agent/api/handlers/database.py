@@ -18,7 +18,7 @@ from agent.database.load_plan import LoadPlan, SavedRecords
 from agent.database.record_transfer import LoadResult
 from agent.heads.membership_results import LeaveResult, MigrationResult, RecoveryPlan, RecoveryResult
 from agent.model import Progress
-from agent.ports import MAX_LIST_RESPONSE_BYTES
+from agent.ports.peer_client import MAX_LIST_RESPONSE_BYTES
 
 
 class CleanRequest(Struct, frozen=True, forbid_unknown_fields=True):

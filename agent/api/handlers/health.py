@@ -9,7 +9,7 @@ from typing import NotRequired, TypedDict
 from agent.api.request_context import RequestContext, Result
 from agent.api.router import Route, RouteAccess
 from agent.errors import AgentError, Unavailable
-from agent.ports import Dependency
+from agent.ports.environment import Dependency
 
 DEPENDENCY_TIMEOUT = 2.0
 """Seconds within which a dependency must answer."""

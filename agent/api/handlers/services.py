@@ -10,7 +10,7 @@ from agent.api.router import Route, RouteAccess
 from agent.config.values import duration
 from agent.errors import DependencyFailed, NotFound, TimedOut
 from agent.model import Service
-from agent.ports import Unit
+from agent.ports.service_manager import Unit
 from agent.services.actions import ActionStatus, ServiceResult
 from agent.services.unit_status import full_name, is_up, to_service
 

@@ -19,7 +19,7 @@ from agent.errors import AgentError
 from agent.heads.cluster_members import ClusterMembers
 from agent.heads.head_status import ClusterView
 from agent.heads.identity import HeadIdentity
-from agent.ports import EtcdMemberStatus
+from agent.ports.etcd_member import EtcdMemberStatus
 
 T = TypeVar("T")
 

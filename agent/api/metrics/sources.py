@@ -8,7 +8,7 @@ from msgspec import Struct
 
 from agent.heads.heartbeat_service import HeartbeatService
 from agent.histogram import Histogram
-from agent.ports import EtcdMemberStatus
+from agent.ports.etcd_member import EtcdMemberStatus
 from agent.services.health_checker import HealthChecker
 
 
