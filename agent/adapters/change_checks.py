@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Sized
 
-from agent.errors import Conflict, ContentTooLarge, NotFound, PreconditionFailed
-from agent.model import OBJECT_KINDS, format_bytes
+from agent.base.errors import Conflict, ContentTooLarge, NotFound, PreconditionFailed
+from agent.base.model import OBJECT_KINDS, format_bytes
 from agent.ports.record_store import ABSENT, Change, Delete, Put
 
 MAX_OBJECTS_SIZE = 16 * 2**20

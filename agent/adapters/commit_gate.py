@@ -7,8 +7,8 @@ import contextlib
 from collections.abc import AsyncIterator
 from time import monotonic
 
-from agent.errors import Unavailable
-from agent.histogram import Histogram
+from agent.base.errors import Unavailable
+from agent.base.histogram import Histogram
 
 DURATION_BUCKETS = (0.001, 0.005, 0.02, 0.1, 0.5, 2.0, 10.0)
 """Seconds."""

@@ -28,15 +28,15 @@ from agent.adapters.platform_answers import (
     parse_page,
 )
 from agent.adapters.tls.site_trust import client_context
+from agent.base.environment import Clock
+from agent.base.errors import Unavailable
+from agent.base.forms import FormError
+from agent.base.shell import shell_quote
+from agent.base.token_file import MAX_BYTES, find_token
 from agent.config import LiveConfig
 from agent.database.file_references import has_file, iter_texts
 from agent.diagnosis.finding import format_duration
-from agent.errors import Unavailable
 from agent.files.platform_objects import COLLECTION_NAMES, OPTIONAL_KINDS, Objects, ObjectsByKind
-from agent.forms import FormError
-from agent.ports.environment import Clock
-from agent.shell import shell_quote
-from agent.token_file import MAX_BYTES, find_token
 
 TIMEOUT = 30.0
 """Seconds for one list with all its pages, or for one object."""

@@ -16,9 +16,9 @@ from cryptography.hazmat.primitives.serialization import (
 )
 from msgspec import Struct
 
+from agent.base.errors import Unavailable
 from agent.config import AuthConfig
 from agent.config.loader import ABSENT_CREDENTIAL
-from agent.errors import Unavailable
 from agent.heads.key_checks import check_ssh_public
 
 CREDENTIAL_NAME = "ssh_host_key"

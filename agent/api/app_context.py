@@ -11,6 +11,9 @@ from agent.api.event_streams import EventStreams
 from agent.api.heartbeat_connections import HeartbeatConnections
 from agent.api.http_metrics import HttpMetrics
 from agent.api.metrics.sources import MetricSources
+from agent.base.environment import Dependency
+from agent.base.loops import Loops
+from agent.base.model import Kind
 from agent.config import LiveConfig
 from agent.database.backups import BackupManager
 from agent.database.checker import DatabaseChecker
@@ -29,9 +32,6 @@ from agent.heads.join_server import JoinServer
 from agent.heads.membership_manager import MembershipManager
 from agent.heads.token_claims import TokenMaker
 from agent.heads.token_store import TokenStore
-from agent.loops import Loops
-from agent.model import Kind
-from agent.ports.environment import Dependency
 from agent.ports.etcd_member import LocalEtcdMember
 from agent.ports.peer_client import PeerClient
 from agent.ports.record_store import RecordStore

@@ -12,7 +12,6 @@ import structlog
 from aiohttp import web
 from aiohttp.typedefs import Handler
 
-from agent import errors
 from agent.api.app_context import AppContext
 from agent.api.authorization import Authorizer
 from agent.api.cluster_scope import answer_in_scope
@@ -22,7 +21,8 @@ from agent.api.forwarding import forward
 from agent.api.request_context import RequestContext, Result
 from agent.api.request_log import DENIED_STATUSES, RequestLog, RequestLogger
 from agent.api.router import SCOPE, Route, add_routes, find_route
-from agent.forms import normalize_uid
+from agent.base import errors
+from agent.base.forms import normalize_uid
 from agent.log.setup import REQUEST_ID
 
 log = structlog.get_logger()

@@ -17,8 +17,9 @@ from msgspec.structs import replace
 from agent.api.listener import peer_uid
 from agent.api.request_context import Caller
 from agent.api.router import Route, RouteAccess
+from agent.base.environment import Clock
+from agent.base.errors import Conflict, Forbidden, Unauthorized, Unavailable
 from agent.config import LiveConfig
-from agent.errors import Conflict, Forbidden, Unauthorized, Unavailable
 from agent.heads.cluster_members import ClusterMembers
 from agent.heads.peer_authentication import (
     AuthenticatedPeer,
@@ -30,7 +31,6 @@ from agent.heads.peer_authentication import (
     normalize_address,
 )
 from agent.heads.token_claims import TokenVerifier, check_permission
-from agent.ports.environment import Clock
 
 log = structlog.get_logger()
 

@@ -8,7 +8,7 @@ from typing import Any, TypedDict
 from agent.api.forwarding import operator_headers
 from agent.api.request_context import RequestContext, Result
 from agent.api.router import API_PREFIX, SCOPE, Route
-from agent.errors import AgentError, InvalidValue
+from agent.base.errors import AgentError, InvalidValue
 from agent.heads.head_status import HeadState
 from agent.ports.peer_client import MAX_LIST_RESPONSE_BYTES
 

@@ -11,7 +11,7 @@ from aiohttp import StreamReader, web
 from typing_extensions import override
 
 from agent.api.connection_limits import ConnectionLimiter, ConnectionLimits
-from agent.errors import Unavailable
+from agent.base.errors import Unavailable
 
 KEEPALIVE_TIMEOUT = 75.0
 """Seconds after which an idle connection is closed."""

@@ -7,8 +7,8 @@ from typing import Any
 import msgspec
 from aiohttp import web
 
-from agent import errors
 from agent.api.request_context import Result
+from agent.base import errors
 
 HTTP_STATUS: dict[type[errors.AgentError], int] = {
     errors.BadRequest: 400,

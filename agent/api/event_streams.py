@@ -16,7 +16,7 @@ import structlog
 from aiohttp import web
 
 from agent.api.connections import HttpConnection
-from agent.errors import AgentError, Forbidden, Unavailable
+from agent.base.errors import AgentError, Forbidden, Unavailable
 from agent.heads.cluster_members import ClusterMembers
 
 log = structlog.get_logger()

@@ -10,7 +10,7 @@ import msgspec
 from agent.api.event_streams import EVENT_STREAM_TYPE, split_at_events
 from agent.api.request_context import RequestContext, Result, parse_object, read_body
 from agent.api.router import API_PREFIX, Route, RouteAccess
-from agent.errors import AgentError, Forbidden, InvalidValue, Unauthorized
+from agent.base.errors import AgentError, Forbidden, InvalidValue, Unauthorized
 from agent.log.setup import REQUEST_ID
 from agent.ports.peer_client import MAX_LIST_RESPONSE_BYTES, PeerResponse
 

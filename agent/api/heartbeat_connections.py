@@ -11,8 +11,8 @@ from time import monotonic
 import structlog
 from aiohttp import web
 
+from agent.base.errors import AgentError, BadRequest, Forbidden, InvalidValue, TimedOut, Unavailable
 from agent.config import LiveConfig
-from agent.errors import AgentError, BadRequest, Forbidden, InvalidValue, TimedOut, Unavailable
 from agent.heads.cluster_members import ClusterMembers
 from agent.heads.heartbeat_cipher import KEY_HEADER, HeartbeatCipher, generate_key
 from agent.heads.heartbeat_message import PROTOCOL, UPGRADE_HEADERS, HeartbeatMessage, decode

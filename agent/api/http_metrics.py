@@ -8,8 +8,8 @@ from contextlib import contextmanager
 
 from aiohttp import web
 
-from agent.errors import AgentError, Forbidden, Unauthorized, Unavailable
-from agent.histogram import Histogram
+from agent.base.errors import AgentError, Forbidden, Unauthorized, Unavailable
+from agent.base.histogram import Histogram
 
 DURATION_BUCKETS = (0.001, 0.005, 0.025, 0.1, 0.5, 2.5, 10.0)
 """Seconds."""

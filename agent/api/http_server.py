@@ -22,9 +22,9 @@ from agent.api.application import ApiApplication
 from agent.api.connection_limits import ConnectionLimits
 from agent.api.connections import HttpConnection
 from agent.api.listener import Listener
+from agent.base.errors import Unavailable
+from agent.base.unix_socket import call_with_address
 from agent.config import Config
-from agent.errors import Unavailable
-from agent.unix_socket import call_with_address
 
 log = structlog.get_logger()
 

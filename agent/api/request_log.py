@@ -17,8 +17,8 @@ from agent.api.forwarding import OPERATOR_HEADER, parse_operator
 from agent.api.heartbeat_connections import HeartbeatConnections
 from agent.api.request_context import Caller
 from agent.api.router import Route
-from agent.errors import AgentError
-from agent.forms import YES
+from agent.base.errors import AgentError
+from agent.base.forms import YES
 from agent.heads.heartbeat_message import HEARTBEAT_PATH
 from agent.heads.peer_authentication import normalize_address
 from agent.log.setup import CALLER

@@ -12,7 +12,7 @@ from aiohttp import web
 
 from agent.api.event_streams import EVENT_STREAM_TYPE
 from agent.api.request_context import RequestContext, Result
-from agent.errors import MethodNotAllowed, NotFound
+from agent.base.errors import MethodNotAllowed, NotFound
 
 API_PREFIX = "/api/v1"
 """The canonical prefix. The same routes answer without it, as the specification prints them."""

@@ -12,20 +12,20 @@ from urllib.parse import urlsplit
 import structlog
 
 from agent import __version__
-from agent.adapters.addresses import addresses_in, host_names, reachable_addresses
-from agent.adapters.clock import SystemClock
-from agent.adapters.dns import start_lookup
 from agent.adapters.ssh_keys import load_signing_key
 from agent.adapters.tls.certificate_renewer import CertificateRenewer
 from agent.adapters.tls.identity_files import HeadAddresses, IdentityFiles
 from agent.adapters.tls.server_tls import ServerTls
 from agent.adapters.tls.site_certificate import SiteCertificate
+from agent.base.addresses import addresses_in, host_names, reachable_addresses
+from agent.base.clock import SystemClock
+from agent.base.dns import start_lookup
+from agent.base.errors import Unavailable
+from agent.base.loops import Loops
+from agent.base.model import Head
 from agent.config import Config, LiveConfig
-from agent.errors import Unavailable
 from agent.heads.identity import HeadIdentity
 from agent.heads.membership_cache import MembershipCache
-from agent.loops import Loops
-from agent.model import Head
 
 log = structlog.get_logger()
 

@@ -6,8 +6,8 @@ import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable
 
+from agent.base.errors import Unavailable
 from agent.diagnosis.finding import Finding
-from agent.errors import Unavailable
 from agent.ports.record_store import RecordStore
 
 INTERVAL = 5.0

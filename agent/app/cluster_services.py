@@ -13,7 +13,6 @@ from pathlib import Path
 import structlog
 from msgspec import Struct
 
-from agent.adapters.clock import SystemClock
 from agent.adapters.etcd.divergence_check import DivergenceCheck
 from agent.adapters.etcd.etcd_client import EtcdClient
 from agent.adapters.etcd.etcd_store import EtcdStore
@@ -29,12 +28,15 @@ from agent.api.event_streams import EventStreams
 from agent.api.heartbeat_connections import HeartbeatConnections
 from agent.app.certificate import CertificateService
 from agent.app.database_manager import DatabaseManager, open_database
+from agent.base.clock import SystemClock
+from agent.base.durable_files import write_atomically
+from agent.base.errors import Conflict, Unavailable
+from agent.base.loops import Loops
+from agent.base.model import Head
 from agent.compat.state_import import import_old_state
 from agent.compat.upgraded_records import UpgradedRecords
 from agent.config import Config, LiveConfig
 from agent.database.backups import BackupManager
-from agent.durable_files import write_atomically
-from agent.errors import Conflict, Unavailable
 from agent.heads.ca_certificates import select_trusted_cas
 from agent.heads.cluster_members import ClusterMembers
 from agent.heads.failure_detector import FailureDetector
@@ -47,8 +49,6 @@ from agent.heads.membership_cache import MembershipCache
 from agent.heads.membership_directories import ETCD
 from agent.heads.membership_manager import MembershipManager
 from agent.heads.shared_failure_detector import SharedFailureDetector
-from agent.loops import Loops
-from agent.model import Head
 from agent.ports.service_manager import UnitManager
 
 log = structlog.get_logger()

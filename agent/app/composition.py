@@ -11,9 +11,6 @@ from pathlib import Path
 
 from msgspec import Struct
 
-from agent.adapters.addresses import own_addresses
-from agent.adapters.clock import SystemClock
-from agent.adapters.disk import Disk
 from agent.adapters.etcd.divergence_check import DivergenceCheck
 from agent.adapters.etcd.member_supervisor import MemberSupervisor
 from agent.adapters.filestore.dev_store import TrustingFileStore
@@ -23,7 +20,6 @@ from agent.adapters.jwt_tokens import JwtMaker, JwtVerifier
 from agent.adapters.platform_client import PlatformClient
 from agent.adapters.sqlite.store import SqliteStore
 from agent.adapters.ssh_keys import signing_key_path
-from agent.adapters.state_file import JsonStateFile
 from agent.adapters.systemd.dev_managers import UNIT_MANAGERS
 from agent.adapters.systemd.unit_manager import SystemdUnitManager
 from agent.adapters.tls.peer_certificate import PeerCertificate
@@ -49,6 +45,14 @@ from agent.app.doctor_checks import DoctorChecks
 from agent.app.mode_checks import adapt_checks
 from agent.app.peer_checks import PeerChecks
 from agent.app.peer_status import PeerStatus
+from agent.base.addresses import own_addresses
+from agent.base.clock import SystemClock
+from agent.base.disk import Disk
+from agent.base.environment import Dependency
+from agent.base.errors import Unavailable
+from agent.base.loops import BackgroundTasks, Loops
+from agent.base.model import Kind
+from agent.base.state_file import JsonStateFile
 from agent.config import LiveConfig, load
 from agent.database.backups import BackupManager
 from agent.database.checker import DatabaseChecker
@@ -57,7 +61,6 @@ from agent.database.maintenance_lock import MaintenanceLock
 from agent.database.record_transfer import RecordTransfer
 from agent.diagnosis.doctor import Doctor
 from agent.diagnosis.ignored_findings import IgnoredFindings
-from agent.errors import Unavailable
 from agent.files import text_files
 from agent.files.file_service import FileService
 from agent.files.leftovers import LeftoverCleaner
@@ -69,9 +72,6 @@ from agent.heads.head_service import HeadService
 from agent.heads.heartbeat_service import HeartbeatService
 from agent.heads.membership_cache import MembershipCache
 from agent.heads.token_store import TokenStore
-from agent.loops import BackgroundTasks, Loops
-from agent.model import Kind
-from agent.ports.environment import Dependency
 from agent.services.health_checker import HealthChecker
 from agent.services.supervisor import Supervisor
 from agent.system_files import read_drop_ins

@@ -20,10 +20,10 @@ import structlog
 from agent import __version__, sd_daemon, system_files
 from agent.api.http_server import open_sockets, run_server
 from agent.app.composition import AgentComponents, build_agent
+from agent.base.errors import AgentError
+from agent.base.loops import BackgroundTasks, Loops
 from agent.config import ConfigError, LiveConfig, reload
-from agent.errors import AgentError
 from agent.log.setup import Logging
-from agent.loops import BackgroundTasks, Loops
 
 log = structlog.get_logger()
 

@@ -10,7 +10,6 @@ from pathlib import Path
 
 from typing_extensions import override
 
-from agent.adapters.clock import SystemClock
 from agent.adapters.etcd.bootstrap import bootstrap_etcd
 from agent.adapters.etcd.disk_copy import write_records
 from agent.adapters.etcd.etcd_client import EtcdClient
@@ -21,15 +20,16 @@ from agent.adapters.etcd.member_copy import open_member_copy
 from agent.adapters.etcd.member_supervisor import MemberSupervisor
 from agent.adapters.sqlite.store import SqliteStore
 from agent.adapters.tls.peer_tls_files import PeerTlsFiles
+from agent.base.clock import SystemClock
+from agent.base.errors import AgentError, Unavailable
+from agent.base.loops import Loops
+from agent.base.model import Record
 from agent.config import Config, ConfigError
-from agent.errors import AgentError, Unavailable
 from agent.heads.cluster_members import ClusterMembers
 from agent.heads.head_database import HeadDatabase
 from agent.heads.identity import HeadIdentity
 from agent.heads.membership_directories import ETCD, Membership, MembershipDirectories, MembershipDirectory
 from agent.heads.membership_results import RecordSource
-from agent.loops import Loops
-from agent.model import Record
 from agent.ports.etcd_member import EtcdMemberStatus
 from agent.ports.service_manager import UnitManager
 

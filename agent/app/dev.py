@@ -17,10 +17,10 @@ from agent.adapters.systemd.dev_managers import NO_SYSTEMD, READ_ONLY
 from agent.adapters.systemd.unit_manager import SYSTEM_BUS
 from agent.adapters.tls.peer_tls_files import CLIENT_CA_FILE
 from agent.app import dev_directory
+from agent.base.distribution import local_bindings_command
+from agent.base.errors import AgentError
 from agent.config import Config, ConfigError, LiveConfig
 from agent.config.mode import DEV_CONFIG, DEV_LOG, DEV_MARKER, NO_CLUSTER, USER_UNIT_COMMANDS, Mode, SystemdAccess
-from agent.distribution import local_bindings_command
-from agent.errors import AgentError
 from agent.system_files import AGENT_UNIT
 
 _INHERITED_VARIABLES = ("CREDENTIALS_DIRECTORY", "LISTEN_FDS")

@@ -15,13 +15,13 @@ from uuid import uuid4
 from cryptography.hazmat.primitives.asymmetric import ed25519
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
+from agent.base.durable_files import write_atomically
+from agent.base.errors import Conflict, Unavailable
+from agent.base.forms import FormError
 from agent.config import Config, ConfigError, load
 from agent.config.editor import set_key
 from agent.config.loader import saved_uid
 from agent.config.mode import DEV_CONFIG, DEV_LOG, DEV_MARKER
-from agent.durable_files import write_atomically
-from agent.errors import Conflict, Unavailable
-from agent.forms import FormError
 
 ADDRESS = "127.0.0.1"
 SOCKET, STORE, STATE, SSH_KEY = "agent.sock", "store", "state", "ssh_key"

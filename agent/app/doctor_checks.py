@@ -13,7 +13,6 @@ from pathlib import Path
 from msgspec import Struct
 
 from agent import __version__, system_files
-from agent.adapters.disk import Disk
 from agent.adapters.platform_client import PlatformClient
 from agent.adapters.ssh_keys import has_ssh_key_changed
 from agent.api.http_server import are_sockets_configured
@@ -21,6 +20,11 @@ from agent.app import pattern_checks
 from agent.app.certificate import CertificateService
 from agent.app.database_manager import DatabaseManager
 from agent.app.peer_checks import PeerChecks
+from agent.base.disk import Disk
+from agent.base.environment import Clock, Dependency
+from agent.base.errors import Unavailable
+from agent.base.loops import Loops
+from agent.base.model import Kind, rfc3339
 from agent.compat.upgraded_records import UpgradedRecords
 from agent.config import CheckConfig, ConfigError, LiveConfig, changed_keys, load
 from agent.database.backups import BackupManager
@@ -41,14 +45,10 @@ from agent.diagnosis.doctor_report import (
 )
 from agent.diagnosis.finding import THIS_HEAD, Finding, failed, warning
 from agent.diagnosis.service_findings import HealthCheckFacts, ServiceFacts, check_health_checks, check_services
-from agent.errors import Unavailable
 from agent.files.file_service import FileService
 from agent.heads.cluster_members import ClusterMembers
 from agent.heads.head_service import HeadService
 from agent.heads.head_status import HeadState
-from agent.loops import Loops
-from agent.model import Kind, rfc3339
-from agent.ports.environment import Clock, Dependency
 from agent.ports.service_manager import Unit
 from agent.services.health_checker import HealthChecker
 from agent.services.supervisor import Supervisor

@@ -5,10 +5,10 @@ from __future__ import annotations
 import asyncio
 import contextlib
 
+from agent.base.errors import Unavailable
 from agent.config import LiveConfig, ServicesConfig
 from agent.diagnosis.doctor import CHECK_TIMEOUT, DoctorCheckResult
 from agent.diagnosis.pattern_findings import check_keep_patterns, check_service_patterns
-from agent.errors import Unavailable
 from agent.files.file_service import FileService
 from agent.services.supervisor import Supervisor
 

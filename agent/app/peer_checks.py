@@ -10,8 +10,11 @@ from datetime import datetime
 from msgspec import Struct
 from msgspec.structs import replace
 
-from agent.adapters.dns import start_lookup
 from agent.app.cluster_services import ClusterServices
+from agent.base.dns import start_lookup
+from agent.base.environment import Clock
+from agent.base.errors import AgentError, Unavailable
+from agent.base.model import Head
 from agent.config import LiveConfig
 from agent.diagnosis import head_findings
 from agent.diagnosis.doctor import DoctorCheckResult
@@ -20,12 +23,9 @@ from agent.diagnosis.doctor_report import (
 )
 from agent.diagnosis.finding import Finding, Level
 from agent.diagnosis.head_findings import HeadFacts
-from agent.errors import AgentError, Unavailable
 from agent.heads.head_status import HeadState, HeadStatus
 from agent.heads.heartbeat_message import PROTOCOL
 from agent.heads.split_clusters import find_split_heads
-from agent.model import Head
-from agent.ports.environment import Clock
 from agent.ports.peer_client import PeerResponse
 
 PEER_TIMEOUT = 1.5

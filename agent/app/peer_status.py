@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 
-from agent.errors import AgentError
+from agent.base.errors import AgentError
 from agent.heads.head_service import HeadService
 from agent.heads.head_status import HeadState, HeadStatus
 from agent.heads.membership_cache import MembershipCache

@@ -5,9 +5,9 @@ from __future__ import annotations
 import asyncio
 from pathlib import Path
 
+from agent.base.errors import InvalidValue
 from agent.compat import old_files
 from agent.compat.object_import import add_objects, list_objects, read_objects
-from agent.errors import InvalidValue
 from agent.ports.record_store import RecordStore
 
 

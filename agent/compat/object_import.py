@@ -10,8 +10,8 @@ from pathlib import Path
 import structlog
 
 from agent.adapters.sqlite import archive
+from agent.base.model import OBJECT_KINDS, Record
 from agent.database.released_names import find_record_references, split_into_commits
-from agent.model import OBJECT_KINDS, Record
 from agent.ports.record_store import ABSENT, Put, RecordStore
 
 log = structlog.get_logger()

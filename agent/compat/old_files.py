@@ -22,8 +22,8 @@ import msgspec
 from msgspec import Meta, Struct
 
 from agent.adapters.sqlite.schema import APPLICATION_ID
-from agent.durable_files import fsync_path
-from agent.errors import Unavailable
+from agent.base.durable_files import fsync_path
+from agent.base.errors import Unavailable
 
 DATABASE, ENGINE_FILE, IMPORTED = "agent.db", "engine.json", "imported"
 COMPANIONS = ("-wal", "-journal", ".restored")

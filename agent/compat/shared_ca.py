@@ -9,9 +9,9 @@ from pathlib import Path
 
 from agent.adapters.tls.key_files import read_key_file
 from agent.adapters.tls.peer_tls_files import CA_FILE, CA_KEY_FILE, CLIENT_CA_FILE
+from agent.base.durable_files import write_atomically
 from agent.compat import old_files
 from agent.diagnosis.finding import THIS_HEAD, Finding, warning
-from agent.durable_files import write_atomically
 from agent.heads.ca_certificates import parse_cas
 from agent.heads.cluster_members import ClusterMembers
 

@@ -6,11 +6,11 @@ cluster's record lists them. A head leaves that list when it has joined and adde
 
 from __future__ import annotations
 
+from agent.base.model import Kind
 from agent.compat.shared_ca import is_shared_ca
 from agent.database.cluster_records import CLUSTER_RECORD_UID
 from agent.heads.cluster_members import ClusterMembers
 from agent.heads.membership_directories import SQLITE
-from agent.model import Kind
 from agent.ports.record_store import Put, RecordStore
 
 STEPS = (

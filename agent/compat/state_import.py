@@ -17,11 +17,11 @@ import structlog
 
 from agent.adapters.etcd.etcd_unit import EtcdUnit
 from agent.adapters.tls.peer_tls_files import HEAD_CERTIFICATE_FILE, PeerTlsFiles
+from agent.base.durable_files import fsync_path, write_atomically
+from agent.base.errors import Unavailable
 from agent.compat import old_files
 from agent.compat.shared_ca import has_old_ca_file, import_ca
 from agent.config import Config, StateConfig
-from agent.durable_files import fsync_path, write_atomically
-from agent.errors import Unavailable
 from agent.heads.membership_directories import (
     DIRECTORIES,
     ETCD,

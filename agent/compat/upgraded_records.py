@@ -12,6 +12,9 @@ from pathlib import Path
 from typing import cast
 
 from agent.adapters.sqlite.database_file import remove_database
+from agent.base.environment import Clock
+from agent.base.errors import AgentError, Conflict, NotFound, PreconditionFailed, Unavailable
+from agent.base.model import Kind, Record
 from agent.compat import old_files, sqlite_cluster
 from agent.compat.ignored_databases import find_ignored_databases, take_over
 from agent.compat.object_import import add_objects, read_objects
@@ -21,12 +24,9 @@ from agent.config import Config
 from agent.database.released_names import split_into_commits
 from agent.diagnosis.doctor import DoctorCheckResult
 from agent.diagnosis.finding import THIS_HEAD, failed
-from agent.errors import AgentError, Conflict, NotFound, PreconditionFailed, Unavailable
 from agent.heads.cluster_members import ClusterMembers
 from agent.heads.identity import HeadIdentity
 from agent.heads.membership_directories import SQLITE, MembershipDirectory
-from agent.model import Kind, Record
-from agent.ports.environment import Clock
 from agent.ports.file_store import REFERENCES_UNKNOWN
 from agent.ports.record_store import Delete, RecordStore
 

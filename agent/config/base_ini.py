@@ -9,8 +9,8 @@ import re
 from collections.abc import Iterator
 from pathlib import Path
 
+from agent.base.forms import FormError
 from agent.config.ini import clean_value, split_lines
-from agent.forms import FormError
 
 _NO_SECTION = "(no section)"
 _APP = re.compile(r"(?:app|application|composite?|pipeline|filter-app)(?::\s*(.*?)\s*)?")

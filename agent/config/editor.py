@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import re
 
+from agent.base.forms import FormError
 from agent.config.ini import clean_value, scan, split_comment, split_lines
-from agent.forms import FormError
 
 
 def set_key(text: str, section: str, key: str, value: str) -> str:

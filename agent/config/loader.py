@@ -10,13 +10,13 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any, TypeVar
 
+from agent.base.forms import FormError, decode_text
 from agent.config import ini
 from agent.config.base_ini import BaseIni
 from agent.config.compat import RETIRED_KEYS, RetiredKeys
 from agent.config.mode import Mode
 from agent.config.sections import REPEATED, SECTIONS, CheckConfig, Config, FilesConfig, keys
 from agent.config.values import FILE_PATTERNS, PATH, SERVICE_NAME, UID, ValueType
-from agent.forms import FormError, decode_text
 
 T = TypeVar("T")
 

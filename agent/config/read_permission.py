@@ -8,8 +8,8 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
+from agent.base.shell import shell_quote
 from agent.config.loader import CONFIG_PATH, ConfigError
-from agent.shell import shell_quote
 
 _SANDBOXED_PATHS = tuple(map(Path, ("/boot", "/home", "/root", "/run/user", "/tmp", "/var/tmp")))
 """The sandbox of the agent's unit hides these."""

@@ -9,9 +9,9 @@ from pathlib import Path
 from typing import Generic, TypeVar
 from urllib.parse import urlsplit
 
-from agent import forms
+from agent.base import forms
+from agent.base.forms import BYTES, SECONDS, FormError, normalize_uid, normalize_url
 from agent.config.ini import split_comment
-from agent.forms import BYTES, SECONDS, FormError, normalize_uid, normalize_url
 
 T = TypeVar("T")
 

@@ -10,10 +10,10 @@ import sys
 import time
 from collections.abc import Collection
 
+from agent.base.unix_socket import call_with_address
 from agent.ctl.compat import add_missing_fields
 from agent.ctl.output import eprint
 from agent.ctl.result import CliError, ExitStatus
-from agent.unix_socket import call_with_address
 
 TYPE_CHECKING = False  # Importing typing would delay every command.
 if TYPE_CHECKING:

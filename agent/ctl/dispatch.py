@@ -8,13 +8,13 @@ import sys
 from argparse import Namespace
 
 from agent import __version__
+from agent.base.forms import FormError
+from agent.base.shell import shell_quote
+from agent.base.token_file import MAX_BYTES, find_token
 from agent.ctl.agent_client import AgentEndpoint, get_cluster_info, request
 from agent.ctl.output import print_result
 from agent.ctl.parser import DEFAULT_SOCKET
 from agent.ctl.result import CliError, CommandResult, ExitStatus
-from agent.forms import FormError
-from agent.shell import shell_quote
-from agent.token_file import MAX_BYTES, find_token
 
 
 def run_command(arguments: Namespace) -> ExitStatus:

@@ -7,9 +7,9 @@ from collections.abc import Mapping
 from typing import Any
 from urllib.parse import urlsplit
 
+from agent.base.forms import normalize_uid
 from agent.ctl.agent_client import AgentEndpoint, ApiResponse, request
 from agent.ctl.result import CliError, ExitStatus
-from agent.forms import normalize_uid
 
 
 def find_head(agent: AgentEndpoint, name: str) -> str:

@@ -16,9 +16,9 @@ from collections.abc import Callable, Collection, Iterator, Sequence
 from importlib import import_module
 
 from agent import __version__
+from agent.base.forms import FormError, parse_duration
 from agent.ctl.output import terminal_width
 from agent.ctl.result import CommandResult
-from agent.forms import FormError, parse_duration
 
 COMMANDS = {
     "status": "Show this head and the cluster on one screen, the worst first",

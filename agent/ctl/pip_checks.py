@@ -16,11 +16,11 @@ from importlib import metadata
 from pathlib import Path
 
 from agent import __version__
+from agent.base.installation import PACKAGE
 from agent.config.read_permission import sandbox_problem
 from agent.ctl import pip_files
 from agent.ctl.pip_setup import find_python
 from agent.ctl.storage_directories import is_root_controlled
-from agent.installation import PACKAGE
 from agent.system_files import AGENT_UNIT, AGENT_USER, program_problem
 
 MIN_SYSTEMD = 252

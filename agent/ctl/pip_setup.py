@@ -12,12 +12,12 @@ from contextlib import suppress
 from pathlib import Path
 
 from agent import system_files
+from agent.base.durable_files import write_atomically
+from agent.base.errors import Unavailable
+from agent.base.installation import DATA, PACKAGE
 from agent.ctl import pip_files
 from agent.ctl.output import eprint
 from agent.ctl.result import CliError
-from agent.durable_files import write_atomically
-from agent.errors import Unavailable
-from agent.installation import DATA, PACKAGE
 from agent.system_files import AGENT_UNIT, ETCD_UNIT, SERVICE_UNIT, SOCKET_UNIT
 
 _RESERVE_PORTS = ("/usr/lib/systemd/systemd-sysctl", "--prefix=/net/ipv4/ip_local_reserved_ports")

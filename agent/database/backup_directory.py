@@ -14,10 +14,10 @@ from pathlib import Path
 import structlog
 from msgspec import Struct
 
-from agent.disk_usage import read_disk_usage
-from agent.durable_files import fsync_path, write_atomically
-from agent.errors import Unavailable
-from agent.model import format_bytes, rfc3339
+from agent.base.disk_usage import read_disk_usage
+from agent.base.durable_files import fsync_path, write_atomically
+from agent.base.errors import Unavailable
+from agent.base.model import format_bytes, rfc3339
 
 log = structlog.get_logger()
 

@@ -13,13 +13,13 @@ from typing import TypeVar
 import structlog
 from msgspec import Struct
 
+from agent.base.environment import Clock
+from agent.base.errors import AgentError, Conflict, InvalidValue, NotFound, Unavailable
+from agent.base.model import OBJECT_KINDS, rfc3339
 from agent.config import LiveConfig
 from agent.database.backup_directory import Backup, BackupDirectory, is_due, select_surplus
 from agent.database.object_changes import ObjectChange, compare_objects, read_objects
 from agent.database.released_names import build_restore_releases, is_like_filename
-from agent.errors import AgentError, Conflict, InvalidValue, NotFound, Unavailable
-from agent.model import OBJECT_KINDS, rfc3339
-from agent.ports.environment import Clock
 from agent.ports.record_store import Put, RecordStore
 
 log = structlog.get_logger()

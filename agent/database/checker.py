@@ -7,10 +7,10 @@ from collections.abc import Iterator, Mapping, Sequence
 
 from msgspec import Struct
 
+from agent.base.errors import AgentError, InvalidValue
+from agent.base.model import Kind, Record, RecordFinding
 from agent.database.cleaner import MAX_FINDINGS, DatabaseCleaner
 from agent.database.record_schema import RecordSchema
-from agent.errors import AgentError, InvalidValue
-from agent.model import Kind, Record, RecordFinding
 from agent.ports.record_store import RecordStore
 
 

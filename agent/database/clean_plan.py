@@ -10,8 +10,8 @@ from enum import StrEnum
 import msgspec
 from msgspec import Struct
 
+from agent.base.model import CleanAction, Kind, Record, rfc3339
 from agent.database.backup_directory import Backup, backup_name, select_surplus
-from agent.model import CleanAction, Kind, Record, rfc3339
 from agent.ports.file_store import Leftover
 
 

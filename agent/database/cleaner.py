@@ -9,6 +9,9 @@ import structlog
 from msgspec import Struct
 from msgspec.structs import replace
 
+from agent.base.environment import Clock
+from agent.base.errors import AgentError, Conflict, Unavailable
+from agent.base.model import OBJECT_KINDS, CleanAction, Kind, Progress, RecordFinding
 from agent.config import LiveConfig
 from agent.database.backup_directory import Backup, select_surplus
 from agent.database.backups import BackupManager
@@ -23,9 +26,6 @@ from agent.database.clean_plan import (
 )
 from agent.database.maintenance_lock import MaintenanceLock, RenewableLock
 from agent.database.object_links import find_broken_links, to_finding
-from agent.errors import AgentError, Conflict, Unavailable
-from agent.model import OBJECT_KINDS, CleanAction, Kind, Progress, RecordFinding
-from agent.ports.environment import Clock
 from agent.ports.file_store import FileStoreCleaner, Leftover
 from agent.ports.record_store import Delete, RecordStore
 

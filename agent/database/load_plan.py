@@ -12,12 +12,12 @@ import msgspec
 from msgspec import Struct
 from msgspec.structs import replace
 
+from agent.base.errors import Conflict, FieldError, InvalidValue
+from agent.base.model import OBJECT_KINDS, Kind, Record, format_bytes
 from agent.database.object_changes import ObjectChange, compare_objects
 from agent.database.record_collection import build_put
 from agent.database.record_schema import RecordSchema
 from agent.database.released_names import build_change_releases, split_into_commits
-from agent.errors import Conflict, FieldError, InvalidValue
-from agent.model import OBJECT_KINDS, Kind, Record, format_bytes
 from agent.ports.record_store import ABSENT, Put
 
 FORMAT, VERSION = "clusterware-head-agent/records", 1

@@ -15,9 +15,9 @@ import msgspec
 import structlog
 from msgspec import Struct
 
-from agent.errors import AgentError, Conflict, NotFound, PreconditionFailed, Unavailable
-from agent.model import Kind, Record, rfc3339
-from agent.ports.environment import Clock
+from agent.base.environment import Clock
+from agent.base.errors import AgentError, Conflict, NotFound, PreconditionFailed, Unavailable
+from agent.base.model import Kind, Record, rfc3339
 from agent.ports.record_store import ABSENT, Change, Delete, Put, RecordStore
 
 log = structlog.get_logger()

@@ -7,7 +7,7 @@ from typing import Literal
 
 from msgspec import Struct
 
-from agent.model import OBJECT_KINDS, Kind, Record
+from agent.base.model import OBJECT_KINDS, Kind, Record
 from agent.ports.record_store import RecordStore
 
 

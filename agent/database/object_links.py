@@ -7,8 +7,8 @@ from collections.abc import Iterable, Iterator, Sequence
 from typing import NamedTuple
 from urllib.parse import unquote
 
+from agent.base.model import Kind, RecordFinding
 from agent.database.file_references import has_file
-from agent.model import Kind, RecordFinding
 from agent.ports.file_store import StoredObject
 
 NOUNS: dict[str, str] = {Kind.IMAGE: "image", Kind.REPO: "repository"}

@@ -8,11 +8,11 @@ from datetime import UTC, datetime
 from typing import TypeVar
 from uuid import uuid4
 
+from agent.base.errors import Conflict, NotFound, PreconditionFailed
+from agent.base.forms import normalize_uid
+from agent.base.model import Kind, Record
 from agent.database.record_schema import Body, Guard, RecordSchema, allow_change, is_uid
 from agent.database.released_names import build_change_releases, commit_with_releases, find_record_references
-from agent.errors import Conflict, NotFound, PreconditionFailed
-from agent.forms import normalize_uid
-from agent.model import Kind, Record
 from agent.ports.record_store import ABSENT, Delete, Put, RecordStore
 
 T = TypeVar("T")

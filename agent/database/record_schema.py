@@ -12,9 +12,9 @@ import msgspec
 from msgspec import Struct
 from msgspec.structs import FieldInfo
 
-from agent.errors import FieldError, InvalidValue
-from agent.forms import normalize_uid
-from agent.model import UID_PATTERN, Kind, Record
+from agent.base.errors import FieldError, InvalidValue
+from agent.base.forms import normalize_uid
+from agent.base.model import UID_PATTERN, Kind, Record
 from agent.ports.record_store import RecordStore
 
 Body = dict[str, Any]

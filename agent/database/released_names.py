@@ -19,11 +19,11 @@ import msgspec
 from msgspec import Meta, Struct
 from msgspec.structs import replace
 
+from agent.base.errors import AgentError
+from agent.base.model import OBJECT_KINDS, Kind, Record, rfc3339
 from agent.config import FilesConfig
 from agent.database.file_references import DIRECTORY_SUFFIX, extract_names, find_references, iter_texts
 from agent.database.object_links import NOUNS, Link, find_links_without_file
-from agent.errors import AgentError
-from agent.model import OBJECT_KINDS, Kind, Record, rfc3339
 from agent.ports.record_store import Change, Delete, Put, RecordStore
 
 Body = dict[str, Any]

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Collection, Sequence
 
+from agent.base.installation import DOCUMENTS
+from agent.base.loops import Loop
 from agent.diagnosis.finding import THIS_HEAD, Finding, failed, ok, warning
-from agent.installation import DOCUMENTS
-from agent.loops import Loop
 from agent.system_files import AGENT_UNIT, ETCD_UNIT, SERVICE_UNIT, restart_command
 
 _NEXT_STEPS = {

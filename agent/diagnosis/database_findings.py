@@ -8,6 +8,7 @@ from functools import partial
 from msgspec import Struct
 from msgspec.structs import replace
 
+from agent.base.model import format_bytes, wanted_voters
 from agent.diagnosis.finding import (
     THIS_HEAD,
     Finding,
@@ -19,7 +20,6 @@ from agent.diagnosis.finding import (
     ok,
     warning,
 )
-from agent.model import format_bytes, wanted_voters
 from agent.ports.etcd_member import EtcdMemberStatus
 
 MAX_COPY_AGE = 180.0

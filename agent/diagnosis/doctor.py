@@ -9,12 +9,12 @@ from dataclasses import dataclass, field
 import structlog
 from msgspec.structs import replace
 
+from agent.base.environment import Clock
+from agent.base.errors import AgentError, NotFound, TimedOut
 from agent.diagnosis.database_findings import merge_quorum_findings
 from agent.diagnosis.doctor_report import Report, ReportFields
 from agent.diagnosis.finding import Finding, Level, failed, redact_paths, sort_findings, warning, worst_level
 from agent.diagnosis.ignored_findings import IgnoredFinding, IgnoredFindings, compute_id
-from agent.errors import AgentError, NotFound, TimedOut
-from agent.ports.environment import Clock
 
 log = structlog.get_logger()
 

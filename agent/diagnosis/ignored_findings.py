@@ -10,9 +10,9 @@ from contextlib import suppress
 import msgspec
 from msgspec import Struct
 
+from agent.base.errors import Unavailable
+from agent.base.persistent_state import PersistentState
 from agent.diagnosis.finding import Finding, Level, worst_level
-from agent.errors import Unavailable
-from agent.ports.persistent_state import PersistentState
 
 _ID_LENGTH = 6
 """Hexadecimal digits of an ID."""

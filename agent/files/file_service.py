@@ -9,10 +9,14 @@ from typing import Any
 
 import structlog
 
+from agent.base.disk_usage import DiskUsage
+from agent.base.environment import Clock
+from agent.base.errors import AgentError, Conflict, Unavailable
+from agent.base.loops import Loops, run_periodically
+from agent.base.model import OBJECT_KINDS, KeptFile, Kind, Progress, StoredFile
+from agent.base.shell import shell_quote
 from agent.config import LiveConfig
 from agent.database.maintenance_lock import MaintenanceLock, RenewableLock
-from agent.disk_usage import DiskUsage
-from agent.errors import AgentError, Conflict, Unavailable
 from agent.files.finder import (
     BATCH_SIZE,
     SearchResult,
@@ -27,11 +31,7 @@ from agent.files.paths import escape_non_utf8
 from agent.files.references import References
 from agent.files.trash import FileTotals, TrashService
 from agent.files.unused_rules import safety_refusal
-from agent.loops import Loops, run_periodically
-from agent.model import OBJECT_KINDS, KeptFile, Kind, Progress, StoredFile
-from agent.ports.environment import Clock
 from agent.ports.file_store import FileStore
-from agent.shell import shell_quote
 
 log = structlog.get_logger()
 

@@ -12,15 +12,15 @@ from typing import Any, TypeVar
 
 import structlog
 
+from agent.base.environment import Clock
+from agent.base.errors import Unavailable
+from agent.base.model import FileInspection, FileStat, KeptFile, Progress, StoredFile, rfc3339
 from agent.config import LiveConfig
 from agent.database.file_references import ReferenceMatcher
-from agent.errors import Unavailable
 from agent.files.file_kinds import BACKING_KINDS
 from agent.files.paths import escape_non_utf8
 from agent.files.references import References
 from agent.files.unused_rules import effective_min_age, hard_link_reason, keep_reason, untraced_reason, unused_reason
-from agent.model import FileInspection, FileStat, KeptFile, Progress, StoredFile, rfc3339
-from agent.ports.environment import Clock
 from agent.ports.file_store import FileStore
 
 log = structlog.get_logger()

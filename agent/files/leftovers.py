@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from agent.errors import Conflict, NotFound
+from agent.base.errors import Conflict, NotFound
+from agent.base.model import RecordFinding, TrashedFile
 from agent.files.file_service import FileService, RemovalResult
 from agent.files.finder import SearchResult
 from agent.files.paths import escape_non_utf8
 from agent.files.unused_rules import is_partial_upload
-from agent.model import RecordFinding, TrashedFile
 from agent.ports.file_store import Leftover, StoredObject
 
 UPLOAD = "upload"

@@ -7,11 +7,11 @@ from typing import Annotated, Literal
 
 from msgspec import Meta, Struct
 
+from agent.base.errors import Conflict, FieldError
+from agent.base.forms import normalize_uid
+from agent.base.model import FileReference, Kind
 from agent.database.record_collection import RecordCollection, find_record
 from agent.database.record_schema import Body, RecordSchema, invalid_body, is_uid
-from agent.errors import Conflict, FieldError
-from agent.forms import normalize_uid
-from agent.model import FileReference, Kind
 from agent.ports.record_store import RecordStore
 
 MAX_NAME_LENGTH = 255

@@ -15,16 +15,16 @@ from msgspec import Struct
 from msgspec.structs import replace
 from typing_extensions import override
 
+from agent.base.environment import Clock
+from agent.base.errors import Conflict, Unavailable
+from agent.base.model import FileStat, Kind
+from agent.base.persistent_state import PersistentState
 from agent.config import Config, LiveConfig
 from agent.database.file_references import find_references, has_file, possible_paths
 from agent.database.object_links import find_links_without_file, hold_reason, targets_of
 from agent.database.released_names import find_certain_names
-from agent.errors import Conflict, Unavailable
 from agent.files.remembered_names import RememberedNames, release_names
-from agent.model import FileStat, Kind
-from agent.ports.environment import Clock
 from agent.ports.file_store import ObjectSource
-from agent.ports.persistent_state import PersistentState
 
 log = structlog.get_logger()
 

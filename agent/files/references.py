@@ -8,12 +8,15 @@ from itertools import chain
 from math import inf
 from typing import NamedTuple
 
+from agent.base.environment import Clock
+from agent.base.errors import Unavailable
+from agent.base.model import OBJECT_KINDS, Record, rfc3339
+from agent.base.persistent_state import PersistentState
 from agent.config import LiveConfig
 from agent.database import released_names
 from agent.database.file_references import ReferenceMatcher, possible_paths
 from agent.database.file_referrers import FileReferrer, find_referrers, iter_filename_fields
 from agent.database.object_links import NOUNS, Link, find_broken_links, hold_reason
-from agent.errors import Unavailable
 from agent.files.keep_patterns import KeepPatterns, compile_keep
 from agent.files.paths import Links, add_aliases
 from agent.files.reference_chains import ReferenceChains
@@ -21,10 +24,7 @@ from agent.files.text_files import TextFiles, TextNames
 from agent.files.trash_expiry import STEADY_TIME, ClockJumpDetector
 from agent.files.typed_names import store_paths
 from agent.files.unused_rules import is_rsync_leftover
-from agent.model import OBJECT_KINDS, Record, rfc3339
-from agent.ports.environment import Clock
 from agent.ports.file_store import REFERENCES_UNKNOWN, FileStore, ObjectSource, ScanResult, StoredObject
-from agent.ports.persistent_state import PersistentState
 from agent.ports.record_store import RecordStore
 
 _CHECKSUM_SUFFIXES = frozenset(

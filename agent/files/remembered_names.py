@@ -10,11 +10,11 @@ import msgspec
 from msgspec import Struct
 from msgspec.structs import asdict
 
+from agent.base.errors import Unavailable
+from agent.base.persistent_state import PersistentState
+from agent.base.shell import shell_quote
 from agent.config import LiveConfig
 from agent.config.values import duration
-from agent.errors import Unavailable
-from agent.ports.persistent_state import PersistentState
-from agent.shell import shell_quote
 
 S = TypeVar("S", bound=Struct)
 

@@ -20,8 +20,8 @@ from __future__ import annotations
 import re
 from collections.abc import Sequence
 
+from agent.base.model import FileStat, Kind
 from agent.database.object_links import NOUNS, Link, label
-from agent.model import FileStat, Kind
 
 CONTENT_KINDS: dict[str, tuple[str, ...]] = {
     Kind.IMAGE: ("squashfs", "disk image", "qcow2", "tar"),

@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from urllib.parse import urlsplit
 
-from agent.model import Head
+from agent.base.model import Head
 
 
 @dataclass(frozen=True, slots=True)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import NamedTuple, TypedDict
 
-from agent.errors import Unavailable
+from agent.base.errors import Unavailable
 from agent.heads.head_status import ClusterView, HeadState, HeadStatus
 
 TWO_HEADS_MESSAGE = (

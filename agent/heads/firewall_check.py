@@ -6,7 +6,7 @@ import asyncio
 
 import structlog
 
-from agent.errors import AgentError
+from agent.base.errors import AgentError
 from agent.heads.audit_log import log_state_change
 from agent.heads.failure_detector import FailureDetector
 from agent.heads.head_status import HeadState

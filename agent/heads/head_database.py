@@ -6,9 +6,9 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Protocol
 
+from agent.base.model import Record
 from agent.heads.membership_directories import Membership, MembershipDirectory
 from agent.heads.membership_results import RecordSource
-from agent.model import Record
 from agent.ports.etcd_member import EtcdMemberStatus
 
 

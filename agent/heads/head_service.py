@@ -7,11 +7,13 @@ import contextlib
 from collections.abc import Awaitable, Callable, Sequence
 from datetime import timedelta
 
+from agent.base.environment import Clock
+from agent.base.errors import Conflict, NotFound, TimedOut, Unavailable
+from agent.base.forms import normalize_uid
+from agent.base.model import Kind, Record, rfc3339
 from agent.config import LiveConfig
 from agent.database.record_collection import RecordCollection, build_put, retry_on_stale_revision
 from agent.database.record_schema import Body, Guard, allow_change, json_roundtrip
-from agent.errors import Conflict, NotFound, TimedOut, Unavailable
-from agent.forms import normalize_uid
 from agent.heads import audit_log
 from agent.heads.eviction import (
     MAINTENANCE_MESSAGE,
@@ -35,8 +37,6 @@ from agent.heads.membership_cache import MembershipCache
 from agent.heads.stop_check import StopCheck, check_stop
 from agent.heads.token_store import TokenStore
 from agent.heads.voters import removal_refusal
-from agent.model import Kind, Record, rfc3339
-from agent.ports.environment import Clock
 from agent.ports.etcd_member import EtcdMemberStatus
 from agent.ports.record_store import ABSENT, Change, Delete, RecordStore
 

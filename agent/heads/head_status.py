@@ -10,8 +10,8 @@ from typing import NamedTuple
 import msgspec
 from msgspec import Struct
 
+from agent.base.model import Head
 from agent.heads.cluster_members import ClusterMembers
-from agent.model import Head
 
 
 class HeadState(StrEnum):

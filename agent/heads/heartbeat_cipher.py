@@ -11,7 +11,7 @@ from collections.abc import Iterator
 from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
-from agent.errors import BadRequest
+from agent.base.errors import BadRequest
 
 KEY_HEADER = "X-Heartbeat-Key"
 """The header of the upgrade response that has the key, in hex."""

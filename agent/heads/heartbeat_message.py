@@ -8,7 +8,7 @@ from typing import Annotated
 import msgspec
 from msgspec import Meta, Struct
 
-from agent.errors import BadRequest
+from agent.base.errors import BadRequest
 
 PROTOCOL = 1
 """Increase this if heads of the previous version can decode only the core fields of a heartbeat."""

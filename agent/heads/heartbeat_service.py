@@ -8,16 +8,16 @@ from typing import NoReturn
 
 import structlog
 
+from agent.base.environment import Clock
+from agent.base.errors import AgentError, Unavailable
+from agent.base.histogram import Histogram
+from agent.base.loops import Loops, run_forever, seconds_until_next
 from agent.config import LiveConfig
-from agent.errors import AgentError, Unavailable
 from agent.heads.cluster_members import ClusterMembers
 from agent.heads.failure_detector import FailureDetector
 from agent.heads.heartbeat_message import HeartbeatMessage, encode
 from agent.heads.membership_cache import MembershipCache
 from agent.heads.outage import Outage
-from agent.histogram import Histogram
-from agent.loops import Loops, run_forever, seconds_until_next
-from agent.ports.environment import Clock
 from agent.ports.peer_client import CREDENTIALS_CHANGED, HeartbeatConnection, PeerClient
 
 log = structlog.get_logger()

@@ -14,7 +14,8 @@ from typing import Any, TypeVar
 import msgspec
 
 from agent import __version__
-from agent.errors import (
+from agent.base.environment import Clock
+from agent.base.errors import (
     AgentError,
     Conflict,
     DependencyFailed,
@@ -24,10 +25,9 @@ from agent.errors import (
     TimedOut,
     Unavailable,
 )
+from agent.base.model import Head
 from agent.heads.heartbeat_message import PROTOCOL
 from agent.heads.join_protocol import ClusterInfo, HeadEndpoint, JoinRequest, JoinResponse, check_clocks
-from agent.model import Head
-from agent.ports.environment import Clock
 from agent.ports.peer_client import PeerResponse, UnverifiedPeerClient
 
 T = TypeVar("T")

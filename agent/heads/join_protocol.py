@@ -11,10 +11,10 @@ from typing import Annotated, Any
 
 from msgspec import Meta, Struct
 
-from agent.errors import Conflict
+from agent.base.errors import Conflict
+from agent.base.model import rfc3339
 from agent.heads.heartbeat_message import PROTOCOL
 from agent.heads.token_claims import LEEWAY
-from agent.model import rfc3339
 
 
 class JoinRequest(Struct, frozen=True, kw_only=True):

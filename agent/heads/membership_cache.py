@@ -9,15 +9,15 @@ from uuid import uuid4
 import msgspec
 import structlog
 
+from agent.base.environment import Clock
+from agent.base.errors import Conflict, NotFound, PreconditionFailed, Unavailable
+from agent.base.model import Head, Kind, Record, rfc3339
 from agent.database.cluster_records import CLUSTER_RECORD_UID
 from agent.database.record_collection import build_put, retry_on_stale_revision
 from agent.database.record_schema import Body, json_roundtrip
-from agent.errors import Conflict, NotFound, PreconditionFailed, Unavailable
 from agent.heads import audit_log
 from agent.heads.cluster_members import ClusterMembers
 from agent.heads.head_record import HEADS
-from agent.model import Head, Kind, Record, rfc3339
-from agent.ports.environment import Clock
 from agent.ports.record_store import ABSENT, Change, Put, RecordStore
 
 log = structlog.get_logger()

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from msgspec import Struct
 
-from agent.errors import Conflict, Unavailable
+from agent.base.errors import Conflict, Unavailable
+from agent.base.model import OBJECT_KINDS
 from agent.heads.head_database import HeadDatabase
 from agent.heads.join_protocol import ClusterInfo, JoinResponse
 from agent.heads.join_refusals import explain_joined, explain_reinstalled, find_reinstalled_head
@@ -14,7 +15,6 @@ from agent.heads.membership_directories import (
     Membership,
 )
 from agent.heads.voters import removal_refusal
-from agent.model import OBJECT_KINDS
 from agent.ports.record_store import RecordStore
 
 

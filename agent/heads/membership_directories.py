@@ -25,12 +25,12 @@ import structlog
 from msgspec import Struct
 from typing_extensions import override
 
-from agent import durable_files
-from agent.disk_usage import read_disk_usage
-from agent.errors import Unavailable
+from agent.base import durable_files
+from agent.base.disk_usage import read_disk_usage
+from agent.base.errors import Unavailable
+from agent.base.shell import shell_quote
 from agent.heads.join_protocol import HeadEndpoint
 from agent.heads.unknown_state import check_no_unknown_state
-from agent.shell import shell_quote
 
 log = structlog.get_logger()
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 from enum import Enum, auto
 
-from agent.model import Head, wanted_voters
+from agent.base.model import Head, wanted_voters
 
 
 class ShutdownStep(Enum):

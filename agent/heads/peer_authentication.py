@@ -14,9 +14,9 @@ from typing import Protocol
 
 from msgspec import Struct
 
-from agent.errors import Forbidden
+from agent.base.errors import Forbidden
+from agent.base.model import UID_PATTERN, Head
 from agent.heads.cluster_members import ClusterMembers
-from agent.model import UID_PATTERN, Head
 
 HEAD_URN = "urn:clusterware:head:"
 """The prefix of the URI in a head's certificate. The head's uid follows."""

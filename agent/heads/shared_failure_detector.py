@@ -11,15 +11,15 @@ import msgspec
 import structlog
 from msgspec import Struct
 
+from agent.base.environment import Clock
+from agent.base.errors import Conflict, NotFound, PreconditionFailed, Unavailable
+from agent.base.model import Kind, Record
 from agent.database.record_schema import json_roundtrip
-from agent.errors import Conflict, NotFound, PreconditionFailed, Unavailable
 from agent.heads.cluster_members import ClusterMembers
 from agent.heads.failure_detector import FailureDetector
 from agent.heads.head_status import ClusterView, HeadState, HeadStatus, QuorumState
 from agent.heads.membership_directories import ETCD
 from agent.heads.monitored_peer import MonitoredPeer
-from agent.model import Kind, Record
-from agent.ports.environment import Clock
 from agent.ports.record_store import ABSENT, Change, Delete, Put, RecordStore
 
 log = structlog.get_logger()

@@ -7,10 +7,10 @@ from collections.abc import Collection, Mapping
 from datetime import datetime, timedelta
 from typing import Any
 
+from agent.base.errors import AgentError
+from agent.base.model import Kind, rfc3339
 from agent.database.cluster_records import CLUSTER_RECORD_UID
-from agent.errors import AgentError
 from agent.heads.cluster_members import ClusterMembers
-from agent.model import Kind, rfc3339
 from agent.ports.peer_client import UnverifiedPeerClient
 from agent.ports.record_store import RecordStore
 

@@ -7,8 +7,8 @@ from enum import StrEnum
 
 from msgspec import Struct
 
+from agent.base.model import Head
 from agent.heads.voters import quorum_size
-from agent.model import Head
 from agent.ports.etcd_member import EtcdMemberStatus
 
 

@@ -8,9 +8,9 @@ from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
 from typing import Any, Protocol
 
-from agent.errors import Forbidden, Unauthorized
+from agent.base.errors import Forbidden, Unauthorized
+from agent.base.model import UID_PATTERN
 from agent.heads.cluster_members import ClusterMembers
-from agent.model import UID_PATTERN
 
 ADMIN_PERMISSION = "HeadsWrite"
 """Allows changes of keys, so its holder is an administrator of the cluster."""

@@ -8,12 +8,12 @@ from datetime import datetime
 import msgspec
 from msgspec import Struct
 
+from agent.base.environment import Clock
+from agent.base.errors import NotFound, PreconditionFailed, Unavailable
+from agent.base.model import Kind, Record, rfc3339
 from agent.database.record_collection import retry_on_stale_revision
-from agent.errors import NotFound, PreconditionFailed, Unavailable
 from agent.heads.membership_cache import MembershipCache
 from agent.heads.token_claims import Claims
-from agent.model import Kind, Record, rfc3339
-from agent.ports.environment import Clock
 from agent.ports.record_store import ABSENT, Delete, Put, RecordStore
 
 KEPT_RECORDS = 100

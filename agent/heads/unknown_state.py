@@ -6,7 +6,7 @@ import shlex
 from fnmatch import fnmatch
 from pathlib import Path
 
-from agent.errors import Unavailable
+from agent.base.errors import Unavailable
 
 _WITHOUT_RECORDS = (
     *(".*", "lost+found", "*.damaged", "backups", "backups.kept"),

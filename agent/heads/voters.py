@@ -7,7 +7,7 @@ from enum import StrEnum
 from itertools import count
 from typing import NamedTuple
 
-from agent.model import Head, wanted_voters
+from agent.base.model import Head, wanted_voters
 from agent.ports.etcd_member import EtcdMemberStatus
 
 REMOVAL_TIMEOUT = 15.0

@@ -8,8 +8,8 @@ from typing import Any, Protocol
 
 from msgspec import Struct
 
-from agent.disk_usage import DiskUsage
-from agent.model import FileInspection, FileStat, KeptFile, RecordFinding, TrashedFile
+from agent.base.disk_usage import DiskUsage
+from agent.base.model import FileInspection, FileStat, KeptFile, RecordFinding, TrashedFile
 
 REFERENCES_UNKNOWN = "references-unknown"
 """The error code if the agent cannot know which files are referenced."""

@@ -9,7 +9,7 @@ from datetime import datetime
 from email.utils import parsedate_to_datetime
 from typing import Any, Protocol
 
-from agent.errors import Unavailable
+from agent.base.errors import Unavailable
 
 MAX_RESPONSE_BYTES, MAX_LIST_RESPONSE_BYTES = 4 * 2**20, 64 * 2**20
 """The most bytes that are read of a response: the default, and the value for lists of files."""

@@ -8,7 +8,7 @@ from typing import Any, Protocol
 
 from msgspec import Struct
 
-from agent.model import Kind, Record
+from agent.base.model import Kind, Record
 
 ABSENT = 0
 """As an expected revision: the record must not exist yet."""

@@ -9,8 +9,8 @@ from typing import Any
 
 from msgspec import Struct
 
-from agent.errors import FieldError, InvalidValue
-from agent.forms import split_list
+from agent.base.errors import FieldError, InvalidValue
+from agent.base.forms import split_list
 from agent.services.unit_status import OWN_UNIT, full_name, short_name
 
 _MAX_ERRORS = 20

@@ -11,8 +11,8 @@ from enum import StrEnum
 import structlog
 from msgspec import Struct
 
-from agent.errors import AgentError, Conflict, DependencyFailed, Forbidden, TimedOut
-from agent.ports.environment import Clock
+from agent.base.environment import Clock
+from agent.base.errors import AgentError, Conflict, DependencyFailed, Forbidden, TimedOut
 from agent.ports.service_manager import JobType, ServiceManager, Unit, UnitDetails
 from agent.services import result_messages
 from agent.services.action_requests import ServiceAction

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from agent.ports.environment import Clock
+from agent.base.environment import Clock
 from agent.ports.service_manager import Unit
 
 CRASH_LOOP_WINDOW = 600.0

@@ -11,9 +11,9 @@ from weakref import WeakValueDictionary
 
 import structlog
 
+from agent.base.environment import Clock
+from agent.base.errors import Unavailable
 from agent.config import LiveConfig
-from agent.errors import Unavailable
-from agent.ports.environment import Clock
 from agent.ports.service_manager import Unit
 from agent.services.action_requests import ServiceAction
 from agent.services.actions import ActionResult, ActionRunner, ActionStatus

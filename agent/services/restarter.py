@@ -9,9 +9,9 @@ from datetime import UTC, datetime
 
 import structlog
 
+from agent.base.environment import Clock
+from agent.base.model import rfc3339
 from agent.config import LiveConfig
-from agent.model import rfc3339
-from agent.ports.environment import Clock
 from agent.ports.service_manager import ServiceManager, Unit
 from agent.services.dependency_failures import DependencyFailures
 from agent.services.restart_policy import HOUR, DecisionType, RestartContext, RestartDecision, decide_restart

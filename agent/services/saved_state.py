@@ -9,8 +9,8 @@ import msgspec
 import structlog
 from msgspec import Struct, field
 
-from agent.errors import Unavailable
-from agent.ports.persistent_state import PersistentState
+from agent.base.errors import Unavailable
+from agent.base.persistent_state import PersistentState
 from agent.ports.service_manager import Unit
 from agent.services.unit_status import ONE_SHOT
 

@@ -6,7 +6,7 @@ import asyncio
 from enum import StrEnum
 from typing import Any, NamedTuple
 
-from agent.model import Service
+from agent.base.model import Service
 from agent.ports.service_manager import (
     JobEnded,
     SystemdDisconnected,

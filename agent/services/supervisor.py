@@ -11,12 +11,12 @@ from typing import Any
 import msgspec
 import structlog
 
+from agent.base.environment import Clock
+from agent.base.errors import AgentError, Conflict, FieldError, InvalidValue, Unavailable
+from agent.base.loops import Loops, run_forever, run_periodically
+from agent.base.model import rfc3339
+from agent.base.persistent_state import PersistentState
 from agent.config import ConfigError, LiveConfig
-from agent.errors import AgentError, Conflict, FieldError, InvalidValue, Unavailable
-from agent.loops import Loops, run_forever, run_periodically
-from agent.model import rfc3339
-from agent.ports.environment import Clock
-from agent.ports.persistent_state import PersistentState
 from agent.ports.service_manager import (
     JobEnded,
     ServiceManager,

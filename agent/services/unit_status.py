@@ -5,7 +5,7 @@ from __future__ import annotations
 import shlex
 from datetime import UTC, datetime, timedelta
 
-from agent.model import Service
+from agent.base.model import Service
 from agent.ports.service_manager import Unit
 
 OWN_UNIT = "clusterware-head-agent.service"

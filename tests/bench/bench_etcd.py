@@ -12,10 +12,10 @@ from collections.abc import Awaitable, Callable
 import aiohttp
 import structlog
 
-from agent.adapters.clock import SystemClock
 from agent.adapters.etcd.etcd_store import EtcdStore
-from agent.errors import Unavailable
-from agent.model import Kind
+from agent.base.clock import SystemClock
+from agent.base.errors import Unavailable
+from agent.base.model import Kind
 from agent.ports.record_store import Put
 from tests.support.etcd import Etcd, EtcdMember, etcd
 

@@ -20,10 +20,10 @@ from dbus_fast import Message
 from dbus_fast.aio import MessageBus
 from typing_extensions import override
 
-from agent.adapters.clock import SystemClock
 from agent.adapters.systemd.unit_manager import SystemdUnitManager
+from agent.base.clock import SystemClock
+from agent.base.loops import Loops
 from agent.config import Config, LiveConfig
-from agent.loops import Loops
 from agent.ports.service_manager import UnitEvent
 from agent.services.supervisor import Supervisor
 from tests.support.heads import Head, Heads

@@ -9,9 +9,9 @@ import statistics
 import time
 from collections.abc import Callable
 
+from agent.base.environment import Clock
 from agent.heads.failure_detector import TICKS_PER_INTERVAL, FailureDetector
 from agent.heads.heartbeat_message import HeartbeatMessage, decode, encode
-from agent.ports.environment import Clock
 from tests.simulator.cluster import Cluster
 from tests.simulator.link import Network
 

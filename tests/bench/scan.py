@@ -21,13 +21,13 @@ from pathlib import Path
 
 import structlog
 
-from agent.adapters.clock import SystemClock
 from agent.adapters.filestore.local_store import LocalFileStore
 from agent.adapters.sqlite.store import SqliteStore
+from agent.base.clock import SystemClock
+from agent.base.model import Kind
 from agent.config import Config, FilesConfig, LiveConfig
 from agent.files.finder import UnusedFileFinder
 from agent.files.references import RecordObjects, References
-from agent.model import Kind
 from agent.ports.record_store import ABSENT, Put
 from tests.support.memory_state import MemoryState
 

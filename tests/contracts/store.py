@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from agent.errors import Conflict, InvalidValue, NotFound, PreconditionFailed
-from agent.model import OBJECT_KINDS, Kind, Record
+from agent.base.errors import Conflict, InvalidValue, NotFound, PreconditionFailed
+from agent.base.model import OBJECT_KINDS, Kind, Record
 from agent.ports.record_store import ABSENT, Delete, Put, RecordStore
 
 A, B, C = "a" * 32, "b" * 32, "c" * 32

@@ -8,7 +8,7 @@ from typing import Protocol
 
 import pytest
 
-from agent.errors import Conflict, DependencyFailed, NotFound, TimedOut
+from agent.base.errors import Conflict, DependencyFailed, NotFound, TimedOut
 from agent.ports.service_manager import (
     JobEnded,
     JobType,

@@ -10,13 +10,13 @@ from pathlib import Path
 
 import pytest
 
-from agent.adapters.clock import SystemClock
 from agent.adapters.sqlite.store import SqliteStore
+from agent.base.clock import SystemClock
+from agent.base.errors import Unavailable
+from agent.base.model import Kind
 from agent.config import Config, LiveConfig
 from agent.database.backups import BackupManager
 from agent.database.cleaner import DatabaseCleaner
-from agent.errors import Unavailable
-from agent.model import Kind
 from agent.ports.record_store import Put
 from tests.support.logs import log_lines
 from tests.support.maintenance_lock import make_lock

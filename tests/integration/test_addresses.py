@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from agent.adapters.addresses import accepted_connections, host_names, is_port_taken, own_addresses, reachable_addresses
+from agent.base.addresses import accepted_connections, host_names, is_port_taken, own_addresses, reachable_addresses
 
 
 def _by_netlink() -> list[dict[str, str]]:

@@ -15,8 +15,8 @@ from agent.adapters.etcd.key_layout import KeyLayout
 from agent.adapters.etcd.messages import EtcdResponse, delete_op, put_op
 from agent.adapters.etcd.quorum_check import MAX_WATCH_LAG
 from agent.adapters.sqlite.archive import ArchivedRecord
-from agent.errors import Unavailable
-from agent.model import Kind, Record
+from agent.base.errors import Unavailable
+from agent.base.model import Kind, Record
 from agent.ports.record_store import Delete, Put
 from tests.support.etcd import Etcd, client, etcd, one_etcd, open_store, root
 from tests.support.etcd_relay import relaying

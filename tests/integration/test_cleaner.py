@@ -14,9 +14,9 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from typing_extensions import override
 
+from agent.base.errors import AgentError, Conflict, Unavailable
+from agent.base.model import Kind
 from agent.database.cleaner import MAX_FINDINGS, DatabaseCleaner
-from agent.errors import AgentError, Conflict, Unavailable
-from agent.model import Kind
 from agent.ports.file_store import Leftover
 from agent.ports.record_store import Put
 from tests.support.database_services import DatabaseServices, uid

@@ -10,8 +10,8 @@ import pytest
 
 from agent.api.openapi import cached_document
 from agent.api.routes import ROUTES
-from agent.loops import Loops
-from agent.model import Kind
+from agent.base.loops import Loops
+from agent.base.model import Kind
 from agent.ports.file_store import Leftover
 from agent.ports.record_store import Put
 from tests.support.database_services import DatabaseServices, uid

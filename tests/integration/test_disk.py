@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from agent.adapters.disk import Disk
-from agent.errors import Unavailable
+from agent.base.disk import Disk
+from agent.base.errors import Unavailable
 
 NOW = datetime(2026, 11, 24, 12, tzinfo=UTC)
 

@@ -11,7 +11,6 @@ from pathlib import Path
 import pytest
 from typing_extensions import override
 
-from agent.adapters.clock import SystemClock
 from agent.adapters.etcd.cache import Cache
 from agent.adapters.etcd.cache_watcher import CacheWatcher
 from agent.adapters.etcd.disk_copy import DiskCopy
@@ -21,7 +20,8 @@ from agent.adapters.etcd.key_layout import KeyLayout, RecordKey
 from agent.adapters.etcd.quorum_check import QuorumCheck
 from agent.adapters.sqlite import archive
 from agent.adapters.sqlite.archive import ArchivedRecord
-from agent.model import Kind, Record
+from agent.base.clock import SystemClock
+from agent.base.model import Kind, Record
 from tests.support.etcd import etcd
 from tests.support.waiting import wait_for
 

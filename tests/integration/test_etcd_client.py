@@ -12,7 +12,7 @@ from aiohttp.test_utils import RawTestServer
 from agent.adapters.etcd.etcd_client import DENIAL_TTL, EtcdClient
 from agent.adapters.etcd.etcd_errors import Compacted, NoQuorum
 from agent.adapters.etcd.messages import EtcdResponse, RangeResponse, put_op
-from agent.errors import ContentTooLarge, DependencyFailed, Unavailable
+from agent.base.errors import ContentTooLarge, DependencyFailed, Unavailable
 from tests.support.etcd import Etcd, one_etcd
 from tests.support.etcd_relay import relaying
 

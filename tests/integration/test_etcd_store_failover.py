@@ -11,10 +11,10 @@ from pathlib import Path
 
 import pytest
 
-from agent.adapters.clock import SystemClock
 from agent.adapters.etcd.etcd_store import EtcdStore
-from agent.errors import Unavailable
-from agent.model import Kind
+from agent.base.clock import SystemClock
+from agent.base.errors import Unavailable
+from agent.base.model import Kind
 from agent.ports.record_store import Put
 from tests.support.etcd import Etcd, EtcdMember, etcd
 from tests.support.waiting import wait_for

@@ -8,12 +8,12 @@ import pytest
 
 from agent.adapters.sqlite.store import SqliteStore
 from agent.api.routes import ROUTES
+from agent.base.errors import InvalidValue
+from agent.base.model import Kind
 from agent.database.checker import _check_records
 from agent.database.record_schema import MAX_ERRORS
-from agent.errors import InvalidValue
 from agent.files.object_types import BOOTCONFIGS, IMAGES, MAX_LIST_LENGTH, REPOS, object_records
 from agent.heads.head_record import HEADS
-from agent.model import Kind
 from agent.ports.record_store import Put
 from tests.support.http import served
 

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from agent.adapters.filestore.local_store import LocalFileStore
-from agent.errors import Unavailable
+from agent.base.errors import Unavailable
 from tests.support.file_trees import fill, present, write
 from tests.support.full_store import remove_and_restore
 from tests.support.loop_disk import TYPES, loop_disk

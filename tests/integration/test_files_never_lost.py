@@ -16,7 +16,7 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, rule
 from typing_extensions import override
 
-from agent.errors import AgentError
+from agent.base.errors import AgentError
 from tests.support.cut_files import Cut, CutStore
 from tests.support.file_trees import present
 from tests.support.files import FilesSetup, SetReferences

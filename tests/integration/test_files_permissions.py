@@ -13,9 +13,9 @@ from pathlib import Path
 import pytest
 
 from agent.adapters.filestore.local_store import LocalFileStore
-from agent.errors import Unavailable
+from agent.base.errors import Unavailable
+from agent.base.model import KeptFile
 from agent.files.text_files import MAX_FILE_SIZE
-from agent.model import KeptFile
 from tests.support.file_trees import present, write
 from tests.support.files import FilesSetup, SetReferences
 from tests.support.loop_disk import loop_disk

@@ -11,7 +11,6 @@ from typing import Any
 import pytest
 from typing_extensions import override
 
-from agent.adapters.clock import SystemClock
 from agent.adapters.etcd.endpoints import Endpoints
 from agent.adapters.etcd.etcd_client import EtcdClient
 from agent.adapters.etcd.etcd_errors import NoSpace
@@ -20,8 +19,9 @@ from agent.adapters.etcd.key_layout import KeyLayout, RecordKey
 from agent.adapters.etcd.messages import EtcdResponse
 from agent.adapters.sqlite import archive
 from agent.adapters.sqlite.archive import ArchivedRecord
-from agent.errors import Conflict
-from agent.model import OBJECT_KINDS, Kind, Record
+from agent.base.clock import SystemClock
+from agent.base.errors import Conflict
+from agent.base.model import OBJECT_KINDS, Kind, Record
 from agent.ports.record_store import Delete, Put
 from tests.support.etcd import Etcd, client, one_etcd, open_store, root
 from tests.support.etcd_relay import relaying

@@ -11,8 +11,8 @@ from pathlib import Path
 import pytest
 
 from agent.adapters.systemd.unit_manager import SystemdUnitManager
+from agent.base.loops import Loops
 from agent.config import CheckConfig, Config, LiveConfig, ServicesConfig
-from agent.loops import Loops
 from agent.services.check_state import CheckState, ProbeResult
 from agent.services.health_checker import HealthChecker
 from agent.services.supervisor import Supervisor

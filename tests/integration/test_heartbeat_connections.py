@@ -13,10 +13,10 @@ from typing import Any, NamedTuple
 
 import pytest
 
-from agent.errors import Unavailable
+from agent.base.errors import Unavailable
+from agent.base.model import Kind
 from agent.heads.heartbeat_cipher import KEY_HEADER, HeartbeatCipher
 from agent.heads.heartbeat_message import HeartbeatMessage, encode
-from agent.model import Kind
 from agent.ports.record_store import Delete
 from tests.support.connected_heads import INTERVAL, SUSPECT, ConnectedHead, ConnectedHeads, connected_heads, uid
 from tests.support.logs import log_lines

@@ -10,10 +10,10 @@ import stat
 
 import pytest
 
-from agent.adapters.clock import SystemClock
 from agent.adapters.peers.heartbeat_sender import SYN_TIMEOUT, connect_sender
 from agent.adapters.peers.ssl_contexts import pinned_ca_context, unverified_context
-from agent.errors import Unavailable
+from agent.base.clock import SystemClock
+from agent.base.errors import Unavailable
 from tests.support.connected_heads import TIMEOUT
 from tests.support.pki import authority
 from tests.support.waiting import wait_for

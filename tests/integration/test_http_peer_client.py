@@ -11,13 +11,13 @@ from pathlib import Path
 
 import pytest
 
-from agent.adapters.clock import SystemClock
 from agent.adapters.peers.http_peer_client import HttpPeerClient
 from agent.adapters.tls.identity_files import HeadAddresses, IdentityFiles
+from agent.base.clock import SystemClock
+from agent.base.errors import NotFound, Unavailable
+from agent.base.model import Head
 from agent.config import Config, LiveConfig
-from agent.errors import NotFound, Unavailable
 from agent.heads.identity import HeadIdentity
-from agent.model import Head
 from agent.ports.peer_client import MAX_LIST_RESPONSE_BYTES, MAX_RESPONSE_BYTES
 from tests.support.cluster_members import ME, OTHER, PEER, SOME_KEY, Roster, members
 from tests.support.fake_server import FakeServer, fake_server, http_answer

@@ -14,7 +14,7 @@ import pytest
 
 from agent.api.request_context import RequestContext, Result
 from agent.api.router import Route, RouteAccess
-from agent.errors import Conflict, FieldError, InvalidValue
+from agent.base.errors import Conflict, FieldError, InvalidValue
 from agent.log.setup import REQUEST_ID
 from tests.support.http import client, raw, served
 from tests.support.waiting import wait_for

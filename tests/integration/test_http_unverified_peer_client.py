@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from agent.adapters.clock import SystemClock
 from agent.adapters.peers.http_unverified_peer_client import HttpUnverifiedPeerClient
-from agent.errors import Unavailable
+from agent.base.clock import SystemClock
+from agent.base.errors import Unavailable
 from agent.ports.peer_client import PeerResponse
 from tests.support.cluster_members import CLUSTER, PEER
 from tests.support.connected_heads import connected_heads

@@ -13,9 +13,9 @@ from cryptography.x509.oid import NameOID
 
 from agent.adapters.tls.certificate_renewer import CertificateRenewer
 from agent.adapters.tls.identity_files import HeadAddresses, IdentityFiles
-from agent.errors import DependencyFailed, Unavailable
+from agent.base.errors import DependencyFailed, Unavailable
+from agent.base.loops import Loops
 from agent.heads.identity import HeadIdentity
-from agent.loops import Loops
 from tests.support.clock import StillClock
 from tests.support.cluster_members import ME, PEER
 from tests.support.pki import authority, certificate

@@ -16,7 +16,7 @@ import pytest
 from typing_extensions import override
 
 from agent.adapters.filestore.local_store import LocalFileStore
-from agent.errors import Unavailable
+from agent.base.errors import Unavailable
 from tests.contracts.file_store import FileStoreContract, Link, Put
 from tests.support.file_trees import present, write
 

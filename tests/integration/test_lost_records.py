@@ -10,7 +10,6 @@ from pathlib import Path
 
 import pytest
 
-from agent.adapters.clock import SystemClock
 from agent.adapters.etcd.cache import Cache, KeyChange
 from agent.adapters.etcd.cache_watcher import CacheWatcher
 from agent.adapters.etcd.etcd_client import EtcdClient
@@ -19,10 +18,11 @@ from agent.adapters.etcd.key_layout import GenerationInfo, KeyLayout, RecordKey,
 from agent.adapters.etcd.messages import EtcdResponse
 from agent.adapters.etcd.quorum_check import QuorumCheck
 from agent.adapters.sqlite import archive
+from agent.base.clock import SystemClock
+from agent.base.environment import Clock
+from agent.base.errors import Unavailable
+from agent.base.model import Kind
 from agent.database.backup_directory import BackupDirectory
-from agent.errors import Unavailable
-from agent.model import Kind
-from agent.ports.environment import Clock
 from agent.ports.record_store import Delete, Put
 from tests.support.clock import StillClock
 from tests.support.etcd import Etcd, client, etcd, one_etcd, open_store, root

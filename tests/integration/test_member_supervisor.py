@@ -15,8 +15,8 @@ import aiohttp
 import pytest
 
 from agent.adapters.tls.peer_tls_files import HEAD_CERTIFICATE_FILE, PEER_CERTIFICATE_FILE, RELOAD_FILE
+from agent.base.model import Kind
 from agent.config.sections import EtcdConfig
-from agent.model import Kind
 from agent.ports.record_store import Put
 from tests.support.cluster_heads import LONG, ClusterHead, cluster_heads
 from tests.support.waiting import wait_for

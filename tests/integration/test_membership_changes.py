@@ -11,15 +11,15 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from agent.adapters.clock import SystemClock
 from agent.adapters.etcd.messages import EtcdResponse
 from agent.adapters.peers.http_unverified_peer_client import HttpUnverifiedPeerClient
-from agent.errors import Conflict, Forbidden, Unavailable
+from agent.base.clock import SystemClock
+from agent.base.errors import Conflict, Forbidden, Unavailable
+from agent.base.model import Kind
 from agent.heads.join_client import JoinClient, make_join_request
 from agent.heads.join_protocol import HeadEndpoint
 from agent.heads.membership_checks import MembershipChecks
 from agent.heads.membership_directories import ETCD, SQLITE, JoinAttempt, Membership, MembershipDirectories
-from agent.model import Kind
 from agent.ports.record_store import Put
 from tests.support.cluster_heads import ClusterHead, cluster_heads
 from tests.support.logs import log_lines

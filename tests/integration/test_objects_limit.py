@@ -11,8 +11,8 @@ from agent.adapters.etcd.cache import Cache, KeyChange
 from agent.adapters.etcd.key_layout import KeyLayout, RecordKey, encode_record
 from agent.adapters.etcd.transaction import build_transaction
 from agent.adapters.sqlite.store import SqliteStore
-from agent.errors import ContentTooLarge
-from agent.model import Kind
+from agent.base.errors import ContentTooLarge
+from agent.base.model import Kind
 from agent.ports.record_store import Delete, Put
 
 MIB = 2**20

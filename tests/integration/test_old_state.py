@@ -13,22 +13,22 @@ from itertools import count
 
 import pytest
 
-from agent.adapters.clock import SystemClock
 from agent.adapters.etcd.cache import Cache, KeyChange
 from agent.adapters.etcd.key_layout import RecordKey, encode_record
 from agent.adapters.sqlite import archive
 from agent.adapters.sqlite.store import SqliteStore
 from agent.adapters.tls.identity_files import HeadAddresses, IdentityFiles
+from agent.base.clock import SystemClock
+from agent.base.errors import NotFound, Unavailable
+from agent.base.model import OBJECT_KINDS, Kind, Record
 from agent.compat.object_import import list_objects, plan_additions
 from agent.compat.state_import import import_old_state
 from agent.compat.upgraded_records import UpgradedRecords
 from agent.config import Config, HeadConfig, StateConfig
 from agent.config.compat import RetiredKeys
-from agent.errors import NotFound, Unavailable
 from agent.heads.membership_cache import MembershipCache
 from agent.heads.membership_directories import ETCD, Membership, MembershipDirectories
 from agent.heads.token_store import TokenStore
-from agent.model import OBJECT_KINDS, Kind, Record
 from agent.ports.record_store import Delete, Put
 from tests.releases.state import KINDS, RELEASES, expected, unpack_state
 from tests.support.crashes import Crasher

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from agent.adapters.etcd.etcd_settings import DATABASE_FILE
-from agent.model import Kind
+from agent.base.model import Kind
 from agent.ports.record_store import Put
 from tests.support.cluster_heads import ClusterHead, cluster_heads
 from tests.support.waiting import wait_for

@@ -9,7 +9,7 @@ import pytest
 
 from agent.adapters.etcd.messages import put_op
 from agent.adapters.etcd.raft_log import is_raft_learner
-from agent.errors import AgentError
+from agent.base.errors import AgentError
 from tests.support.etcd import etcd
 
 

@@ -7,16 +7,16 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from agent.adapters.clock import SystemClock
 from agent.adapters.sqlite.store import SqliteStore
+from agent.base.clock import SystemClock
+from agent.base.errors import Conflict, InvalidValue
+from agent.base.model import Kind
 from agent.config import Config, LiveConfig
 from agent.database.backups import BackupManager
 from agent.database.load_plan import FORMAT, SavedRecord, SavedRecords
 from agent.database.record_transfer import RecordTransfer
 from agent.database.released_names import list_releases
-from agent.errors import Conflict, InvalidValue
 from agent.files.object_types import BOOTCONFIGS, IMAGES, REPOS
-from agent.model import Kind
 from tests.support.database_services import DatabaseServices, uid
 
 SCHEMAS = {schema.kind: schema for schema in (IMAGES, BOOTCONFIGS, REPOS)}

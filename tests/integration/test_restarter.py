@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 
 from agent.adapters.systemd.unit_manager import SystemdUnitManager
+from agent.base.loops import Loop, Loops
 from agent.config import Config, LiveConfig, ServicesConfig
-from agent.loops import Loop, Loops
 from agent.services.action_requests import ServiceAction
 from agent.services.actions import ActionStatus
 from agent.services.supervisor import Supervisor

@@ -10,11 +10,11 @@ from pathlib import Path
 
 import pytest
 
-from agent.adapters.state_file import JsonStateFile
 from agent.adapters.systemd.unit_manager import SystemdUnitManager
+from agent.base.errors import Unavailable
+from agent.base.loops import Loops
+from agent.base.state_file import JsonStateFile
 from agent.config import Config, LiveConfig, ServicesConfig
-from agent.errors import Unavailable
-from agent.loops import Loops
 from agent.services.action_requests import ActionRequest, ServiceAction
 from agent.services.request_runner import MAX_RESUME_AGE
 from agent.services.restart_policy import DecisionType

@@ -14,9 +14,9 @@ import pytest
 
 from agent.adapters.systemd.unit_manager import SystemdUnitManager
 from agent.api.handlers import services
+from agent.base.loops import Loops
+from agent.base.model import Service
 from agent.config import Config, ConfigError, LiveConfig, ServicesConfig
-from agent.loops import Loops
-from agent.model import Service
 from agent.services.supervisor import DISCONNECT_GRACE, Supervisor
 from tests.support.clock import StillClock
 from tests.support.fake_systemd import FakeSystemd

@@ -7,7 +7,7 @@ import contextlib
 from pathlib import Path
 
 from agent.adapters.sqlite.store import SqliteStore
-from agent.model import Kind
+from agent.base.model import Kind
 from agent.ports.record_store import Put
 from tests.support.sqlite_files import UID
 

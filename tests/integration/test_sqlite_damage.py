@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 
 from agent.adapters.sqlite.store import SqliteStore
-from agent.errors import Unavailable
-from agent.model import OBJECT_KINDS, Kind
+from agent.base.errors import Unavailable
+from agent.base.model import OBJECT_KINDS, Kind
 from agent.ports.record_store import Delete, Put
 from tests.support.logs import log_lines
 from tests.support.sqlite_files import UID, contents, execute, fill, overwrite

@@ -13,8 +13,8 @@ import pytest
 from agent.adapters.sqlite import archive
 from agent.adapters.sqlite import database_file as sqlite_file
 from agent.adapters.sqlite.store import SqliteStore
-from agent.errors import InvalidValue, Unavailable
-from agent.model import Kind, Record
+from agent.base.errors import InvalidValue, Unavailable
+from agent.base.model import Kind, Record
 from agent.ports.record_store import Put
 from tests.support.sqlite_files import UID, create_first_version, execute, fill, value
 

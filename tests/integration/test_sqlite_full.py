@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 
 from agent.adapters.sqlite.store import SqliteStore
-from agent.errors import Unavailable
-from agent.model import Kind
+from agent.base.errors import Unavailable
+from agent.base.model import Kind
 from agent.ports.record_store import Put
 from tests.support.small_disk import SmallDisk, small_disk
 from tests.support.sqlite_files import UID, fill

@@ -8,7 +8,7 @@ import sys
 from pathlib import Path
 
 from agent.adapters.sqlite.store import SqliteStore
-from agent.model import Kind
+from agent.base.model import Kind
 from tests.support import killed_commits
 
 ROOT = Path(__file__).parents[2]

@@ -13,7 +13,7 @@ from typing import Any
 
 import pytest
 
-from agent.errors import Unavailable
+from agent.base.errors import Unavailable
 from tests.support.cluster_members import CLUSTER, ME, head, members
 from tests.support.logs import log_lines
 from tests.support.ssh import pair

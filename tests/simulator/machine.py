@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
+from agent.base.loops import seconds_until_next
 from agent.config import LiveConfig
 from agent.heads.cluster_members import ClusterMembers
 from agent.heads.failure_detector import FailureDetector
@@ -11,7 +12,6 @@ from agent.heads.head_status import HeadState
 from agent.heads.heartbeat_message import HeartbeatMessage
 from agent.heads.monitored_peer import MonitoredPeer
 from agent.heads.shared_failure_detector import SharedFailureDetector
-from agent.loops import seconds_until_next
 from tests.simulator.link import Link
 from tests.simulator.shared import SharedDatabase, finished
 from tests.simulator.world import SimulatedClock, World

@@ -7,8 +7,8 @@ from typing import Any, TypeVar
 
 from typing_extensions import override
 
-from agent.errors import Unavailable
-from agent.model import Kind
+from agent.base.errors import Unavailable
+from agent.base.model import Kind
 from agent.ports.record_store import Change
 from tests.simulator.world import World
 from tests.support.memory_store import MemoryStore

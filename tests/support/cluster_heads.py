@@ -20,7 +20,6 @@ from typing import cast
 
 from cryptography import x509
 
-from agent.adapters.clock import SystemClock
 from agent.adapters.jwt_tokens import JwtMaker, JwtVerifier
 from agent.adapters.tls.identity_files import HeadAddresses
 from agent.adapters.tls.peer_certificate import PeerCertificate, fingerprint
@@ -31,15 +30,16 @@ from agent.api.http_metrics import HttpMetrics
 from agent.api.http_server import run_server
 from agent.api.routes import ROUTES
 from agent.app.cluster_services import ClusterServices, build_membership_services, open_cluster_services
+from agent.base.clock import SystemClock
+from agent.base.errors import Unavailable
+from agent.base.loops import BackgroundTasks, Loops, run_periodically
 from agent.config import Config, LiveConfig, StateConfig
 from agent.config import HeadConfig as HeadSection
 from agent.database.backups import BackupManager
-from agent.errors import Unavailable
 from agent.heads.join_client import JoinParameters
 from agent.heads.join_server import JoinServer
 from agent.heads.membership_manager import MembershipManager
 from agent.heads.token_store import TokenStore
-from agent.loops import BackgroundTasks, Loops, run_periodically
 from agent.ports.etcd_member import EtcdMemberStatus
 from agent.ports.record_store import Change
 from tests.support.etcd_unit import EtcdProcess

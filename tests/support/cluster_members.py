@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping
 
+from agent.base.model import Head
 from agent.heads.cluster_members import ClusterMembers
-from agent.model import Head
 
 CLUSTER = "c" * 32
 ME, PEER, OTHER, UNKNOWN_UID = (

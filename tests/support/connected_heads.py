@@ -14,7 +14,6 @@ from typing import Any, cast
 import aiohttp
 from msgspec.structs import replace
 
-from agent.adapters.clock import SystemClock
 from agent.adapters.jwt_tokens import JwtVerifier
 from agent.adapters.peers.http_peer_client import HttpPeerClient
 from agent.adapters.tls.identity_files import HeadAddresses, IdentityFiles
@@ -28,6 +27,9 @@ from agent.api.heartbeat_connections import HeartbeatConnections
 from agent.api.http_metrics import HttpMetrics
 from agent.api.http_server import run_server
 from agent.api.routes import ROUTES
+from agent.base.clock import SystemClock
+from agent.base.loops import Loops
+from agent.base.model import Head, Kind
 from agent.config import Config, LiveConfig
 from agent.config.sections import HeadConfig as HeadSection
 from agent.config.sections import HeartbeatConfig as HeartbeatSection
@@ -39,8 +41,6 @@ from agent.heads.heartbeat_message import HeartbeatMessage
 from agent.heads.heartbeat_service import HeartbeatService
 from agent.heads.identity import HeadIdentity
 from agent.heads.membership_cache import MembershipCache
-from agent.loops import Loops
-from agent.model import Head, Kind
 from agent.ports.record_store import Put
 from agent.services.service_events import ServiceEvents
 from tests.support.cluster_members import CLUSTER

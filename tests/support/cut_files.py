@@ -8,7 +8,7 @@ from typing import Any
 from typing_extensions import override
 
 from agent.adapters.filestore.local_store import LocalFileStore
-from agent.model import FileStat, TrashedFile
+from agent.base.model import FileStat, TrashedFile
 
 
 class Cut(BaseException):

@@ -8,11 +8,11 @@ from pathlib import Path
 
 import msgspec
 
+from agent.base.model import Head, Kind, rfc3339
 from agent.config import Config, LiveConfig
 from agent.database.backups import BackupManager
 from agent.database.cleaner import DatabaseCleaner
 from agent.heads.token_store import TokenRecord
-from agent.model import Head, Kind, rfc3339
 from agent.ports.record_store import Put, RecordStore
 from tests.support.clock import StillClock
 from tests.support.maintenance_lock import make_lock

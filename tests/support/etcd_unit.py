@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from agent.adapters.etcd.etcd_settings import DATA_LINK, DATABASE_FILE, NEW_MEMBER_FILE
-from agent.errors import NotFound
+from agent.base.errors import NotFound
 from agent.ports.service_manager import JobType, UnitEvent
 from agent.system_files import ETCD_UNIT
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection
 
-from agent.adapters.clock import SystemClock
+from agent.base.clock import SystemClock
 from agent.database.maintenance_lock import MaintenanceLock
 from agent.ports.record_store import RecordStore
 

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from pathlib import Path
 
+from agent.base.errors import Conflict, NotFound, Unavailable
+from agent.base.model import RecordFinding
 from agent.database.file_referrers import iter_filename_fields
-from agent.errors import Conflict, NotFound, Unavailable
-from agent.model import RecordFinding
 from agent.ports.file_store import Leftover, StoredObject
 
 

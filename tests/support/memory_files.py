@@ -8,11 +8,11 @@ from collections.abc import Sequence, Set
 from dataclasses import dataclass, field
 from itertools import count
 
-from agent.disk_usage import DiskUsage
-from agent.errors import Unavailable
+from agent.base.disk_usage import DiskUsage
+from agent.base.errors import Unavailable
+from agent.base.model import FileInspection, FileStat, KeptFile, TrashedFile
 from agent.files.file_kinds import detect_kind
 from agent.files.unused_rules import is_temporary
-from agent.model import FileInspection, FileStat, KeptFile, TrashedFile
 from agent.ports.file_store import PathStatus, ScanResult
 
 SECOND = 10**9

@@ -7,8 +7,8 @@ from typing import Any
 
 from typing_extensions import override
 
-from agent.errors import Unavailable
-from agent.ports.persistent_state import PersistentState
+from agent.base.errors import Unavailable
+from agent.base.persistent_state import PersistentState
 
 
 class MemoryState(PersistentState):

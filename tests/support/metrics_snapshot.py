@@ -13,6 +13,9 @@ from agent.api.app_context import AppContext
 from agent.api.http_metrics import HttpMetrics
 from agent.api.metrics.endpoint import MetricsSnapshot
 from agent.api.routes import ROUTES
+from agent.base.histogram import Histogram
+from agent.base.loops import Loops
+from agent.base.model import Head
 from agent.config import Config, LiveConfig
 from agent.database.backup_directory import Backup
 from agent.files.finder import SearchTotals
@@ -20,9 +23,6 @@ from agent.files.trash import FileTotals
 from agent.heads.cluster_members import ClusterMembers
 from agent.heads.head_status import ClusterView, HeadState, HeadStatus, QuorumState
 from agent.heads.identity import HeadIdentity
-from agent.histogram import Histogram
-from agent.loops import Loops
-from agent.model import Head
 from agent.ports.etcd_member import EtcdMemberStatus
 from agent.ports.service_manager import Unit
 from agent.services.action_requests import ServiceAction

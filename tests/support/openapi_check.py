@@ -15,7 +15,7 @@ from referencing.jsonschema import DRAFT202012
 from agent.api.openapi import cached_document
 from agent.api.router import API_PREFIX
 from agent.api.routes import ROUTES
-from agent.errors import MethodNotAllowed, NotFound
+from agent.base.errors import MethodNotAllowed, NotFound
 from tests.support.routing import Routing
 
 _DOCUMENT = "urn:openapi"

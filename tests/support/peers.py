@@ -12,7 +12,7 @@ from typing import Any, NamedTuple
 import aiohttp
 import msgspec
 
-from agent.errors import NotFound, Unavailable
+from agent.base.errors import NotFound, Unavailable
 from agent.ports.peer_client import MAX_RESPONSE_BYTES, PeerResponse
 from tests.support.openapi_check import checking
 

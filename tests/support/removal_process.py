@@ -18,7 +18,7 @@ from typing import Any
 import msgspec
 
 from agent.adapters.filestore.local_store import LocalFileStore
-from agent.errors import AgentError
+from agent.base.errors import AgentError
 from tests.support.files import FilesSetup, SetReferences
 
 ROOT = Path(__file__).parents[2]

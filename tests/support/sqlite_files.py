@@ -8,7 +8,7 @@ from pathlib import Path
 
 from agent.adapters.sqlite.schema import APPLICATION_ID, MIGRATIONS
 from agent.adapters.sqlite.store import SqliteStore
-from agent.model import Kind
+from agent.base.model import Kind
 from agent.ports.record_store import Put
 
 UID = "a" * 32

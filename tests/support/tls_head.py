@@ -12,7 +12,6 @@ from typing import Any, cast
 
 import aiohttp
 
-from agent.adapters.clock import SystemClock
 from agent.adapters.jwt_tokens import JwtMaker, JwtVerifier
 from agent.adapters.tls.identity_files import HeadAddresses, IdentityFiles
 from agent.adapters.tls.peer_certificate import PeerCertificate
@@ -27,6 +26,7 @@ from agent.api.http_server import run_server
 from agent.api.request_context import RequestContext, Result
 from agent.api.router import Route, RouteAccess
 from agent.api.routes import ROUTES
+from agent.base.clock import SystemClock
 from agent.config import Config, LiveConfig
 from agent.heads.identity import HeadIdentity
 from agent.heads.membership_cache import MembershipCache

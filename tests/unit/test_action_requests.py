@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from agent.errors import InvalidValue
+from agent.base.errors import InvalidValue
 from agent.services.action_requests import ActionRequest, ServiceAction, parse_request
 from agent.services.unit_status import OWN_UNIT
 

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
+from agent.base.loops import Loop
 from agent.diagnosis.agent_findings import check_configuration, check_dependency, check_loops
 from agent.diagnosis.finding import Level
-from agent.loops import Loop
 
 
 def test_a_stuck_loop_has_failed_and_a_failing_one_is_a_warning() -> None:

@@ -7,12 +7,12 @@ import pytest
 from hypothesis import given, seed, settings
 from hypothesis import strategies as st
 
+from agent.base.forms import FormError
 from agent.config import ConfigError, load
 from agent.config.base_ini import BaseIni
 from agent.config.editor import set_key
 from agent.config.sections import SECTIONS, keys
 from agent.files.platform_objects import references_unknown_reason
-from agent.forms import FormError
 
 UID = "3f2a9c0e5b7d4e1f8a6b2c4d9e0f1a3b"
 HEAD = f"[head]\nuid = {UID}\nbase_ini = /nowhere/base.ini\n"

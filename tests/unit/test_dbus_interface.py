@@ -9,7 +9,7 @@ import pytest
 from agent.adapters.systemd import dbus_interface
 from agent.adapters.systemd.bus import CLOSED, NO_REPLY, BusError
 from agent.adapters.systemd.jobs import UNKNOWN_RESULT, JobResults
-from agent.errors import AgentError, Conflict, DependencyFailed, Forbidden, NotFound, TimedOut, Unavailable
+from agent.base.errors import AgentError, Conflict, DependencyFailed, Forbidden, NotFound, TimedOut, Unavailable
 from agent.ports.service_manager import Unit
 
 

@@ -7,11 +7,11 @@ from collections.abc import Awaitable, Callable
 
 import pytest
 
+from agent.base.errors import AgentError, TimedOut, Unavailable
 from agent.diagnosis.doctor import Doctor, DoctorCheck, DoctorCheckResult
 from agent.diagnosis.doctor_report import ServicesLine
 from agent.diagnosis.finding import Level, failed, ok
 from agent.diagnosis.ignored_findings import IgnoredFindings
-from agent.errors import AgentError, TimedOut, Unavailable
 from tests.support.clock import StillClock
 from tests.support.memory_state import MemoryState
 

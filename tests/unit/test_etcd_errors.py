@@ -7,7 +7,7 @@ import json
 import pytest
 
 from agent.adapters.etcd.etcd_errors import Compacted, NoSpace, RequestDenied, RetryElsewhere, error_from_response
-from agent.errors import AgentError, ContentTooLarge, DependencyFailed, Unavailable
+from agent.base.errors import AgentError, ContentTooLarge, DependencyFailed, Unavailable
 
 
 @pytest.mark.parametrize(

@@ -8,7 +8,7 @@ from itertools import count
 import pytest
 
 from agent.api.event_streams import MAX_EVENT_BYTES, snapshot_stream, split_at_events
-from agent.errors import Unavailable
+from agent.base.errors import Unavailable
 
 
 async def sent(*parts: bytes) -> AsyncIterator[bytes]:

@@ -9,8 +9,8 @@ from typing import NamedTuple
 import msgspec
 import pytest
 
+from agent.base.errors import Unavailable
 from agent.config import Config, LiveConfig
-from agent.errors import Unavailable
 from agent.heads.audit_log import log_state_change
 from agent.heads.cluster_members import ClusterMembers
 from agent.heads.failure_detector import JOIN_GRACE, FailureDetector

@@ -6,9 +6,9 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
+from agent.base.disk_usage import DiskUsage
 from agent.diagnosis.file_findings import DAY, check_disk, check_platform_token, check_trash
 from agent.diagnosis.finding import Level
-from agent.disk_usage import DiskUsage
 
 NOW = datetime(2030, 5, 1, tzinfo=UTC)
 

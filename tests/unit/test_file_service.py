@@ -9,9 +9,9 @@ from dataclasses import dataclass, field
 import pytest
 from typing_extensions import override
 
-from agent.errors import Conflict, Unavailable
+from agent.base.errors import Conflict, Unavailable
+from agent.base.model import FileInspection, FileStat, Kind, Progress
 from agent.files.finder import BATCH_SIZE
-from agent.model import FileInspection, FileStat, Kind, Progress
 from tests.support.files import FailLater, FilesSetup, SetReferences
 from tests.support.memory_files import MemoryFiles
 from tests.support.small_store import setup, store

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from agent.base.model import format_bytes
 from agent.diagnosis.finding import (
     failed,
     format_duration,
@@ -11,7 +12,6 @@ from agent.diagnosis.finding import (
     sort_findings,
     warning,
 )
-from agent.model import format_bytes
 
 FINE, ODD, BAD = (
     ok("disk", "file store", "10 % used"),

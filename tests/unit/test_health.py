@@ -13,9 +13,9 @@ from aiohttp import web
 from agent.api.app_context import AppContext
 from agent.api.handlers import health
 from agent.api.request_context import Caller, RequestContext
-from agent.errors import Unavailable
-from agent.loops import Loops
-from agent.ports.environment import Dependency
+from agent.base.environment import Dependency
+from agent.base.errors import Unavailable
+from agent.base.loops import Loops
 
 
 def call(loops: Loops, *dependencies: Dependency, local: bool = False) -> RequestContext:

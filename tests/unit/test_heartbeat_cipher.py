@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from agent.errors import BadRequest
+from agent.base.errors import BadRequest
 from agent.heads.heartbeat_cipher import HeartbeatCipher, generate_key
 
 KEY = bytes(range(32))

@@ -11,15 +11,15 @@ from typing import Any
 import pytest
 from typing_extensions import override
 
+from agent.base.errors import Unavailable
+from agent.base.loops import Loops
+from agent.base.model import Head, Kind
 from agent.config import Config, LiveConfig
 from agent.config.sections import HeartbeatConfig as HeartbeatSection
-from agent.errors import Unavailable
 from agent.heads.failure_detector import FailureDetector
 from agent.heads.heartbeat_message import HeartbeatMessage, decode
 from agent.heads.heartbeat_service import HeartbeatService
 from agent.heads.membership_cache import MembershipCache
-from agent.loops import Loops
-from agent.model import Head, Kind
 from agent.ports.peer_client import CREDENTIALS_CHANGED
 from agent.ports.record_store import Delete, Put
 from tests.support.clock import StillClock

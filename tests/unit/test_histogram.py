@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from agent.histogram import Histogram
+from agent.base.histogram import Histogram
 
 
 def test_a_duration_counts_in_the_first_bucket_that_fits() -> None:

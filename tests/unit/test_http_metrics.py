@@ -9,7 +9,7 @@ import pytest
 from aiohttp import web
 
 from agent.api.http_metrics import DURATION_BUCKETS, NO_ROUTE, HttpMetrics
-from agent.errors import Forbidden, NotFound, Unauthorized
+from agent.base.errors import Forbidden, NotFound, Unauthorized
 
 
 def request(method: str = "GET", received: int = 0) -> web.BaseRequest:

@@ -12,7 +12,8 @@ from msgspec import to_builtins
 from msgspec.structs import replace
 from typing_extensions import override
 
-from agent.errors import AgentError, Conflict, Forbidden, InvalidValue, Unavailable
+from agent.base.errors import AgentError, Conflict, Forbidden, InvalidValue, Unavailable
+from agent.base.model import Head, Kind
 from agent.heads.heartbeat_message import PROTOCOL
 from agent.heads.join_client import JoinClient, JoinParameters, make_join_request
 from agent.heads.join_protocol import ClusterInfo, JoinRequest, check_clocks, check_protocol
@@ -20,7 +21,6 @@ from agent.heads.join_server import MAX_HEADS, JoinServer
 from agent.heads.membership_cache import MembershipCache
 from agent.heads.token_claims import ADMIN_PERMISSION, JOIN_PERMISSION, Claims
 from agent.heads.token_store import TokenStore
-from agent.model import Head, Kind
 from agent.ports.peer_client import PeerResponse, UnverifiedPeerClient
 from agent.ports.record_store import Delete, Put
 from tests.support.clock import StillClock

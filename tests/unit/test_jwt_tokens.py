@@ -14,7 +14,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from agent.adapters.jwt_tokens import JwtVerifier
-from agent.errors import Unauthorized
+from agent.base.errors import Unauthorized
 from agent.heads.cluster_members import ClusterMembers
 from agent.heads.token_claims import MAX_TOKEN_BYTES, Claims
 from tests.support.cluster_members import CLUSTER, ME, OTHER, UNKNOWN_UID, head, members

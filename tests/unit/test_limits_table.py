@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import re
 
-from agent import token_file
 from agent.adapters import platform_answers, platform_client
 from agent.adapters.change_checks import MAX_OBJECTS_SIZE
 from agent.adapters.etcd.etcd_settings import QUOTA_BYTES
 from agent.api import connection_limits, connections, event_streams, request_context
 from agent.api.handlers import heads, services, tokens
+from agent.base import token_file
 from agent.config import Config
 from agent.database.cleaner import MAX_FINDINGS
 from agent.database.record_schema import MAX_ERRORS

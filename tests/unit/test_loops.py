@@ -8,8 +8,8 @@ from typing import Any
 
 import pytest
 
-from agent.errors import Unavailable
-from agent.loops import Loop, Loops, retry_delay, run_forever, run_periodically, seconds_until_next
+from agent.base.errors import Unavailable
+from agent.base.loops import Loop, Loops, retry_delay, run_forever, run_periodically, seconds_until_next
 
 
 async def run_until(work: object, loop: Loop, done: asyncio.Event, **options: object) -> None:

@@ -13,6 +13,8 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, rule
 from typing_extensions import override
 
+from agent.base.errors import Conflict, PreconditionFailed, Unavailable
+from agent.base.model import Kind, Record
 from agent.database.maintenance_lock import (
     LOCK_TTL,
     MAINTENANCE_LOCK,
@@ -21,8 +23,6 @@ from agent.database.maintenance_lock import (
     RenewableLock,
     takeover_reason,
 )
-from agent.errors import Conflict, PreconditionFailed, Unavailable
-from agent.model import Kind, Record
 from agent.ports.record_store import ABSENT, Put
 from tests.support.clock import StillClock
 from tests.support.memory_store import MemoryStore

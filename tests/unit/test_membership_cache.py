@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 from typing_extensions import override
 
-from agent.errors import Unavailable
+from agent.base.errors import Unavailable
+from agent.base.model import Head, Kind
 from agent.heads.membership_cache import MembershipCache
-from agent.model import Head, Kind
 from agent.ports.record_store import Change, Delete, Put
 from tests.support.clock import StillClock
 from tests.support.cluster_members import ME, PEER, SOME_KEY

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from agent.errors import Unavailable
+from agent.base.errors import Unavailable
 from agent.heads.membership_directories import ETCD, SQLITE, Membership, MembershipDirectories
 from tests.support.crashes import Crasher
 

@@ -7,10 +7,10 @@ from typing import Any
 
 import pytest
 
+from agent.base.errors import Conflict, InvalidValue, NotFound
+from agent.base.model import OBJECT_KINDS, Kind
 from agent.database.record_collection import RecordCollection
-from agent.errors import Conflict, InvalidValue, NotFound
 from agent.files.object_types import object_records
-from agent.model import OBJECT_KINDS, Kind
 from tests.support.memory_store import MemoryStore
 
 A = "a" * 32

@@ -9,10 +9,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from agent.errors import Forbidden
+from agent.base.errors import Forbidden
+from agent.base.model import Head
 from agent.heads.cluster_members import ClusterMembers
 from agent.heads.peer_authentication import AuthenticatedPeer, TlsPeer, authenticate_head, normalize_address
-from agent.model import Head
 from tests.support.cluster_members import ME, OTHER, PEER, head, members
 
 NOW = datetime(2030, 5, 1, tzinfo=UTC)

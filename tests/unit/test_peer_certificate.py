@@ -7,7 +7,7 @@ from datetime import UTC, datetime, timedelta
 import pytest
 
 from agent.adapters.tls.peer_certificate import PeerCertificate
-from agent.errors import Forbidden
+from agent.base.errors import Forbidden
 from agent.heads.cluster_members import ClusterMembers
 from agent.heads.peer_authentication import AuthenticatedPeer, TlsPeer, authenticate_head
 from tests.support.cluster_members import ME, OTHER, PEER, UNKNOWN_UID, head, members

@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
+from agent.base.installation import PACKAGE
 from agent.ctl.pip_files import CATALOGS, PREFIX, UNITS, render
-from agent.installation import PACKAGE
 from agent.system_files import SERVICE_UNIT
 
 PYTHON = Path("/opt/agent/bin/python")

@@ -9,8 +9,9 @@ from typing import Any
 
 import pytest
 
+from agent.base.errors import Unavailable
+from agent.base.model import Kind
 from agent.config import Config, FilesConfig, LiveConfig
-from agent.errors import Unavailable
 from agent.files.platform_objects import (
     ObjectsByKind,
     PlatformObjects,
@@ -19,7 +20,6 @@ from agent.files.platform_objects import (
     references_unknown_reason,
     update_state,
 )
-from agent.model import Kind
 from tests.support.clock import StillClock
 from tests.support.memory_files import MemoryFiles
 

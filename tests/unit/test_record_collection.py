@@ -9,10 +9,10 @@ import pytest
 from msgspec import Meta, Struct
 from typing_extensions import override
 
+from agent.base.errors import AgentError, Conflict, InvalidValue, NotFound, PreconditionFailed, Unavailable
+from agent.base.model import Kind, Record
 from agent.database.record_collection import RecordCollection
 from agent.database.record_schema import RecordSchema
-from agent.errors import AgentError, Conflict, InvalidValue, NotFound, PreconditionFailed, Unavailable
-from agent.model import Kind, Record
 from agent.ports.record_store import ABSENT, Change, Put
 from tests.support.memory_store import MemoryStore
 

@@ -10,6 +10,7 @@ from typing import Any
 import msgspec
 import pytest
 
+from agent.base.model import Kind, Record
 from agent.config import FilesConfig
 from agent.database.record_collection import RecordCollection
 from agent.database.released_names import (
@@ -27,7 +28,6 @@ from agent.database.released_names import (
 )
 from agent.files.object_types import object_records
 from agent.files.references import RecordObjects
-from agent.model import Kind, Record
 from agent.ports.record_store import Delete, Put
 from tests.support.files import FilesSetup
 from tests.support.memory_files import MemoryFiles

@@ -8,7 +8,7 @@ import pytest
 from msgspec import Struct
 
 from agent.api.request_context import convert_body
-from agent.errors import InvalidValue
+from agent.base.errors import InvalidValue
 
 
 class Inner(Struct, forbid_unknown_fields=True):

@@ -6,7 +6,7 @@ import pytest
 
 from agent.api.request_context import RequestContext, Result
 from agent.api.router import Route, RouteAccess
-from agent.errors import MethodNotAllowed, NotFound
+from agent.base.errors import MethodNotAllowed, NotFound
 from tests.support.routing import Routing
 
 

@@ -6,13 +6,13 @@ from dataclasses import replace
 
 import pytest
 
+from agent.base.errors import Unavailable
+from agent.base.model import Kind, Record
 from agent.config import Config, LiveConfig
-from agent.errors import Unavailable
 from agent.heads.failure_detector import FailureDetector
 from agent.heads.head_status import ClusterView, HeadState, QuorumState
 from agent.heads.monitored_peer import MonitoredPeer
 from agent.heads.shared_failure_detector import DownRecord, SharedFailureDetector, is_disproved
-from agent.model import Kind, Record
 from agent.ports.record_store import ABSENT, Delete, Put
 from tests.support.clock import StillClock
 from tests.support.cluster_members import ME, OTHER, PEER, UNKNOWN_UID, head, members

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
+from agent.base.model import Head
 from agent.heads.stop_check import StopObstacle, check_stop
-from agent.model import Head
 from agent.ports.etcd_member import EtcdMemberStatus
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from agent.errors import Unavailable
+from agent.base.errors import Unavailable
 from agent.files.text_files import MAX_DEPTH, MAX_FILE_SIZE, MAX_NAMES, MAX_TOTAL_SIZE
 from tests.support.files import FilesSetup, SetReferences
 from tests.support.memory_files import MemoryFiles

@@ -6,7 +6,7 @@ from datetime import timedelta
 
 import pytest
 
-from agent.errors import NotFound
+from agent.base.errors import NotFound
 from agent.heads.membership_cache import MembershipCache
 from agent.heads.token_claims import Claims
 from agent.heads.token_store import KEPT_RECORDS, TokenRecord, TokenStore

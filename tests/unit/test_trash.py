@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from agent.errors import Conflict, InvalidValue, NotFound, Unavailable
+from agent.base.errors import Conflict, InvalidValue, NotFound, Unavailable
 from tests.support.files import FilesSetup
 from tests.support.memory_files import MemoryFiles
 from tests.support.small_store import setup, store

@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
+from agent.base.model import FileStat, TrashedFile
 from agent.files.finder import format_timestamp
 from agent.files.paths import escape_non_utf8
 from agent.files.trash_expiry import select_expired, select_for_early_removal
@@ -16,7 +17,6 @@ from agent.files.unused_rules import (
     safety_refusal,
     unused_reason,
 )
-from agent.model import FileStat, TrashedFile
 
 SECOND = 10**9
 NOW = 1_900_000_000 * SECOND

@@ -10,6 +10,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from msgspec.structs import replace
 
+from agent.base.model import Head
 from agent.heads.voters import (
     REMOVAL_TIMEOUT,
     MemberAction,
@@ -19,7 +20,6 @@ from agent.heads.voters import (
     quorum_size,
     removal_refusal,
 )
-from agent.model import Head
 from agent.ports.etcd_member import EtcdMemberStatus
 
 A, B, C, D = "a", "b", "c", "d"

@@ -15,13 +15,13 @@ from agent.adapters.etcd.generations import replace_all_records
 from agent.adapters.etcd.key_layout import KeyLayout
 from agent.adapters.sqlite.archive import ArchivedRecord
 from agent.adapters.tls.peer_tls_files import PeerTlsFiles
+from agent.base.environment import Clock
+from agent.base.errors import AgentError, Conflict, Unavailable
+from agent.base.model import Kind, Record
 from agent.config import Config
 from agent.database.released_names import find_record_references
-from agent.errors import AgentError, Conflict, Unavailable
 from agent.heads.identity import HeadIdentity
 from agent.heads.membership_directories import ETCD, Membership, MembershipDirectory
-from agent.model import Kind, Record
-from agent.ports.environment import Clock
 
 BOOTSTRAP_TIMEOUT = 60.0
 """Seconds until the first member must answer."""

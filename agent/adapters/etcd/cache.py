@@ -13,10 +13,10 @@ from agent.adapters.change_checks import object_size
 from agent.adapters.etcd.compat import complete_references
 from agent.adapters.etcd.key_layout import GenerationInfo, Key, NameKey, RecordKey, StoredRecord, encode_record
 from agent.adapters.sqlite.archive import Archive, ArchivedRecord
+from agent.base.errors import Unavailable
+from agent.base.model import OBJECT_KINDS, Kind, Record
 from agent.database.cluster_records import CLUSTER_KINDS
 from agent.database.file_references import NameSet
-from agent.errors import Unavailable
-from agent.model import OBJECT_KINDS, Kind, Record
 
 _decode_stored = msgspec.json.Decoder(StoredRecord).decode
 _decode_body = msgspec.json.Decoder(dict[str, Any]).decode

@@ -18,8 +18,8 @@ from agent.adapters.etcd.etcd_errors import Compacted, NoQuorum, RetryElsewhere
 from agent.adapters.etcd.generations import read_generation_info
 from agent.adapters.etcd.key_layout import GenerationInfo, KeyLayout
 from agent.adapters.etcd.messages import RequestBody, WatchLine, WatchResponse, range_request
-from agent.errors import AgentError
-from agent.model import Kind
+from agent.base.errors import AgentError
+from agent.base.model import Kind
 
 log = structlog.get_logger()
 

@@ -18,8 +18,8 @@ from agent.adapters.etcd.key_layout import KeyLayout
 from agent.adapters.etcd.messages import RequestBody, TxnResponse, compare_mod_revision, put_op, range_op
 from agent.adapters.etcd.quorum_check import QuorumCheck
 from agent.adapters.etcd.transaction import build_transaction
-from agent.errors import AgentError, Conflict, ContentTooLarge, NotFound, PreconditionFailed
-from agent.ports.environment import Clock
+from agent.base.environment import Clock
+from agent.base.errors import AgentError, Conflict, ContentTooLarge, NotFound, PreconditionFailed
 from agent.ports.record_store import Change
 
 

@@ -7,8 +7,8 @@ from typing import Any
 from msgspec.structs import replace
 
 from agent.adapters.etcd.key_layout import StoredRecord
+from agent.base.model import OBJECT_KINDS
 from agent.database.released_names import find_record_references
-from agent.model import OBJECT_KINDS
 
 
 def complete_references(kind: str, stored: StoredRecord, body: dict[str, Any]) -> StoredRecord:

@@ -14,10 +14,10 @@ import msgspec
 
 from agent.adapters.etcd.etcd_unit import run_in_thread
 from agent.adapters.tls.peer_tls_files import PeerTlsFiles
-from agent.durable_files import write_atomically
-from agent.errors import AgentError
+from agent.base.durable_files import write_atomically
+from agent.base.errors import AgentError
+from agent.base.model import Head
 from agent.heads.heartbeat_service import CONNECT_SPACING
-from agent.model import Head
 from agent.ports.peer_client import UnverifiedPeerClient
 
 PEER_TIMEOUT = 3.0

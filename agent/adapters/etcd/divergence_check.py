@@ -12,7 +12,7 @@ from collections.abc import Sequence
 from agent.adapters.etcd.etcd_client import EtcdClient
 from agent.adapters.etcd.key_layout import KeyLayout
 from agent.adapters.etcd.messages import ListedMember, RangeResponse, range_request
-from agent.errors import AgentError
+from agent.base.errors import AgentError
 from agent.heads.voters import quorum_size
 
 LastCommits = tuple[tuple[bytes, int, bytes], ...]

@@ -6,8 +6,8 @@ from collections.abc import Iterable, Mapping, Sequence
 
 from agent.adapters.etcd.etcd_tls import proxy_url
 from agent.adapters.etcd.messages import ListedMember
-from agent.model import Head
-from agent.ports.environment import Clock
+from agent.base.environment import Clock
+from agent.base.model import Head
 
 RETRY_AFTER = 5.0
 """Seconds after which a member that failed is tried again."""

@@ -30,8 +30,8 @@ from agent.adapters.etcd.messages import (
     range_request,
 )
 from agent.adapters.peers.client_errors import describe_error
-from agent.errors import AgentError, Unavailable
-from agent.ports.environment import Clock
+from agent.base.environment import Clock
+from agent.base.errors import AgentError, Unavailable
 from agent.system_files import ETCD_UNIT
 
 ATTEMPT_TIMEOUT = 1.0

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import msgspec
 
-from agent.errors import AgentError, ContentTooLarge, DependencyFailed, Unavailable
+from agent.base.errors import AgentError, ContentTooLarge, DependencyFailed, Unavailable
 
 
 class NoQuorum(Unavailable):

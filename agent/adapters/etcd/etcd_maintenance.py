@@ -9,7 +9,7 @@ from agent.adapters.etcd.etcd_client import EtcdClient
 from agent.adapters.etcd.etcd_errors import Compacted
 from agent.adapters.etcd.key_layout import KeyLayout
 from agent.adapters.etcd.messages import Alarm, AlarmsResponse, EtcdResponse
-from agent.errors import AgentError, Conflict, NotFound
+from agent.base.errors import AgentError, Conflict, NotFound
 
 MIN_RECLAIMABLE_BYTES = 2**20
 """A member does not answer during a defragmentation, so a smaller gain is not worth it."""

@@ -19,8 +19,8 @@ from agent.adapters.tls.peer_tls_files import (
     HEAD_CERTIFICATE_FILE,
     PEER_CERTIFICATE_FILE,
 )
+from agent.base.errors import Unavailable
 from agent.config import Config
-from agent.errors import Unavailable
 from agent.heads.identity import HeadIdentity, https_url
 
 SETTINGS_FILE = "etcd.yaml"

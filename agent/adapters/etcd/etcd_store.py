@@ -27,10 +27,10 @@ from agent.adapters.etcd.quorum_check import QuorumCheck
 from agent.adapters.sqlite import archive
 from agent.adapters.sqlite import database_file as sqlite_file
 from agent.adapters.sqlite.archive import ArchivedRecord, archive_put
-from agent.errors import AgentError, Conflict, Unavailable
-from agent.loops import Loops, run_forever
-from agent.model import Kind, Record
-from agent.ports.environment import Clock
+from agent.base.environment import Clock
+from agent.base.errors import AgentError, Conflict, Unavailable
+from agent.base.loops import Loops, run_forever
+from agent.base.model import Kind, Record
 from agent.ports.record_store import Change, Delete, ReleaseBuilder
 
 log = structlog.get_logger()

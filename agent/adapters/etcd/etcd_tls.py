@@ -10,10 +10,10 @@ from pathlib import Path
 from typing import TypedDict
 
 from agent.adapters.peers.ssl_contexts import member_context, own_etcd_context, server_name
-from agent.errors import Unavailable
+from agent.base.errors import Unavailable
+from agent.base.model import Head
 from agent.heads.cluster_members import ClusterMembers
 from agent.heads.identity import HeadIdentity
-from agent.model import Head
 
 PROXY_PATH = "/api/v1/database/etcd"
 """The path at which another head's agent forwards requests to its member (`agent.api.handlers.peers`)."""

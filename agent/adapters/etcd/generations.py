@@ -18,7 +18,7 @@ from agent.adapters.etcd.etcd_errors import NoSpace
 from agent.adapters.etcd.key_layout import GenerationInfo, Key, KeyLayout, NameKey, RecordKey, encode_record
 from agent.adapters.etcd.messages import RequestBody, compare_mod_revision, compare_value, delete_op, put_op
 from agent.adapters.sqlite.archive import ArchivedRecord
-from agent.errors import AgentError, Conflict, Unavailable
+from agent.base.errors import AgentError, Conflict, Unavailable
 
 log = structlog.get_logger()
 

@@ -18,12 +18,12 @@ from agent.adapters.etcd.etcd_client import EtcdClient
 from agent.adapters.etcd.etcd_tls import proxy_url
 from agent.adapters.etcd.log_flush import DurableVoters, flush_log
 from agent.adapters.etcd.messages import ListedMember, StatusResponse
-from agent.errors import AgentError, Unavailable
+from agent.base.environment import Clock
+from agent.base.errors import AgentError, Unavailable
+from agent.base.model import Head, Kind
 from agent.heads.head_status import ClusterView, HeadState
 from agent.heads.membership_cache import MembershipCache
 from agent.heads.voters import MemberAction, MemberChange, next_member_change
-from agent.model import Head, Kind
-from agent.ports.environment import Clock
 from agent.ports.etcd_member import EtcdMemberStatus
 from agent.ports.record_store import Delete, RecordStore
 

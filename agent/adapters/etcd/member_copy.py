@@ -17,8 +17,8 @@ from typing_extensions import override
 
 from agent.adapters.etcd.etcd_client import RETRY_DELAY, EtcdClient
 from agent.adapters.etcd.etcd_settings import MAX_REQUEST_BYTES, MAX_TXN_OPS, QUOTA_BYTES
-from agent.errors import AgentError, Unavailable
-from agent.ports.environment import Clock
+from agent.base.environment import Clock
+from agent.base.errors import AgentError, Unavailable
 
 START_TIMEOUT = 60.0
 """Seconds in which the temporary etcd must answer."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 from enum import Enum, auto
 
 from agent.adapters.etcd.messages import ListedMember
-from agent.model import Head
+from agent.base.model import Head
 
 
 class OwnMemberStep(Enum):

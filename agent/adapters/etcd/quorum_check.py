@@ -13,10 +13,10 @@ from agent.adapters.etcd.etcd_client import EtcdClient
 from agent.adapters.etcd.etcd_tls import PROXY_PATH
 from agent.adapters.etcd.key_layout import KeyLayout
 from agent.adapters.etcd.messages import Alarm, RangeResponse, range_request
-from agent.errors import AgentError, Unavailable
-from agent.loops import Loops, seconds_until_next
-from agent.model import Kind
-from agent.ports.environment import Clock
+from agent.base.environment import Clock
+from agent.base.errors import AgentError, Unavailable
+from agent.base.loops import Loops, seconds_until_next
+from agent.base.model import Kind
 
 log = structlog.get_logger()
 

@@ -10,7 +10,7 @@ from agent.adapters.change_checks import check_objects_size, check_revision, nam
 from agent.adapters.etcd.cache import Cache
 from agent.adapters.etcd.key_layout import Key, KeyLayout, NameKey, RecordKey, encode_record
 from agent.adapters.etcd.messages import RequestBody, compare_mod_revision, delete_op, put_op
-from agent.model import OBJECT_KINDS
+from agent.base.model import OBJECT_KINDS
 from agent.ports.record_store import Change, Put
 
 _NEW_REVISION = -1

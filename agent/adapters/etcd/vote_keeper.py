@@ -10,7 +10,7 @@ import structlog
 
 from agent.adapters.etcd.member_changer import MemberChanger
 from agent.adapters.etcd.messages import ListedMember
-from agent.errors import AgentError
+from agent.base.errors import AgentError
 from agent.heads.head_status import ClusterView, HeadState
 from agent.heads.membership_cache import MembershipCache
 from agent.heads.own_vote import ShutdownStep, is_vote_due, next_shutdown_step

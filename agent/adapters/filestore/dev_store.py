@@ -8,7 +8,7 @@ from msgspec.structs import replace
 from typing_extensions import override
 
 from agent.adapters.filestore.local_store import LocalFileStore
-from agent.model import FileStat
+from agent.base.model import FileStat
 
 
 class TrustingFileStore(LocalFileStore):

@@ -30,12 +30,12 @@ from agent.adapters.filestore.store_root import REMOVED_ERRORS, StoreRoot
 from agent.adapters.filestore.syscalls import BTRFS, shared_bytes, sync_filesystem
 from agent.adapters.filestore.text_reader import read_text
 from agent.adapters.filestore.trash_directory import DISK_FULL_ERRORS, TRASH_NAME, TrashDirectory, path_in_trash
-from agent.disk_usage import DiskUsage, read_disk_usage
-from agent.errors import Unavailable
+from agent.base.disk_usage import DiskUsage, read_disk_usage
+from agent.base.errors import Unavailable
+from agent.base.model import FileInspection, FileStat, TrashedFile
+from agent.base.shell import shell_quote
 from agent.files.file_kinds import OTHER_KIND, detect_kind
-from agent.model import FileInspection, FileStat, TrashedFile
 from agent.ports.file_store import PathStatus, ScanResult
-from agent.shell import shell_quote
 
 T = TypeVar("T")
 

@@ -12,7 +12,7 @@ import stat
 from msgspec import Struct
 
 from agent.adapters.filestore.syscalls import InodeAttributes, read_attributes
-from agent.shell import shell_quote
+from agent.base.shell import shell_quote
 
 
 def store_group(root: os.stat_result) -> int:

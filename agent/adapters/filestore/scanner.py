@@ -17,9 +17,9 @@ from pathlib import Path
 from agent.adapters.filestore.permission_problems import read_problem
 from agent.adapters.filestore.store_root import REMOVED_ERRORS, StoreRoot
 from agent.adapters.filestore.trash_directory import TRASH_NAME, path_in_trash
+from agent.base.model import KeptFile, TrashedFile
 from agent.files.file_kinds import backing_file
 from agent.files.unused_rules import is_temporary
-from agent.model import KeptFile, TrashedFile
 from agent.ports.file_store import ScanResult
 
 _LOST_AND_FOUND = "lost+found"

@@ -13,7 +13,7 @@ from typing import Self
 
 from agent.adapters.filestore.permission_problems import MoveRights, store_group
 from agent.adapters.filestore.syscalls import BTRFS, XFS, filesystem_type, read_attributes
-from agent.model import FileStat
+from agent.base.model import FileStat
 from agent.ports.file_store import PathStatus
 
 DIRECTORY_FLAGS = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC

@@ -10,10 +10,10 @@ from contextlib import suppress
 
 from agent.adapters.filestore.permission_problems import read_problem
 from agent.adapters.filestore.store_root import FILE_FLAGS, REMOVED_ERRORS, StoreRoot, check_path
-from agent.errors import Unavailable
+from agent.base.errors import Unavailable
+from agent.base.shell import shell_quote
 from agent.files.paths import escape_non_utf8
 from agent.ports.file_store import REFERENCES_UNKNOWN
-from agent.shell import shell_quote
 
 _FIRST_READ = 4096
 """Bytes. Nearly every binary file has a NUL in them."""

@@ -19,8 +19,8 @@ from functools import cached_property
 
 from agent.adapters.filestore.store_root import DIRECTORY_FLAGS, FILE_FLAGS, OpenDirectory, StoreRoot, check_path
 from agent.adapters.filestore.syscalls import rename_noreplace, shared_bytes
-from agent.model import TrashedFile
-from agent.shell import shell_quote
+from agent.base.model import TrashedFile
+from agent.base.shell import shell_quote
 
 TRASH_NAME = ".trash"
 SPARE_SLOTS = 3

@@ -10,8 +10,8 @@ from typing import Any
 
 from typing_extensions import override
 
-from agent.adapters.dns import start_lookup
 from agent.adapters.peers.ssl_contexts import VerifyingContext
+from agent.base.dns import start_lookup
 from agent.tls_transport import TlsTransport
 
 DNS_TIMEOUT = 0.25

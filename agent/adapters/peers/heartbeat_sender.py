@@ -16,7 +16,7 @@ from typing_extensions import override
 
 from agent.adapters.peers.client_errors import CLIENT_ERRORS, describe_error
 from agent.adapters.peers.http_client import CONNECT_TIMEOUT, api_url, client_session, read_response
-from agent.errors import Forbidden, Unavailable
+from agent.base.errors import Forbidden, Unavailable
 from agent.heads.heartbeat_cipher import KEY_HEADER, HeartbeatCipher
 from agent.heads.heartbeat_message import HEARTBEAT_PATH, UPGRADE_HEADERS
 from agent.ports.peer_client import CREDENTIALS_CHANGED, HeartbeatConnection, PeerResponse

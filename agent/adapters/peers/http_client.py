@@ -14,7 +14,7 @@ import msgspec
 
 from agent.adapters.peers.client_errors import CLIENT_ERRORS, describe_error
 from agent.adapters.peers.ssl_contexts import server_name
-from agent.errors import Unavailable
+from agent.base.errors import Unavailable
 from agent.log.setup import REQUEST_ID
 from agent.ports.peer_client import MAX_RESPONSE_BYTES, PeerResponse
 

@@ -15,14 +15,14 @@ from agent.adapters.peers.heartbeat_sender import HeartbeatSender, connect_sende
 from agent.adapters.peers.http_client import client_session, open_stream, send_request
 from agent.adapters.peers.ssl_contexts import cluster_context
 from agent.adapters.tls.peer_certificate import PeerCertificate
+from agent.base.environment import Clock
+from agent.base.errors import NotFound, Unavailable
+from agent.base.model import Head
 from agent.config import LiveConfig
-from agent.errors import NotFound, Unavailable
 from agent.heads.ca_certificates import parse_cas
 from agent.heads.cluster_members import ClusterMembers
 from agent.heads.identity import HeadIdentity
 from agent.heads.peer_authentication import NotAuthenticated, authenticate_server
-from agent.model import Head
-from agent.ports.environment import Clock
 from agent.ports.peer_client import CREDENTIALS_CHANGED, MAX_RESPONSE_BYTES, PeerClient, PeerResponse
 
 ACK_TIMEOUT_INTERVALS = 1.3

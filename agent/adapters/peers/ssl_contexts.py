@@ -14,10 +14,10 @@ from typing_extensions import override
 
 from agent.adapters.tls.context_cache import trust_cas
 from agent.adapters.tls.peer_certificate import PeerCertificate
-from agent.errors import Unavailable
+from agent.base.errors import Unavailable
+from agent.base.model import Head
 from agent.heads.identity import INTERNAL_DOMAIN, HeadIdentity
 from agent.heads.peer_authentication import NotAuthenticated, authenticate_server
-from agent.model import Head
 
 CertificateCheck = Callable[[PeerCertificate | None, str], object]
 """Checks the certificate of a server (None if it cannot be parsed), given the expected uid. Raises NotAuthenticated."""

@@ -16,9 +16,9 @@ import msgspec
 from agent.adapters.sqlite.database_file import companion_path, connect, create_private_file, remove_database
 from agent.adapters.sqlite.schema import check_database, migrate
 from agent.adapters.sqlite.sqlite_errors import DatabaseDamaged, translate_os_error
-from agent.durable_files import fsync_path
-from agent.errors import InvalidValue, Unavailable
-from agent.model import Kind, Record
+from agent.base.durable_files import fsync_path
+from agent.base.errors import InvalidValue, Unavailable
+from agent.base.model import Kind, Record
 from agent.ports.record_store import Put, ReleaseBuilder
 
 _decode = msgspec.json.Decoder(dict[str, Any]).decode

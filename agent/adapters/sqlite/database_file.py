@@ -13,8 +13,8 @@ from urllib.parse import quote
 import structlog
 
 from agent.adapters.sqlite.sqlite_errors import translate_os_error, translate_sqlite_error
-from agent.disk_usage import read_disk_usage
-from agent.durable_files import fsync_path
+from agent.base.disk_usage import read_disk_usage
+from agent.base.durable_files import fsync_path
 
 log = structlog.get_logger()
 

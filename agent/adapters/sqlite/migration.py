@@ -22,8 +22,8 @@ from agent.adapters.sqlite.database_file import (
 )
 from agent.adapters.sqlite.schema import MIGRATIONS, check_database, migrate, schema_version
 from agent.adapters.sqlite.sqlite_errors import DatabaseDamaged, DiskFull, translate_os_error
+from agent.base.errors import Unavailable
 from agent.database.backup_directory import Backup, BackupDirectory
-from agent.errors import Unavailable
 
 log = structlog.get_logger()
 

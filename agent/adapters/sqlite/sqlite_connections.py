@@ -14,7 +14,7 @@ import structlog
 from agent.adapters.sqlite import database_file as sqlite_file
 from agent.adapters.sqlite.migration import prepare_database
 from agent.adapters.sqlite.sqlite_errors import DatabaseDamaged, DiskFull, translate_os_error, translate_sqlite_error
-from agent.errors import Unavailable
+from agent.base.errors import Unavailable
 
 log = structlog.get_logger()
 

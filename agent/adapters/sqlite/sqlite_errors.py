@@ -5,7 +5,7 @@ from __future__ import annotations
 import errno
 import sqlite3
 
-from agent.errors import Unavailable
+from agent.base.errors import Unavailable
 
 
 class DatabaseDamaged(Unavailable):

@@ -20,9 +20,9 @@ from agent.adapters.sqlite.archive import ArchivedRecord
 from agent.adapters.sqlite.schema import find_damage
 from agent.adapters.sqlite.sqlite_connections import MIN_FREE_SPACE, WRITE_ACTION, SqliteConnections
 from agent.adapters.sqlite.sqlite_errors import DatabaseDamaged
+from agent.base.errors import InvalidValue, NotFound, Unavailable
+from agent.base.model import OBJECT_KINDS, Kind, Record
 from agent.database.file_references import NameSet
-from agent.errors import InvalidValue, NotFound, Unavailable
-from agent.model import OBJECT_KINDS, Kind, Record
 from agent.ports.record_store import Change, Put, ReleaseBuilder
 
 log = structlog.get_logger()

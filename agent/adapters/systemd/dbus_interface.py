@@ -9,7 +9,7 @@ from dataclasses import replace
 from typing import Any, NamedTuple
 
 from agent.adapters.systemd.bus import CLOSED, NO_REPLY, BusError, unpack_values
-from agent.errors import AgentError, Conflict, DependencyFailed, Forbidden, NotFound, TimedOut, Unavailable
+from agent.base.errors import AgentError, Conflict, DependencyFailed, Forbidden, NotFound, TimedOut, Unavailable
 from agent.ports.service_manager import Unit
 
 SYSTEMD_NAME = "org.freedesktop.systemd1"

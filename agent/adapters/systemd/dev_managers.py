@@ -10,8 +10,8 @@ from typing_extensions import override
 
 from agent.adapters.systemd.proxy import SystemdProxy
 from agent.adapters.systemd.unit_manager import SystemdUnitManager
+from agent.base.errors import Forbidden
 from agent.config.mode import SystemdAccess
-from agent.errors import Forbidden
 from agent.ports.service_manager import SystemdDisconnected, UnitEvent
 
 NO_SYSTEMD = "there is no systemd on this machine"

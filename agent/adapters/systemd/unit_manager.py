@@ -32,8 +32,8 @@ from agent.adapters.systemd.dbus_interface import (
 )
 from agent.adapters.systemd.jobs import UNKNOWN_RESULT, JobResults
 from agent.adapters.systemd.proxy import CALL_TIMEOUT, SystemdProxy
-from agent.distribution import local_bindings_command
-from agent.errors import DependencyFailed, NotFound, TimedOut, Unavailable
+from agent.base.distribution import local_bindings_command
+from agent.base.errors import DependencyFailed, NotFound, TimedOut, Unavailable
 from agent.ports.service_manager import (
     JobEnded,
     JobType,

@@ -32,9 +32,9 @@ from agent.adapters.tls.peer_tls_files import (
     HEAD_CERTIFICATE_FILE,
     SIGNATURES_DIRECTORY,
 )
+from agent.base.durable_files import write_atomically
+from agent.base.errors import Unavailable
 from agent.config.loader import UID_FILE, saved_uid
-from agent.durable_files import write_atomically
-from agent.errors import Unavailable
 from agent.heads.identity import INTERNAL_DOMAIN, HeadIdentity, agent_url, select_address
 from agent.heads.peer_authentication import HEAD_URN
 

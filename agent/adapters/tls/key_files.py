@@ -10,7 +10,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import load_pem_private_key
 
 from agent.adapters.tls.certificate_authority import CertificateAndKey
-from agent.errors import Unavailable
+from agent.base.errors import Unavailable
 from agent.heads.ca_certificates import CERTIFICATE_ERRORS
 
 log = structlog.get_logger()

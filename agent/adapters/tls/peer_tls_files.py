@@ -14,11 +14,11 @@ from pathlib import Path
 from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding
 
-from agent import durable_files
 from agent.adapters.tls.certificate_authority import CertificateAndKey, make_crl, sign_ca
 from agent.adapters.tls.key_files import read_key_file
 from agent.adapters.tls.peer_certificate import is_issued_by
-from agent.errors import Unavailable
+from agent.base import durable_files
+from agent.base.errors import Unavailable
 from agent.heads.ca_certificates import parse_cas
 
 CA_KEY_FILE, CA_FILE, HEAD_CERTIFICATE_FILE = "ca.key", "ca.pem", "head.pem"

@@ -16,7 +16,7 @@ from typing_extensions import override
 
 from agent.adapters.tls.context_cache import ContextCache, trust_cas
 from agent.adapters.tls.site_certificate import SiteCertificate, SiteCertificateFiles, load_site_certificate
-from agent.errors import AgentError, Unavailable
+from agent.base.errors import AgentError, Unavailable
 from agent.heads.ca_certificates import select_trusted_cas
 from agent.heads.cluster_members import ClusterMembers
 from agent.heads.identity import INTERNAL_DOMAIN, HeadIdentity

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from agent.api.request_context import RequestContext, Result
 from agent.api.router import Route, RouteAccess
+from agent.base.model import Progress
 from agent.heads.ca_state import CaState, RotationResult
-from agent.model import Progress
 
 
 @Route("GET", "/head/ca", RouteAccess.KNOWN_HEAD, data=CaState)

@@ -10,6 +10,7 @@ from msgspec.structs import replace
 
 from agent.api.request_context import RequestContext, Result, convert_body, parse_object, read_body
 from agent.api.router import Route, RouteAccess
+from agent.base.model import Progress
 from agent.database.backup_directory import Backup
 from agent.database.backups import RestorePlan, RestoreResult
 from agent.database.checker import CheckResult
@@ -17,7 +18,6 @@ from agent.database.cleaner import CleanPlan, CleanResult
 from agent.database.load_plan import LoadPlan, SavedRecords
 from agent.database.record_transfer import LoadResult
 from agent.heads.membership_results import LeaveResult, MigrationResult, RecoveryPlan, RecoveryResult
-from agent.model import Progress
 from agent.ports.peer_client import MAX_LIST_RESPONSE_BYTES
 
 

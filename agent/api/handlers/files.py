@@ -11,14 +11,14 @@ from msgspec import Struct
 from agent.api.forwarding import OPERATOR_HEADER
 from agent.api.request_context import RequestContext, Result
 from agent.api.router import SCOPE, Route, RouteAccess
+from agent.base.errors import InvalidValue
+from agent.base.model import KeptFile, Progress, StoredFile, TrashedFile
 from agent.database.file_referrers import FileReferrer
-from agent.errors import InvalidValue
 from agent.files.finder import format_timestamp
 from agent.files.missing_files import MissingFile, MissingObject
 from agent.files.paths import escape_non_utf8
 from agent.files.platform_objects import COLLECTION_NAMES
 from agent.files.typed_names import names_in_store
-from agent.model import KeptFile, Progress, StoredFile, TrashedFile
 
 _KIND_BY_COLLECTION = {name: kind for kind, name in COLLECTION_NAMES.items()}
 

@@ -9,15 +9,15 @@ from msgspec import Struct
 from agent.api.event_streams import EVENT_STREAM_TYPE, snapshot_stream
 from agent.api.request_context import RequestContext, Result, parse_duration
 from agent.api.router import Route, RouteAccess
+from agent.base.errors import Conflict, Forbidden
+from agent.base.model import Record
 from agent.config.values import duration
 from agent.database.record_schema import Guard, allow_change
-from agent.errors import Conflict, Forbidden
 from agent.heads.eviction import DownHead, KeptHead
 from agent.heads.head_record import HEADS, HeadNew, check_identity_unchanged
 from agent.heads.head_status import ClusterView, HeadState, QuorumState
 from agent.heads.membership_results import RecordSource
 from agent.heads.stop_check import StopCheck
-from agent.model import Record
 
 
 class WarningsMeta(TypedDict):

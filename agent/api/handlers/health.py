@@ -8,8 +8,8 @@ from typing import NotRequired, TypedDict
 
 from agent.api.request_context import RequestContext, Result
 from agent.api.router import Route, RouteAccess
-from agent.errors import AgentError, Unavailable
-from agent.ports.environment import Dependency
+from agent.base.environment import Dependency
+from agent.base.errors import AgentError, Unavailable
 
 DEPENDENCY_TIMEOUT = 2.0
 """Seconds within which a dependency must answer."""

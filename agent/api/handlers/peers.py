@@ -11,7 +11,7 @@ from typing import Any
 
 from agent.api.request_context import RequestContext, Result, read_body
 from agent.api.router import Route, RouteAccess
-from agent.errors import Unavailable
+from agent.base.errors import Unavailable
 from agent.ports.peer_client import MAX_LIST_RESPONSE_BYTES
 
 ETCD_PREFIX = "/database/etcd"

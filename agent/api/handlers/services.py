@@ -7,9 +7,9 @@ import msgspec
 from agent.api.event_streams import EVENT_STREAM_TYPE, encode_event, event_stream
 from agent.api.request_context import RequestContext, Result, parse_duration
 from agent.api.router import Route, RouteAccess
+from agent.base.errors import DependencyFailed, NotFound, TimedOut
+from agent.base.model import Service
 from agent.config.values import duration
-from agent.errors import DependencyFailed, NotFound, TimedOut
-from agent.model import Service
 from agent.ports.service_manager import Unit
 from agent.services.actions import ActionStatus, ServiceResult
 from agent.services.unit_status import full_name, is_up, to_service

@@ -14,8 +14,8 @@ from agent.api.app_context import AppContext
 from agent.api.handlers.health import check_dependencies
 from agent.api.request_context import RequestContext, Result
 from agent.api.router import Route, RouteAccess
+from agent.base.errors import AgentError
 from agent.database.backup_directory import Backup
-from agent.errors import AgentError
 from agent.heads.cluster_members import ClusterMembers
 from agent.heads.head_status import ClusterView
 from agent.heads.identity import HeadIdentity

@@ -13,7 +13,7 @@ from prometheus_client.metrics_core import Metric
 from prometheus_client.registry import Collector
 from typing_extensions import override
 
-from agent.histogram import Histogram
+from agent.base.histogram import Histogram
 
 PREFIX = "clusterware_head_"
 

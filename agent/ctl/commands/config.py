@@ -11,6 +11,9 @@ from contextlib import suppress
 from pathlib import Path
 
 from agent import __version__, system_files
+from agent.base.durable_files import write_atomically
+from agent.base.errors import Unavailable
+from agent.base.installation import IS_PIP
 from agent.config import Config, ConfigError, check_readable, load
 from agent.config.description import Setting, describe
 from agent.ctl import pip_setup, storage_directories
@@ -19,9 +22,6 @@ from agent.ctl.command_journal import CommandJournal
 from agent.ctl.commands.doctor import get_doctor_report
 from agent.ctl.parser import DEFAULT_CONFIG, add_command, add_config_option, add_subcommands, set_command
 from agent.ctl.result import CliError, CommandResult, ExitStatus, degraded_if
-from agent.durable_files import write_atomically
-from agent.errors import Unavailable
-from agent.installation import IS_PIP
 
 log = CommandJournal()
 

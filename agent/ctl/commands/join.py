@@ -5,12 +5,12 @@ from __future__ import annotations
 import re
 from argparse import ArgumentParser, Namespace
 
+from agent.base.forms import normalize_url
 from agent.ctl.agent_client import get_cluster_info, request, wait_for_restart
 from agent.ctl.output import eprint
 from agent.ctl.parser import set_command
 from agent.ctl.progress import show_progress
 from agent.ctl.result import CliError, CommandResult, ExitStatus
-from agent.forms import normalize_url
 
 JOIN_TIMEOUT = 600.0
 """Seconds for a join or a leave: etcd may have to copy its data first."""

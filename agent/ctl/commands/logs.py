@@ -7,9 +7,9 @@ from argparse import ArgumentParser, Namespace
 from collections.abc import Iterator
 from typing import NoReturn
 
+from agent.base.forms import normalize_uid
 from agent.ctl.command_journal import SYSLOG_IDENTIFIER
 from agent.ctl.parser import set_command
-from agent.forms import normalize_uid
 from agent.system_files import ETCD_UNIT, SERVICE_UNIT
 
 

@@ -6,10 +6,10 @@ import shlex
 from argparse import Action
 from collections.abc import Iterator
 
+from agent.base.forms import split_list
 from agent.ctl.agent_client import request
 from agent.ctl.parser import add_command, add_subcommands, set_command
 from agent.ctl.result import CliError, CommandResult, ExitStatus, degraded_if
-from agent.forms import split_list
 
 TYPE_CHECKING = False  # Importing typing would delay every command.
 if TYPE_CHECKING:

@@ -11,6 +11,8 @@ from pathlib import Path
 from uuid import uuid4
 
 from agent import system_files
+from agent.base.forms import FormError, normalize_uid
+from agent.base.installation import IS_PIP
 from agent.config import Config, ConfigError, StateConfig, load
 from agent.config.editor import set_key
 from agent.config.loader import UidMissing, read_text, saved_uid
@@ -22,8 +24,6 @@ from agent.ctl.findings import format_findings
 from agent.ctl.output import confirm, eprint
 from agent.ctl.parser import add_config_option, set_command
 from agent.ctl.result import CliError, CommandResult, ExitStatus
-from agent.forms import FormError, normalize_uid
-from agent.installation import IS_PIP
 
 _OPTION_KEYS = {
     "uid": ("head", "uid"),

@@ -88,7 +88,7 @@ def test_from_the_first_setup_to_the_removal(head, bare):
     assert head.show(UNIT, "MainPID") == process
 
     # An upgrade within one version, as from a git URL. The earlier code had one more unit.
-    (module,) = head.path(VENV).glob("lib/python*/site-packages/agent/errors.py")
+    (module,) = head.path(VENV).glob("lib/python*/site-packages/agent/base/errors.py")
     module.write_text(f"{module.read_text()}# Newer.\n")
     former = head.write(f"{UNITS}/clusterware-head-agent-old.service", head.path(f"{UNITS}/{UNIT}").read_text())
     (finding,) = findings(head, "installation")

@@ -10,9 +10,9 @@ from typing import Any
 import msgspec
 from typing_extensions import override
 
-from agent.durable_files import write_atomically
-from agent.errors import Unavailable
-from agent.ports.persistent_state import PersistentState
+from agent.base.durable_files import write_atomically
+from agent.base.errors import Unavailable
+from agent.base.persistent_state import PersistentState
 
 
 class JsonStateFile(PersistentState):

@@ -13,7 +13,7 @@ from typing import Any, NoReturn, ParamSpec
 import structlog
 from msgspec import Struct
 
-from agent.errors import AgentError
+from agent.base.errors import AgentError
 
 log = structlog.get_logger()
 

@@ -11,8 +11,8 @@ from datetime import datetime
 from pathlib import Path
 from typing import TypeVar
 
-from agent.disk_usage import DiskUsage, read_disk_usage
-from agent.errors import Unavailable
+from agent.base.disk_usage import DiskUsage, read_disk_usage
+from agent.base.errors import Unavailable
 
 T = TypeVar("T")
 

@@ -1,0 +1,1 @@
+"""Small parts that every folder uses: errors, clocks, loops, durable files, parsers."""
