@@ -10,8 +10,9 @@ import sys
 from collections.abc import Callable
 from pathlib import Path
 
-from agent import __version__, journald, startup
+from agent import __version__, startup
 from agent.config import CONFIG_PATH, ConfigError, LiveConfig, check_readable, load
+from agent.log import journald
 from agent.system_files import AGENT_USER
 
 

@@ -14,7 +14,7 @@ import time
 from collections.abc import Sequence
 from pathlib import Path
 
-from agent import journald
+from agent.log import journald
 
 UNDELAYED_STARTS = 5
 """Starts within `START_WINDOW` that are not delayed."""

@@ -16,8 +16,8 @@ from agent.config import LiveConfig
 from agent.heads.cluster_members import ClusterMembers
 from agent.heads.heartbeat_cipher import KEY_HEADER, HeartbeatCipher, generate_key
 from agent.heads.heartbeat_message import PROTOCOL, UPGRADE_HEADERS, HeartbeatMessage, decode
-from agent.heads.outage import Outage
 from agent.heads.peer_authentication import normalize_address
+from agent.log.outage import Outage
 from agent.log.setup import run_outside_request
 from agent.tls_transport import TlsTransport
 

@@ -6,7 +6,7 @@ import os
 import pwd
 from typing import Any
 
-from agent import journald
+from agent.log import journald
 from agent.system_files import SERVICE_UNIT
 
 SYSLOG_IDENTIFIER = "cw-headctl"

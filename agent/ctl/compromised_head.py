@@ -17,7 +17,7 @@ from agent.ctl.agent_client import request
 from agent.ctl.head_lookup import with_witnesses
 from agent.ctl.output import eprint, format_count, sanitize
 from agent.ctl.result import CliError, CommandResult, ExitStatus, degraded_if
-from agent.message_ids import MESSAGE_IDS
+from agent.log.message_ids import MESSAGE_IDS
 from agent.system_files import AGENT_UNIT
 
 _KEY_CHANGED_EVENT = "Head key changed"

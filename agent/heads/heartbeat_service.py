@@ -17,7 +17,7 @@ from agent.heads.cluster_members import ClusterMembers
 from agent.heads.failure_detector import FailureDetector
 from agent.heads.heartbeat_message import HeartbeatMessage, encode
 from agent.heads.membership_cache import MembershipCache
-from agent.heads.outage import Outage
+from agent.log.outage import Outage
 from agent.ports.peer_client import CREDENTIALS_CHANGED, HeartbeatConnection, PeerClient
 
 log = structlog.get_logger()

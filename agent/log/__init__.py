@@ -1,0 +1,1 @@
+"""Log lines: to the journal with fields and MESSAGE_IDs, or readable on a terminal."""

@@ -16,7 +16,7 @@ from typing import Any, ParamSpec, TypeVar
 import structlog
 from typing_extensions import override
 
-from agent import journald
+from agent.log import journald
 from agent.log.throttle import SUBJECT_QUOTA, LogLine, Quota, subject_of
 from agent.log.writer import SYSLOG_IDENTIFIER, JournalWriter
 

@@ -7,7 +7,7 @@ from typing import Any
 
 from msgspec import Struct
 
-from agent.journald import MAX_VALUE_LENGTH, Fields
+from agent.log.journald import MAX_VALUE_LENGTH, Fields
 
 _SUBJECT_FIELDS = (
     "audit",

@@ -9,8 +9,8 @@ import socket
 import threading
 from time import monotonic
 
-from agent import journald
-from agent.journald import Fields
+from agent.log import journald
+from agent.log.journald import Fields
 from agent.log.throttle import LogLine, SuppressedLines, Throttle
 
 SYSLOG_IDENTIFIER = "clusterware-head-agent"

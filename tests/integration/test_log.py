@@ -12,8 +12,8 @@ from pathlib import Path
 import pytest
 
 from agent.ctl.command_journal import CommandJournal
-from agent.journald import build_fields
-from agent.message_ids import MESSAGE_IDS
+from agent.log.journald import build_fields
+from agent.log.message_ids import MESSAGE_IDS
 
 ROOT = Path(__file__).parents[2]
 

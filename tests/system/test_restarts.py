@@ -9,7 +9,7 @@ import subprocess
 import sys
 from collections.abc import Callable
 
-from agent.message_ids import MESSAGE_IDS
+from agent.log.message_ids import MESSAGE_IDS
 from tests.support.heads import Head, Host
 from tests.support.heads.head import CONFIG, UNIT, wait_for
 from tests.support.heads.layers import CHECKOUT

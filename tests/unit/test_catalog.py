@@ -8,7 +8,7 @@ from itertools import pairwise
 from pathlib import Path
 from typing import NamedTuple
 
-from agent.message_ids import MESSAGE_IDS
+from agent.log.message_ids import MESSAGE_IDS
 from tests.support.log_calls import AGENT, lent_loggers, log_calls
 
 CATALOGS = sorted((AGENT.parent / "systemd").glob("*.catalog"))

@@ -18,7 +18,7 @@ from agent.files.finder import MAX_KEPT_LISTED
 from agent.heads.head_record import HEADS
 from agent.heads.join_server import MAX_HEADS
 from agent.heads.token_claims import MAX_TOKEN_BYTES
-from agent.journald import MAX_VALUE_LENGTH
+from agent.log.journald import MAX_VALUE_LENGTH
 from agent.ports.peer_client import MAX_LIST_RESPONSE_BYTES
 from agent.services import action_requests
 from tests.support.documents import ROOT

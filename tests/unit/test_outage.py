@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from agent.heads.outage import Outage
+from agent.log.outage import Outage
 
 TIMEOUT = 5.0
 

@@ -20,7 +20,7 @@ from agent.base.errors import AgentError, Unavailable
 from agent.heads.ca_certificates import select_trusted_cas
 from agent.heads.cluster_members import ClusterMembers
 from agent.heads.identity import INTERNAL_DOMAIN, HeadIdentity
-from agent.heads.outage import Outage
+from agent.log.outage import Outage
 
 log = structlog.get_logger()
 

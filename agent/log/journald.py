@@ -15,7 +15,7 @@ import time
 from collections.abc import Iterable, Mapping
 from typing import Any
 
-from agent.message_ids import MESSAGE_IDS
+from agent.log.message_ids import MESSAGE_IDS
 
 SOCKET = "/run/systemd/journal/socket"
 PRIORITY = {"debug": 7, "info": 6, "warning": 4, "error": 3, "critical": 2, "exception": 3}
