@@ -12,8 +12,8 @@ from pathlib import Path
 
 from agent import __version__, startup
 from agent.config import CONFIG_PATH, ConfigError, LiveConfig, check_readable, load
+from agent.config.system_files import AGENT_USER
 from agent.log import journald
-from agent.system_files import AGENT_USER
 
 
 def build_parser() -> argparse.ArgumentParser:

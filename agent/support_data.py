@@ -8,7 +8,7 @@ import subprocess
 from pathlib import Path
 
 from agent.config.mode import DEV_LOG, DEV_MARKER
-from agent.system_files import AGENT_UNIT, ETCD_UNIT
+from agent.config.system_files import AGENT_UNIT, ETCD_UNIT
 
 _MAX_JOURNAL_BYTES = 2 * 2**20
 """The newest lines are kept."""

@@ -54,6 +54,7 @@ from agent.base.loops import BackgroundTasks, Loops
 from agent.base.model import Kind
 from agent.base.state_file import JsonStateFile
 from agent.config import LiveConfig, load
+from agent.config.system_files import read_drop_ins
 from agent.database.backups import BackupManager
 from agent.database.checker import DatabaseChecker
 from agent.database.cleaner import DatabaseCleaner
@@ -74,7 +75,6 @@ from agent.heads.membership_cache import MembershipCache
 from agent.heads.token_store import TokenStore
 from agent.services.health_checker import HealthChecker
 from agent.services.supervisor import Supervisor
-from agent.system_files import read_drop_ins
 
 MEMBERS_INTERVAL = 3600.0
 """Seconds. A change of the members runs the loop at once."""

@@ -21,7 +21,7 @@ from agent.base.distribution import local_bindings_command
 from agent.base.errors import AgentError
 from agent.config import Config, ConfigError, LiveConfig
 from agent.config.mode import DEV_CONFIG, DEV_LOG, DEV_MARKER, NO_CLUSTER, USER_UNIT_COMMANDS, Mode, SystemdAccess
-from agent.system_files import AGENT_UNIT
+from agent.config.system_files import AGENT_UNIT
 
 _INHERITED_VARIABLES = ("CREDENTIALS_DIRECTORY", "LISTEN_FDS")
 """With these, the agent would use the base.ini, the SSH key or the sockets of a unit that has started it."""

@@ -12,7 +12,7 @@ from pathlib import Path
 
 from msgspec import Struct
 
-from agent import __version__, system_files
+from agent import __version__
 from agent.adapters.platform_client import PlatformClient
 from agent.adapters.ssh_keys import has_ssh_key_changed
 from agent.api.http_server import are_sockets_configured
@@ -26,7 +26,7 @@ from agent.base.errors import Unavailable
 from agent.base.loops import Loops
 from agent.base.model import Kind, rfc3339
 from agent.compat.upgraded_records import UpgradedRecords
-from agent.config import CheckConfig, ConfigError, LiveConfig, changed_keys, load
+from agent.config import CheckConfig, ConfigError, LiveConfig, changed_keys, load, system_files
 from agent.database.backups import BackupManager
 from agent.database.cluster_records import CLUSTER_RECORD_UID
 from agent.diagnosis import agent_findings, database_findings, file_findings, head_findings

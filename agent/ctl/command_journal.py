@@ -6,8 +6,8 @@ import os
 import pwd
 from typing import Any
 
+from agent.config.system_files import SERVICE_UNIT
 from agent.log import journald
-from agent.system_files import SERVICE_UNIT
 
 SYSLOG_IDENTIFIER = "cw-headctl"
 

@@ -13,12 +13,12 @@ from typing import Any
 
 from agent.base.shell import shell_quote
 from agent.config import ConfigError, load
+from agent.config.system_files import AGENT_UNIT
 from agent.ctl.agent_client import request
 from agent.ctl.head_lookup import with_witnesses
 from agent.ctl.output import eprint, format_count, sanitize
 from agent.ctl.result import CliError, CommandResult, ExitStatus, degraded_if
 from agent.log.message_ids import MESSAGE_IDS
-from agent.system_files import AGENT_UNIT
 
 _KEY_CHANGED_EVENT = "Head key changed"
 """Every agent logs this event if a head's record gets other keys."""

@@ -14,11 +14,11 @@ from pathlib import Path
 from agent import __version__
 from agent.base.installation import IS_PIP
 from agent.config import Config, ConfigError, check_readable, load
+from agent.config.system_files import AGENT_USER, SERVICE_UNIT, is_booted
 from agent.ctl import host_findings, pip_files, pip_setup
 from agent.ctl.commands import config as config_command
 from agent.ctl.findings import Finding, make_finding
 from agent.ctl.result import CliError
-from agent.system_files import AGENT_USER, SERVICE_UNIT, is_booted
 
 _COMMAND_TIMEOUT = 5.0
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping, Sequence
 
+from agent.config.system_files import ETCD_UNIT, SERVICE_UNIT, SOCKET_UNIT
 from agent.ctl.findings import Finding, make_finding
-from agent.system_files import ETCD_UNIT, SERVICE_UNIT, SOCKET_UNIT
 
 UNITS = (SERVICE_UNIT, SOCKET_UNIT, ETCD_UNIT, "polkit.service", "etcd.service")
 PROPERTIES = (

@@ -18,10 +18,10 @@ from pathlib import Path
 from agent import __version__
 from agent.base.installation import PACKAGE
 from agent.config.read_permission import sandbox_problem
+from agent.config.system_files import AGENT_UNIT, AGENT_USER, program_problem
 from agent.ctl import pip_files
 from agent.ctl.pip_setup import find_python
 from agent.ctl.storage_directories import is_root_controlled
-from agent.system_files import AGENT_UNIT, AGENT_USER, program_problem
 
 MIN_SYSTEMD = 252
 """As for the deb and the rpm."""

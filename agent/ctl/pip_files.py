@@ -13,7 +13,7 @@ from importlib.util import find_spec
 from pathlib import Path
 
 from agent.base.installation import PACKAGED_DOCUMENTS
-from agent.system_files import AGENT_UNIT, SERVICE_UNIT, escape_specifiers, quote_word
+from agent.config.system_files import AGENT_UNIT, SERVICE_UNIT, escape_specifiers, quote_word
 
 PREFIX = Path("/usr/local")
 UNITS = PREFIX / "lib/systemd/system"

@@ -14,7 +14,7 @@ from pathlib import Path
 from agent.config import Config, StateConfig
 from agent.config.loader import saved_uid
 from agent.config.read_permission import closed_parent, sandbox_problem
-from agent.system_files import AGENT_USER
+from agent.config.system_files import AGENT_USER
 
 _STORE_MODE = 0o2775
 """The group can write, and new files belong to the group."""

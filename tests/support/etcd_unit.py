@@ -12,8 +12,8 @@ from pathlib import Path
 
 from agent.adapters.etcd.etcd_settings import DATA_LINK, DATABASE_FILE, NEW_MEMBER_FILE
 from agent.base.errors import NotFound
+from agent.config.system_files import ETCD_UNIT
 from agent.ports.service_manager import JobType, UnitEvent
-from agent.system_files import ETCD_UNIT
 
 
 @dataclass

@@ -5,8 +5,8 @@ from __future__ import annotations
 import re
 
 from agent import __version__
+from agent.config.system_files import POLKIT_RULE
 from agent.log.message_ids import MESSAGE_IDS
-from agent.system_files import POLKIT_RULE
 from tests.support.heads import Head
 from tests.support.heads.head import CONFIG, SOCKET, UNIT, wait_for
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from agent.config.system_files import SERVICE_UNIT, SOCKET_UNIT
 from agent.ctl.host_findings import (
     check_clock_sync,
     check_configuration,
@@ -18,7 +19,6 @@ from agent.ctl.host_findings import (
     parse_units,
     systemctl_unavailable,
 )
-from agent.system_files import SERVICE_UNIT, SOCKET_UNIT
 
 RUNS = {"LoadState": "loaded", "ActiveState": "active", "SubState": "running", "UnitFileState": "enabled"}
 STOPPED = {**RUNS, "ActiveState": "inactive"}

@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 
 from agent.base.installation import PACKAGE
+from agent.config.system_files import SERVICE_UNIT
 from agent.ctl.pip_files import CATALOGS, PREFIX, UNITS, render
-from agent.system_files import SERVICE_UNIT
 
 PYTHON = Path("/opt/agent/bin/python")
 

@@ -11,8 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from agent import system_files
-from agent.config import Config
+from agent.config import Config, system_files
 from agent.config.sections import EtcdConfig
 
 UNITS = Path(__file__).parents[2] / "systemd"

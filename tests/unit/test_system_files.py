@@ -12,7 +12,7 @@ import pytest
 
 from agent.config import ApiConfig, Config, FilesConfig, ServicesConfig, StateConfig
 from agent.config.sections import AuthConfig, EtcdConfig
-from agent.system_files import (
+from agent.config.system_files import (
     ETCD_DROP_IN,
     POLKIT_RULE,
     SERVICE_DROP_IN,

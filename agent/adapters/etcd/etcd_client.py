@@ -32,7 +32,7 @@ from agent.adapters.etcd.messages import (
 from agent.adapters.peers.client_errors import describe_error
 from agent.base.environment import Clock
 from agent.base.errors import AgentError, Unavailable
-from agent.system_files import ETCD_UNIT
+from agent.config.system_files import ETCD_UNIT
 
 ATTEMPT_TIMEOUT = 1.0
 """Seconds that one member has to answer a small request. Then the client asks another member."""

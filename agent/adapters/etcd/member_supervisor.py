@@ -32,6 +32,7 @@ from agent.base.environment import Clock
 from agent.base.errors import Unavailable
 from agent.base.model import Head, wanted_voters
 from agent.config import Config
+from agent.config.system_files import ETCD_UNIT
 from agent.heads.head_status import ClusterView
 from agent.heads.identity import HeadIdentity, https_url
 from agent.heads.membership_cache import REMOVED_MESSAGE, MembershipCache
@@ -39,7 +40,6 @@ from agent.heads.membership_directories import Membership, MembershipDirectory
 from agent.heads.voters import may_close_connections
 from agent.ports.peer_client import UnverifiedPeerClient
 from agent.ports.record_store import RecordStore
-from agent.system_files import ETCD_UNIT
 
 log = structlog.get_logger()
 

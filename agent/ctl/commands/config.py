@@ -10,11 +10,11 @@ from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
 
-from agent import __version__, system_files
+from agent import __version__
 from agent.base.durable_files import write_atomically
 from agent.base.errors import Unavailable
 from agent.base.installation import IS_PIP
-from agent.config import Config, ConfigError, check_readable, load
+from agent.config import Config, ConfigError, check_readable, load, system_files
 from agent.config.description import Setting, describe
 from agent.ctl import pip_setup, storage_directories
 from agent.ctl.agent_client import AgentEndpoint, request

@@ -8,9 +8,9 @@ from collections.abc import Iterator
 from typing import NoReturn
 
 from agent.base.forms import normalize_uid
+from agent.config.system_files import ETCD_UNIT, SERVICE_UNIT
 from agent.ctl.command_journal import SYSLOG_IDENTIFIER
 from agent.ctl.parser import set_command
-from agent.system_files import ETCD_UNIT, SERVICE_UNIT
 
 
 def add_arguments(parser: ArgumentParser) -> None:

@@ -10,10 +10,9 @@ from argparse import ArgumentParser, Namespace
 from pathlib import Path
 from uuid import uuid4
 
-from agent import system_files
 from agent.base.forms import FormError, normalize_uid
 from agent.base.installation import IS_PIP
-from agent.config import Config, ConfigError, StateConfig, load
+from agent.config import Config, ConfigError, StateConfig, load, system_files
 from agent.config.editor import set_key
 from agent.config.loader import UidMissing, read_text, saved_uid
 from agent.config.sections import keys, template
