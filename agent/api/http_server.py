@@ -17,7 +17,6 @@ import structlog
 from aiohttp import StreamReader, web
 from aiohttp.http import RawRequestMessage
 
-from agent import sd_daemon
 from agent.api.application import ApiApplication
 from agent.api.connection_limits import ConnectionLimits
 from agent.api.connections import HttpConnection
@@ -25,6 +24,7 @@ from agent.api.listener import Listener
 from agent.base.errors import Unavailable
 from agent.base.unix_socket import call_with_address
 from agent.config import Config
+from agent.systemd import sd_daemon
 
 log = structlog.get_logger()
 

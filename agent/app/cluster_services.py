@@ -49,7 +49,7 @@ from agent.heads.membership_cache import MembershipCache
 from agent.heads.membership_directories import ETCD
 from agent.heads.membership_manager import MembershipManager
 from agent.heads.shared_failure_detector import SharedFailureDetector
-from agent.ports.service_manager import UnitManager
+from agent.systemd.units import UnitManager
 
 log = structlog.get_logger()
 

@@ -31,7 +31,7 @@ from agent.heads.identity import HeadIdentity
 from agent.heads.membership_directories import ETCD, Membership, MembershipDirectories, MembershipDirectory
 from agent.heads.membership_results import RecordSource
 from agent.ports.etcd_member import EtcdMemberStatus
-from agent.ports.service_manager import UnitManager
+from agent.systemd.units import UnitManager
 
 
 @dataclass(slots=True)

@@ -12,9 +12,6 @@ import sys
 from collections.abc import Callable
 from pathlib import Path
 
-from agent.adapters.systemd.bus import IMPORT_ERROR
-from agent.adapters.systemd.dev_managers import NO_SYSTEMD, READ_ONLY
-from agent.adapters.systemd.unit_manager import SYSTEM_BUS
 from agent.adapters.tls.peer_tls_files import CLIENT_CA_FILE
 from agent.app import dev_directory
 from agent.base.distribution import local_bindings_command
@@ -22,6 +19,9 @@ from agent.base.errors import AgentError
 from agent.config import Config, ConfigError, LiveConfig
 from agent.config.mode import DEV_CONFIG, DEV_LOG, DEV_MARKER, NO_CLUSTER, USER_UNIT_COMMANDS, Mode, SystemdAccess
 from agent.config.system_files import AGENT_UNIT
+from agent.systemd.bus import IMPORT_ERROR
+from agent.systemd.dev_managers import NO_SYSTEMD, READ_ONLY
+from agent.systemd.unit_manager import SYSTEM_BUS
 
 _INHERITED_VARIABLES = ("CREDENTIALS_DIRECTORY", "LISTEN_FDS")
 """With these, the agent would use the base.ini, the SSH key or the sockets of a unit that has started it."""

@@ -49,10 +49,10 @@ from agent.files.file_service import FileService
 from agent.heads.cluster_members import ClusterMembers
 from agent.heads.head_service import HeadService
 from agent.heads.head_status import HeadState
-from agent.ports.service_manager import Unit
 from agent.services.health_checker import HealthChecker
 from agent.services.supervisor import Supervisor
 from agent.services.unit_status import full_name, to_service
+from agent.systemd.units import Unit
 
 _STORE_DISK_TODO = (
     "`cw-headctl files rm` moves unused files into the trash, `cw-headctl files empty-trash` deletes them permanently"

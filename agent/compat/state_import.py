@@ -31,7 +31,7 @@ from agent.heads.membership_directories import (
     MembershipDirectory,
 )
 from agent.heads.unknown_state import check_no_unknown_state
-from agent.ports.service_manager import UnitManager
+from agent.systemd.units import UnitManager
 
 log = structlog.get_logger()
 

@@ -13,10 +13,10 @@ from msgspec import Struct
 
 from agent.base.environment import Clock
 from agent.base.errors import AgentError, Conflict, DependencyFailed, Forbidden, TimedOut
-from agent.ports.service_manager import JobType, ServiceManager, Unit, UnitDetails
 from agent.services import result_messages
 from agent.services.action_requests import ServiceAction
 from agent.services.unit_status import ENABLED_STATES
+from agent.systemd.units import JobType, ServiceManager, Unit, UnitDetails
 
 log = structlog.get_logger()
 

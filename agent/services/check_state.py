@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 
 from agent.config import CheckConfig
-from agent.ports.service_manager import Unit
+from agent.systemd.units import Unit
 
 
 @dataclass(frozen=True, slots=True)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from agent.base.environment import Clock
-from agent.ports.service_manager import Unit
+from agent.systemd.units import Unit
 
 CRASH_LOOP_WINDOW = 600.0
 """Seconds after which a restart does not count any more."""

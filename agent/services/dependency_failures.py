@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from agent.ports.service_manager import ServiceManager, Unit
 from agent.services.saved_state import PersistentStateFile
 from agent.services.unit_status import ENABLED_STATES, ONE_SHOT
+from agent.systemd.units import ServiceManager, Unit
 
 _SERVICE = ".service"
 

@@ -10,9 +10,9 @@ import structlog
 from agent.base.environment import Clock
 from agent.base.loops import run_forever
 from agent.config import CheckConfig, LiveConfig
-from agent.ports.service_manager import Unit
 from agent.services.check_state import CheckState, ProbeResult, add_result, initial_state, is_checked
 from agent.services.unit_status import full_name, short_name
+from agent.systemd.units import Unit
 
 log = structlog.get_logger()
 

@@ -14,10 +14,10 @@ import structlog
 from agent.base.environment import Clock
 from agent.base.errors import Unavailable
 from agent.config import LiveConfig
-from agent.ports.service_manager import Unit
 from agent.services.action_requests import ServiceAction
 from agent.services.actions import ActionResult, ActionRunner, ActionStatus
 from agent.services.saved_state import InterruptedRequest, PersistentStateFile
+from agent.systemd.units import Unit
 
 log = structlog.get_logger()
 

@@ -18,8 +18,8 @@ from dataclasses import dataclass, field
 from enum import StrEnum
 
 from agent.config import ServicesConfig
-from agent.ports.service_manager import Unit, UnitDetails
 from agent.services.unit_status import ENABLED_STATES, ONE_SHOT, OWN_UNIT, short_name
+from agent.systemd.units import Unit, UnitDetails
 
 HOUR = 3600.0
 _NO_RESTART_SYSTEM_STATES = {

@@ -12,11 +12,11 @@ import structlog
 from agent.base.environment import Clock
 from agent.base.model import rfc3339
 from agent.config import LiveConfig
-from agent.ports.service_manager import ServiceManager, Unit
 from agent.services.dependency_failures import DependencyFailures
 from agent.services.restart_policy import HOUR, DecisionType, RestartContext, RestartDecision, decide_restart
 from agent.services.saved_state import ALL_SERVICES, PersistentStateFile
 from agent.services.unit_status import journal_command, start_command
+from agent.systemd.units import ServiceManager, Unit
 
 log = structlog.get_logger()
 

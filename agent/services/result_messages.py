@@ -5,9 +5,9 @@ from __future__ import annotations
 import shlex
 from collections.abc import Sequence
 
-from agent.ports.service_manager import Unit, UnitDetails
 from agent.services.action_requests import ServiceAction
 from agent.services.unit_status import short_name
+from agent.systemd.units import Unit, UnitDetails
 
 _JOB_RESULTS = {
     "timeout": "it took too long, and systemd stopped waiting",

@@ -11,8 +11,8 @@ from msgspec import Struct, field
 
 from agent.base.errors import Unavailable
 from agent.base.persistent_state import PersistentState
-from agent.ports.service_manager import Unit
 from agent.services.unit_status import ONE_SHOT
+from agent.systemd.units import Unit
 
 log = structlog.get_logger()
 

@@ -7,16 +7,8 @@ from enum import StrEnum
 from typing import Any, NamedTuple
 
 from agent.base.model import Service
-from agent.ports.service_manager import (
-    JobEnded,
-    SystemdDisconnected,
-    Unit,
-    UnitChanged,
-    UnitEvent,
-    UnitRemoved,
-    UnitSnapshot,
-)
 from agent.services.unit_status import short_name, to_service
+from agent.systemd.units import JobEnded, SystemdDisconnected, Unit, UnitChanged, UnitEvent, UnitRemoved, UnitSnapshot
 
 MAX_PENDING = 1000
 """A subscriber with more pending changes gets the whole table again."""

@@ -17,7 +17,16 @@ from agent.base.loops import Loops, run_forever, run_periodically
 from agent.base.model import rfc3339
 from agent.base.persistent_state import PersistentState
 from agent.config import ConfigError, LiveConfig
-from agent.ports.service_manager import (
+from agent.services.action_requests import ActionRequest, ServiceAction, parse_request, unknown_names
+from agent.services.actions import ActionResult, ActionRunner, ActionStatus, ServiceResult
+from agent.services.crash_loops import CrashLoopDetector
+from agent.services.request_runner import RequestRunner
+from agent.services.restart_policy import DecisionType
+from agent.services.restarter import Restarter
+from agent.services.saved_state import ALL_SERVICES, PersistentStateFile
+from agent.services.service_events import ServiceEvents
+from agent.services.unit_status import OWN_UNIT, full_name, is_up, short_name, status
+from agent.systemd.units import (
     JobEnded,
     ServiceManager,
     SystemdDisconnected,
@@ -28,15 +37,6 @@ from agent.ports.service_manager import (
     UnitRemoved,
     UnitSnapshot,
 )
-from agent.services.action_requests import ActionRequest, ServiceAction, parse_request, unknown_names
-from agent.services.actions import ActionResult, ActionRunner, ActionStatus, ServiceResult
-from agent.services.crash_loops import CrashLoopDetector
-from agent.services.request_runner import RequestRunner
-from agent.services.restart_policy import DecisionType
-from agent.services.restarter import Restarter
-from agent.services.saved_state import ALL_SERVICES, PersistentStateFile
-from agent.services.service_events import ServiceEvents
-from agent.services.unit_status import OWN_UNIT, full_name, is_up, short_name, status
 
 log = structlog.get_logger()
 

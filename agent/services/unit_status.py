@@ -6,7 +6,7 @@ import shlex
 from datetime import UTC, datetime, timedelta
 
 from agent.base.model import Service
-from agent.ports.service_manager import Unit
+from agent.systemd.units import Unit
 
 OWN_UNIT = "clusterware-head-agent.service"
 """The unit of this agent."""

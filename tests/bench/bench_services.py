@@ -20,12 +20,12 @@ from dbus_fast import Message
 from dbus_fast.aio import MessageBus
 from typing_extensions import override
 
-from agent.adapters.systemd.unit_manager import SystemdUnitManager
 from agent.base.clock import SystemClock
 from agent.base.loops import Loops
 from agent.config import Config, LiveConfig
-from agent.ports.service_manager import UnitEvent
 from agent.services.supervisor import Supervisor
+from agent.systemd.unit_manager import SystemdUnitManager
+from agent.systemd.units import UnitEvent
 from tests.support.heads import Head, Heads
 from tests.support.heads.head import SOCKET, UNIT, wait_for
 from tests.system.demo.throwaway import furnish

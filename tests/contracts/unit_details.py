@@ -7,7 +7,7 @@ import asyncio
 import pytest
 
 from agent.base.errors import DependencyFailed
-from agent.ports.service_manager import JobType
+from agent.systemd.units import JobType
 from tests.contracts.unit_manager import INSTANCE, ONE, TEMPLATE, TIMEOUT, ManagerFixture, RunningManager, World
 from tests.support.unit_specs import Behaviour, Spec
 

@@ -9,7 +9,7 @@ from typing import Protocol
 import pytest
 
 from agent.base.errors import Conflict, DependencyFailed, NotFound, TimedOut
-from agent.ports.service_manager import (
+from agent.systemd.units import (
     JobEnded,
     JobType,
     ServiceManager,

@@ -10,12 +10,12 @@ from pathlib import Path
 
 import pytest
 
-from agent.adapters.systemd.unit_manager import SystemdUnitManager
 from agent.base.loops import Loops
 from agent.config import CheckConfig, Config, LiveConfig, ServicesConfig
 from agent.services.check_state import CheckState, ProbeResult
 from agent.services.health_checker import HealthChecker
 from agent.services.supervisor import Supervisor
+from agent.systemd.unit_manager import SystemdUnitManager
 from tests.support.clock import StillClock
 from tests.support.fake_systemd import FakeSystemd
 from tests.support.logs import log_lines

@@ -9,12 +9,12 @@ from pathlib import Path
 
 import pytest
 
-from agent.adapters.systemd.unit_manager import SystemdUnitManager
 from agent.base.loops import Loop, Loops
 from agent.config import Config, LiveConfig, ServicesConfig
 from agent.services.action_requests import ServiceAction
 from agent.services.actions import ActionStatus
 from agent.services.supervisor import Supervisor
+from agent.systemd.unit_manager import SystemdUnitManager
 from tests.support.clock import StillClock
 from tests.support.fake_systemd import FakeSystemd
 from tests.support.logs import log_lines

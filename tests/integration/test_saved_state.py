@@ -10,7 +10,6 @@ from pathlib import Path
 
 import pytest
 
-from agent.adapters.systemd.unit_manager import SystemdUnitManager
 from agent.base.errors import Unavailable
 from agent.base.loops import Loops
 from agent.base.state_file import JsonStateFile
@@ -19,6 +18,7 @@ from agent.services.action_requests import ActionRequest, ServiceAction
 from agent.services.request_runner import MAX_RESUME_AGE
 from agent.services.restart_policy import DecisionType
 from agent.services.supervisor import Supervisor
+from agent.systemd.unit_manager import SystemdUnitManager
 from tests.support.clock import StillClock
 from tests.support.fake_systemd import FakeSystemd
 from tests.support.logs import log_lines

@@ -12,12 +12,12 @@ import aiohttp
 import msgspec
 import pytest
 
-from agent.adapters.systemd.unit_manager import SystemdUnitManager
 from agent.api.handlers import services
 from agent.base.loops import Loops
 from agent.base.model import Service
 from agent.config import Config, ConfigError, LiveConfig, ServicesConfig
 from agent.services.supervisor import DISCONNECT_GRACE, Supervisor
+from agent.systemd.unit_manager import SystemdUnitManager
 from tests.support.clock import StillClock
 from tests.support.fake_systemd import FakeSystemd
 from tests.support.http import client, served

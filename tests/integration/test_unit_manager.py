@@ -9,9 +9,9 @@ from pathlib import Path
 
 import pytest
 
-from agent.adapters.systemd.unit_manager import SystemdUnitManager
 from agent.base.errors import Forbidden, Unavailable
-from agent.ports.service_manager import JobType, SystemdDisconnected, UnitSnapshot
+from agent.systemd.unit_manager import SystemdUnitManager
+from agent.systemd.units import JobType, SystemdDisconnected, UnitSnapshot
 from tests.contracts.unit_details import UnitDetailsContract
 from tests.contracts.unit_manager import (
     ONE,

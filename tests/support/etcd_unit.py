@@ -13,7 +13,7 @@ from pathlib import Path
 from agent.adapters.etcd.etcd_settings import DATA_LINK, DATABASE_FILE, NEW_MEMBER_FILE
 from agent.base.errors import NotFound
 from agent.config.system_files import ETCD_UNIT
-from agent.ports.service_manager import JobType, UnitEvent
+from agent.systemd.units import JobType, UnitEvent
 
 
 @dataclass

@@ -24,10 +24,10 @@ from agent.heads.cluster_members import ClusterMembers
 from agent.heads.head_status import ClusterView, HeadState, HeadStatus, QuorumState
 from agent.heads.identity import HeadIdentity
 from agent.ports.etcd_member import EtcdMemberStatus
-from agent.ports.service_manager import Unit
 from agent.services.action_requests import ServiceAction
 from agent.services.actions import ActionStatus
 from agent.services.check_state import CheckState
+from agent.systemd.units import Unit
 
 HEADS, UNITS = 15, 60
 UIDS = [f"{number:032d}" for number in range(HEADS)]

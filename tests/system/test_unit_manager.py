@@ -7,7 +7,7 @@ from collections.abc import AsyncIterator, Iterator
 
 import pytest
 
-from agent.adapters.systemd.unit_manager import SystemdUnitManager
+from agent.systemd.unit_manager import SystemdUnitManager
 from tests.contracts.unit_details import UnitDetailsContract
 from tests.contracts.unit_manager import UnitActionsContract, UnitTableContract
 from tests.support.heads import Head, Heads

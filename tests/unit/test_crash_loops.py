@@ -6,8 +6,8 @@ from dataclasses import replace
 
 import pytest
 
-from agent.ports.service_manager import Unit
 from agent.services.crash_loops import CRASH_LOOP_WINDOW, CrashLoopDetector, is_crash_loop
+from agent.systemd.units import Unit
 from tests.support.clock import StillClock
 
 UP = Unit("clusterware-x.service", active_state="active")

@@ -6,11 +6,11 @@ import asyncio
 
 import pytest
 
-from agent.adapters.systemd import dbus_interface
-from agent.adapters.systemd.bus import CLOSED, NO_REPLY, BusError
-from agent.adapters.systemd.jobs import UNKNOWN_RESULT, JobResults
 from agent.base.errors import AgentError, Conflict, DependencyFailed, Forbidden, NotFound, TimedOut, Unavailable
-from agent.ports.service_manager import Unit
+from agent.systemd import dbus_interface
+from agent.systemd.bus import CLOSED, NO_REPLY, BusError
+from agent.systemd.jobs import UNKNOWN_RESULT, JobResults
+from agent.systemd.units import Unit
 
 
 def test_an_object_path_contains_the_unit_name() -> None:

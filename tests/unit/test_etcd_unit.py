@@ -9,7 +9,7 @@ from typing import cast
 
 from agent.adapters.etcd.etcd_settings import NEW_MEMBER_FILE
 from agent.adapters.etcd.etcd_unit import EtcdUnit
-from agent.ports.service_manager import JobType, UnitManager
+from agent.systemd.units import JobType, UnitManager
 
 
 class RecordingUnits:

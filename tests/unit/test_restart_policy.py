@@ -10,9 +10,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from agent.config import ServicesConfig
-from agent.ports.service_manager import Unit, UnitDetails
 from agent.services.restart_policy import HOUR, DecisionType, RestartContext, RestartDecision, decide_restart
 from agent.services.unit_status import OWN_UNIT
+from agent.systemd.units import Unit, UnitDetails
 
 FAILED = Unit("clusterware-x.service", active_state="failed", sub_state="failed", file_state="enabled", result="signal")
 SETTINGS = ServicesConfig(heal_backoff=10.0, heal_per_hour=3)

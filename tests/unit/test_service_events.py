@@ -6,7 +6,6 @@ from dataclasses import replace
 
 import pytest
 
-from agent.ports.service_manager import SystemdDisconnected, Unit, UnitChanged, UnitRemoved, UnitSnapshot
 from agent.services.service_events import (
     MAX_PENDING,
     ServiceEvent,
@@ -14,6 +13,7 @@ from agent.services.service_events import (
     ServiceEventType,
     ServiceSubscription,
 )
+from agent.systemd.units import SystemdDisconnected, Unit, UnitChanged, UnitRemoved, UnitSnapshot
 
 A = Unit(name="clusterware-a.service", active_state="active", sub_state="running", load_state="loaded", main_pid=7)
 B = replace(A, name="clusterware-b.service", active_state="failed", sub_state="failed", main_pid=0)

@@ -7,9 +7,9 @@ from typing import Any, cast
 
 import pytest
 
-from agent.adapters.systemd import dbus_interface
-from agent.adapters.systemd.bus import CLOSED, NO_REPLY, BusConnection, BusError
-from agent.adapters.systemd.proxy import SystemdProxy
+from agent.systemd import dbus_interface
+from agent.systemd.bus import CLOSED, NO_REPLY, BusConnection, BusError
+from agent.systemd.proxy import SystemdProxy
 
 
 class RefusingBus:

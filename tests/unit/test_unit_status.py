@@ -7,7 +7,6 @@ from typing import Any
 
 import pytest
 
-from agent.ports.service_manager import Unit
 from agent.services.unit_status import (
     full_name,
     journal_command,
@@ -17,6 +16,7 @@ from agent.services.unit_status import (
     status,
     to_service,
 )
+from agent.systemd.units import Unit
 
 FAILED = Unit("clusterware-x.service", active_state="failed", sub_state="failed", file_state="enabled", result="signal")
 

@@ -21,7 +21,7 @@ from agent.base import durable_files
 from agent.base.addresses import accepted_connections, is_port_taken
 from agent.base.errors import DependencyFailed, Forbidden, NotFound, TimedOut, Unavailable
 from agent.config.system_files import ETCD_UNIT
-from agent.ports.service_manager import JobType, UnitManager
+from agent.systemd.units import JobType, UnitManager
 
 log = structlog.get_logger()
 

@@ -10,9 +10,9 @@ from agent.api.router import Route, RouteAccess
 from agent.base.errors import DependencyFailed, NotFound, TimedOut
 from agent.base.model import Service
 from agent.config.values import duration
-from agent.ports.service_manager import Unit
 from agent.services.actions import ActionStatus, ServiceResult
 from agent.services.unit_status import full_name, is_up, to_service
+from agent.systemd.units import Unit
 
 PAUSE_DURATION = duration(1, 31 * 86400)
 

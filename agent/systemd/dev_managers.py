@@ -8,11 +8,11 @@ from typing import Any
 
 from typing_extensions import override
 
-from agent.adapters.systemd.proxy import SystemdProxy
-from agent.adapters.systemd.unit_manager import SystemdUnitManager
 from agent.base.errors import Forbidden
 from agent.config.mode import SystemdAccess
-from agent.ports.service_manager import SystemdDisconnected, UnitEvent
+from agent.systemd.proxy import SystemdProxy
+from agent.systemd.unit_manager import SystemdUnitManager
+from agent.systemd.units import SystemdDisconnected, UnitEvent
 
 NO_SYSTEMD = "there is no systemd on this machine"
 READ_ONLY = "with --dev, the agent only shows the system's units"

@@ -8,9 +8,9 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from typing import Any, NamedTuple
 
-from agent.adapters.systemd.bus import CLOSED, NO_REPLY, BusError, unpack_values
 from agent.base.errors import AgentError, Conflict, DependencyFailed, Forbidden, NotFound, TimedOut, Unavailable
-from agent.ports.service_manager import Unit
+from agent.systemd.bus import CLOSED, NO_REPLY, BusError, unpack_values
+from agent.systemd.units import Unit
 
 SYSTEMD_NAME = "org.freedesktop.systemd1"
 SYSTEMD_PATH = "/org/freedesktop/systemd1"

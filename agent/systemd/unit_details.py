@@ -8,8 +8,8 @@ from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from typing import Any
 
-from agent.adapters.systemd.proxy import SystemdProxy
-from agent.ports.service_manager import UnitDetails
+from agent.systemd.proxy import SystemdProxy
+from agent.systemd.units import UnitDetails
 
 Properties = Mapping[str, Any]
 

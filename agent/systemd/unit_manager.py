@@ -10,9 +10,11 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Any, TypeVar
 
-from agent.adapters.systemd import unit_details
-from agent.adapters.systemd.bus import IMPORT_ERROR, BusConnection, BusError, GLibThread
-from agent.adapters.systemd.dbus_interface import (
+from agent.base.distribution import local_bindings_command
+from agent.base.errors import DependencyFailed, NotFound, TimedOut, Unavailable
+from agent.systemd import unit_details
+from agent.systemd.bus import IMPORT_ERROR, BusConnection, BusError, GLibThread
+from agent.systemd.dbus_interface import (
     DBUS_NAME,
     MANAGER_INTERFACE,
     PROPERTIES_INTERFACE,
@@ -30,11 +32,9 @@ from agent.adapters.systemd.dbus_interface import (
     to_agent_error,
     unit_name,
 )
-from agent.adapters.systemd.jobs import UNKNOWN_RESULT, JobResults
-from agent.adapters.systemd.proxy import CALL_TIMEOUT, SystemdProxy
-from agent.base.distribution import local_bindings_command
-from agent.base.errors import DependencyFailed, NotFound, TimedOut, Unavailable
-from agent.ports.service_manager import (
+from agent.systemd.jobs import UNKNOWN_RESULT, JobResults
+from agent.systemd.proxy import CALL_TIMEOUT, SystemdProxy
+from agent.systemd.units import (
     JobEnded,
     JobType,
     SystemdDisconnected,

@@ -10,9 +10,9 @@ from typing import Any
 
 import structlog
 
-from agent.adapters.systemd import dbus_interface
-from agent.adapters.systemd.bus import CLOSED, NO_REPLY, BusConnection, BusError, pack_values, unpack_values
-from agent.adapters.systemd.dbus_interface import (
+from agent.systemd import dbus_interface
+from agent.systemd.bus import CLOSED, NO_REPLY, BusConnection, BusError, pack_values, unpack_values
+from agent.systemd.dbus_interface import (
     DBUS_NAME,
     DBUS_PATH,
     MANAGER_INTERFACE,
@@ -22,7 +22,7 @@ from agent.adapters.systemd.dbus_interface import (
     SYSTEMD_PATH,
     UNIT_INTERFACE,
 )
-from agent.ports.service_manager import Unit
+from agent.systemd.units import Unit
 
 log = structlog.get_logger()
 

@@ -1,0 +1,1 @@
+"""systemd over D-Bus: units, jobs and their signals."""
