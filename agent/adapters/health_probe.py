@@ -15,9 +15,9 @@ from aiohttp.abc import AbstractResolver, ResolveResult
 from typing_extensions import override
 
 from agent import __version__
-from agent.adapters.tls.site_trust import client_context
 from agent.config import CheckConfig
 from agent.services.check_state import ProbeResult
+from agent.tls.site_trust import client_context
 
 _HEADERS = {"User-Agent": f"clusterware-head-agent/{__version__}"}
 _DEFAULT_PORTS = {"http": 80, "https": 443}

@@ -27,7 +27,6 @@ from agent.adapters.platform_answers import (
     parse_object,
     parse_page,
 )
-from agent.adapters.tls.site_trust import client_context
 from agent.base.environment import Clock
 from agent.base.errors import Unavailable
 from agent.base.forms import FormError
@@ -37,6 +36,7 @@ from agent.config import LiveConfig
 from agent.database.file_references import has_file, iter_texts
 from agent.diagnosis.finding import format_duration
 from agent.files.platform_objects import COLLECTION_NAMES, OPTIONAL_KINDS, Objects, ObjectsByKind
+from agent.tls.site_trust import client_context
 
 TIMEOUT = 30.0
 """Seconds for one list with all its pages, or for one object."""

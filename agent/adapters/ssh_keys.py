@@ -19,7 +19,7 @@ from msgspec import Struct
 from agent.base.errors import Unavailable
 from agent.config import AuthConfig
 from agent.config.loader import ABSENT_CREDENTIAL
-from agent.heads.key_checks import check_ssh_public
+from agent.tls.key_checks import check_ssh_public
 
 CREDENTIAL_NAME = "ssh_host_key"
 """The systemd credential with the key. If there is one, auth.ssh_key is not used."""

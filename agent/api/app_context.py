@@ -25,9 +25,7 @@ from agent.files.file_service import FileService
 from agent.files.platform_objects import PlatformObjects
 from agent.files.references import References
 from agent.heads.ca_state import CaRotator
-from agent.heads.cluster_members import ClusterMembers
 from agent.heads.head_service import HeadService
-from agent.heads.identity import HeadIdentity
 from agent.heads.join_server import JoinServer
 from agent.heads.membership_manager import MembershipManager
 from agent.heads.token_claims import TokenMaker
@@ -36,6 +34,8 @@ from agent.ports.etcd_member import LocalEtcdMember
 from agent.ports.peer_client import PeerClient
 from agent.ports.record_store import RecordStore
 from agent.services.supervisor import Supervisor
+from agent.tls.cluster_members import ClusterMembers
+from agent.tls.identity import HeadIdentity
 
 
 class AppContext(Struct, frozen=True):

@@ -20,8 +20,9 @@ from agent.api.router import Route, RouteAccess
 from agent.base.environment import Clock
 from agent.base.errors import Conflict, Forbidden, Unauthorized, Unavailable
 from agent.config import LiveConfig
-from agent.heads.cluster_members import ClusterMembers
-from agent.heads.peer_authentication import (
+from agent.heads.token_claims import TokenVerifier, check_permission
+from agent.tls.cluster_members import ClusterMembers
+from agent.tls.peer_authentication import (
     AuthenticatedPeer,
     HeadCertificate,
     TlsPeer,
@@ -30,7 +31,6 @@ from agent.heads.peer_authentication import (
     is_clone,
     normalize_address,
 )
-from agent.heads.token_claims import TokenVerifier, check_permission
 
 log = structlog.get_logger()
 

@@ -17,7 +17,7 @@ from aiohttp import web
 
 from agent.api.connections import HttpConnection
 from agent.base.errors import AgentError, Forbidden, Unavailable
-from agent.heads.cluster_members import ClusterMembers
+from agent.tls.cluster_members import ClusterMembers
 
 log = structlog.get_logger()
 

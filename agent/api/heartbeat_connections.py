@@ -13,13 +13,13 @@ from aiohttp import web
 
 from agent.base.errors import AgentError, BadRequest, Forbidden, InvalidValue, TimedOut, Unavailable
 from agent.config import LiveConfig
-from agent.heads.cluster_members import ClusterMembers
 from agent.heads.heartbeat_cipher import KEY_HEADER, HeartbeatCipher, generate_key
 from agent.heads.heartbeat_message import PROTOCOL, UPGRADE_HEADERS, HeartbeatMessage, decode
-from agent.heads.peer_authentication import normalize_address
 from agent.log.outage import Outage
 from agent.log.setup import run_outside_request
-from agent.tls_transport import TlsTransport
+from agent.tls.cluster_members import ClusterMembers
+from agent.tls.peer_authentication import normalize_address
+from agent.tls.transport import TlsTransport
 
 log = structlog.get_logger()
 

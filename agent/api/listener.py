@@ -12,7 +12,7 @@ from collections.abc import Callable
 import structlog
 
 from agent.api.connections import HttpConnection
-from agent.tls_transport import TlsTransport
+from agent.tls.transport import TlsTransport
 
 log = structlog.get_logger()
 

@@ -20,8 +20,8 @@ from agent.api.router import Route
 from agent.base.errors import AgentError
 from agent.base.forms import YES
 from agent.heads.heartbeat_message import HEARTBEAT_PATH
-from agent.heads.peer_authentication import normalize_address
 from agent.log.setup import CALLER
+from agent.tls.peer_authentication import normalize_address
 
 log = structlog.get_logger()
 

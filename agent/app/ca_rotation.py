@@ -17,17 +17,17 @@ import structlog
 from typing_extensions import override
 
 from agent.adapters.tls.ca_files import CaFiles
-from agent.adapters.tls.peer_certificate import fingerprint
 from agent.app.cluster_services import ClusterServices
 from agent.base.errors import AgentError, Conflict, Unavailable
 from agent.base.model import Head, Kind, Record
 from agent.database.backups import BackupManager
 from agent.database.record_collection import build_put, retry_on_stale_revision
 from agent.heads import audit_log
-from agent.heads.ca_certificates import is_rotating, parse_cas
 from agent.heads.ca_state import CaRotator, CaState, RotationResult
 from agent.heads.head_record import HEADS
 from agent.heads.membership_results import Step, StepLog
+from agent.tls.ca_certificates import is_rotating, parse_cas
+from agent.tls.peer_certificate import fingerprint
 
 log = structlog.get_logger()
 

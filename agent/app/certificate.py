@@ -13,10 +13,6 @@ import structlog
 
 from agent import __version__
 from agent.adapters.ssh_keys import load_signing_key
-from agent.adapters.tls.certificate_renewer import CertificateRenewer
-from agent.adapters.tls.identity_files import HeadAddresses, IdentityFiles
-from agent.adapters.tls.server_tls import ServerTls
-from agent.adapters.tls.site_certificate import SiteCertificate
 from agent.base.addresses import addresses_in, host_names, reachable_addresses
 from agent.base.clock import SystemClock
 from agent.base.dns import start_lookup
@@ -24,8 +20,12 @@ from agent.base.errors import Unavailable
 from agent.base.loops import Loops
 from agent.base.model import Head
 from agent.config import Config, LiveConfig
-from agent.heads.identity import HeadIdentity
 from agent.heads.membership_cache import MembershipCache
+from agent.tls.certificate_renewer import CertificateRenewer
+from agent.tls.identity import HeadIdentity
+from agent.tls.identity_files import HeadAddresses, IdentityFiles
+from agent.tls.server_tls import ServerTls
+from agent.tls.site_certificate import SiteCertificate
 
 log = structlog.get_logger()
 

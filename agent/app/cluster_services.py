@@ -23,7 +23,6 @@ from agent.adapters.peers.http_peer_client import HttpPeerClient
 from agent.adapters.peers.http_unverified_peer_client import HttpUnverifiedPeerClient
 from agent.adapters.sqlite.sqlite_errors import DatabaseDamaged
 from agent.adapters.tls.ca_files import CaFiles
-from agent.adapters.tls.identity_files import HeadAddresses, IdentityFiles
 from agent.api.event_streams import EventStreams
 from agent.api.heartbeat_connections import HeartbeatConnections
 from agent.app.certificate import CertificateService
@@ -37,8 +36,6 @@ from agent.compat.state_import import import_old_state
 from agent.compat.upgraded_records import UpgradedRecords
 from agent.config import Config, LiveConfig
 from agent.database.backups import BackupManager
-from agent.heads.ca_certificates import select_trusted_cas
-from agent.heads.cluster_members import ClusterMembers
 from agent.heads.failure_detector import FailureDetector
 from agent.heads.firewall_check import FirewallCheck
 from agent.heads.head_service import HeadService
@@ -50,6 +47,9 @@ from agent.heads.membership_directories import ETCD
 from agent.heads.membership_manager import MembershipManager
 from agent.heads.shared_failure_detector import SharedFailureDetector
 from agent.systemd.units import UnitManager
+from agent.tls.ca_certificates import select_trusted_cas
+from agent.tls.cluster_members import ClusterMembers
+from agent.tls.identity_files import HeadAddresses, IdentityFiles
 
 log = structlog.get_logger()
 

@@ -20,8 +20,6 @@ from agent.adapters.jwt_tokens import JwtMaker, JwtVerifier
 from agent.adapters.platform_client import PlatformClient
 from agent.adapters.sqlite.store import SqliteStore
 from agent.adapters.ssh_keys import signing_key_path
-from agent.adapters.tls.peer_certificate import PeerCertificate
-from agent.adapters.tls.server_tls import ServerTls
 from agent.api.app_context import AppContext
 from agent.api.application import ApiApplication
 from agent.api.authorization import Authorizer
@@ -75,6 +73,8 @@ from agent.services.health_checker import HealthChecker
 from agent.services.supervisor import Supervisor
 from agent.systemd.dev_managers import UNIT_MANAGERS
 from agent.systemd.unit_manager import SystemdUnitManager
+from agent.tls.peer_certificate import PeerCertificate
+from agent.tls.server_tls import ServerTls
 
 MEMBERS_INTERVAL = 3600.0
 """Seconds. A change of the members runs the loop at once."""

@@ -25,13 +25,13 @@ from agent.base.errors import AgentError, Unavailable
 from agent.base.loops import Loops
 from agent.base.model import Record
 from agent.config import Config, ConfigError
-from agent.heads.cluster_members import ClusterMembers
 from agent.heads.head_database import HeadDatabase
-from agent.heads.identity import HeadIdentity
 from agent.heads.membership_directories import ETCD, Membership, MembershipDirectories, MembershipDirectory
 from agent.heads.membership_results import RecordSource
 from agent.ports.etcd_member import EtcdMemberStatus
 from agent.systemd.units import UnitManager
+from agent.tls.cluster_members import ClusterMembers
+from agent.tls.identity import HeadIdentity
 
 
 @dataclass(slots=True)

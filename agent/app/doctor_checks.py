@@ -46,13 +46,13 @@ from agent.diagnosis.doctor_report import (
 from agent.diagnosis.finding import THIS_HEAD, Finding, failed, warning
 from agent.diagnosis.service_findings import HealthCheckFacts, ServiceFacts, check_health_checks, check_services
 from agent.files.file_service import FileService
-from agent.heads.cluster_members import ClusterMembers
 from agent.heads.head_service import HeadService
 from agent.heads.head_status import HeadState
 from agent.services.health_checker import HealthChecker
 from agent.services.supervisor import Supervisor
 from agent.services.unit_status import full_name, to_service
 from agent.systemd.units import Unit
+from agent.tls.cluster_members import ClusterMembers
 
 _STORE_DISK_TODO = (
     "`cw-headctl files rm` moves unused files into the trash, `cw-headctl files empty-trash` deletes them permanently"

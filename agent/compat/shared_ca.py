@@ -7,13 +7,13 @@ import re
 from datetime import datetime, timedelta
 from pathlib import Path
 
-from agent.adapters.tls.key_files import read_key_file
 from agent.adapters.tls.peer_tls_files import CA_FILE, CA_KEY_FILE, CLIENT_CA_FILE
 from agent.base.durable_files import write_atomically
 from agent.compat import old_files
 from agent.diagnosis.finding import THIS_HEAD, Finding, warning
-from agent.heads.ca_certificates import parse_cas
-from agent.heads.cluster_members import ClusterMembers
+from agent.tls.ca_certificates import parse_cas
+from agent.tls.cluster_members import ClusterMembers
+from agent.tls.key_files import read_key_file
 
 _NAME = re.compile(r"CN=clusterware [0-9a-f]{32} [0-9a-f]{8}")
 """It has the id of the cluster. A head's own CA is named `clusterware head UID ...`."""

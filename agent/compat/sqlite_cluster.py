@@ -9,9 +9,9 @@ from __future__ import annotations
 from agent.base.model import Kind
 from agent.compat.shared_ca import is_shared_ca
 from agent.database.cluster_records import CLUSTER_RECORD_UID
-from agent.heads.cluster_members import ClusterMembers
 from agent.heads.membership_directories import SQLITE
 from agent.ports.record_store import Put, RecordStore
+from agent.tls.cluster_members import ClusterMembers
 
 STEPS = (
     "upgrade all heads. Then run `cw-headctl token --join` on one of them, and the printed command on each other "

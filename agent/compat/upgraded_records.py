@@ -24,11 +24,11 @@ from agent.config import Config
 from agent.database.released_names import split_into_commits
 from agent.diagnosis.doctor import DoctorCheckResult
 from agent.diagnosis.finding import THIS_HEAD, failed
-from agent.heads.cluster_members import ClusterMembers
-from agent.heads.identity import HeadIdentity
 from agent.heads.membership_directories import SQLITE, MembershipDirectory
 from agent.ports.file_store import REFERENCES_UNKNOWN
 from agent.ports.record_store import Delete, RecordStore
+from agent.tls.cluster_members import ClusterMembers
+from agent.tls.identity import HeadIdentity
 
 _TOMBSTONE = cast("Kind", "tombstone")
 """The first release's record of a removed head."""

@@ -9,8 +9,8 @@ import structlog
 from agent.base.model import Head, Record
 from agent.heads.head_record import KEY_FIELDS
 from agent.heads.head_status import HeadState
-from agent.heads.key_checks import ssh_fingerprint
 from agent.heads.monitored_peer import MonitoredPeer
+from agent.tls.key_checks import ssh_fingerprint
 
 log = structlog.get_logger()
 

@@ -15,8 +15,8 @@ from agent.base.forms import normalize_url
 from agent.base.model import UID_PATTERN, Head, Kind
 from agent.database.record_schema import Body, RecordSchema
 from agent.heads.head_status import HeadStatus
-from agent.heads.key_checks import check_ca_pem, check_ssh_public
-from agent.heads.peer_authentication import normalize_address
+from agent.tls.key_checks import check_ca_pem, check_ssh_public
+from agent.tls.peer_authentication import normalize_address
 
 KEY_FIELDS = ("ssh_public", "ca_pem", "key_sha256")
 """The fields that decide whom the cluster trusts. Their changes have an audit message of their own."""

@@ -11,7 +11,7 @@ import msgspec
 from msgspec import Struct
 
 from agent.base.model import Head
-from agent.heads.cluster_members import ClusterMembers
+from agent.tls.cluster_members import ClusterMembers
 
 
 class HeadState(StrEnum):

@@ -7,8 +7,8 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from agent.heads.cluster_members import ClusterMembers
 from agent.heads.join_protocol import ClusterInfo, JoinResponse
+from agent.tls.cluster_members import ClusterMembers
 
 
 def find_reinstalled_head(members: ClusterMembers, info: ClusterInfo, cluster: JoinResponse) -> str | None:

@@ -16,9 +16,9 @@ from agent.database.cluster_records import CLUSTER_RECORD_UID
 from agent.database.record_collection import build_put, retry_on_stale_revision
 from agent.database.record_schema import Body, json_roundtrip
 from agent.heads import audit_log
-from agent.heads.cluster_members import ClusterMembers
 from agent.heads.head_record import HEADS
 from agent.ports.record_store import ABSENT, Change, Put, RecordStore
+from agent.tls.cluster_members import ClusterMembers
 
 log = structlog.get_logger()
 

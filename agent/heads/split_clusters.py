@@ -10,9 +10,9 @@ from typing import Any
 from agent.base.errors import AgentError
 from agent.base.model import Kind, rfc3339
 from agent.database.cluster_records import CLUSTER_RECORD_UID
-from agent.heads.cluster_members import ClusterMembers
 from agent.ports.peer_client import UnverifiedPeerClient
 from agent.ports.record_store import RecordStore
+from agent.tls.cluster_members import ClusterMembers
 
 LOST_HEADS_TTL = timedelta(days=30)
 """A recovered head looks for the lost heads for this time."""

@@ -10,7 +10,7 @@ from typing import Any, Protocol
 
 from agent.base.errors import Forbidden, Unauthorized
 from agent.base.model import UID_PATTERN
-from agent.heads.cluster_members import ClusterMembers
+from agent.tls.cluster_members import ClusterMembers
 
 ADMIN_PERMISSION = "HeadsWrite"
 """Allows changes of keys, so its holder is an administrator of the cluster."""

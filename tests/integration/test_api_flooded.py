@@ -13,7 +13,6 @@ from pathlib import Path
 
 import pytest
 
-from agent.adapters.peers.ssl_contexts import unverified_context
 from agent.api.connection_limits import (
     MAX_CONNECTIONS,
     MAX_CONNECTIONS_PER_ORIGIN,
@@ -22,6 +21,7 @@ from agent.api.connection_limits import (
 )
 from agent.api.connections import MAX_BYTES_AHEAD
 from agent.api.request_context import MAX_CONCURRENT_BODY_BYTES
+from agent.tls.client_contexts import unverified_context
 from tests.support.head_daemons import eventually, running
 from tests.support.hostile import exchange, request, taken_apart
 from tests.support.lone_agent import Agent, lone_agent

@@ -10,7 +10,7 @@ from functools import partial
 import pytest
 
 from agent.adapters.tls.ca_files import CaFiles
-from agent.adapters.tls.certificate_authority import make_ca
+from agent.tls.certificate_authority import make_ca
 from tests.support.head_daemons import eventually, head
 
 

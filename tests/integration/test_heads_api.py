@@ -16,10 +16,10 @@ from agent.api.routes import ROUTES
 from agent.base.clock import SystemClock
 from agent.base.model import Head
 from agent.config import Config, LiveConfig
-from agent.heads.cluster_members import ClusterMembers
 from agent.heads.head_service import HeadService
 from agent.heads.head_status import ClusterView, HeadState, HeadStatus, QuorumState
 from agent.heads.membership_cache import MembershipCache
+from agent.tls.cluster_members import ClusterMembers
 from tests.support.cluster_members import ME, OTHER, PEER
 from tests.support.head_records import body
 from tests.support.http import client, served

@@ -12,16 +12,16 @@ import pytest
 from aiohttp import web
 from typing_extensions import override
 
-from agent.adapters.tls.certificate_authority import make_ca
 from agent.api.request_context import Caller
 from agent.api.routes import ROUTES
 from agent.base.clock import SystemClock
 from agent.base.model import Head
 from agent.config import Config, LiveConfig
-from agent.heads.cluster_members import ClusterMembers
 from agent.heads.head_service import HeadService
 from agent.heads.head_status import ClusterView, QuorumState
 from agent.heads.membership_cache import MembershipCache
+from agent.tls.certificate_authority import make_ca
+from agent.tls.cluster_members import ClusterMembers
 from tests.support.http import AllowAll, client, served
 from tests.support.memory_store import MemoryStore
 from tests.support.ssh import pair

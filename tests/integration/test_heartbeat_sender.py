@@ -11,9 +11,9 @@ import stat
 import pytest
 
 from agent.adapters.peers.heartbeat_sender import SYN_TIMEOUT, connect_sender
-from agent.adapters.peers.ssl_contexts import pinned_ca_context, unverified_context
 from agent.base.clock import SystemClock
 from agent.base.errors import Unavailable
+from agent.tls.client_contexts import pinned_ca_context, unverified_context
 from tests.support.connected_heads import TIMEOUT
 from tests.support.pki import authority
 from tests.support.waiting import wait_for

@@ -12,13 +12,13 @@ from pathlib import Path
 import pytest
 
 from agent.adapters.peers.http_peer_client import HttpPeerClient
-from agent.adapters.tls.identity_files import HeadAddresses, IdentityFiles
 from agent.base.clock import SystemClock
 from agent.base.errors import NotFound, Unavailable
 from agent.base.model import Head
 from agent.config import Config, LiveConfig
-from agent.heads.identity import HeadIdentity
 from agent.ports.peer_client import MAX_LIST_RESPONSE_BYTES, MAX_RESPONSE_BYTES
+from agent.tls.identity import HeadIdentity
+from agent.tls.identity_files import HeadAddresses, IdentityFiles
 from tests.support.cluster_members import ME, OTHER, PEER, SOME_KEY, Roster, members
 from tests.support.fake_server import FakeServer, fake_server, http_answer
 from tests.support.pki import Holder, around_now, authority, certificate

@@ -11,11 +11,11 @@ import pytest
 from cryptography import x509
 from cryptography.x509.oid import NameOID
 
-from agent.adapters.tls.certificate_renewer import CertificateRenewer
-from agent.adapters.tls.identity_files import HeadAddresses, IdentityFiles
 from agent.base.errors import DependencyFailed, Unavailable
 from agent.base.loops import Loops
-from agent.heads.identity import HeadIdentity
+from agent.tls.certificate_renewer import CertificateRenewer
+from agent.tls.identity import HeadIdentity
+from agent.tls.identity_files import HeadAddresses, IdentityFiles
 from tests.support.clock import StillClock
 from tests.support.cluster_members import ME, PEER
 from tests.support.pki import authority, certificate

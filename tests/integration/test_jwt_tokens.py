@@ -13,7 +13,7 @@ from agent.adapters.jwt_tokens import JwtMaker, JwtVerifier
 from agent.adapters.ssh_keys import has_ssh_key_changed, load_signing_key, signing_key_path
 from agent.base.errors import Conflict, Unauthorized, Unavailable
 from agent.config import AuthConfig
-from agent.heads.cluster_members import ClusterMembers
+from agent.tls.cluster_members import ClusterMembers
 from tests.support.clock import StillClock
 from tests.support.cluster_members import ME, Roster, head, members
 from tests.support.ssh import pair

@@ -17,7 +17,6 @@ from agent.adapters.etcd.cache import Cache, KeyChange
 from agent.adapters.etcd.key_layout import RecordKey, encode_record
 from agent.adapters.sqlite import archive
 from agent.adapters.sqlite.store import SqliteStore
-from agent.adapters.tls.identity_files import HeadAddresses, IdentityFiles
 from agent.base.clock import SystemClock
 from agent.base.errors import NotFound, Unavailable
 from agent.base.model import OBJECT_KINDS, Kind, Record
@@ -30,6 +29,7 @@ from agent.heads.membership_cache import MembershipCache
 from agent.heads.membership_directories import ETCD, Membership, MembershipDirectories
 from agent.heads.token_store import TokenStore
 from agent.ports.record_store import Delete, Put
+from agent.tls.identity_files import HeadAddresses, IdentityFiles
 from tests.releases.state import KINDS, RELEASES, expected, unpack_state
 from tests.support.crashes import Crasher
 from tests.support.etcd_unit import EtcdProcess

@@ -16,8 +16,8 @@ from pathlib import Path
 import aiohttp
 import pytest
 
-from agent.adapters.tls.server_tls import ServerTls
 from agent.base.errors import Unavailable
+from agent.tls.server_tls import ServerTls
 from tests.support.cluster_members import OTHER, PEER, head
 from tests.support.pki import Holder, around_now, authority, certificate, client_context
 from tests.support.tls_head import Head, ask, running_head

@@ -16,19 +16,14 @@ from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
-from agent.adapters.peers.ssl_contexts import pinned_ca_context
-from agent.adapters.tls.certificate_authority import (
-    CERTIFICATE_LIFETIME,
-    CertificateSubject,
-    issue_certificate,
-    make_ca,
-)
-from agent.adapters.tls.identity_files import HeadAddresses, IdentityFiles
-from agent.adapters.tls.server_tls import ServerTls
-from agent.adapters.tls.site_certificate import SiteCertificate
 from agent.config import ApiConfig, Config, LiveConfig
 from agent.diagnosis.head_findings import check_site_certificate
-from agent.heads.cluster_members import ClusterMembers
+from agent.tls.certificate_authority import CERTIFICATE_LIFETIME, CertificateSubject, issue_certificate, make_ca
+from agent.tls.client_contexts import pinned_ca_context
+from agent.tls.cluster_members import ClusterMembers
+from agent.tls.identity_files import HeadAddresses, IdentityFiles
+from agent.tls.server_tls import ServerTls
+from agent.tls.site_certificate import SiteCertificate
 from tests.support.logs import log_lines
 
 ME = "0" * 32

@@ -16,10 +16,10 @@ from typing import NamedTuple
 import pytest
 from typing_extensions import override
 
-from agent.adapters.peers.ssl_contexts import WrongCertificate, member_context, unverified_context
-from agent.adapters.tls.identity_files import HeadAddresses, IdentityFiles
-from agent.heads.identity import HeadIdentity
-from agent.tls_transport import TlsTransport
+from agent.tls.client_contexts import WrongCertificate, member_context, unverified_context
+from agent.tls.identity import HeadIdentity
+from agent.tls.identity_files import HeadAddresses, IdentityFiles
+from agent.tls.transport import TlsTransport
 from tests.support.cluster_members import ME, PEER, head
 from tests.support.waiting import wait_for
 

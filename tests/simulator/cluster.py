@@ -8,9 +8,9 @@ from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from agent.config import Config, LiveConfig
-from agent.heads.cluster_members import ClusterMembers
 from agent.heads.head_status import HeadState
 from agent.heads.monitored_peer import MonitoredPeer
+from agent.tls.cluster_members import ClusterMembers
 from tests.simulator.link import Link, Network
 from tests.simulator.machine import Machine
 from tests.simulator.shared import SharedDatabase

@@ -21,8 +21,6 @@ from typing import cast
 from cryptography import x509
 
 from agent.adapters.jwt_tokens import JwtMaker, JwtVerifier
-from agent.adapters.tls.identity_files import HeadAddresses
-from agent.adapters.tls.peer_certificate import PeerCertificate, fingerprint
 from agent.api.app_context import AppContext
 from agent.api.application import ApiApplication
 from agent.api.authorization import Authorizer
@@ -42,6 +40,8 @@ from agent.heads.membership_manager import MembershipManager
 from agent.heads.token_store import TokenStore
 from agent.ports.etcd_member import EtcdMemberStatus
 from agent.ports.record_store import Change
+from agent.tls.identity_files import HeadAddresses
+from agent.tls.peer_certificate import PeerCertificate, fingerprint
 from tests.support.etcd_unit import EtcdProcess
 from tests.support.private_network import private_network
 from tests.support.ssh import pair

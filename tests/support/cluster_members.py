@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 
 from agent.base.model import Head
-from agent.heads.cluster_members import ClusterMembers
+from agent.tls.cluster_members import ClusterMembers
 
 CLUSTER = "c" * 32
 ME, PEER, OTHER, UNKNOWN_UID = (

@@ -16,9 +16,6 @@ from msgspec.structs import replace
 
 from agent.adapters.jwt_tokens import JwtVerifier
 from agent.adapters.peers.http_peer_client import HttpPeerClient
-from agent.adapters.tls.identity_files import HeadAddresses, IdentityFiles
-from agent.adapters.tls.peer_certificate import PeerCertificate
-from agent.adapters.tls.server_tls import ServerTls
 from agent.api.app_context import AppContext
 from agent.api.application import ApiApplication
 from agent.api.authorization import Authorizer
@@ -34,15 +31,18 @@ from agent.config import Config, LiveConfig
 from agent.config.sections import HeadConfig as HeadSection
 from agent.config.sections import HeartbeatConfig as HeartbeatSection
 from agent.database.record_schema import json_roundtrip
-from agent.heads.cluster_members import ClusterMembers
 from agent.heads.failure_detector import FailureDetector
 from agent.heads.head_service import HeadService
 from agent.heads.heartbeat_message import HeartbeatMessage
 from agent.heads.heartbeat_service import HeartbeatService
-from agent.heads.identity import HeadIdentity
 from agent.heads.membership_cache import MembershipCache
 from agent.ports.record_store import Put
 from agent.services.service_events import ServiceEvents
+from agent.tls.cluster_members import ClusterMembers
+from agent.tls.identity import HeadIdentity
+from agent.tls.identity_files import HeadAddresses, IdentityFiles
+from agent.tls.peer_certificate import PeerCertificate
+from agent.tls.server_tls import ServerTls
 from tests.support.cluster_members import CLUSTER
 from tests.support.http import unix_listener
 from tests.support.memory_store import MemoryStore

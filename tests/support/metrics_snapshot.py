@@ -8,7 +8,6 @@ from typing import cast
 
 from aiohttp import web
 
-from agent.adapters.tls.certificate_authority import make_ca
 from agent.api.app_context import AppContext
 from agent.api.http_metrics import HttpMetrics
 from agent.api.metrics.endpoint import MetricsSnapshot
@@ -20,14 +19,15 @@ from agent.config import Config, LiveConfig
 from agent.database.backup_directory import Backup
 from agent.files.finder import SearchTotals
 from agent.files.trash import FileTotals
-from agent.heads.cluster_members import ClusterMembers
 from agent.heads.head_status import ClusterView, HeadState, HeadStatus, QuorumState
-from agent.heads.identity import HeadIdentity
 from agent.ports.etcd_member import EtcdMemberStatus
 from agent.services.action_requests import ServiceAction
 from agent.services.actions import ActionStatus
 from agent.services.check_state import CheckState
 from agent.systemd.units import Unit
+from agent.tls.certificate_authority import make_ca
+from agent.tls.cluster_members import ClusterMembers
+from agent.tls.identity import HeadIdentity
 
 HEADS, UNITS = 15, 60
 UIDS = [f"{number:032d}" for number in range(HEADS)]

@@ -5,8 +5,8 @@ from __future__ import annotations
 from datetime import datetime
 
 from agent.base.model import rfc3339
-from agent.heads.cluster_members import ClusterMembers
 from agent.heads.head_status import ClusterView, ClusterViewSource, HeadState, HeadStatus, quorum_state
+from agent.tls.cluster_members import ClusterMembers
 
 
 def view_without_detector(started: datetime) -> ClusterViewSource:

@@ -13,9 +13,6 @@ from typing import Any, cast
 import aiohttp
 
 from agent.adapters.jwt_tokens import JwtMaker, JwtVerifier
-from agent.adapters.tls.identity_files import HeadAddresses, IdentityFiles
-from agent.adapters.tls.peer_certificate import PeerCertificate
-from agent.adapters.tls.server_tls import ServerTls
 from agent.api.app_context import AppContext
 from agent.api.application import ApiApplication
 from agent.api.authorization import Authorizer
@@ -28,9 +25,12 @@ from agent.api.router import Route, RouteAccess
 from agent.api.routes import ROUTES
 from agent.base.clock import SystemClock
 from agent.config import Config, LiveConfig
-from agent.heads.identity import HeadIdentity
 from agent.heads.membership_cache import MembershipCache
 from agent.heads.token_store import TokenStore
+from agent.tls.identity import HeadIdentity
+from agent.tls.identity_files import HeadAddresses, IdentityFiles
+from agent.tls.peer_certificate import PeerCertificate
+from agent.tls.server_tls import ServerTls
 from tests.support.cluster_members import ME, Roster, head, members
 from tests.support.http import unix_listener
 from tests.support.memory_store import MemoryStore

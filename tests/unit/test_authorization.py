@@ -14,7 +14,6 @@ from aiohttp import web
 from multidict import CIMultiDict
 
 from agent.adapters.jwt_tokens import JwtVerifier
-from agent.adapters.tls.peer_certificate import PeerCertificate
 from agent.api.authorization import Authorizer
 from agent.api.request_context import RequestContext, Result
 from agent.api.router import Route, RouteAccess
@@ -22,6 +21,7 @@ from agent.base.errors import Forbidden, Unauthorized, Unavailable
 from agent.config import AccessConfig as AccessConfig
 from agent.config import Config, LiveConfig
 from agent.config.compat import RetiredKeys
+from agent.tls.peer_certificate import PeerCertificate
 from tests.support.clock import StillClock
 from tests.support.cluster_members import CLUSTER, ME, PEER, Roster, head, members
 from tests.support.ssh import pair, signed

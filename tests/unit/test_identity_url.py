@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from agent.heads.identity import agent_url, select_address
+from agent.tls.identity import agent_url, select_address
 
 BOTH = ("192.0.2.1", "198.51.100.1", "2001:db8::1")
 

@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from agent.heads.key_checks import check_ca_pem, check_ssh_public, ssh_fingerprint
+from agent.tls.key_checks import check_ca_pem, check_ssh_public, ssh_fingerprint
 from tests.support.pki import around_now, authority, certificate
 from tests.support.ssh import pair
 

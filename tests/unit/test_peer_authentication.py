@@ -11,8 +11,8 @@ from hypothesis import strategies as st
 
 from agent.base.errors import Forbidden
 from agent.base.model import Head
-from agent.heads.cluster_members import ClusterMembers
-from agent.heads.peer_authentication import AuthenticatedPeer, TlsPeer, authenticate_head, normalize_address
+from agent.tls.cluster_members import ClusterMembers
+from agent.tls.peer_authentication import AuthenticatedPeer, TlsPeer, authenticate_head, normalize_address
 from tests.support.cluster_members import ME, OTHER, PEER, head, members
 
 NOW = datetime(2030, 5, 1, tzinfo=UTC)

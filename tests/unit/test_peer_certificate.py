@@ -6,10 +6,10 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
-from agent.adapters.tls.peer_certificate import PeerCertificate
 from agent.base.errors import Forbidden
-from agent.heads.cluster_members import ClusterMembers
-from agent.heads.peer_authentication import AuthenticatedPeer, TlsPeer, authenticate_head
+from agent.tls.cluster_members import ClusterMembers
+from agent.tls.peer_authentication import AuthenticatedPeer, TlsPeer, authenticate_head
+from agent.tls.peer_certificate import PeerCertificate
 from tests.support.cluster_members import ME, OTHER, PEER, UNKNOWN_UID, head, members
 from tests.support.pki import Holder, around_now, authority, certificate
 

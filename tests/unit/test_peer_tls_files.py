@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 from cryptography import x509
 
-from agent.adapters.tls.identity_files import HeadAddresses, IdentityFiles
 from agent.adapters.tls.peer_tls_files import CA_FILE, CRL_FILE, PEER_CERTIFICATE_FILE, RELOAD_FILE, PeerTlsFiles
+from agent.tls.identity_files import HeadAddresses, IdentityFiles
 
 
 class OneHead:

@@ -20,8 +20,8 @@ from agent.base.errors import AgentError, Conflict, Unavailable
 from agent.base.model import Kind, Record
 from agent.config import Config
 from agent.database.released_names import find_record_references
-from agent.heads.identity import HeadIdentity
 from agent.heads.membership_directories import ETCD, Membership, MembershipDirectory
+from agent.tls.identity import HeadIdentity
 
 BOOTSTRAP_TIMEOUT = 60.0
 """Seconds until the first member must answer."""

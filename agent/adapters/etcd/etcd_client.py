@@ -29,10 +29,10 @@ from agent.adapters.etcd.messages import (
     VersionResponse,
     range_request,
 )
-from agent.adapters.peers.client_errors import describe_error
 from agent.base.environment import Clock
 from agent.base.errors import AgentError, Unavailable
 from agent.config.system_files import ETCD_UNIT
+from agent.tls.client_errors import describe_error
 
 ATTEMPT_TIMEOUT = 1.0
 """Seconds that one member has to answer a small request. Then the client asks another member."""

@@ -21,7 +21,7 @@ from agent.adapters.tls.peer_tls_files import (
 )
 from agent.base.errors import Unavailable
 from agent.config import Config
-from agent.heads.identity import HeadIdentity, https_url
+from agent.tls.identity import HeadIdentity, https_url
 
 SETTINGS_FILE = "etcd.yaml"
 """The configuration file in the agent's state directory. The unit does not start without it."""

@@ -9,11 +9,11 @@ from functools import lru_cache, partial
 from pathlib import Path
 from typing import TypedDict
 
-from agent.adapters.peers.ssl_contexts import member_context, own_etcd_context, server_name
 from agent.base.errors import Unavailable
 from agent.base.model import Head
-from agent.heads.cluster_members import ClusterMembers
-from agent.heads.identity import HeadIdentity
+from agent.tls.client_contexts import member_context, own_etcd_context, server_name
+from agent.tls.cluster_members import ClusterMembers
+from agent.tls.identity import HeadIdentity
 
 PROXY_PATH = "/api/v1/database/etcd"
 """The path at which another head's agent forwards requests to its member (`agent.api.handlers.peers`)."""

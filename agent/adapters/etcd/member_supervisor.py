@@ -26,7 +26,6 @@ from agent.adapters.etcd.member_checks import MemberChecks
 from agent.adapters.etcd.messages import ListedMember, StatusResponse
 from agent.adapters.etcd.own_member import OwnMemberStep, next_own_member_step
 from agent.adapters.etcd.vote_keeper import VoteKeeper
-from agent.adapters.peers.client_errors import describe_error
 from agent.adapters.tls.peer_tls_files import PeerTlsFiles
 from agent.base.environment import Clock
 from agent.base.errors import Unavailable
@@ -34,12 +33,13 @@ from agent.base.model import Head, wanted_voters
 from agent.config import Config
 from agent.config.system_files import ETCD_UNIT
 from agent.heads.head_status import ClusterView
-from agent.heads.identity import HeadIdentity, https_url
 from agent.heads.membership_cache import REMOVED_MESSAGE, MembershipCache
 from agent.heads.membership_directories import Membership, MembershipDirectory
 from agent.heads.voters import may_close_connections
 from agent.ports.peer_client import UnverifiedPeerClient
 from agent.ports.record_store import RecordStore
+from agent.tls.client_errors import describe_error
+from agent.tls.identity import HeadIdentity, https_url
 
 log = structlog.get_logger()
 

@@ -6,12 +6,12 @@ import asyncio
 from urllib.parse import urlsplit
 
 from agent.adapters.peers.http_client import client_session, send_request
-from agent.adapters.peers.ssl_contexts import member_context
 from agent.base.addresses import own_addresses
 from agent.base.environment import Clock
 from agent.base.errors import Conflict, Unavailable
 from agent.base.model import Head
-from agent.heads.identity import HeadIdentity, https_url
+from agent.tls.client_contexts import member_context
+from agent.tls.identity import HeadIdentity, https_url
 
 _TIMEOUT = 3.0
 """Seconds."""

@@ -10,9 +10,9 @@ from typing import Any
 
 from typing_extensions import override
 
-from agent.adapters.peers.ssl_contexts import VerifyingContext
 from agent.base.dns import start_lookup
-from agent.tls_transport import TlsTransport
+from agent.tls.client_contexts import VerifyingContext
+from agent.tls.transport import TlsTransport
 
 DNS_TIMEOUT = 0.25
 """Seconds that DNS has for the name of a head. A request to the database has one second."""

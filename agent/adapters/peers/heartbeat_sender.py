@@ -14,13 +14,13 @@ from typing import TypeVar
 import aiohttp
 from typing_extensions import override
 
-from agent.adapters.peers.client_errors import CLIENT_ERRORS, describe_error
 from agent.adapters.peers.http_client import CONNECT_TIMEOUT, api_url, client_session, read_response
 from agent.base.errors import Forbidden, Unavailable
 from agent.heads.heartbeat_cipher import KEY_HEADER, HeartbeatCipher
 from agent.heads.heartbeat_message import HEARTBEAT_PATH, UPGRADE_HEADERS
 from agent.ports.peer_client import CREDENTIALS_CHANGED, HeartbeatConnection, PeerResponse
-from agent.tls_transport import TlsTransport
+from agent.tls.client_errors import CLIENT_ERRORS, describe_error
+from agent.tls.transport import TlsTransport
 
 T = TypeVar("T")
 

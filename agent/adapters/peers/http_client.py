@@ -12,11 +12,11 @@ from typing import Any
 import aiohttp
 import msgspec
 
-from agent.adapters.peers.client_errors import CLIENT_ERRORS, describe_error
-from agent.adapters.peers.ssl_contexts import server_name
 from agent.base.errors import Unavailable
 from agent.log.setup import REQUEST_ID
 from agent.ports.peer_client import MAX_RESPONSE_BYTES, PeerResponse
+from agent.tls.client_contexts import server_name
+from agent.tls.client_errors import CLIENT_ERRORS, describe_error
 
 API_PREFIX = "/api/v1"
 CONNECT_TIMEOUT = 3.0

@@ -13,17 +13,17 @@ from typing_extensions import override
 
 from agent.adapters.peers.heartbeat_sender import HeartbeatSender, connect_sender
 from agent.adapters.peers.http_client import client_session, open_stream, send_request
-from agent.adapters.peers.ssl_contexts import cluster_context
-from agent.adapters.tls.peer_certificate import PeerCertificate
 from agent.base.environment import Clock
 from agent.base.errors import NotFound, Unavailable
 from agent.base.model import Head
 from agent.config import LiveConfig
-from agent.heads.ca_certificates import parse_cas
-from agent.heads.cluster_members import ClusterMembers
-from agent.heads.identity import HeadIdentity
-from agent.heads.peer_authentication import NotAuthenticated, authenticate_server
 from agent.ports.peer_client import CREDENTIALS_CHANGED, MAX_RESPONSE_BYTES, PeerClient, PeerResponse
+from agent.tls.ca_certificates import parse_cas
+from agent.tls.client_contexts import cluster_context
+from agent.tls.cluster_members import ClusterMembers
+from agent.tls.identity import HeadIdentity
+from agent.tls.peer_authentication import NotAuthenticated, authenticate_server
+from agent.tls.peer_certificate import PeerCertificate
 
 ACK_TIMEOUT_INTERVALS = 1.3
 """A connection breaks after this many heartbeat intervals without an acknowledgement.

@@ -14,12 +14,12 @@ from pathlib import Path
 from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding
 
-from agent.adapters.tls.certificate_authority import CertificateAndKey, make_crl, sign_ca
-from agent.adapters.tls.key_files import read_key_file
-from agent.adapters.tls.peer_certificate import is_issued_by
 from agent.base import durable_files
 from agent.base.errors import Unavailable
-from agent.heads.ca_certificates import parse_cas
+from agent.tls.ca_certificates import parse_cas
+from agent.tls.certificate_authority import CertificateAndKey, make_crl, sign_ca
+from agent.tls.key_files import read_key_file
+from agent.tls.peer_certificate import is_issued_by
 
 CA_KEY_FILE, CA_FILE, HEAD_CERTIFICATE_FILE = "ca.key", "ca.pem", "head.pem"
 """In the state directory: this head's CA with its key, the CA's certificate alone, and the head's certificate with its

@@ -16,10 +16,10 @@ from agent.api.request_context import RequestContext, Result
 from agent.api.router import Route, RouteAccess
 from agent.base.errors import AgentError
 from agent.database.backup_directory import Backup
-from agent.heads.cluster_members import ClusterMembers
 from agent.heads.head_status import ClusterView
-from agent.heads.identity import HeadIdentity
 from agent.ports.etcd_member import EtcdMemberStatus
+from agent.tls.cluster_members import ClusterMembers
+from agent.tls.identity import HeadIdentity
 
 T = TypeVar("T")
 

@@ -1,7 +1,7 @@
 """TLS of the server: this head's certificate, and the CAs of clients' certificates.
 
 Both change while the server runs. A listener's context cannot be replaced, but each handshake can get a new one. TLS
-accepts a certificate if the CA of any record issued it. `agent.heads.peer_authentication` then checks each request.
+accepts a certificate if the CA of any record issued it. `agent.tls.peer_authentication` then checks each request.
 """
 
 from __future__ import annotations
@@ -14,13 +14,13 @@ from time import monotonic
 import structlog
 from typing_extensions import override
 
-from agent.adapters.tls.context_cache import ContextCache, trust_cas
-from agent.adapters.tls.site_certificate import SiteCertificate, SiteCertificateFiles, load_site_certificate
 from agent.base.errors import AgentError, Unavailable
-from agent.heads.ca_certificates import select_trusted_cas
-from agent.heads.cluster_members import ClusterMembers
-from agent.heads.identity import INTERNAL_DOMAIN, HeadIdentity
 from agent.log.outage import Outage
+from agent.tls.ca_certificates import select_trusted_cas
+from agent.tls.cluster_members import ClusterMembers
+from agent.tls.context_cache import ContextCache, trust_cas
+from agent.tls.identity import INTERNAL_DOMAIN, HeadIdentity
+from agent.tls.site_certificate import SiteCertificate, SiteCertificateFiles, load_site_certificate
 
 log = structlog.get_logger()
 

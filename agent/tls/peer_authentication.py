@@ -16,7 +16,7 @@ from msgspec import Struct
 
 from agent.base.errors import Forbidden
 from agent.base.model import UID_PATTERN, Head
-from agent.heads.cluster_members import ClusterMembers
+from agent.tls.cluster_members import ClusterMembers
 
 HEAD_URN = "urn:clusterware:head:"
 """The prefix of the URI in a head's certificate. The head's uid follows."""

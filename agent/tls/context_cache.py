@@ -9,7 +9,7 @@ from typing import Generic, TypeVar
 import structlog
 from cryptography.hazmat.primitives.serialization import Encoding
 
-from agent.heads.ca_certificates import parse_cas
+from agent.tls.ca_certificates import parse_cas
 
 log = structlog.get_logger()
 
@@ -41,7 +41,7 @@ class ContextCache(Generic[C]):
 def trust_cas(context: ssl.SSLContext, ca_pem: str) -> None:
     """Trust each CA in the text, also if it is not self-signed, at any date.
 
-    `agent.heads.peer_authentication` checks the direct issuer and the dates, with better messages.
+    `agent.tls.peer_authentication` checks the direct issuer and the dates, with better messages.
     """
     context.verify_flags |= ssl.VerifyFlags.VERIFY_X509_PARTIAL_CHAIN | _NO_CHECK_TIME
     for ca in parse_cas(ca_pem):

@@ -15,16 +15,6 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding
 from msgspec import Struct
 
-from agent.adapters.tls.certificate_authority import (
-    CertificateAndKey,
-    CertificateSubject,
-    issue_certificate,
-    make_ca,
-    peer_trust_pem,
-    sign_ca,
-)
-from agent.adapters.tls.key_files import damaged_file_error, read_key_file
-from agent.adapters.tls.peer_certificate import alternative_names, can_issue, fingerprint, is_issued_by, key_sha256
 from agent.adapters.tls.peer_tls_files import (
     CA_FILE,
     CA_KEY_FILE,
@@ -35,8 +25,18 @@ from agent.adapters.tls.peer_tls_files import (
 from agent.base.durable_files import write_atomically
 from agent.base.errors import Unavailable
 from agent.config.loader import UID_FILE, saved_uid
-from agent.heads.identity import INTERNAL_DOMAIN, HeadIdentity, agent_url, select_address
-from agent.heads.peer_authentication import HEAD_URN
+from agent.tls.certificate_authority import (
+    CertificateAndKey,
+    CertificateSubject,
+    issue_certificate,
+    make_ca,
+    peer_trust_pem,
+    sign_ca,
+)
+from agent.tls.identity import INTERNAL_DOMAIN, HeadIdentity, agent_url, select_address
+from agent.tls.key_files import damaged_file_error, read_key_file
+from agent.tls.peer_authentication import HEAD_URN
+from agent.tls.peer_certificate import alternative_names, can_issue, fingerprint, is_issued_by, key_sha256
 
 log = structlog.get_logger()
 

@@ -1,6 +1,6 @@
 """TLS contexts for connections to other heads.
 
-They authenticate the server within the handshake, by the same rules as clients (`agent.heads.peer_authentication`). So
+They authenticate the server within the handshake, by the same rules as clients (`agent.tls.peer_authentication`). So
 nothing is sent to another machine that answers at the URL of a head.
 """
 
@@ -12,12 +12,12 @@ from datetime import datetime
 
 from typing_extensions import override
 
-from agent.adapters.tls.context_cache import trust_cas
-from agent.adapters.tls.peer_certificate import PeerCertificate
 from agent.base.errors import Unavailable
 from agent.base.model import Head
-from agent.heads.identity import INTERNAL_DOMAIN, HeadIdentity
-from agent.heads.peer_authentication import NotAuthenticated, authenticate_server
+from agent.tls.context_cache import trust_cas
+from agent.tls.identity import INTERNAL_DOMAIN, HeadIdentity
+from agent.tls.peer_authentication import NotAuthenticated, authenticate_server
+from agent.tls.peer_certificate import PeerCertificate
 
 CertificateCheck = Callable[[PeerCertificate | None, str], object]
 """Checks the certificate of a server (None if it cannot be parsed), given the expected uid. Raises NotAuthenticated."""

@@ -9,9 +9,9 @@ from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import load_pem_private_key
 
-from agent.adapters.tls.certificate_authority import CertificateAndKey
 from agent.base.errors import Unavailable
-from agent.heads.ca_certificates import CERTIFICATE_ERRORS
+from agent.tls.ca_certificates import CERTIFICATE_ERRORS
+from agent.tls.certificate_authority import CertificateAndKey
 
 log = structlog.get_logger()
 

@@ -12,7 +12,7 @@ import structlog
 from cryptography import x509
 
 from agent.config import LiveConfig
-from agent.heads.ca_certificates import CERTIFICATE_ERRORS
+from agent.tls.ca_certificates import CERTIFICATE_ERRORS
 
 log = structlog.get_logger()
 

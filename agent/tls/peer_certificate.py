@@ -11,8 +11,8 @@ from cryptography.exceptions import InvalidSignature
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 
-from agent.heads.ca_certificates import CERTIFICATE_ERRORS, is_ca, parse_cas
-from agent.heads.peer_authentication import ValidityPeriod
+from agent.tls.ca_certificates import CERTIFICATE_ERRORS, is_ca, parse_cas
+from agent.tls.peer_authentication import ValidityPeriod
 
 
 def key_sha256(certificate: x509.Certificate) -> str:

@@ -6,12 +6,12 @@ import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable
 
-from agent.adapters.tls.identity_files import IdentityFiles
 from agent.base.addresses import reachable_addresses
 from agent.base.environment import Clock
 from agent.base.errors import Unavailable
 from agent.base.loops import Loop, Loops, run_periodically, seconds_until_next
-from agent.heads.identity import HeadIdentity
+from agent.tls.identity import HeadIdentity
+from agent.tls.identity_files import IdentityFiles
 
 CHECK_INTERVAL = 60.0
 """Seconds between two checks. A check takes a millisecond."""

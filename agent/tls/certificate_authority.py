@@ -17,7 +17,7 @@ from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption,
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 from msgspec import Struct
 
-from agent.heads.peer_authentication import HEAD_URN
+from agent.tls.peer_authentication import HEAD_URN
 
 CA_VALIDITY = datetime(2000, 1, 1, tzinfo=UTC), datetime(9999, 12, 31, tzinfo=UTC)
 """A CA never expires. So neither a wrong clock nor an anniversary can break a cluster."""

@@ -7,7 +7,7 @@ import ssl
 
 import aiohttp
 
-from agent.adapters.peers.ssl_contexts import WrongCertificate
+from agent.tls.client_contexts import WrongCertificate
 
 CLIENT_ERRORS = (aiohttp.ClientError, OSError, TimeoutError, ValueError)
 """The exceptions that aiohttp raises for errors of the server, the network or the URL."""
