@@ -10,8 +10,8 @@ from typing import Any
 
 import msgspec
 
-from agent.database.record_schema import is_uid
 from agent.files.platform_objects import Objects
+from agent.records.record_schema import is_uid
 
 MAX_BYTES = 32 * 2**20
 """10,000 images take about 7 MiB."""

@@ -18,7 +18,6 @@ from agent.config import LiveConfig
 from agent.database.backups import BackupManager
 from agent.database.checker import DatabaseChecker
 from agent.database.cleaner import DatabaseCleaner
-from agent.database.record_collection import RecordCollection
 from agent.database.record_transfer import RecordTransfer
 from agent.diagnosis.doctor import Doctor
 from agent.files.file_service import FileService
@@ -32,7 +31,8 @@ from agent.heads.token_claims import TokenMaker
 from agent.heads.token_store import TokenStore
 from agent.ports.etcd_member import LocalEtcdMember
 from agent.ports.peer_client import PeerClient
-from agent.ports.record_store import RecordStore
+from agent.records.record_collection import RecordCollection
+from agent.records.record_store import RecordStore
 from agent.services.supervisor import Supervisor
 from agent.tls.cluster_members import ClusterMembers
 from agent.tls.identity import HeadIdentity

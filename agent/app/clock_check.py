@@ -8,7 +8,7 @@ from collections.abc import Awaitable, Callable
 
 from agent.base.errors import Unavailable
 from agent.diagnosis.finding import Finding
-from agent.ports.record_store import RecordStore
+from agent.records.record_store import RecordStore
 
 INTERVAL = 5.0
 """Seconds between two comparisons."""

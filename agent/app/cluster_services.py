@@ -14,14 +14,11 @@ import structlog
 from msgspec import Struct
 
 from agent.adapters.etcd.divergence_check import DivergenceCheck
-from agent.adapters.etcd.etcd_client import EtcdClient
-from agent.adapters.etcd.etcd_store import EtcdStore
 from agent.adapters.etcd.member_supervisor import MemberSupervisor
 from agent.adapters.peers.clone_check import check_not_cloned
 from agent.adapters.peers.event_loop import EventLoop
 from agent.adapters.peers.http_peer_client import HttpPeerClient
 from agent.adapters.peers.http_unverified_peer_client import HttpUnverifiedPeerClient
-from agent.adapters.sqlite.sqlite_errors import DatabaseDamaged
 from agent.adapters.tls.ca_files import CaFiles
 from agent.api.event_streams import EventStreams
 from agent.api.heartbeat_connections import HeartbeatConnections
@@ -46,6 +43,9 @@ from agent.heads.membership_cache import MembershipCache
 from agent.heads.membership_directories import ETCD
 from agent.heads.membership_manager import MembershipManager
 from agent.heads.shared_failure_detector import SharedFailureDetector
+from agent.records.etcd.client import EtcdClient
+from agent.records.etcd.store import EtcdStore
+from agent.records.sqlite.sqlite_errors import DatabaseDamaged
 from agent.systemd.units import UnitManager
 from agent.tls.ca_certificates import select_trusted_cas
 from agent.tls.cluster_members import ClusterMembers

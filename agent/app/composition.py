@@ -18,7 +18,6 @@ from agent.adapters.filestore.local_store import LocalFileStore
 from agent.adapters.health_probe import HealthProbe
 from agent.adapters.jwt_tokens import JwtMaker, JwtVerifier
 from agent.adapters.platform_client import PlatformClient
-from agent.adapters.sqlite.store import SqliteStore
 from agent.adapters.ssh_keys import signing_key_path
 from agent.api.app_context import AppContext
 from agent.api.application import ApiApplication
@@ -54,7 +53,6 @@ from agent.config.system_files import read_drop_ins
 from agent.database.backups import BackupManager
 from agent.database.checker import DatabaseChecker
 from agent.database.cleaner import DatabaseCleaner
-from agent.database.maintenance_lock import MaintenanceLock
 from agent.database.record_transfer import RecordTransfer
 from agent.diagnosis.doctor import Doctor
 from agent.diagnosis.ignored_findings import IgnoredFindings
@@ -69,6 +67,8 @@ from agent.heads.head_service import HeadService
 from agent.heads.heartbeat_service import HeartbeatService
 from agent.heads.membership_cache import MembershipCache
 from agent.heads.token_store import TokenStore
+from agent.records.maintenance_lock import MaintenanceLock
+from agent.records.sqlite.store import SqliteStore
 from agent.services.health_checker import HealthChecker
 from agent.services.supervisor import Supervisor
 from agent.systemd.dev_managers import UNIT_MANAGERS

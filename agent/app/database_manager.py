@@ -11,14 +11,9 @@ from pathlib import Path
 from typing_extensions import override
 
 from agent.adapters.etcd.bootstrap import bootstrap_etcd
-from agent.adapters.etcd.disk_copy import write_records
-from agent.adapters.etcd.etcd_client import EtcdClient
-from agent.adapters.etcd.etcd_store import EtcdStore
-from agent.adapters.etcd.etcd_tls import HeadsTlsProvider, SiteTlsProvider, TlsOptions, TlsProvider
 from agent.adapters.etcd.etcd_unit import EtcdUnit
 from agent.adapters.etcd.member_copy import open_member_copy
 from agent.adapters.etcd.member_supervisor import MemberSupervisor
-from agent.adapters.sqlite.store import SqliteStore
 from agent.adapters.tls.peer_tls_files import PeerTlsFiles
 from agent.base.clock import SystemClock
 from agent.base.errors import AgentError, Unavailable
@@ -29,6 +24,11 @@ from agent.heads.head_database import HeadDatabase
 from agent.heads.membership_directories import ETCD, Membership, MembershipDirectories, MembershipDirectory
 from agent.heads.membership_results import RecordSource
 from agent.ports.etcd_member import EtcdMemberStatus
+from agent.records.etcd.client import EtcdClient
+from agent.records.etcd.disk_copy import write_records
+from agent.records.etcd.store import EtcdStore
+from agent.records.etcd.tls import HeadsTlsProvider, SiteTlsProvider, TlsOptions, TlsProvider
+from agent.records.sqlite.store import SqliteStore
 from agent.systemd.units import UnitManager
 from agent.tls.cluster_members import ClusterMembers
 from agent.tls.identity import HeadIdentity

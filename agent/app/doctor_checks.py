@@ -28,7 +28,6 @@ from agent.base.model import Kind, rfc3339
 from agent.compat.upgraded_records import UpgradedRecords
 from agent.config import CheckConfig, ConfigError, LiveConfig, changed_keys, load, system_files
 from agent.database.backups import BackupManager
-from agent.database.cluster_records import CLUSTER_RECORD_UID
 from agent.diagnosis import agent_findings, database_findings, file_findings, head_findings
 from agent.diagnosis.database_findings import DatabaseFacts
 from agent.diagnosis.doctor import DoctorCheck, DoctorCheckResult
@@ -48,6 +47,7 @@ from agent.diagnosis.service_findings import HealthCheckFacts, ServiceFacts, che
 from agent.files.file_service import FileService
 from agent.heads.head_service import HeadService
 from agent.heads.head_status import HeadState
+from agent.records.cluster_records import CLUSTER_RECORD_UID
 from agent.services.health_checker import HealthChecker
 from agent.services.supervisor import Supervisor
 from agent.services.unit_status import full_name, to_service

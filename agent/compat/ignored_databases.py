@@ -8,7 +8,7 @@ from pathlib import Path
 from agent.base.errors import InvalidValue
 from agent.compat import old_files
 from agent.compat.object_import import add_objects, list_objects, read_objects
-from agent.ports.record_store import RecordStore
+from agent.records.record_store import RecordStore
 
 
 def find_ignored_databases(state: Path, configured: Path | None) -> list[Path]:

@@ -9,10 +9,10 @@ from pathlib import Path
 
 import structlog
 
-from agent.adapters.sqlite import archive
 from agent.base.model import OBJECT_KINDS, Record
-from agent.database.released_names import find_record_references, split_into_commits
-from agent.ports.record_store import ABSENT, Put, RecordStore
+from agent.records.record_store import ABSENT, Put, RecordStore
+from agent.records.released_names import find_record_references, split_into_commits
+from agent.records.sqlite import archive
 
 log = structlog.get_logger()
 

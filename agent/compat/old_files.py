@@ -21,9 +21,9 @@ from typing import Annotated, Literal
 import msgspec
 from msgspec import Meta, Struct
 
-from agent.adapters.sqlite.schema import APPLICATION_ID
 from agent.base.durable_files import fsync_path
 from agent.base.errors import Unavailable
+from agent.records.sqlite.schema import APPLICATION_ID
 
 DATABASE, ENGINE_FILE, IMPORTED = "agent.db", "engine.json", "imported"
 COMPANIONS = ("-wal", "-journal", ".restored")

@@ -8,9 +8,9 @@ from __future__ import annotations
 
 from agent.base.model import Kind
 from agent.compat.shared_ca import is_shared_ca
-from agent.database.cluster_records import CLUSTER_RECORD_UID
 from agent.heads.membership_directories import SQLITE
-from agent.ports.record_store import Put, RecordStore
+from agent.records.cluster_records import CLUSTER_RECORD_UID
+from agent.records.record_store import Put, RecordStore
 from agent.tls.cluster_members import ClusterMembers
 
 STEPS = (

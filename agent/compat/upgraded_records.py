@@ -11,7 +11,6 @@ from datetime import datetime
 from pathlib import Path
 from typing import cast
 
-from agent.adapters.sqlite.database_file import remove_database
 from agent.base.environment import Clock
 from agent.base.errors import AgentError, Conflict, NotFound, PreconditionFailed, Unavailable
 from agent.base.model import Kind, Record
@@ -21,12 +20,13 @@ from agent.compat.object_import import add_objects, read_objects
 from agent.compat.shared_ca import check_shared_ca
 from agent.compat.unlisted_tokens import find_unlisted_tokens_end
 from agent.config import Config
-from agent.database.released_names import split_into_commits
 from agent.diagnosis.doctor import DoctorCheckResult
 from agent.diagnosis.finding import THIS_HEAD, failed
 from agent.heads.membership_directories import SQLITE, MembershipDirectory
 from agent.ports.file_store import REFERENCES_UNKNOWN
-from agent.ports.record_store import Delete, RecordStore
+from agent.records.record_store import Delete, RecordStore
+from agent.records.released_names import split_into_commits
+from agent.records.sqlite.database_file import remove_database
 from agent.tls.cluster_members import ClusterMembers
 from agent.tls.identity import HeadIdentity
 

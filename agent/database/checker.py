@@ -10,8 +10,8 @@ from msgspec import Struct
 from agent.base.errors import AgentError, InvalidValue
 from agent.base.model import Kind, Record, RecordFinding
 from agent.database.cleaner import MAX_FINDINGS, DatabaseCleaner
-from agent.database.record_schema import RecordSchema
-from agent.ports.record_store import RecordStore
+from agent.records.record_schema import RecordSchema
+from agent.records.record_store import RecordStore
 
 
 class CheckResult(Struct, frozen=True):

@@ -11,8 +11,8 @@ import msgspec
 from msgspec import Struct
 
 from agent.base.model import CleanAction, Kind, Record, rfc3339
-from agent.database.backup_directory import Backup, backup_name, select_surplus
 from agent.ports.file_store import Leftover
+from agent.records.backup_directory import Backup, backup_name, select_surplus
 
 
 class CleanKind(StrEnum):

@@ -13,7 +13,6 @@ from agent.base.environment import Clock
 from agent.base.errors import AgentError, Conflict, Unavailable
 from agent.base.model import OBJECT_KINDS, CleanAction, Kind, Progress, RecordFinding
 from agent.config import LiveConfig
-from agent.database.backup_directory import Backup, select_surplus
 from agent.database.backups import BackupManager
 from agent.database.clean_plan import (
     FILE_KINDS,
@@ -24,10 +23,11 @@ from agent.database.clean_plan import (
     obsolete_reason,
     plan_actions,
 )
-from agent.database.maintenance_lock import MaintenanceLock, RenewableLock
-from agent.database.object_links import find_broken_links, to_finding
 from agent.ports.file_store import FileStoreCleaner, Leftover
-from agent.ports.record_store import Delete, RecordStore
+from agent.records.backup_directory import Backup, select_surplus
+from agent.records.maintenance_lock import MaintenanceLock, RenewableLock
+from agent.records.object_links import find_broken_links, to_finding
+from agent.records.record_store import Delete, RecordStore
 
 log = structlog.get_logger()
 

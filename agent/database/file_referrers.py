@@ -10,8 +10,8 @@ from urllib.parse import unquote
 
 from msgspec import Struct
 
-from agent.database.file_references import ReferenceMatcher, extract_names, iter_texts
 from agent.ports.file_store import StoredObject
+from agent.records.file_references import ReferenceMatcher, extract_names, iter_texts
 
 
 class FileReferrer(Struct, frozen=True, omit_defaults=True):

@@ -15,10 +15,10 @@ from msgspec.structs import replace
 from agent.base.errors import Conflict, FieldError, InvalidValue
 from agent.base.model import OBJECT_KINDS, Kind, Record, format_bytes
 from agent.database.object_changes import ObjectChange, compare_objects
-from agent.database.record_collection import build_put
-from agent.database.record_schema import RecordSchema
-from agent.database.released_names import build_change_releases, split_into_commits
-from agent.ports.record_store import ABSENT, Put
+from agent.records.record_collection import build_put
+from agent.records.record_schema import RecordSchema
+from agent.records.record_store import ABSENT, Put
+from agent.records.released_names import build_change_releases, split_into_commits
 
 FORMAT, VERSION = "clusterware-head-agent/records", 1
 

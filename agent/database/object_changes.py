@@ -8,7 +8,7 @@ from typing import Literal
 from msgspec import Struct
 
 from agent.base.model import OBJECT_KINDS, Kind, Record
-from agent.ports.record_store import RecordStore
+from agent.records.record_store import RecordStore
 
 
 class ObjectChange(Struct, frozen=True):

@@ -11,12 +11,12 @@ from agent import __version__
 from agent.base.environment import Clock
 from agent.base.errors import AgentError, Conflict
 from agent.base.model import OBJECT_KINDS, Kind, rfc3339
-from agent.database.backup_directory import Backup
 from agent.database.backups import BackupManager
-from agent.database.cluster_records import CLUSTER_RECORD_UID
 from agent.database.load_plan import FORMAT, VERSION, LoadPlan, SavedRecord, SavedRecords, Schemas, plan_load
 from agent.database.object_changes import read_objects
-from agent.ports.record_store import Put, RecordStore
+from agent.records.backup_directory import Backup
+from agent.records.cluster_records import CLUSTER_RECORD_UID
+from agent.records.record_store import Put, RecordStore
 
 log = structlog.get_logger()
 

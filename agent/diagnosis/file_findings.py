@@ -8,8 +8,8 @@ from datetime import datetime
 from agent.base.disk_usage import DiskUsage
 from agent.base.model import KeptFile, format_bytes
 from agent.base.shell import shell_quote
-from agent.database.object_links import NOUNS
 from agent.diagnosis.finding import Finding, FindingAction, failed, format_duration, ok, warning
+from agent.records.object_links import NOUNS
 
 DAY = 86400.0
 FULL_PERCENT, NEARLY_FULL_PERCENT = 98.0, 90.0

@@ -6,9 +6,9 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from agent.base.model import Record
-from agent.database.file_references import has_file
 from agent.database.file_referrers import FileReferrer, iter_filename_fields
-from agent.database.object_links import NOUNS, Link, iter_links, label, targets_of
+from agent.records.file_references import has_file
+from agent.records.object_links import NOUNS, Link, iter_links, label, targets_of
 
 _MAX_NAMED = 20
 """The most boot configurations that one warning names."""

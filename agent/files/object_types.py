@@ -10,9 +10,9 @@ from msgspec import Meta, Struct
 from agent.base.errors import Conflict, FieldError
 from agent.base.forms import normalize_uid
 from agent.base.model import FileReference, Kind
-from agent.database.record_collection import RecordCollection, find_record
-from agent.database.record_schema import Body, RecordSchema, invalid_body, is_uid
-from agent.ports.record_store import RecordStore
+from agent.records.record_collection import RecordCollection, find_record
+from agent.records.record_schema import Body, RecordSchema, invalid_body, is_uid
+from agent.records.record_store import RecordStore
 
 MAX_NAME_LENGTH = 255
 MAX_TEXT_LENGTH = 65536

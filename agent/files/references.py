@@ -13,10 +13,7 @@ from agent.base.errors import Unavailable
 from agent.base.model import OBJECT_KINDS, Record, rfc3339
 from agent.base.persistent_state import PersistentState
 from agent.config import LiveConfig
-from agent.database import released_names
-from agent.database.file_references import ReferenceMatcher, possible_paths
 from agent.database.file_referrers import FileReferrer, find_referrers, iter_filename_fields
-from agent.database.object_links import NOUNS, Link, find_broken_links, hold_reason
 from agent.files.keep_patterns import KeepPatterns, compile_keep
 from agent.files.paths import Links, add_aliases
 from agent.files.reference_chains import ReferenceChains
@@ -25,7 +22,10 @@ from agent.files.trash_expiry import STEADY_TIME, ClockJumpDetector
 from agent.files.typed_names import store_paths
 from agent.files.unused_rules import is_rsync_leftover
 from agent.ports.file_store import REFERENCES_UNKNOWN, FileStore, ObjectSource, ScanResult, StoredObject
-from agent.ports.record_store import RecordStore
+from agent.records import released_names
+from agent.records.file_references import ReferenceMatcher, possible_paths
+from agent.records.object_links import NOUNS, Link, find_broken_links, hold_reason
+from agent.records.record_store import RecordStore
 
 _CHECKSUM_SUFFIXES = frozenset(
     ["asc", "md5", "md5sum", "sha1", "sha1sum", "sha256", "sha256sum", "sha512", "sha512sum", "sig"]

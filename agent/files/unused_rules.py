@@ -21,7 +21,7 @@ import re
 from collections.abc import Sequence
 
 from agent.base.model import FileStat, Kind
-from agent.database.object_links import NOUNS, Link, label
+from agent.records.object_links import NOUNS, Link, label
 
 CONTENT_KINDS: dict[str, tuple[str, ...]] = {
     Kind.IMAGE: ("squashfs", "disk image", "qcow2", "tar"),

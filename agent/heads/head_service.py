@@ -12,8 +12,6 @@ from agent.base.errors import Conflict, NotFound, TimedOut, Unavailable
 from agent.base.forms import normalize_uid
 from agent.base.model import Kind, Record, rfc3339
 from agent.config import LiveConfig
-from agent.database.record_collection import RecordCollection, build_put, retry_on_stale_revision
-from agent.database.record_schema import Body, Guard, allow_change, json_roundtrip
 from agent.heads import audit_log
 from agent.heads.eviction import (
     MAINTENANCE_MESSAGE,
@@ -38,7 +36,9 @@ from agent.heads.stop_check import StopCheck, check_stop
 from agent.heads.token_store import TokenStore
 from agent.heads.voters import removal_refusal
 from agent.ports.etcd_member import EtcdMemberStatus
-from agent.ports.record_store import ABSENT, Change, Delete, RecordStore
+from agent.records.record_collection import RecordCollection, build_put, retry_on_stale_revision
+from agent.records.record_schema import Body, Guard, allow_change, json_roundtrip
+from agent.records.record_store import ABSENT, Change, Delete, RecordStore
 
 EVICTION_TIMEOUT = 20.0
 """Seconds to wait until the etcd member of an evicted head is removed. etcd may refuse the removal for about 5."""

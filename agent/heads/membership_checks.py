@@ -15,7 +15,7 @@ from agent.heads.membership_directories import (
     Membership,
 )
 from agent.heads.voters import removal_refusal
-from agent.ports.record_store import RecordStore
+from agent.records.record_store import RecordStore
 
 
 class MembershipChecks(Struct, frozen=True):

@@ -20,7 +20,6 @@ from agent.base.environment import Clock
 from agent.base.errors import AgentError, Conflict, Forbidden, NotFound, PreconditionFailed, TimedOut, Unavailable
 from agent.base.model import Head, Kind, Record, rfc3339
 from agent.database.backups import BackupManager
-from agent.database.cluster_records import CLUSTER_RECORD_UID, read_all_records, select_standalone_records
 from agent.heads.head_database import HeadDatabase
 from agent.heads.join_client import JoinClient, JoinParameters, make_join_request
 from agent.heads.join_protocol import JoinResponse
@@ -46,7 +45,8 @@ from agent.heads.membership_results import (
 )
 from agent.heads.split_clusters import standalone_cluster
 from agent.heads.token_store import TokenStore
-from agent.ports.record_store import Delete, RecordStore
+from agent.records.cluster_records import CLUSTER_RECORD_UID, read_all_records, select_standalone_records
+from agent.records.record_store import Delete, RecordStore
 
 log = structlog.get_logger()
 

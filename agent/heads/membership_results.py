@@ -8,7 +8,7 @@ from typing import Literal
 
 from msgspec import Struct
 
-from agent.database.backup_directory import Backup
+from agent.records.backup_directory import Backup
 
 
 class Step(Struct):

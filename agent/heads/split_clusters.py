@@ -9,9 +9,9 @@ from typing import Any
 
 from agent.base.errors import AgentError
 from agent.base.model import Kind, rfc3339
-from agent.database.cluster_records import CLUSTER_RECORD_UID
 from agent.ports.peer_client import UnverifiedPeerClient
-from agent.ports.record_store import RecordStore
+from agent.records.cluster_records import CLUSTER_RECORD_UID
+from agent.records.record_store import RecordStore
 from agent.tls.cluster_members import ClusterMembers
 
 LOST_HEADS_TTL = timedelta(days=30)

@@ -12,11 +12,11 @@ from collections.abc import Awaitable, Callable
 import aiohttp
 import structlog
 
-from agent.adapters.etcd.etcd_store import EtcdStore
 from agent.base.clock import SystemClock
 from agent.base.errors import Unavailable
 from agent.base.model import Kind
-from agent.ports.record_store import Put
+from agent.records.etcd.store import EtcdStore
+from agent.records.record_store import Put
 from tests.support.etcd import Etcd, EtcdMember, etcd
 
 COMMITS = 500

@@ -22,13 +22,13 @@ from pathlib import Path
 import structlog
 
 from agent.adapters.filestore.local_store import LocalFileStore
-from agent.adapters.sqlite.store import SqliteStore
 from agent.base.clock import SystemClock
 from agent.base.model import Kind
 from agent.config import Config, FilesConfig, LiveConfig
 from agent.files.finder import UnusedFileFinder
 from agent.files.references import RecordObjects, References
-from agent.ports.record_store import ABSENT, Put
+from agent.records.record_store import ABSENT, Put
+from agent.records.sqlite.store import SqliteStore
 from tests.support.memory_state import MemoryState
 
 BASELINE = r"find {root} -type f -mmin +60 -printf '%P\n' | sort | comm -23 - {references}"

@@ -10,7 +10,7 @@ import pytest
 
 from agent.base.errors import Conflict, InvalidValue, NotFound, PreconditionFailed
 from agent.base.model import OBJECT_KINDS, Kind, Record
-from agent.ports.record_store import ABSENT, Delete, Put, RecordStore
+from agent.records.record_store import ABSENT, Delete, Put, RecordStore
 
 A, B, C = "a" * 32, "b" * 32, "c" * 32
 

@@ -8,16 +8,16 @@ import shutil
 import msgspec
 import pytest
 
-from agent.adapters.etcd.cache_watcher import MAX_MESSAGE_BYTES
-from agent.adapters.etcd.etcd_client import EtcdClient
-from agent.adapters.etcd.generations import replace_all_records
-from agent.adapters.etcd.key_layout import KeyLayout
-from agent.adapters.etcd.messages import EtcdResponse, delete_op, put_op
-from agent.adapters.etcd.quorum_check import MAX_WATCH_LAG
-from agent.adapters.sqlite.archive import ArchivedRecord
 from agent.base.errors import Unavailable
 from agent.base.model import Kind, Record
-from agent.ports.record_store import Delete, Put
+from agent.records.etcd.cache_watcher import MAX_MESSAGE_BYTES
+from agent.records.etcd.client import EtcdClient
+from agent.records.etcd.generations import replace_all_records
+from agent.records.etcd.key_layout import KeyLayout
+from agent.records.etcd.messages import EtcdResponse, delete_op, put_op
+from agent.records.etcd.quorum_check import MAX_WATCH_LAG
+from agent.records.record_store import Delete, Put
+from agent.records.sqlite.archive import ArchivedRecord
 from tests.support.etcd import Etcd, client, etcd, one_etcd, open_store, root
 from tests.support.etcd_relay import relaying
 from tests.support.logs import log_lines

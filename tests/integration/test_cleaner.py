@@ -18,7 +18,7 @@ from agent.base.errors import AgentError, Conflict, Unavailable
 from agent.base.model import Kind
 from agent.database.cleaner import MAX_FINDINGS, DatabaseCleaner
 from agent.ports.file_store import Leftover
-from agent.ports.record_store import Put
+from agent.records.record_store import Put
 from tests.support.database_services import DatabaseServices, uid
 from tests.support.maintenance_lock import make_lock
 from tests.support.memory_file_cleaner import MemoryFileCleaner

@@ -11,8 +11,8 @@ from typing_extensions import override
 from agent.base.errors import Conflict, DependencyFailed, Unavailable
 from agent.base.model import Kind, Progress
 from agent.database.cleaner import CleanResult
-from agent.database.maintenance_lock import MAINTENANCE_LOCK
-from agent.ports.record_store import Change, Put
+from agent.records.maintenance_lock import MAINTENANCE_LOCK
+from agent.records.record_store import Change, Put
 from tests.support.database_services import DatabaseServices, uid
 from tests.support.memory_store import MemoryStore
 

@@ -13,7 +13,7 @@ from agent.api.routes import ROUTES
 from agent.base.loops import Loops
 from agent.base.model import Kind
 from agent.ports.file_store import Leftover
-from agent.ports.record_store import Put
+from agent.records.record_store import Put
 from tests.support.database_services import DatabaseServices, uid
 from tests.support.http import client, served
 

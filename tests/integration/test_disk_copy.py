@@ -11,17 +11,17 @@ from pathlib import Path
 import pytest
 from typing_extensions import override
 
-from agent.adapters.etcd.cache import Cache
-from agent.adapters.etcd.cache_watcher import CacheWatcher
-from agent.adapters.etcd.disk_copy import DiskCopy
-from agent.adapters.etcd.etcd_client import CALL_TIMEOUT, EtcdClient
-from agent.adapters.etcd.etcd_store import EtcdStore
-from agent.adapters.etcd.key_layout import KeyLayout, RecordKey
-from agent.adapters.etcd.quorum_check import QuorumCheck
-from agent.adapters.sqlite import archive
-from agent.adapters.sqlite.archive import ArchivedRecord
 from agent.base.clock import SystemClock
 from agent.base.model import Kind, Record
+from agent.records.etcd.cache import Cache
+from agent.records.etcd.cache_watcher import CacheWatcher
+from agent.records.etcd.client import CALL_TIMEOUT, EtcdClient
+from agent.records.etcd.disk_copy import DiskCopy
+from agent.records.etcd.key_layout import KeyLayout, RecordKey
+from agent.records.etcd.quorum_check import QuorumCheck
+from agent.records.etcd.store import EtcdStore
+from agent.records.sqlite import archive
+from agent.records.sqlite.archive import ArchivedRecord
 from tests.support.etcd import etcd
 from tests.support.waiting import wait_for
 

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from agent.adapters.etcd.divergence_check import DivergenceCheck
-from agent.adapters.etcd.etcd_client import EtcdClient
-from agent.adapters.etcd.messages import ListedMember, put_op
+from agent.records.etcd.client import EtcdClient
+from agent.records.etcd.messages import ListedMember, put_op
 from tests.support.etcd import Etcd, client, one_etcd
 from tests.support.etcd_relay import relaying
 

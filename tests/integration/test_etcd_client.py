@@ -9,10 +9,10 @@ import pytest
 from aiohttp import web
 from aiohttp.test_utils import RawTestServer
 
-from agent.adapters.etcd.etcd_client import DENIAL_TTL, EtcdClient
-from agent.adapters.etcd.etcd_errors import Compacted, NoQuorum
-from agent.adapters.etcd.messages import EtcdResponse, RangeResponse, put_op
 from agent.base.errors import ContentTooLarge, DependencyFailed, Unavailable
+from agent.records.etcd.client import DENIAL_TTL, EtcdClient
+from agent.records.etcd.errors import Compacted, NoQuorum
+from agent.records.etcd.messages import EtcdResponse, RangeResponse, put_op
 from tests.support.etcd import Etcd, one_etcd
 from tests.support.etcd_relay import relaying
 

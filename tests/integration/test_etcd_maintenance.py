@@ -7,14 +7,14 @@ from pathlib import Path
 
 import pytest
 
-from agent.adapters.etcd.etcd_store import EtcdStore
 from agent.base.clock import SystemClock
 from agent.base.errors import Unavailable
 from agent.base.model import Kind
 from agent.config import Config, LiveConfig
 from agent.database.backups import BackupManager
 from agent.database.cleaner import DatabaseCleaner
-from agent.ports.record_store import Put
+from agent.records.etcd.store import EtcdStore
+from agent.records.record_store import Put
 from tests.support.etcd import Etcd, etcd
 from tests.support.maintenance_lock import make_lock
 from tests.support.memory_file_cleaner import MemoryFileCleaner

@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from agent.adapters.etcd.etcd_store import EtcdStore
 from agent.base.clock import SystemClock
+from agent.records.etcd.store import EtcdStore
 from tests.contracts.store import StoreContract, StoreEngineContract
 from tests.support.etcd import Etcd, one_etcd
 

@@ -11,11 +11,11 @@ from pathlib import Path
 
 import pytest
 
-from agent.adapters.etcd.etcd_store import EtcdStore
 from agent.base.clock import SystemClock
 from agent.base.errors import Unavailable
 from agent.base.model import Kind
-from agent.ports.record_store import Put
+from agent.records.etcd.store import EtcdStore
+from agent.records.record_store import Put
 from tests.support.etcd import Etcd, EtcdMember, etcd
 from tests.support.waiting import wait_for
 

@@ -7,8 +7,8 @@ from pathlib import Path
 import aiohttp
 import pytest
 
-from agent.adapters.etcd.etcd_tls import HeadsTlsProvider, proxy_url
 from agent.base.clock import SystemClock
+from agent.records.etcd.tls import HeadsTlsProvider, proxy_url
 from tests.support.connected_heads import ConnectedHead, connected_heads
 
 

@@ -6,15 +6,15 @@ import asyncio
 
 import pytest
 
-from agent.adapters.sqlite.store import SqliteStore
 from agent.api.routes import ROUTES
 from agent.base.errors import InvalidValue
 from agent.base.model import Kind
 from agent.database.checker import _check_records
-from agent.database.record_schema import MAX_ERRORS
 from agent.files.object_types import BOOTCONFIGS, IMAGES, MAX_LIST_LENGTH, REPOS, object_records
 from agent.heads.head_record import HEADS
-from agent.ports.record_store import Put
+from agent.records.record_schema import MAX_ERRORS
+from agent.records.record_store import Put
+from agent.records.sqlite.store import SqliteStore
 from tests.support.http import served
 
 LONG = "a" * 900_000

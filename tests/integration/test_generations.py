@@ -11,18 +11,18 @@ from typing import Any
 import pytest
 from typing_extensions import override
 
-from agent.adapters.etcd.endpoints import Endpoints
-from agent.adapters.etcd.etcd_client import EtcdClient
-from agent.adapters.etcd.etcd_errors import NoSpace
-from agent.adapters.etcd.generations import replace_all_records
-from agent.adapters.etcd.key_layout import KeyLayout, RecordKey
-from agent.adapters.etcd.messages import EtcdResponse
-from agent.adapters.sqlite import archive
-from agent.adapters.sqlite.archive import ArchivedRecord
 from agent.base.clock import SystemClock
 from agent.base.errors import Conflict
 from agent.base.model import OBJECT_KINDS, Kind, Record
-from agent.ports.record_store import Delete, Put
+from agent.records.etcd.client import EtcdClient
+from agent.records.etcd.endpoints import Endpoints
+from agent.records.etcd.errors import NoSpace
+from agent.records.etcd.generations import replace_all_records
+from agent.records.etcd.key_layout import KeyLayout, RecordKey
+from agent.records.etcd.messages import EtcdResponse
+from agent.records.record_store import Delete, Put
+from agent.records.sqlite import archive
+from agent.records.sqlite.archive import ArchivedRecord
 from tests.support.etcd import Etcd, client, one_etcd, open_store, root
 from tests.support.etcd_relay import relaying
 from tests.support.waiting import wait_for

@@ -11,7 +11,6 @@ from typing import Any
 import aiohttp
 import pytest
 
-from agent.adapters.sqlite.store import SqliteStore
 from agent.api.routes import ROUTES
 from agent.base.clock import SystemClock
 from agent.base.model import Head
@@ -19,6 +18,7 @@ from agent.config import Config, LiveConfig
 from agent.heads.head_service import HeadService
 from agent.heads.head_status import ClusterView, HeadState, HeadStatus, QuorumState
 from agent.heads.membership_cache import MembershipCache
+from agent.records.sqlite.store import SqliteStore
 from agent.tls.cluster_members import ClusterMembers
 from tests.support.cluster_members import ME, OTHER, PEER
 from tests.support.head_records import body

@@ -17,7 +17,7 @@ from agent.base.errors import Unavailable
 from agent.base.model import Kind
 from agent.heads.heartbeat_cipher import KEY_HEADER, HeartbeatCipher
 from agent.heads.heartbeat_message import HeartbeatMessage, encode
-from agent.ports.record_store import Delete
+from agent.records.record_store import Delete
 from tests.support.connected_heads import INTERVAL, SUSPECT, ConnectedHead, ConnectedHeads, connected_heads, uid
 from tests.support.logs import log_lines
 from tests.support.waiting import wait_for

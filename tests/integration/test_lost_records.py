@@ -10,20 +10,20 @@ from pathlib import Path
 
 import pytest
 
-from agent.adapters.etcd.cache import Cache, KeyChange
-from agent.adapters.etcd.cache_watcher import CacheWatcher
-from agent.adapters.etcd.etcd_client import EtcdClient
-from agent.adapters.etcd.etcd_store import EtcdStore
-from agent.adapters.etcd.key_layout import GenerationInfo, KeyLayout, RecordKey, encode_record
-from agent.adapters.etcd.messages import EtcdResponse
-from agent.adapters.etcd.quorum_check import QuorumCheck
-from agent.adapters.sqlite import archive
 from agent.base.clock import SystemClock
 from agent.base.environment import Clock
 from agent.base.errors import Unavailable
 from agent.base.model import Kind
-from agent.database.backup_directory import BackupDirectory
-from agent.ports.record_store import Delete, Put
+from agent.records.backup_directory import BackupDirectory
+from agent.records.etcd.cache import Cache, KeyChange
+from agent.records.etcd.cache_watcher import CacheWatcher
+from agent.records.etcd.client import EtcdClient
+from agent.records.etcd.key_layout import GenerationInfo, KeyLayout, RecordKey, encode_record
+from agent.records.etcd.messages import EtcdResponse
+from agent.records.etcd.quorum_check import QuorumCheck
+from agent.records.etcd.store import EtcdStore
+from agent.records.record_store import Delete, Put
+from agent.records.sqlite import archive
 from tests.support.clock import StillClock
 from tests.support.etcd import Etcd, client, etcd, one_etcd, open_store, root
 from tests.support.etcd_relay import relaying

@@ -17,7 +17,7 @@ import pytest
 from agent.adapters.tls.peer_tls_files import HEAD_CERTIFICATE_FILE, PEER_CERTIFICATE_FILE, RELOAD_FILE
 from agent.base.model import Kind
 from agent.config.sections import EtcdConfig
-from agent.ports.record_store import Put
+from agent.records.record_store import Put
 from tests.support.cluster_heads import LONG, ClusterHead, cluster_heads
 from tests.support.waiting import wait_for
 

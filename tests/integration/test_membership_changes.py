@@ -11,7 +11,6 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from agent.adapters.etcd.messages import EtcdResponse
 from agent.adapters.peers.http_unverified_peer_client import HttpUnverifiedPeerClient
 from agent.base.clock import SystemClock
 from agent.base.errors import Conflict, Forbidden, Unavailable
@@ -20,7 +19,8 @@ from agent.heads.join_client import JoinClient, make_join_request
 from agent.heads.join_protocol import HeadEndpoint
 from agent.heads.membership_checks import MembershipChecks
 from agent.heads.membership_directories import ETCD, SQLITE, JoinAttempt, Membership, MembershipDirectories
-from agent.ports.record_store import Put
+from agent.records.etcd.messages import EtcdResponse
+from agent.records.record_store import Put
 from tests.support.cluster_heads import ClusterHead, cluster_heads
 from tests.support.logs import log_lines
 from tests.support.pki import authority

@@ -6,14 +6,14 @@ from pathlib import Path
 
 import pytest
 
-from agent.adapters.change_checks import MAX_OBJECTS_SIZE
-from agent.adapters.etcd.cache import Cache, KeyChange
-from agent.adapters.etcd.key_layout import KeyLayout, RecordKey, encode_record
-from agent.adapters.etcd.transaction import build_transaction
-from agent.adapters.sqlite.store import SqliteStore
 from agent.base.errors import ContentTooLarge
 from agent.base.model import Kind
-from agent.ports.record_store import Delete, Put
+from agent.records.change_checks import MAX_OBJECTS_SIZE
+from agent.records.etcd.cache import Cache, KeyChange
+from agent.records.etcd.key_layout import KeyLayout, RecordKey, encode_record
+from agent.records.etcd.transaction import build_transaction
+from agent.records.record_store import Delete, Put
+from agent.records.sqlite.store import SqliteStore
 
 MIB = 2**20
 UIDS = [f"{number:032d}" for number in range(MAX_OBJECTS_SIZE // MIB)]

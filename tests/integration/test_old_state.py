@@ -13,10 +13,6 @@ from itertools import count
 
 import pytest
 
-from agent.adapters.etcd.cache import Cache, KeyChange
-from agent.adapters.etcd.key_layout import RecordKey, encode_record
-from agent.adapters.sqlite import archive
-from agent.adapters.sqlite.store import SqliteStore
 from agent.base.clock import SystemClock
 from agent.base.errors import NotFound, Unavailable
 from agent.base.model import OBJECT_KINDS, Kind, Record
@@ -28,7 +24,11 @@ from agent.config.compat import RetiredKeys
 from agent.heads.membership_cache import MembershipCache
 from agent.heads.membership_directories import ETCD, Membership, MembershipDirectories
 from agent.heads.token_store import TokenStore
-from agent.ports.record_store import Delete, Put
+from agent.records.etcd.cache import Cache, KeyChange
+from agent.records.etcd.key_layout import RecordKey, encode_record
+from agent.records.record_store import Delete, Put
+from agent.records.sqlite import archive
+from agent.records.sqlite.store import SqliteStore
 from agent.tls.identity_files import HeadAddresses, IdentityFiles
 from tests.releases.state import KINDS, RELEASES, expected, unpack_state
 from tests.support.crashes import Crasher

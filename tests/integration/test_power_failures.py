@@ -11,7 +11,7 @@ import pytest
 
 from agent.adapters.etcd.etcd_settings import DATABASE_FILE
 from agent.base.model import Kind
-from agent.ports.record_store import Put
+from agent.records.record_store import Put
 from tests.support.cluster_heads import ClusterHead, cluster_heads
 from tests.support.waiting import wait_for
 

@@ -7,7 +7,6 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from agent.adapters.sqlite.store import SqliteStore
 from agent.base.clock import SystemClock
 from agent.base.errors import Conflict, InvalidValue
 from agent.base.model import Kind
@@ -15,8 +14,9 @@ from agent.config import Config, LiveConfig
 from agent.database.backups import BackupManager
 from agent.database.load_plan import FORMAT, SavedRecord, SavedRecords
 from agent.database.record_transfer import RecordTransfer
-from agent.database.released_names import list_releases
 from agent.files.object_types import BOOTCONFIGS, IMAGES, REPOS
+from agent.records.released_names import list_releases
+from agent.records.sqlite.store import SqliteStore
 from tests.support.database_services import DatabaseServices, uid
 
 SCHEMAS = {schema.kind: schema for schema in (IMAGES, BOOTCONFIGS, REPOS)}

@@ -6,12 +6,12 @@ from pathlib import Path
 
 import pytest
 
-from agent.adapters.sqlite import archive
-from agent.adapters.sqlite.archive import Archive, ArchivedRecord
-from agent.adapters.sqlite.store import SqliteStore
 from agent.base.errors import InvalidValue, Unavailable
 from agent.base.model import Kind, Record
-from agent.ports.record_store import Put
+from agent.records.record_store import Put
+from agent.records.sqlite import archive
+from agent.records.sqlite.archive import Archive, ArchivedRecord
+from agent.records.sqlite.store import SqliteStore
 from tests.support.sqlite_files import execute
 
 A, B = "a" * 32, "b" * 32

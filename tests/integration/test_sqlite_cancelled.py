@@ -6,9 +6,9 @@ import asyncio
 import contextlib
 from pathlib import Path
 
-from agent.adapters.sqlite.store import SqliteStore
 from agent.base.model import Kind
-from agent.ports.record_store import Put
+from agent.records.record_store import Put
+from agent.records.sqlite.store import SqliteStore
 from tests.support.sqlite_files import UID
 
 

@@ -9,10 +9,10 @@ from pathlib import Path
 
 import pytest
 
-from agent.adapters.sqlite.store import SqliteStore
 from agent.base.errors import Unavailable
 from agent.base.model import OBJECT_KINDS, Kind
-from agent.ports.record_store import Delete, Put
+from agent.records.record_store import Delete, Put
+from agent.records.sqlite.store import SqliteStore
 from tests.support.logs import log_lines
 from tests.support.sqlite_files import UID, contents, execute, fill, overwrite
 

@@ -10,12 +10,12 @@ from pathlib import Path
 
 import pytest
 
-from agent.adapters.sqlite import archive
-from agent.adapters.sqlite import database_file as sqlite_file
-from agent.adapters.sqlite.store import SqliteStore
 from agent.base.errors import InvalidValue, Unavailable
 from agent.base.model import Kind, Record
-from agent.ports.record_store import Put
+from agent.records.record_store import Put
+from agent.records.sqlite import archive
+from agent.records.sqlite import database_file as sqlite_file
+from agent.records.sqlite.store import SqliteStore
 from tests.support.sqlite_files import UID, create_first_version, execute, fill, value
 
 _SCHEMA = "SELECT group_concat(sql, ';') FROM (SELECT sql FROM sqlite_schema ORDER BY name)"

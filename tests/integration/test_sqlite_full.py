@@ -9,10 +9,10 @@ from pathlib import Path
 
 import pytest
 
-from agent.adapters.sqlite.store import SqliteStore
 from agent.base.errors import Unavailable
 from agent.base.model import Kind
-from agent.ports.record_store import Put
+from agent.records.record_store import Put
+from agent.records.sqlite.store import SqliteStore
 from tests.support.small_disk import SmallDisk, small_disk
 from tests.support.sqlite_files import UID, fill
 

@@ -7,8 +7,8 @@ import subprocess
 import sys
 from pathlib import Path
 
-from agent.adapters.sqlite.store import SqliteStore
 from agent.base.model import Kind
+from agent.records.sqlite.store import SqliteStore
 from tests.support import killed_commits
 
 ROOT = Path(__file__).parents[2]

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from agent.adapters.sqlite.store import SqliteStore
+from agent.records.sqlite.store import SqliteStore
 from tests.contracts.store import StoreContract, StoreEngineContract
 
 

@@ -9,7 +9,7 @@ from typing_extensions import override
 
 from agent.base.errors import Unavailable
 from agent.base.model import Kind
-from agent.ports.record_store import Change
+from agent.records.record_store import Change
 from tests.simulator.world import World
 from tests.support.memory_store import MemoryStore
 

@@ -39,7 +39,7 @@ from agent.heads.join_server import JoinServer
 from agent.heads.membership_manager import MembershipManager
 from agent.heads.token_store import TokenStore
 from agent.ports.etcd_member import EtcdMemberStatus
-from agent.ports.record_store import Change
+from agent.records.record_store import Change
 from agent.tls.identity_files import HeadAddresses
 from agent.tls.peer_certificate import PeerCertificate, fingerprint
 from tests.support.etcd_unit import EtcdProcess

@@ -30,13 +30,13 @@ from agent.base.model import Head, Kind
 from agent.config import Config, LiveConfig
 from agent.config.sections import HeadConfig as HeadSection
 from agent.config.sections import HeartbeatConfig as HeartbeatSection
-from agent.database.record_schema import json_roundtrip
 from agent.heads.failure_detector import FailureDetector
 from agent.heads.head_service import HeadService
 from agent.heads.heartbeat_message import HeartbeatMessage
 from agent.heads.heartbeat_service import HeartbeatService
 from agent.heads.membership_cache import MembershipCache
-from agent.ports.record_store import Put
+from agent.records.record_schema import json_roundtrip
+from agent.records.record_store import Put
 from agent.services.service_events import ServiceEvents
 from agent.tls.cluster_members import ClusterMembers
 from agent.tls.identity import HeadIdentity

@@ -23,10 +23,10 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
-from agent.adapters.etcd.etcd_client import EtcdClient
-from agent.adapters.etcd.etcd_store import EtcdStore
-from agent.adapters.etcd.etcd_tls import TlsOptions
 from agent.base.clock import SystemClock
+from agent.records.etcd.client import EtcdClient
+from agent.records.etcd.store import EtcdStore
+from agent.records.etcd.tls import TlsOptions
 from tests.support.pki import Holder, around_now, authority, client_context
 
 ETCD = "/usr/bin/etcd"

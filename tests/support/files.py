@@ -12,12 +12,12 @@ from agent.base.errors import Unavailable
 from agent.base.loops import Loops
 from agent.base.model import Kind, Record
 from agent.config import Config, FilesConfig, LiveConfig
-from agent.database.file_references import extract_names
-from agent.database.maintenance_lock import MaintenanceLock
 from agent.files.file_service import FileService
 from agent.files.leftovers import LeftoverCleaner
 from agent.files.references import References
 from agent.ports.file_store import FileStore
+from agent.records.file_references import extract_names
+from agent.records.maintenance_lock import MaintenanceLock
 from tests.support.clock import StillClock
 from tests.support.memory_files import MemoryFiles
 from tests.support.memory_state import MemoryState

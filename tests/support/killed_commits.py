@@ -7,9 +7,9 @@ import sys
 from itertools import count
 from pathlib import Path
 
-from agent.adapters.sqlite.store import SqliteStore
 from agent.base.model import Kind
-from agent.ports.record_store import Put
+from agent.records.record_store import Put
+from agent.records.sqlite.store import SqliteStore
 
 WRITERS = 4
 

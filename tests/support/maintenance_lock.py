@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Collection
 
 from agent.base.clock import SystemClock
-from agent.database.maintenance_lock import MaintenanceLock
-from agent.ports.record_store import RecordStore
+from agent.records.maintenance_lock import MaintenanceLock
+from agent.records.record_store import RecordStore
 
 
 def make_lock(store: RecordStore, gone: Collection[str] = ()) -> MaintenanceLock:

@@ -9,10 +9,10 @@ from typing import Any
 
 import msgspec
 
-from agent.adapters.change_checks import check_objects_size, check_revision, name_conflict, object_size
 from agent.base.errors import InvalidValue, NotFound, Unavailable
 from agent.base.model import Kind, Record
-from agent.ports.record_store import Change, Delete, ReleaseBuilder
+from agent.records.change_checks import check_objects_size, check_revision, name_conflict, object_size
+from agent.records.record_store import Change, Delete, ReleaseBuilder
 
 Key = tuple[Kind, str]
 

@@ -16,11 +16,11 @@ from agent.base.histogram import Histogram
 from agent.base.loops import Loops
 from agent.base.model import Head
 from agent.config import Config, LiveConfig
-from agent.database.backup_directory import Backup
 from agent.files.finder import SearchTotals
 from agent.files.trash import FileTotals
 from agent.heads.head_status import ClusterView, HeadState, HeadStatus, QuorumState
 from agent.ports.etcd_member import EtcdMemberStatus
+from agent.records.backup_directory import Backup
 from agent.services.action_requests import ServiceAction
 from agent.services.actions import ActionStatus
 from agent.services.check_state import CheckState

@@ -50,7 +50,7 @@ def following() -> Path:
     with tempfile.TemporaryDirectory() as directory:
         tree = _named(current_tree(Path(directory)), NEXT)
         added = '("CREATE TABLE of_the_next_version (x INTEGER) STRICT",)'
-        _edit(tree / "agent/adapters/sqlite/schema.py", r"(?m)^(MIGRATIONS: .*?),?\)$", rf"\1, {added})")
+        _edit(tree / "agent/records/sqlite/schema.py", r"(?m)^(MIGRATIONS: .*?),?\)$", rf"\1, {added})")
         _edit(tree / "agent/heads/heartbeat_message.py", r"(?m)^PROTOCOL = .*$", f"PROTOCOL = {PROTOCOL + 1}")
         return _built(tree, "following")
 

@@ -6,10 +6,10 @@ import sqlite3
 from contextlib import closing
 from pathlib import Path
 
-from agent.adapters.sqlite.schema import APPLICATION_ID, MIGRATIONS
-from agent.adapters.sqlite.store import SqliteStore
 from agent.base.model import Kind
-from agent.ports.record_store import Put
+from agent.records.record_store import Put
+from agent.records.sqlite.schema import APPLICATION_ID, MIGRATIONS
+from agent.records.sqlite.store import SqliteStore
 
 UID = "a" * 32
 

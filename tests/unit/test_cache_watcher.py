@@ -9,13 +9,13 @@ from typing import Any, cast
 
 import pytest
 
-from agent.adapters.etcd.cache import Cache
-from agent.adapters.etcd.cache_watcher import CacheWatcher, split_lines
-from agent.adapters.etcd.endpoints import Endpoints
-from agent.adapters.etcd.etcd_client import EtcdClient
-from agent.adapters.etcd.etcd_errors import RetryElsewhere
-from agent.adapters.etcd.key_layout import KeyLayout
-from agent.adapters.etcd.messages import KeyValue, RangeResponse, ResponseHeader
+from agent.records.etcd.cache import Cache
+from agent.records.etcd.cache_watcher import CacheWatcher, split_lines
+from agent.records.etcd.client import EtcdClient
+from agent.records.etcd.endpoints import Endpoints
+from agent.records.etcd.errors import RetryElsewhere
+from agent.records.etcd.key_layout import KeyLayout
+from agent.records.etcd.messages import KeyValue, RangeResponse, ResponseHeader
 from tests.support.clock import StillClock
 from tests.support.logs import log_lines
 from tests.support.waiting import wait_for

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from agent.base.model import Kind, Record
-from agent.database.cluster_records import CLUSTER_RECORD_UID, select_standalone_records
+from agent.records.cluster_records import CLUSTER_RECORD_UID, select_standalone_records
 
 ME, OTHER, IMAGE = "a" * 32, "b" * 32, "c" * 32
 

@@ -6,8 +6,8 @@ import json
 
 import pytest
 
-from agent.adapters.etcd.etcd_errors import Compacted, NoSpace, RequestDenied, RetryElsewhere, error_from_response
 from agent.base.errors import AgentError, ContentTooLarge, DependencyFailed, Unavailable
+from agent.records.etcd.errors import Compacted, NoSpace, RequestDenied, RetryElsewhere, error_from_response
 
 
 @pytest.mark.parametrize(

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from agent.adapters.etcd.messages import prefix_end
+from agent.records.etcd.messages import prefix_end
 
 
 @pytest.mark.parametrize(

@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from agent.database.file_references import ReferenceMatcher, find_references
+from agent.records.file_references import ReferenceMatcher, find_references
 
 
 @pytest.mark.parametrize(

@@ -12,7 +12,7 @@ from agent.base.model import Kind
 from agent.heads.head_status import HeadState, HeadStatus, QuorumState
 from agent.heads.token_claims import JOIN_PERMISSION, Claims
 from agent.heads.token_store import TokenStore
-from agent.ports.record_store import Put
+from agent.records.record_store import Put
 from tests.support.cluster_members import ME, OTHER, PEER, UNKNOWN_UID
 from tests.support.head_records import HeadRecords, body
 from tests.support.logs import log_lines

@@ -21,7 +21,7 @@ from agent.heads.heartbeat_message import HeartbeatMessage, decode
 from agent.heads.heartbeat_service import HeartbeatService
 from agent.heads.membership_cache import MembershipCache
 from agent.ports.peer_client import CREDENTIALS_CHANGED
-from agent.ports.record_store import Delete, Put
+from agent.records.record_store import Delete, Put
 from tests.support.clock import StillClock
 from tests.support.cluster_members import ME, OTHER, PEER, SOME_KEY
 from tests.support.logs import log_lines

@@ -22,7 +22,7 @@ from agent.heads.membership_cache import MembershipCache
 from agent.heads.token_claims import ADMIN_PERMISSION, JOIN_PERMISSION, Claims
 from agent.heads.token_store import TokenStore
 from agent.ports.peer_client import PeerResponse, UnverifiedPeerClient
-from agent.ports.record_store import Delete, Put
+from agent.records.record_store import Delete, Put
 from tests.support.clock import StillClock
 from tests.support.cluster_members import ME, OTHER, PEER, SOME_KEY
 from tests.support.memory_store import MemoryStore

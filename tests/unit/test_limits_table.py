@@ -5,14 +5,12 @@ from __future__ import annotations
 import re
 
 from agent.adapters import platform_answers, platform_client
-from agent.adapters.change_checks import MAX_OBJECTS_SIZE
 from agent.adapters.etcd.etcd_settings import QUOTA_BYTES
 from agent.api import connection_limits, connections, event_streams, request_context
 from agent.api.handlers import heads, services, tokens
 from agent.base import token_file
 from agent.config import Config
 from agent.database.cleaner import MAX_FINDINGS
-from agent.database.record_schema import MAX_ERRORS
 from agent.files import object_types, text_files
 from agent.files.finder import MAX_KEPT_LISTED
 from agent.heads.head_record import HEADS
@@ -20,6 +18,8 @@ from agent.heads.join_server import MAX_HEADS
 from agent.heads.token_claims import MAX_TOKEN_BYTES
 from agent.log.journald import MAX_VALUE_LENGTH
 from agent.ports.peer_client import MAX_LIST_RESPONSE_BYTES
+from agent.records.change_checks import MAX_OBJECTS_SIZE
+from agent.records.record_schema import MAX_ERRORS
 from agent.services import action_requests
 from tests.support.documents import ROOT
 

@@ -15,7 +15,7 @@ from typing_extensions import override
 
 from agent.base.errors import Conflict, PreconditionFailed, Unavailable
 from agent.base.model import Kind, Record
-from agent.database.maintenance_lock import (
+from agent.records.maintenance_lock import (
     LOCK_TTL,
     MAINTENANCE_LOCK,
     LockRecord,
@@ -23,7 +23,7 @@ from agent.database.maintenance_lock import (
     RenewableLock,
     takeover_reason,
 )
-from agent.ports.record_store import ABSENT, Put
+from agent.records.record_store import ABSENT, Put
 from tests.support.clock import StillClock
 from tests.support.memory_store import MemoryStore
 from tests.support.skipping_loop import without_waiting

@@ -9,8 +9,8 @@ import pytest
 
 from agent.base.errors import Conflict, InvalidValue, NotFound
 from agent.base.model import OBJECT_KINDS, Kind
-from agent.database.record_collection import RecordCollection
 from agent.files.object_types import object_records
+from agent.records.record_collection import RecordCollection
 from tests.support.memory_store import MemoryStore
 
 A = "a" * 32

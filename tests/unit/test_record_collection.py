@@ -11,9 +11,9 @@ from typing_extensions import override
 
 from agent.base.errors import AgentError, Conflict, InvalidValue, NotFound, PreconditionFailed, Unavailable
 from agent.base.model import Kind, Record
-from agent.database.record_collection import RecordCollection
-from agent.database.record_schema import RecordSchema
-from agent.ports.record_store import ABSENT, Change, Put
+from agent.records.record_collection import RecordCollection
+from agent.records.record_schema import RecordSchema
+from agent.records.record_store import ABSENT, Change, Put
 from tests.support.memory_store import MemoryStore
 
 A, B = "a" * 32, "b" * 32

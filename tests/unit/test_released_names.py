@@ -12,8 +12,11 @@ import pytest
 
 from agent.base.model import Kind, Record
 from agent.config import FilesConfig
-from agent.database.record_collection import RecordCollection
-from agent.database.released_names import (
+from agent.files.object_types import object_records
+from agent.files.references import RecordObjects
+from agent.records.record_collection import RecordCollection
+from agent.records.record_store import Delete, Put
+from agent.records.released_names import (
     ReleasedNames,
     build_change_releases,
     build_restore_releases,
@@ -26,9 +29,6 @@ from agent.database.released_names import (
     list_releases,
     split_into_commits,
 )
-from agent.files.object_types import object_records
-from agent.files.references import RecordObjects
-from agent.ports.record_store import Delete, Put
 from tests.support.files import FilesSetup
 from tests.support.memory_files import MemoryFiles
 from tests.support.memory_store import MemoryStore

@@ -7,20 +7,20 @@ from collections.abc import Sequence
 
 from msgspec.structs import replace
 
-from agent.adapters.etcd.etcd_client import EtcdClient
 from agent.adapters.etcd.etcd_settings import make_local_member, render_settings
-from agent.adapters.etcd.etcd_tls import TlsProvider
 from agent.adapters.etcd.etcd_unit import EtcdUnit, run_in_thread
-from agent.adapters.etcd.generations import replace_all_records
-from agent.adapters.etcd.key_layout import KeyLayout
-from agent.adapters.sqlite.archive import ArchivedRecord
 from agent.adapters.tls.peer_tls_files import PeerTlsFiles
 from agent.base.environment import Clock
 from agent.base.errors import AgentError, Conflict, Unavailable
 from agent.base.model import Kind, Record
 from agent.config import Config
-from agent.database.released_names import find_record_references
 from agent.heads.membership_directories import ETCD, Membership, MembershipDirectory
+from agent.records.etcd.client import EtcdClient
+from agent.records.etcd.generations import replace_all_records
+from agent.records.etcd.key_layout import KeyLayout
+from agent.records.etcd.tls import TlsProvider
+from agent.records.released_names import find_record_references
+from agent.records.sqlite.archive import ArchivedRecord
 from agent.tls.identity import HeadIdentity
 
 BOOTSTRAP_TIMEOUT = 60.0

@@ -9,11 +9,11 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Sequence
 
-from agent.adapters.etcd.etcd_client import EtcdClient
-from agent.adapters.etcd.key_layout import KeyLayout
-from agent.adapters.etcd.messages import ListedMember, RangeResponse, range_request
 from agent.base.errors import AgentError
 from agent.heads.voters import quorum_size
+from agent.records.etcd.client import EtcdClient
+from agent.records.etcd.key_layout import KeyLayout
+from agent.records.etcd.messages import ListedMember, RangeResponse, range_request
 
 LastCommits = tuple[tuple[bytes, int, bytes], ...]
 """The key, the revision and the random id of each head's last commit."""

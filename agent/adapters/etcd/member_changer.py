@@ -14,10 +14,6 @@ import structlog
 from msgspec.structs import replace
 
 from agent.adapters.etcd.cross_signatures import CrossSignatures
-from agent.adapters.etcd.etcd_client import EtcdClient
-from agent.adapters.etcd.etcd_tls import proxy_url
-from agent.adapters.etcd.log_flush import DurableVoters, flush_log
-from agent.adapters.etcd.messages import ListedMember, StatusResponse
 from agent.base.environment import Clock
 from agent.base.errors import AgentError, Unavailable
 from agent.base.model import Head, Kind
@@ -25,7 +21,11 @@ from agent.heads.head_status import ClusterView, HeadState
 from agent.heads.membership_cache import MembershipCache
 from agent.heads.voters import MemberAction, MemberChange, next_member_change
 from agent.ports.etcd_member import EtcdMemberStatus
-from agent.ports.record_store import Delete, RecordStore
+from agent.records.etcd.client import EtcdClient
+from agent.records.etcd.log_flush import DurableVoters, flush_log
+from agent.records.etcd.messages import ListedMember, StatusResponse
+from agent.records.etcd.tls import proxy_url
+from agent.records.record_store import Delete, RecordStore
 
 log = structlog.get_logger()
 

@@ -6,14 +6,14 @@ import asyncio
 import contextlib
 from collections.abc import Callable, Sequence
 
-from agent.adapters.etcd.etcd_client import EtcdClient
 from agent.adapters.etcd.etcd_settings import LocalMember
 from agent.adapters.etcd.etcd_unit import EtcdUnit
 from agent.adapters.etcd.etcd_versions import parse_version, version_problem
-from agent.adapters.etcd.messages import ListedMember, StatusResponse
 from agent.adapters.etcd.raft_log import is_raft_learner
 from agent.base import durable_files
 from agent.base.errors import Unavailable
+from agent.records.etcd.client import EtcdClient
+from agent.records.etcd.messages import ListedMember, StatusResponse
 
 VERSION_FILE = "last-version"
 """A file in the data directory with the release of etcd that last ran on it. etcd itself saves only major and minor."""

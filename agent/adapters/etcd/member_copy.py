@@ -15,10 +15,10 @@ from pathlib import Path
 import aiohttp
 from typing_extensions import override
 
-from agent.adapters.etcd.etcd_client import RETRY_DELAY, EtcdClient
 from agent.adapters.etcd.etcd_settings import MAX_REQUEST_BYTES, MAX_TXN_OPS, QUOTA_BYTES
 from agent.base.environment import Clock
 from agent.base.errors import AgentError, Unavailable
+from agent.records.etcd.client import RETRY_DELAY, EtcdClient
 
 START_TIMEOUT = 60.0
 """Seconds in which the temporary etcd must answer."""

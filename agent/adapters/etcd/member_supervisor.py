@@ -16,14 +16,10 @@ import structlog
 from msgspec.structs import replace
 
 from agent.adapters.etcd.cross_signatures import CrossSignatures
-from agent.adapters.etcd.endpoints import preferred_urls
-from agent.adapters.etcd.etcd_client import EtcdClient
-from agent.adapters.etcd.etcd_errors import RetryElsewhere
 from agent.adapters.etcd.etcd_settings import LocalMember, make_local_member, permanent_settings, render_settings
 from agent.adapters.etcd.etcd_unit import EtcdUnit, run_in_thread
 from agent.adapters.etcd.member_changer import MemberChanger
 from agent.adapters.etcd.member_checks import MemberChecks
-from agent.adapters.etcd.messages import ListedMember, StatusResponse
 from agent.adapters.etcd.own_member import OwnMemberStep, next_own_member_step
 from agent.adapters.etcd.vote_keeper import VoteKeeper
 from agent.adapters.tls.peer_tls_files import PeerTlsFiles
@@ -37,7 +33,11 @@ from agent.heads.membership_cache import REMOVED_MESSAGE, MembershipCache
 from agent.heads.membership_directories import Membership, MembershipDirectory
 from agent.heads.voters import may_close_connections
 from agent.ports.peer_client import UnverifiedPeerClient
-from agent.ports.record_store import RecordStore
+from agent.records.etcd.client import EtcdClient
+from agent.records.etcd.endpoints import preferred_urls
+from agent.records.etcd.errors import RetryElsewhere
+from agent.records.etcd.messages import ListedMember, StatusResponse
+from agent.records.record_store import RecordStore
 from agent.tls.client_errors import describe_error
 from agent.tls.identity import HeadIdentity, https_url
 

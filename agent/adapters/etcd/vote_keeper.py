@@ -9,12 +9,12 @@ from collections.abc import Awaitable, Callable, Sequence
 import structlog
 
 from agent.adapters.etcd.member_changer import MemberChanger
-from agent.adapters.etcd.messages import ListedMember
 from agent.base.errors import AgentError
 from agent.heads.head_status import ClusterView, HeadState
 from agent.heads.membership_cache import MembershipCache
 from agent.heads.own_vote import ShutdownStep, is_vote_due, next_shutdown_step
-from agent.ports.record_store import RecordStore
+from agent.records.etcd.messages import ListedMember
+from agent.records.record_store import RecordStore
 
 log = structlog.get_logger()
 

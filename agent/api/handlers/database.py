@@ -11,7 +11,6 @@ from msgspec.structs import replace
 from agent.api.request_context import RequestContext, Result, convert_body, parse_object, read_body
 from agent.api.router import Route, RouteAccess
 from agent.base.model import Progress
-from agent.database.backup_directory import Backup
 from agent.database.backups import RestorePlan, RestoreResult
 from agent.database.checker import CheckResult
 from agent.database.cleaner import CleanPlan, CleanResult
@@ -19,6 +18,7 @@ from agent.database.load_plan import LoadPlan, SavedRecords
 from agent.database.record_transfer import LoadResult
 from agent.heads.membership_results import LeaveResult, MigrationResult, RecoveryPlan, RecoveryResult
 from agent.ports.peer_client import MAX_LIST_RESPONSE_BYTES
+from agent.records.backup_directory import Backup
 
 
 class CleanRequest(Struct, frozen=True, forbid_unknown_fields=True):

@@ -10,11 +10,11 @@ from agent.api.request_context import RequestContext, Result
 from agent.api.router import Route, RouteAccess
 from agent.base.errors import Unavailable
 from agent.base.model import Kind, Record
-from agent.database.object_links import iter_links
-from agent.database.record_collection import RecordCollection
-from agent.database.record_schema import Body, Guard, RecordSchema
 from agent.files.change_warnings import new_files, warn_about_bootconfig, warn_about_users
 from agent.files.object_types import BOOTCONFIGS, IMAGES, REPOS
+from agent.records.object_links import iter_links
+from agent.records.record_collection import RecordCollection
+from agent.records.record_schema import Body, Guard, RecordSchema
 
 
 class ChangeMeta(TypedDict):

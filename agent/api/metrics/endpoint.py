@@ -15,9 +15,9 @@ from agent.api.handlers.health import check_dependencies
 from agent.api.request_context import RequestContext, Result
 from agent.api.router import Route, RouteAccess
 from agent.base.errors import AgentError
-from agent.database.backup_directory import Backup
 from agent.heads.head_status import ClusterView
 from agent.ports.etcd_member import EtcdMemberStatus
+from agent.records.backup_directory import Backup
 from agent.tls.cluster_members import ClusterMembers
 from agent.tls.identity import HeadIdentity
 

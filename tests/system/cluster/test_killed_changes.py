@@ -5,7 +5,7 @@ from __future__ import annotations
 import signal
 import subprocess
 
-from agent.adapters.etcd.disk_copy import MAX_PAUSE
+from agent.records.etcd.disk_copy import MAX_PAUSE
 from tests.support.heads import Head
 from tests.support.heads.cluster import ETCD, STATE, Cluster, everywhere
 from tests.support.heads.head import UNIT, wait_for

@@ -14,7 +14,7 @@ from typing import Any
 import pytest
 
 from agent import __version__
-from agent.adapters.sqlite.schema import MIGRATIONS
+from agent.records.sqlite.schema import MIGRATIONS
 from tests.support.heads import Head, Host
 from tests.support.heads.head import CONFIG, UNIT, wait_for
 from tests.support.heads.layers import CHECKOUT

@@ -6,7 +6,7 @@ from collections.abc import Sized
 
 from agent.base.errors import Conflict, ContentTooLarge, NotFound, PreconditionFailed
 from agent.base.model import OBJECT_KINDS, format_bytes
-from agent.ports.record_store import ABSENT, Change, Delete, Put
+from agent.records.record_store import ABSENT, Change, Delete, Put
 
 MAX_OBJECTS_SIZE = 16 * 2**20
 """The largest size of all objects together, in bytes.

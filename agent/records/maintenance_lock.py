@@ -18,7 +18,7 @@ from msgspec import Struct
 from agent.base.environment import Clock
 from agent.base.errors import AgentError, Conflict, NotFound, PreconditionFailed, Unavailable
 from agent.base.model import Kind, Record, rfc3339
-from agent.ports.record_store import ABSENT, Change, Delete, Put, RecordStore
+from agent.records.record_store import ABSENT, Change, Delete, Put, RecordStore
 
 log = structlog.get_logger()
 

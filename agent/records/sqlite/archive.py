@@ -13,13 +13,13 @@ from typing import Any
 
 import msgspec
 
-from agent.adapters.sqlite.database_file import companion_path, connect, create_private_file, remove_database
-from agent.adapters.sqlite.schema import check_database, migrate
-from agent.adapters.sqlite.sqlite_errors import DatabaseDamaged, translate_os_error
 from agent.base.durable_files import fsync_path
 from agent.base.errors import InvalidValue, Unavailable
 from agent.base.model import Kind, Record
-from agent.ports.record_store import Put, ReleaseBuilder
+from agent.records.record_store import Put, ReleaseBuilder
+from agent.records.sqlite.database_file import companion_path, connect, create_private_file, remove_database
+from agent.records.sqlite.schema import check_database, migrate
+from agent.records.sqlite.sqlite_errors import DatabaseDamaged, translate_os_error
 
 _decode = msgspec.json.Decoder(dict[str, Any]).decode
 _KINDS = frozenset(Kind)

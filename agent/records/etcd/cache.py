@@ -9,14 +9,14 @@ from typing import Any, NamedTuple, cast
 
 import msgspec
 
-from agent.adapters.change_checks import object_size
-from agent.adapters.etcd.compat import complete_references
-from agent.adapters.etcd.key_layout import GenerationInfo, Key, NameKey, RecordKey, StoredRecord, encode_record
-from agent.adapters.sqlite.archive import Archive, ArchivedRecord
 from agent.base.errors import Unavailable
 from agent.base.model import OBJECT_KINDS, Kind, Record
-from agent.database.cluster_records import CLUSTER_KINDS
-from agent.database.file_references import NameSet
+from agent.records.change_checks import object_size
+from agent.records.cluster_records import CLUSTER_KINDS
+from agent.records.etcd.compat import complete_references
+from agent.records.etcd.key_layout import GenerationInfo, Key, NameKey, RecordKey, StoredRecord, encode_record
+from agent.records.file_references import NameSet
+from agent.records.sqlite.archive import Archive, ArchivedRecord
 
 _decode_stored = msgspec.json.Decoder(StoredRecord).decode
 _decode_body = msgspec.json.Decoder(dict[str, Any]).decode

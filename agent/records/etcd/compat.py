@@ -6,9 +6,9 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from agent.adapters.etcd.key_layout import StoredRecord
 from agent.base.model import OBJECT_KINDS
-from agent.database.released_names import find_record_references
+from agent.records.etcd.key_layout import StoredRecord
+from agent.records.released_names import find_record_references
 
 
 def complete_references(kind: str, stored: StoredRecord, body: dict[str, Any]) -> StoredRecord:

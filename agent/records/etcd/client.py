@@ -11,10 +11,12 @@ from typing import Any, TypeVar
 import aiohttp
 import msgspec
 
-from agent.adapters.etcd.endpoints import Endpoints
-from agent.adapters.etcd.etcd_errors import NoQuorum, RequestDenied, RetryElsewhere, error_from_response
-from agent.adapters.etcd.etcd_tls import TlsOptions, TlsProvider
-from agent.adapters.etcd.messages import (
+from agent.base.environment import Clock
+from agent.base.errors import AgentError, Unavailable
+from agent.config.system_files import ETCD_UNIT
+from agent.records.etcd.endpoints import Endpoints
+from agent.records.etcd.errors import NoQuorum, RequestDenied, RetryElsewhere, error_from_response
+from agent.records.etcd.messages import (
     Alarm,
     AlarmsResponse,
     EtcdResponse,
@@ -29,9 +31,7 @@ from agent.adapters.etcd.messages import (
     VersionResponse,
     range_request,
 )
-from agent.base.environment import Clock
-from agent.base.errors import AgentError, Unavailable
-from agent.config.system_files import ETCD_UNIT
+from agent.records.etcd.tls import TlsOptions, TlsProvider
 from agent.tls.client_errors import describe_error
 
 ATTEMPT_TIMEOUT = 1.0
@@ -52,7 +52,7 @@ quorum check would keep spare ones open for ever."""
 PAGE_SIZE = 500
 """Keys in one response when a range is read in pages."""
 PAGE_TIMEOUT = 10.0
-"""Seconds for one page. All records together have about 16 MiB (`agent.adapters.change_checks`)."""
+"""Seconds for one page. All records together have about 16 MiB (`agent.records.change_checks`)."""
 _STREAMED_BODY_SIZE = 2**18
 """Bytes above which aiohttp gets the body as a file, because it sends a file in pieces."""
 

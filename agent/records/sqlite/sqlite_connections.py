@@ -11,10 +11,10 @@ from pathlib import Path
 import aiosqlite
 import structlog
 
-from agent.adapters.sqlite import database_file as sqlite_file
-from agent.adapters.sqlite.migration import prepare_database
-from agent.adapters.sqlite.sqlite_errors import DatabaseDamaged, DiskFull, translate_os_error, translate_sqlite_error
 from agent.base.errors import Unavailable
+from agent.records.sqlite import database_file as sqlite_file
+from agent.records.sqlite.migration import prepare_database
+from agent.records.sqlite.sqlite_errors import DatabaseDamaged, DiskFull, translate_os_error, translate_sqlite_error
 
 log = structlog.get_logger()
 

@@ -6,12 +6,12 @@ from collections.abc import Sequence
 
 import msgspec
 
-from agent.adapters.change_checks import check_objects_size, check_revision, name_conflict, object_size
-from agent.adapters.etcd.cache import Cache
-from agent.adapters.etcd.key_layout import Key, KeyLayout, NameKey, RecordKey, encode_record
-from agent.adapters.etcd.messages import RequestBody, compare_mod_revision, delete_op, put_op
 from agent.base.model import OBJECT_KINDS
-from agent.ports.record_store import Change, Put
+from agent.records.change_checks import check_objects_size, check_revision, name_conflict, object_size
+from agent.records.etcd.cache import Cache
+from agent.records.etcd.key_layout import Key, KeyLayout, NameKey, RecordKey, encode_record
+from agent.records.etcd.messages import RequestBody, compare_mod_revision, delete_op, put_op
+from agent.records.record_store import Change, Put
 
 _NEW_REVISION = -1
 """The revision of a record that this commit writes. No change can expect it."""

@@ -11,16 +11,16 @@ import asyncio
 import secrets
 from collections.abc import Sequence
 
-from agent.adapters.etcd.cache import Cache
-from agent.adapters.etcd.etcd_client import CALL_TIMEOUT, EtcdClient, no_quorum_reason
-from agent.adapters.etcd.etcd_errors import NoQuorum, NoSpace, RetryElsewhere
-from agent.adapters.etcd.key_layout import KeyLayout
-from agent.adapters.etcd.messages import RequestBody, TxnResponse, compare_mod_revision, put_op, range_op
-from agent.adapters.etcd.quorum_check import QuorumCheck
-from agent.adapters.etcd.transaction import build_transaction
 from agent.base.environment import Clock
 from agent.base.errors import AgentError, Conflict, ContentTooLarge, NotFound, PreconditionFailed
-from agent.ports.record_store import Change
+from agent.records.etcd.cache import Cache
+from agent.records.etcd.client import CALL_TIMEOUT, EtcdClient, no_quorum_reason
+from agent.records.etcd.errors import NoQuorum, NoSpace, RetryElsewhere
+from agent.records.etcd.key_layout import KeyLayout
+from agent.records.etcd.messages import RequestBody, TxnResponse, compare_mod_revision, put_op, range_op
+from agent.records.etcd.quorum_check import QuorumCheck
+from agent.records.etcd.transaction import build_transaction
+from agent.records.record_store import Change
 
 
 class Committer:

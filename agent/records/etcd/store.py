@@ -11,27 +11,27 @@ from pathlib import Path
 
 import structlog
 
-from agent.adapters.commit_gate import CommitGate
-from agent.adapters.etcd.cache import Cache
-from agent.adapters.etcd.cache_watcher import CacheWatcher
-from agent.adapters.etcd.committer import Committer, outcome_unknown
-from agent.adapters.etcd.disk_copy import DiskCopy
-from agent.adapters.etcd.etcd_client import EtcdClient, no_quorum_reason
-from agent.adapters.etcd.etcd_errors import NoQuorum
-from agent.adapters.etcd.etcd_maintenance import EtcdMaintenance, describe_alarm
-from agent.adapters.etcd.generations import replace_all_records
-from agent.adapters.etcd.key_layout import ROOT, KeyLayout, NameKey, encode_record
-from agent.adapters.etcd.log_flush import flush_log
-from agent.adapters.etcd.messages import compare_range_unchanged
-from agent.adapters.etcd.quorum_check import QuorumCheck
-from agent.adapters.sqlite import archive
-from agent.adapters.sqlite import database_file as sqlite_file
-from agent.adapters.sqlite.archive import ArchivedRecord, archive_put
 from agent.base.environment import Clock
 from agent.base.errors import AgentError, Conflict, Unavailable
 from agent.base.loops import Loops, run_forever
 from agent.base.model import Kind, Record
-from agent.ports.record_store import Change, Delete, ReleaseBuilder
+from agent.records.commit_gate import CommitGate
+from agent.records.etcd.cache import Cache
+from agent.records.etcd.cache_watcher import CacheWatcher
+from agent.records.etcd.client import EtcdClient, no_quorum_reason
+from agent.records.etcd.committer import Committer, outcome_unknown
+from agent.records.etcd.disk_copy import DiskCopy
+from agent.records.etcd.errors import NoQuorum
+from agent.records.etcd.generations import replace_all_records
+from agent.records.etcd.key_layout import ROOT, KeyLayout, NameKey, encode_record
+from agent.records.etcd.log_flush import flush_log
+from agent.records.etcd.maintenance import EtcdMaintenance, describe_alarm
+from agent.records.etcd.messages import compare_range_unchanged
+from agent.records.etcd.quorum_check import QuorumCheck
+from agent.records.record_store import Change, Delete, ReleaseBuilder
+from agent.records.sqlite import archive
+from agent.records.sqlite import database_file as sqlite_file
+from agent.records.sqlite.archive import ArchivedRecord, archive_put
 
 log = structlog.get_logger()
 

@@ -15,7 +15,7 @@ from msgspec.structs import FieldInfo
 from agent.base.errors import FieldError, InvalidValue
 from agent.base.forms import normalize_uid
 from agent.base.model import UID_PATTERN, Kind, Record
-from agent.ports.record_store import RecordStore
+from agent.records.record_store import RecordStore
 
 Body = dict[str, Any]
 Guard = Callable[[Body, Body | None], None]

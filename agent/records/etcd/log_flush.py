@@ -11,10 +11,10 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Sequence
 
-from agent.adapters.etcd.etcd_client import EtcdClient
-from agent.adapters.etcd.etcd_errors import NoSpace
-from agent.adapters.etcd.key_layout import ROOT
-from agent.adapters.etcd.messages import ListedMember, delete_op
+from agent.records.etcd.client import EtcdClient
+from agent.records.etcd.errors import NoSpace
+from agent.records.etcd.key_layout import ROOT
+from agent.records.etcd.messages import ListedMember, delete_op
 
 _UNUSED_KEY = f"{ROOT}flush".encode()
 """No agent writes this key. Its deletion is an entry in the log, but makes no revision and no event."""

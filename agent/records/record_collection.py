@@ -11,9 +11,9 @@ from uuid import uuid4
 from agent.base.errors import Conflict, NotFound, PreconditionFailed
 from agent.base.forms import normalize_uid
 from agent.base.model import Kind, Record
-from agent.database.record_schema import Body, Guard, RecordSchema, allow_change, is_uid
-from agent.database.released_names import build_change_releases, commit_with_releases, find_record_references
-from agent.ports.record_store import ABSENT, Delete, Put, RecordStore
+from agent.records.record_schema import Body, Guard, RecordSchema, allow_change, is_uid
+from agent.records.record_store import ABSENT, Delete, Put, RecordStore
+from agent.records.released_names import build_change_releases, commit_with_releases, find_record_references
 
 T = TypeVar("T")
 
@@ -54,7 +54,7 @@ def build_put(spec: RecordSchema, uid: str, body: Body, expect: int) -> Put:
 class RecordCollection:
     """The records of one kind. Every method raises Unavailable if the database cannot be used.
 
-    Names of files that a change removes count as references for some time (`agent.database.released_names`).
+    Names of files that a change removes count as references for some time (`agent.records.released_names`).
     """
 
     def __init__(self, store: RecordStore, schema: RecordSchema, on_change: ChangeCallback | None = None) -> None:

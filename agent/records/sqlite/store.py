@@ -12,18 +12,18 @@ import aiosqlite
 import msgspec
 import structlog
 
-from agent.adapters.change_checks import OBJECT_OVERHEAD, check_objects_size, check_revision, name_conflict, object_size
-from agent.adapters.commit_gate import CommitGate
-from agent.adapters.sqlite import archive
-from agent.adapters.sqlite import database_file as sqlite_file
-from agent.adapters.sqlite.archive import ArchivedRecord
-from agent.adapters.sqlite.schema import find_damage
-from agent.adapters.sqlite.sqlite_connections import MIN_FREE_SPACE, WRITE_ACTION, SqliteConnections
-from agent.adapters.sqlite.sqlite_errors import DatabaseDamaged
 from agent.base.errors import InvalidValue, NotFound, Unavailable
 from agent.base.model import OBJECT_KINDS, Kind, Record
-from agent.database.file_references import NameSet
-from agent.ports.record_store import Change, Put, ReleaseBuilder
+from agent.records.change_checks import OBJECT_OVERHEAD, check_objects_size, check_revision, name_conflict, object_size
+from agent.records.commit_gate import CommitGate
+from agent.records.file_references import NameSet
+from agent.records.record_store import Change, Put, ReleaseBuilder
+from agent.records.sqlite import archive
+from agent.records.sqlite import database_file as sqlite_file
+from agent.records.sqlite.archive import ArchivedRecord
+from agent.records.sqlite.schema import find_damage
+from agent.records.sqlite.sqlite_connections import MIN_FREE_SPACE, WRITE_ACTION, SqliteConnections
+from agent.records.sqlite.sqlite_errors import DatabaseDamaged
 
 log = structlog.get_logger()
 

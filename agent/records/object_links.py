@@ -8,8 +8,8 @@ from typing import NamedTuple
 from urllib.parse import unquote
 
 from agent.base.model import Kind, RecordFinding
-from agent.database.file_references import has_file
 from agent.ports.file_store import StoredObject
+from agent.records.file_references import has_file
 
 NOUNS: dict[str, str] = {Kind.IMAGE: "image", Kind.REPO: "repository"}
 """The kinds to which a link can lead."""

@@ -12,9 +12,9 @@ from urllib.parse import quote
 
 import structlog
 
-from agent.adapters.sqlite.sqlite_errors import translate_os_error, translate_sqlite_error
 from agent.base.disk_usage import read_disk_usage
 from agent.base.durable_files import fsync_path
+from agent.records.sqlite.sqlite_errors import translate_os_error, translate_sqlite_error
 
 log = structlog.get_logger()
 

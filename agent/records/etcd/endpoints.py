@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
 
-from agent.adapters.etcd.etcd_tls import proxy_url
-from agent.adapters.etcd.messages import ListedMember
 from agent.base.environment import Clock
 from agent.base.model import Head
+from agent.records.etcd.messages import ListedMember
+from agent.records.etcd.tls import proxy_url
 
 RETRY_AFTER = 5.0
 """Seconds after which a member that failed is tried again."""

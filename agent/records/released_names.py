@@ -22,9 +22,9 @@ from msgspec.structs import replace
 from agent.base.errors import AgentError
 from agent.base.model import OBJECT_KINDS, Kind, Record, rfc3339
 from agent.config import FilesConfig
-from agent.database.file_references import DIRECTORY_SUFFIX, extract_names, find_references, iter_texts
-from agent.database.object_links import NOUNS, Link, find_links_without_file
-from agent.ports.record_store import Change, Delete, Put, RecordStore
+from agent.records.file_references import DIRECTORY_SUFFIX, extract_names, find_references, iter_texts
+from agent.records.object_links import NOUNS, Link, find_links_without_file
+from agent.records.record_store import Change, Delete, Put, RecordStore
 
 Body = dict[str, Any]
 C = TypeVar("C", bound=Change)

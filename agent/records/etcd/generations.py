@@ -13,12 +13,12 @@ from typing import Any
 import msgspec
 import structlog
 
-from agent.adapters.etcd.etcd_client import EtcdClient
-from agent.adapters.etcd.etcd_errors import NoSpace
-from agent.adapters.etcd.key_layout import GenerationInfo, Key, KeyLayout, NameKey, RecordKey, encode_record
-from agent.adapters.etcd.messages import RequestBody, compare_mod_revision, compare_value, delete_op, put_op
-from agent.adapters.sqlite.archive import ArchivedRecord
 from agent.base.errors import AgentError, Conflict, Unavailable
+from agent.records.etcd.client import EtcdClient
+from agent.records.etcd.errors import NoSpace
+from agent.records.etcd.key_layout import GenerationInfo, Key, KeyLayout, NameKey, RecordKey, encode_record
+from agent.records.etcd.messages import RequestBody, compare_mod_revision, compare_value, delete_op, put_op
+from agent.records.sqlite.archive import ArchivedRecord
 
 log = structlog.get_logger()
 

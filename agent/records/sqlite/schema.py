@@ -6,8 +6,8 @@ import sqlite3
 
 import msgspec
 
-from agent.adapters.sqlite.sqlite_errors import DatabaseDamaged
-from agent.database.released_names import find_record_references
+from agent.records.released_names import find_record_references
+from agent.records.sqlite.sqlite_errors import DatabaseDamaged
 
 APPLICATION_ID = 0x43574841
 """Marks the file as a database of the agent ("CWHA"; https://sqlite.org/fileformat.html, offset 68)."""

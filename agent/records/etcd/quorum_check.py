@@ -7,16 +7,16 @@ from collections.abc import Callable
 
 import structlog
 
-from agent.adapters.etcd.cache import ALL_KINDS, Cache
-from agent.adapters.etcd.cache_watcher import CacheWatcher
-from agent.adapters.etcd.etcd_client import EtcdClient
-from agent.adapters.etcd.etcd_tls import PROXY_PATH
-from agent.adapters.etcd.key_layout import KeyLayout
-from agent.adapters.etcd.messages import Alarm, RangeResponse, range_request
 from agent.base.environment import Clock
 from agent.base.errors import AgentError, Unavailable
 from agent.base.loops import Loops, seconds_until_next
 from agent.base.model import Kind
+from agent.records.etcd.cache import ALL_KINDS, Cache
+from agent.records.etcd.cache_watcher import CacheWatcher
+from agent.records.etcd.client import EtcdClient
+from agent.records.etcd.key_layout import KeyLayout
+from agent.records.etcd.messages import Alarm, RangeResponse, range_request
+from agent.records.etcd.tls import PROXY_PATH
 
 log = structlog.get_logger()
 

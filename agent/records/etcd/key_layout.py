@@ -15,7 +15,7 @@ from typing import Any, NamedTuple
 
 import msgspec
 
-from agent.adapters.etcd.messages import prefix_end
+from agent.records.etcd.messages import prefix_end
 
 ROOT = "/clusterware-head-agent/"
 

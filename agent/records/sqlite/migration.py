@@ -12,18 +12,12 @@ from pathlib import Path
 
 import structlog
 
-from agent.adapters.sqlite import archive
-from agent.adapters.sqlite.database_file import (
-    companion_path,
-    connect,
-    copy_database,
-    database_size,
-    finish_restore,
-)
-from agent.adapters.sqlite.schema import MIGRATIONS, check_database, migrate, schema_version
-from agent.adapters.sqlite.sqlite_errors import DatabaseDamaged, DiskFull, translate_os_error
 from agent.base.errors import Unavailable
-from agent.database.backup_directory import Backup, BackupDirectory
+from agent.records.backup_directory import Backup, BackupDirectory
+from agent.records.sqlite import archive
+from agent.records.sqlite.database_file import companion_path, connect, copy_database, database_size, finish_restore
+from agent.records.sqlite.schema import MIGRATIONS, check_database, migrate, schema_version
+from agent.records.sqlite.sqlite_errors import DatabaseDamaged, DiskFull, translate_os_error
 
 log = structlog.get_logger()
 

@@ -5,11 +5,11 @@ from __future__ import annotations
 import contextlib
 import hashlib
 
-from agent.adapters.etcd.etcd_client import EtcdClient
-from agent.adapters.etcd.etcd_errors import Compacted
-from agent.adapters.etcd.key_layout import KeyLayout
-from agent.adapters.etcd.messages import Alarm, AlarmsResponse, EtcdResponse
 from agent.base.errors import AgentError, Conflict, NotFound
+from agent.records.etcd.client import EtcdClient
+from agent.records.etcd.errors import Compacted
+from agent.records.etcd.key_layout import KeyLayout
+from agent.records.etcd.messages import Alarm, AlarmsResponse, EtcdResponse
 
 MIN_RECLAIMABLE_BYTES = 2**20
 """A member does not answer during a defragmentation, so a smaller gain is not worth it."""

@@ -18,7 +18,7 @@ from urllib.parse import quote, unquote
 
 from typing_extensions import override
 
-from agent.database.path_patterns import PathPatterns
+from agent.records.path_patterns import PathPatterns
 
 _URL_ORIGIN = re.compile(r"(?<![A-Za-z0-9+.-])[A-Za-z][A-Za-z0-9+.-]*://[^/\s?#\"']*")
 """The scheme and the host of a URL (RFC 3986, section 3). What follows is a path. A match starts only at the

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from typing import Any
 
 from agent.base.model import OBJECT_KINDS, Kind, Record
-from agent.ports.record_store import RecordStore
+from agent.records.record_store import RecordStore
 
 CLUSTER_KINDS = (Kind.CLUSTER, Kind.HEAD, Kind.TOKEN)
 """The kinds of records that describe a cluster."""

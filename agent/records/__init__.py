@@ -1,0 +1,1 @@
+"""The record store, on SQLite and on etcd."""

@@ -1,0 +1,1 @@
+"""The record store of a single head, and the format of backups."""
