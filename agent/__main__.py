@@ -86,8 +86,8 @@ def _prepare_daemon() -> None:
 
 
 def _run_daemon(config_path: Path, live: LiveConfig, on_ready: Callable[[], None] = lambda: None) -> int:
-    from agent.adapters.peers.event_loop import EventLoop
     from agent.app.daemon import run
+    from agent.peers.event_loop import EventLoop
 
     with asyncio.Runner(loop_factory=EventLoop) as runner:
         return runner.run(run(config_path, live, on_ready))

@@ -14,7 +14,7 @@ import pytest
 import structlog
 from hypothesis import HealthCheck, settings
 
-from agent.adapters.peers.event_loop import EventLoop
+from agent.peers.event_loop import EventLoop
 
 # A shell that runs this in the background may have it ignore Ctrl-C, and all that it starts with it.
 signal.signal(signal.SIGINT, signal.default_int_handler)

@@ -29,8 +29,8 @@ from agent.heads.join_server import JoinServer
 from agent.heads.membership_manager import MembershipManager
 from agent.heads.token_claims import TokenMaker
 from agent.heads.token_store import TokenStore
+from agent.peers.messages import PeerClient
 from agent.ports.etcd_member import LocalEtcdMember
-from agent.ports.peer_client import PeerClient
 from agent.records.record_collection import RecordCollection
 from agent.records.record_store import RecordStore
 from agent.services.supervisor import Supervisor

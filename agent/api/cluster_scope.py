@@ -9,8 +9,8 @@ from agent.api.forwarding import operator_headers
 from agent.api.request_context import RequestContext, Result
 from agent.api.router import API_PREFIX, SCOPE, Route
 from agent.base.errors import AgentError, InvalidValue
-from agent.heads.head_status import HeadState
-from agent.ports.peer_client import MAX_LIST_RESPONSE_BYTES
+from agent.peers.head_status import HeadState
+from agent.peers.messages import MAX_LIST_RESPONSE_BYTES
 
 SCOPES = ("head", "cluster")
 _CONCURRENT_READS = 4

@@ -17,7 +17,7 @@ from agent.api.router import Route, RouteAccess
 from agent.base.errors import Conflict, InvalidValue
 from agent.base.model import KeptFile
 from agent.database.file_referrers import FileReferrer
-from agent.heads.head_record import HEADS
+from agent.peers.head_record import HEADS
 
 _DEPRECATED = Meta(extra_json_schema={"deprecated": True})
 _HEAD_CONSTANTS: dict[str, Any] = {"generation": 1, "edition": 0, "joined_with": ()}

@@ -12,7 +12,7 @@ from agent.api.request_context import RequestContext, Result, parse_object, read
 from agent.api.router import API_PREFIX, Route, RouteAccess
 from agent.base.errors import AgentError, Forbidden, InvalidValue, Unauthorized
 from agent.log.setup import REQUEST_ID
-from agent.ports.peer_client import MAX_LIST_RESPONSE_BYTES, PeerResponse
+from agent.peers.messages import MAX_LIST_RESPONSE_BYTES, PeerResponse
 
 OPERATOR_HEADER = "X-Operator"
 """The operator who sent the request, for the other head's journal. It has no influence on access."""

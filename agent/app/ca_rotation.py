@@ -21,10 +21,10 @@ from agent.app.cluster_services import ClusterServices
 from agent.base.errors import AgentError, Conflict, Unavailable
 from agent.base.model import Head, Kind, Record
 from agent.database.backups import BackupManager
-from agent.heads import audit_log
 from agent.heads.ca_state import CaRotator, CaState, RotationResult
-from agent.heads.head_record import HEADS
 from agent.heads.membership_results import Step, StepLog
+from agent.peers import audit_log
+from agent.peers.head_record import HEADS
 from agent.records.record_collection import build_put, retry_on_stale_revision
 from agent.tls.ca_certificates import is_rotating, parse_cas
 from agent.tls.peer_certificate import fingerprint

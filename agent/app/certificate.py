@@ -20,7 +20,7 @@ from agent.base.errors import Unavailable
 from agent.base.loops import Loops
 from agent.base.model import Head
 from agent.config import Config, LiveConfig
-from agent.heads.membership_cache import MembershipCache
+from agent.peers.membership_cache import MembershipCache
 from agent.tls.certificate_renewer import CertificateRenewer
 from agent.tls.identity import HeadIdentity
 from agent.tls.identity_files import HeadAddresses, IdentityFiles

@@ -15,10 +15,6 @@ from msgspec import Struct
 
 from agent.adapters.etcd.divergence_check import DivergenceCheck
 from agent.adapters.etcd.member_supervisor import MemberSupervisor
-from agent.adapters.peers.clone_check import check_not_cloned
-from agent.adapters.peers.event_loop import EventLoop
-from agent.adapters.peers.http_peer_client import HttpPeerClient
-from agent.adapters.peers.http_unverified_peer_client import HttpUnverifiedPeerClient
 from agent.adapters.tls.ca_files import CaFiles
 from agent.api.event_streams import EventStreams
 from agent.api.heartbeat_connections import HeartbeatConnections
@@ -39,10 +35,14 @@ from agent.heads.head_service import HeadService
 from agent.heads.heartbeat_service import HeartbeatService
 from agent.heads.join_client import JoinClient
 from agent.heads.join_server import JoinServer
-from agent.heads.membership_cache import MembershipCache
 from agent.heads.membership_directories import ETCD
 from agent.heads.membership_manager import MembershipManager
 from agent.heads.shared_failure_detector import SharedFailureDetector
+from agent.peers.client import HttpPeerClient
+from agent.peers.clone_check import check_not_cloned
+from agent.peers.event_loop import EventLoop
+from agent.peers.membership_cache import MembershipCache
+from agent.peers.unverified_client import HttpUnverifiedPeerClient
 from agent.records.etcd.client import EtcdClient
 from agent.records.etcd.store import EtcdStore
 from agent.records.sqlite.sqlite_errors import DatabaseDamaged

@@ -62,11 +62,11 @@ from agent.files.leftovers import LeftoverCleaner
 from agent.files.object_types import object_records
 from agent.files.platform_objects import STATE_FILE, PlatformObjects, references_unknown_reason
 from agent.files.references import RecordObjects, References
-from agent.heads.head_record import HEADS
 from agent.heads.head_service import HeadService
 from agent.heads.heartbeat_service import HeartbeatService
-from agent.heads.membership_cache import MembershipCache
 from agent.heads.token_store import TokenStore
+from agent.peers.head_record import HEADS
+from agent.peers.membership_cache import MembershipCache
 from agent.records.maintenance_lock import MaintenanceLock
 from agent.records.sqlite.store import SqliteStore
 from agent.services.health_checker import HealthChecker

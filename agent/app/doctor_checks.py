@@ -46,7 +46,7 @@ from agent.diagnosis.finding import THIS_HEAD, Finding, failed, warning
 from agent.diagnosis.service_findings import HealthCheckFacts, ServiceFacts, check_health_checks, check_services
 from agent.files.file_service import FileService
 from agent.heads.head_service import HeadService
-from agent.heads.head_status import HeadState
+from agent.peers.head_status import HeadState
 from agent.records.cluster_records import CLUSTER_RECORD_UID
 from agent.services.health_checker import HealthChecker
 from agent.services.supervisor import Supervisor

@@ -23,10 +23,10 @@ from agent.diagnosis.doctor_report import (
 )
 from agent.diagnosis.finding import Finding, Level
 from agent.diagnosis.head_findings import HeadFacts
-from agent.heads.head_status import HeadState, HeadStatus
 from agent.heads.heartbeat_message import PROTOCOL
 from agent.heads.split_clusters import find_split_heads
-from agent.ports.peer_client import PeerResponse
+from agent.peers.head_status import HeadState, HeadStatus
+from agent.peers.messages import PeerResponse
 
 PEER_TIMEOUT = 1.5
 """Seconds. A whole check has 2 s."""

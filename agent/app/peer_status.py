@@ -6,9 +6,9 @@ import asyncio
 
 from agent.base.errors import AgentError
 from agent.heads.head_service import HeadService
-from agent.heads.head_status import HeadState, HeadStatus
-from agent.heads.membership_cache import MembershipCache
-from agent.ports.peer_client import MAX_LIST_RESPONSE_BYTES, PeerClient
+from agent.peers.head_status import HeadState, HeadStatus
+from agent.peers.membership_cache import MembershipCache
+from agent.peers.messages import MAX_LIST_RESPONSE_BYTES, PeerClient
 
 _TIMEOUT = 10.0
 """Seconds."""

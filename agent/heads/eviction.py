@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import NamedTuple, TypedDict
 
 from agent.base.errors import Unavailable
-from agent.heads.head_status import ClusterView, HeadState, HeadStatus
+from agent.peers.head_status import ClusterView, HeadState, HeadStatus
 
 TWO_HEADS_MESSAGE = (
     "cannot remove the other head: the database has no quorum without it, and this head cannot tell a dead head from a "

@@ -7,11 +7,11 @@ import asyncio
 import structlog
 
 from agent.base.errors import AgentError
-from agent.heads.audit_log import log_state_change
 from agent.heads.failure_detector import FailureDetector
-from agent.heads.head_status import HeadState
 from agent.heads.monitored_peer import MonitoredPeer
-from agent.ports.peer_client import PeerClient
+from agent.peers.audit_log import log_state_change
+from agent.peers.head_status import HeadState
+from agent.peers.messages import PeerClient
 
 log = structlog.get_logger()
 

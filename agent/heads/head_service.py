@@ -12,7 +12,6 @@ from agent.base.errors import Conflict, NotFound, TimedOut, Unavailable
 from agent.base.forms import normalize_uid
 from agent.base.model import Kind, Record, rfc3339
 from agent.config import LiveConfig
-from agent.heads import audit_log
 from agent.heads.eviction import (
     MAINTENANCE_MESSAGE,
     TWO_HEADS_MESSAGE,
@@ -22,8 +21,12 @@ from agent.heads.eviction import (
     reason_to_keep,
 )
 from agent.heads.firewall_check import FirewallCheck
-from agent.heads.head_record import HEADS, record_warnings
-from agent.heads.head_status import (
+from agent.heads.stop_check import StopCheck, check_stop
+from agent.heads.token_store import TokenStore
+from agent.heads.voters import removal_refusal
+from agent.peers import audit_log
+from agent.peers.head_record import HEADS, record_warnings
+from agent.peers.head_status import (
     ClusterView,
     ClusterViewSource,
     HeadState,
@@ -31,10 +34,7 @@ from agent.heads.head_status import (
     maintenance_end,
     with_maintenance,
 )
-from agent.heads.membership_cache import MembershipCache
-from agent.heads.stop_check import StopCheck, check_stop
-from agent.heads.token_store import TokenStore
-from agent.heads.voters import removal_refusal
+from agent.peers.membership_cache import MembershipCache
 from agent.ports.etcd_member import EtcdMemberStatus
 from agent.records.record_collection import RecordCollection, build_put, retry_on_stale_revision
 from agent.records.record_schema import Body, Guard, allow_change, json_roundtrip

@@ -15,9 +15,9 @@ from agent.base.loops import Loops, run_forever, seconds_until_next
 from agent.config import LiveConfig
 from agent.heads.failure_detector import FailureDetector
 from agent.heads.heartbeat_message import HeartbeatMessage, encode
-from agent.heads.membership_cache import MembershipCache
 from agent.log.outage import Outage
-from agent.ports.peer_client import CREDENTIALS_CHANGED, HeartbeatConnection, PeerClient
+from agent.peers.membership_cache import MembershipCache
+from agent.peers.messages import CREDENTIALS_CHANGED, HeartbeatConnection, PeerClient
 from agent.tls.cluster_members import ClusterMembers
 
 log = structlog.get_logger()

@@ -28,7 +28,7 @@ from agent.base.errors import (
 from agent.base.model import Head
 from agent.heads.heartbeat_message import PROTOCOL
 from agent.heads.join_protocol import ClusterInfo, HeadEndpoint, JoinRequest, JoinResponse, check_clocks
-from agent.ports.peer_client import PeerResponse, UnverifiedPeerClient
+from agent.peers.messages import PeerResponse, UnverifiedPeerClient
 
 T = TypeVar("T")
 

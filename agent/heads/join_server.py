@@ -12,12 +12,12 @@ from agent import __version__
 from agent.base.environment import Clock
 from agent.base.errors import AgentError, Conflict, Forbidden, NotFound, PreconditionFailed
 from agent.base.model import Kind, Record, rfc3339
-from agent.heads import audit_log
-from agent.heads.head_record import HEADS
 from agent.heads.join_protocol import JoinRequest, JoinResponse, check_clocks, check_protocol
-from agent.heads.membership_cache import MembershipCache
 from agent.heads.token_claims import ADMIN_PERMISSION, Claims
-from agent.ports.peer_client import UnverifiedPeerClient
+from agent.peers import audit_log
+from agent.peers.head_record import HEADS
+from agent.peers.membership_cache import MembershipCache
+from agent.peers.messages import UnverifiedPeerClient
 from agent.records.record_collection import build_put, retry_on_stale_revision
 from agent.records.record_store import ABSENT, Put, RecordStore
 

@@ -23,7 +23,6 @@ from agent.database.backups import BackupManager
 from agent.heads.head_database import HeadDatabase
 from agent.heads.join_client import JoinClient, JoinParameters, make_join_request
 from agent.heads.join_protocol import JoinResponse
-from agent.heads.membership_cache import MembershipCache
 from agent.heads.membership_checks import MembershipChecks
 from agent.heads.membership_directories import (
     ETCD,
@@ -45,6 +44,7 @@ from agent.heads.membership_results import (
 )
 from agent.heads.split_clusters import standalone_cluster
 from agent.heads.token_store import TokenStore
+from agent.peers.membership_cache import MembershipCache
 from agent.records.cluster_records import CLUSTER_RECORD_UID, read_all_records, select_standalone_records
 from agent.records.record_store import Delete, RecordStore
 

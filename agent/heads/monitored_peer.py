@@ -6,8 +6,8 @@ from collections import deque
 from dataclasses import dataclass, field
 
 from agent.config.sections import HeartbeatConfig
-from agent.heads.head_status import HeadState
 from agent.heads.heartbeat_message import HeartbeatMessage
+from agent.peers.head_status import HeadState
 
 NEVER = float("-inf")
 _MAX_OLD_RUNS = 8

@@ -9,7 +9,7 @@ from typing import Any
 
 from agent.base.errors import AgentError
 from agent.base.model import Kind, rfc3339
-from agent.ports.peer_client import UnverifiedPeerClient
+from agent.peers.messages import UnverifiedPeerClient
 from agent.records.cluster_records import CLUSTER_RECORD_UID
 from agent.records.record_store import RecordStore
 from agent.tls.cluster_members import ClusterMembers

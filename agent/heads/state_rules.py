@@ -8,8 +8,8 @@ from __future__ import annotations
 from typing import NamedTuple
 
 from agent.config.sections import HeartbeatConfig
-from agent.heads.head_status import HeadState
 from agent.heads.monitored_peer import NEVER, MonitoredPeer
+from agent.peers.head_status import HeadState
 
 HEARTBEATS_TO_BE_UP = 3
 """A suspect or down head is up again after this many heartbeats in a row."""

@@ -11,8 +11,8 @@ from msgspec import Struct
 from agent.base.environment import Clock
 from agent.base.errors import NotFound, PreconditionFailed, Unavailable
 from agent.base.model import Kind, Record, rfc3339
-from agent.heads.membership_cache import MembershipCache
 from agent.heads.token_claims import Claims
+from agent.peers.membership_cache import MembershipCache
 from agent.records.record_collection import retry_on_stale_revision
 from agent.records.record_store import ABSENT, Delete, Put, RecordStore
 

@@ -7,8 +7,8 @@ import socket
 
 import pytest
 
-from agent.adapters.peers.event_loop import EventLoop
 from agent.base.dns import start_lookup
+from agent.peers.event_loop import EventLoop
 
 
 def test_a_finished_lookup_is_not_reused() -> None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from agent.heads.head_status import HeadState
+from agent.peers.head_status import HeadState
 from tests.simulator.cluster import Cluster, Findings
 from tests.simulator.faults import FAULTS
 from tests.simulator.link import Network

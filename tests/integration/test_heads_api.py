@@ -16,8 +16,8 @@ from agent.base.clock import SystemClock
 from agent.base.model import Head
 from agent.config import Config, LiveConfig
 from agent.heads.head_service import HeadService
-from agent.heads.head_status import ClusterView, HeadState, HeadStatus, QuorumState
-from agent.heads.membership_cache import MembershipCache
+from agent.peers.head_status import ClusterView, HeadState, HeadStatus, QuorumState
+from agent.peers.membership_cache import MembershipCache
 from agent.records.sqlite.store import SqliteStore
 from agent.tls.cluster_members import ClusterMembers
 from tests.support.cluster_members import ME, OTHER, PEER

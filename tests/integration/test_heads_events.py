@@ -8,7 +8,7 @@ from types import SimpleNamespace
 from typing import Any
 
 from agent.api.routes import ROUTES
-from agent.heads.head_status import ClusterView, QuorumState
+from agent.peers.head_status import ClusterView, QuorumState
 from tests.support.events import events, next_of
 from tests.support.http import client, served
 

@@ -18,8 +18,8 @@ from agent.base.clock import SystemClock
 from agent.base.model import Head
 from agent.config import Config, LiveConfig
 from agent.heads.head_service import HeadService
-from agent.heads.head_status import ClusterView, QuorumState
-from agent.heads.membership_cache import MembershipCache
+from agent.peers.head_status import ClusterView, QuorumState
+from agent.peers.membership_cache import MembershipCache
 from agent.tls.certificate_authority import make_ca
 from agent.tls.cluster_members import ClusterMembers
 from tests.support.http import AllowAll, client, served

@@ -14,8 +14,8 @@ from agent.api.routes import ROUTES
 from agent.base.model import Head
 from agent.config import Config, LiveConfig
 from agent.heads.head_service import HeadService
-from agent.heads.head_status import ClusterView, HeadState, HeadStatus, QuorumState
-from agent.heads.membership_cache import MembershipCache
+from agent.peers.head_status import ClusterView, HeadState, HeadStatus, QuorumState
+from agent.peers.membership_cache import MembershipCache
 from agent.tls.certificate_authority import make_ca
 from agent.tls.cluster_members import ClusterMembers
 from tests.support.clock import StillClock

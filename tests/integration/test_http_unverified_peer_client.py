@@ -8,10 +8,10 @@ from pathlib import Path
 
 import pytest
 
-from agent.adapters.peers.http_unverified_peer_client import HttpUnverifiedPeerClient
 from agent.base.clock import SystemClock
 from agent.base.errors import Unavailable
-from agent.ports.peer_client import PeerResponse
+from agent.peers.messages import PeerResponse
+from agent.peers.unverified_client import HttpUnverifiedPeerClient
 from tests.support.cluster_members import CLUSTER, PEER
 from tests.support.connected_heads import connected_heads
 from tests.support.fake_server import fake_server, http_answer

@@ -11,7 +11,6 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from agent.adapters.peers.http_unverified_peer_client import HttpUnverifiedPeerClient
 from agent.base.clock import SystemClock
 from agent.base.errors import Conflict, Forbidden, Unavailable
 from agent.base.model import Kind
@@ -19,6 +18,7 @@ from agent.heads.join_client import JoinClient, make_join_request
 from agent.heads.join_protocol import HeadEndpoint
 from agent.heads.membership_checks import MembershipChecks
 from agent.heads.membership_directories import ETCD, SQLITE, JoinAttempt, Membership, MembershipDirectories
+from agent.peers.unverified_client import HttpUnverifiedPeerClient
 from agent.records.etcd.messages import EtcdResponse
 from agent.records.record_store import Put
 from tests.support.cluster_heads import ClusterHead, cluster_heads

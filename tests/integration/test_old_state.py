@@ -21,9 +21,9 @@ from agent.compat.state_import import import_old_state
 from agent.compat.upgraded_records import UpgradedRecords
 from agent.config import Config, HeadConfig, StateConfig
 from agent.config.compat import RetiredKeys
-from agent.heads.membership_cache import MembershipCache
 from agent.heads.membership_directories import ETCD, Membership, MembershipDirectories
 from agent.heads.token_store import TokenStore
+from agent.peers.membership_cache import MembershipCache
 from agent.records.etcd.cache import Cache, KeyChange
 from agent.records.etcd.key_layout import RecordKey, encode_record
 from agent.records.record_store import Delete, Put

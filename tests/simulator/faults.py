@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from datetime import timedelta
 
-from agent.heads.head_status import HeadState
+from agent.peers.head_status import HeadState
 from tests.simulator.cluster import Cluster
 
 LONG = 40.0

@@ -15,7 +15,6 @@ import aiohttp
 from msgspec.structs import replace
 
 from agent.adapters.jwt_tokens import JwtVerifier
-from agent.adapters.peers.http_peer_client import HttpPeerClient
 from agent.api.app_context import AppContext
 from agent.api.application import ApiApplication
 from agent.api.authorization import Authorizer
@@ -34,7 +33,8 @@ from agent.heads.failure_detector import FailureDetector
 from agent.heads.head_service import HeadService
 from agent.heads.heartbeat_message import HeartbeatMessage
 from agent.heads.heartbeat_service import HeartbeatService
-from agent.heads.membership_cache import MembershipCache
+from agent.peers.client import HttpPeerClient
+from agent.peers.membership_cache import MembershipCache
 from agent.records.record_schema import json_roundtrip
 from agent.records.record_store import Put
 from agent.services.service_events import ServiceEvents

@@ -18,7 +18,7 @@ from agent.base.model import Head
 from agent.config import Config, LiveConfig
 from agent.files.finder import SearchTotals
 from agent.files.trash import FileTotals
-from agent.heads.head_status import ClusterView, HeadState, HeadStatus, QuorumState
+from agent.peers.head_status import ClusterView, HeadState, HeadStatus, QuorumState
 from agent.ports.etcd_member import EtcdMemberStatus
 from agent.records.backup_directory import Backup
 from agent.services.action_requests import ServiceAction

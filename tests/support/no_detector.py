@@ -5,7 +5,7 @@ from __future__ import annotations
 from datetime import datetime
 
 from agent.base.model import rfc3339
-from agent.heads.head_status import ClusterView, ClusterViewSource, HeadState, HeadStatus, quorum_state
+from agent.peers.head_status import ClusterView, ClusterViewSource, HeadState, HeadStatus, quorum_state
 from agent.tls.cluster_members import ClusterMembers
 
 

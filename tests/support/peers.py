@@ -13,7 +13,7 @@ import aiohttp
 import msgspec
 
 from agent.base.errors import NotFound, Unavailable
-from agent.ports.peer_client import MAX_RESPONSE_BYTES, PeerResponse
+from agent.peers.messages import MAX_RESPONSE_BYTES, PeerResponse
 from tests.support.openapi_check import checking
 
 Responder = Callable[["Asked"], Awaitable[PeerResponse]]

@@ -25,8 +25,8 @@ from agent.api.router import Route, RouteAccess
 from agent.api.routes import ROUTES
 from agent.base.clock import SystemClock
 from agent.config import Config, LiveConfig
-from agent.heads.membership_cache import MembershipCache
 from agent.heads.token_store import TokenStore
+from agent.peers.membership_cache import MembershipCache
 from agent.tls.identity import HeadIdentity
 from agent.tls.identity_files import HeadAddresses, IdentityFiles
 from agent.tls.peer_certificate import PeerCertificate

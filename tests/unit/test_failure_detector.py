@@ -11,12 +11,12 @@ import pytest
 
 from agent.base.errors import Unavailable
 from agent.config import Config, LiveConfig
-from agent.heads.audit_log import log_state_change
 from agent.heads.failure_detector import JOIN_GRACE, FailureDetector
-from agent.heads.head_status import ClusterView, HeadState, HeadStatus, QuorumState
 from agent.heads.heartbeat_message import MAX_AGE, HeartbeatMessage, decode, encode
 from agent.heads.monitored_peer import MonitoredPeer
 from agent.log.setup import CALLER, REQUEST_ID
+from agent.peers.audit_log import log_state_change
+from agent.peers.head_status import ClusterView, HeadState, HeadStatus, QuorumState
 from agent.tls.cluster_members import ClusterMembers
 from tests.support.clock import StillClock
 from tests.support.cluster_members import ME, OTHER, PEER, UNKNOWN_UID, Roster, head, members

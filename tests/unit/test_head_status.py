@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from agent.heads.head_status import QuorumState, quorum_state
+from agent.peers.head_status import QuorumState, quorum_state
 
 
 @pytest.mark.parametrize(

@@ -19,8 +19,8 @@ from agent.config.sections import HeartbeatConfig as HeartbeatSection
 from agent.heads.failure_detector import FailureDetector
 from agent.heads.heartbeat_message import HeartbeatMessage, decode
 from agent.heads.heartbeat_service import HeartbeatService
-from agent.heads.membership_cache import MembershipCache
-from agent.ports.peer_client import CREDENTIALS_CHANGED
+from agent.peers.membership_cache import MembershipCache
+from agent.peers.messages import CREDENTIALS_CHANGED
 from agent.records.record_store import Delete, Put
 from tests.support.clock import StillClock
 from tests.support.cluster_members import ME, OTHER, PEER, SOME_KEY

@@ -13,11 +13,11 @@ from agent.config import Config
 from agent.database.cleaner import MAX_FINDINGS
 from agent.files import object_types, text_files
 from agent.files.finder import MAX_KEPT_LISTED
-from agent.heads.head_record import HEADS
 from agent.heads.join_server import MAX_HEADS
 from agent.heads.token_claims import MAX_TOKEN_BYTES
 from agent.log.journald import MAX_VALUE_LENGTH
-from agent.ports.peer_client import MAX_LIST_RESPONSE_BYTES
+from agent.peers.head_record import HEADS
+from agent.peers.messages import MAX_LIST_RESPONSE_BYTES
 from agent.records.change_checks import MAX_OBJECTS_SIZE
 from agent.records.record_schema import MAX_ERRORS
 from agent.services import action_requests

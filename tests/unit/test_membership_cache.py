@@ -7,7 +7,7 @@ from typing_extensions import override
 
 from agent.base.errors import Unavailable
 from agent.base.model import Head, Kind
-from agent.heads.membership_cache import MembershipCache
+from agent.peers.membership_cache import MembershipCache
 from agent.records.record_store import Change, Delete, Put
 from tests.support.clock import StillClock
 from tests.support.cluster_members import ME, PEER, SOME_KEY

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from agent.ports.peer_client import PeerResponse
+from agent.peers.messages import PeerResponse
 
 
 @pytest.mark.parametrize(

@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import cast
 
 from agent.app.peer_status import PeerStatus
-from agent.heads.head_status import HeadState, HeadStatus, QuorumState
-from agent.ports.peer_client import PeerClient
+from agent.peers.head_status import HeadState, HeadStatus, QuorumState
+from agent.peers.messages import PeerClient
 from tests.support.cluster_members import ME, PEER
 from tests.support.head_records import HeadRecords, body
 

@@ -10,9 +10,9 @@ from agent.base.errors import Unavailable
 from agent.base.model import Kind, Record
 from agent.config import Config, LiveConfig
 from agent.heads.failure_detector import FailureDetector
-from agent.heads.head_status import ClusterView, HeadState, QuorumState
 from agent.heads.monitored_peer import MonitoredPeer
 from agent.heads.shared_failure_detector import DownRecord, SharedFailureDetector, is_disproved
+from agent.peers.head_status import ClusterView, HeadState, QuorumState
 from agent.records.record_store import ABSENT, Delete, Put
 from tests.support.clock import StillClock
 from tests.support.cluster_members import ME, OTHER, PEER, UNKNOWN_UID, head, members

@@ -18,7 +18,7 @@ from agent.base.durable_files import write_atomically
 from agent.base.errors import AgentError
 from agent.base.model import Head
 from agent.heads.heartbeat_service import CONNECT_SPACING
-from agent.ports.peer_client import UnverifiedPeerClient
+from agent.peers.messages import UnverifiedPeerClient
 
 PEER_TIMEOUT = 3.0
 """Seconds that another head has to answer."""

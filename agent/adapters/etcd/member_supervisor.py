@@ -28,11 +28,11 @@ from agent.base.errors import Unavailable
 from agent.base.model import Head, wanted_voters
 from agent.config import Config
 from agent.config.system_files import ETCD_UNIT
-from agent.heads.head_status import ClusterView
-from agent.heads.membership_cache import REMOVED_MESSAGE, MembershipCache
 from agent.heads.membership_directories import Membership, MembershipDirectory
 from agent.heads.voters import may_close_connections
-from agent.ports.peer_client import UnverifiedPeerClient
+from agent.peers.head_status import ClusterView
+from agent.peers.membership_cache import REMOVED_MESSAGE, MembershipCache
+from agent.peers.messages import UnverifiedPeerClient
 from agent.records.etcd.client import EtcdClient
 from agent.records.etcd.endpoints import preferred_urls
 from agent.records.etcd.errors import RetryElsewhere

@@ -10,9 +10,9 @@ import structlog
 
 from agent.adapters.etcd.member_changer import MemberChanger
 from agent.base.errors import AgentError
-from agent.heads.head_status import ClusterView, HeadState
-from agent.heads.membership_cache import MembershipCache
 from agent.heads.own_vote import ShutdownStep, is_vote_due, next_shutdown_step
+from agent.peers.head_status import ClusterView, HeadState
+from agent.peers.membership_cache import MembershipCache
 from agent.records.etcd.messages import ListedMember
 from agent.records.record_store import RecordStore
 

@@ -17,7 +17,7 @@ from agent.database.cleaner import CleanPlan, CleanResult
 from agent.database.load_plan import LoadPlan, SavedRecords
 from agent.database.record_transfer import LoadResult
 from agent.heads.membership_results import LeaveResult, MigrationResult, RecoveryPlan, RecoveryResult
-from agent.ports.peer_client import MAX_LIST_RESPONSE_BYTES
+from agent.peers.messages import MAX_LIST_RESPONSE_BYTES
 from agent.records.backup_directory import Backup
 
 

@@ -13,10 +13,10 @@ from agent.base.errors import Conflict, Forbidden
 from agent.base.model import Record
 from agent.config.values import duration
 from agent.heads.eviction import DownHead, KeptHead
-from agent.heads.head_record import HEADS, HeadNew, check_identity_unchanged
-from agent.heads.head_status import ClusterView, HeadState, QuorumState
 from agent.heads.membership_results import RecordSource
 from agent.heads.stop_check import StopCheck
+from agent.peers.head_record import HEADS, HeadNew, check_identity_unchanged
+from agent.peers.head_status import ClusterView, HeadState, QuorumState
 from agent.records.record_schema import Guard, allow_change
 
 

@@ -12,7 +12,7 @@ from typing import Any
 from agent.api.request_context import RequestContext, Result, read_body
 from agent.api.router import Route, RouteAccess
 from agent.base.errors import Unavailable
-from agent.ports.peer_client import MAX_LIST_RESPONSE_BYTES
+from agent.peers.messages import MAX_LIST_RESPONSE_BYTES
 
 ETCD_PREFIX = "/database/etcd"
 ETCD_PATHS = (

@@ -15,7 +15,7 @@ from agent.api.handlers.health import check_dependencies
 from agent.api.request_context import RequestContext, Result
 from agent.api.router import Route, RouteAccess
 from agent.base.errors import AgentError
-from agent.heads.head_status import ClusterView
+from agent.peers.head_status import ClusterView
 from agent.ports.etcd_member import EtcdMemberStatus
 from agent.records.backup_directory import Backup
 from agent.tls.cluster_members import ClusterMembers

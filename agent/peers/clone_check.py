@@ -5,11 +5,11 @@ from __future__ import annotations
 import asyncio
 from urllib.parse import urlsplit
 
-from agent.adapters.peers.http_client import client_session, send_request
 from agent.base.addresses import own_addresses
 from agent.base.environment import Clock
 from agent.base.errors import Conflict, Unavailable
 from agent.base.model import Head
+from agent.peers.http import client_session, send_request
 from agent.tls.client_contexts import member_context
 from agent.tls.identity import HeadIdentity, https_url
 

@@ -7,10 +7,10 @@ from typing import Any
 
 from typing_extensions import override
 
-from agent.adapters.peers.http_client import client_session, send_request
 from agent.base.environment import Clock
 from agent.base.errors import Unavailable
-from agent.ports.peer_client import PeerResponse, UnverifiedPeerClient
+from agent.peers.http import client_session, send_request
+from agent.peers.messages import PeerResponse, UnverifiedPeerClient
 from agent.tls.client_contexts import pinned_ca_context, unverified_context
 
 UNVERIFIED_TIMEOUT = 10.0

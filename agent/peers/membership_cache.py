@@ -12,8 +12,8 @@ import structlog
 from agent.base.environment import Clock
 from agent.base.errors import Conflict, NotFound, PreconditionFailed, Unavailable
 from agent.base.model import Head, Kind, Record, rfc3339
-from agent.heads import audit_log
-from agent.heads.head_record import HEADS
+from agent.peers import audit_log
+from agent.peers.head_record import HEADS
 from agent.records.cluster_records import CLUSTER_RECORD_UID
 from agent.records.record_collection import build_put, retry_on_stale_revision
 from agent.records.record_schema import Body, json_roundtrip

@@ -14,7 +14,7 @@ import msgspec
 
 from agent.base.errors import Unavailable
 from agent.log.setup import REQUEST_ID
-from agent.ports.peer_client import MAX_RESPONSE_BYTES, PeerResponse
+from agent.peers.messages import MAX_RESPONSE_BYTES, PeerResponse
 from agent.tls.client_contexts import server_name
 from agent.tls.client_errors import CLIENT_ERRORS, describe_error
 

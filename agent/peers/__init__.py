@@ -1,0 +1,1 @@
+"""Requests to other heads, and who these heads are."""
