@@ -17,7 +17,8 @@ from typing_extensions import override
 from agent.adapters.ssh_keys import SigningKey, UnusableKey, load_signing_key, parse_verification_key
 from agent.base.environment import Clock
 from agent.base.errors import Conflict, Unauthorized
-from agent.heads.token_claims import (
+from agent.tls.cluster_members import ClusterMembers
+from agent.web.token_claims import (
     MAX_TOKEN_BYTES,
     Claims,
     IssuedToken,
@@ -27,7 +28,6 @@ from agent.heads.token_claims import (
     issuer_key,
     read_claims,
 )
-from agent.tls.cluster_members import ClusterMembers
 
 CACHE_SIZE = 1024
 """Verified tokens that are cached. A check of a signature takes 0.1 ms, several times as long as a small request."""

@@ -7,9 +7,7 @@ from pathlib import Path
 
 from msgspec import Struct
 
-from agent.api.event_streams import EventStreams
 from agent.api.heartbeat_connections import HeartbeatConnections
-from agent.api.http_metrics import HttpMetrics
 from agent.api.metrics.sources import MetricSources
 from agent.base.environment import Dependency
 from agent.base.loops import Loops
@@ -27,7 +25,6 @@ from agent.heads.ca_state import CaRotator
 from agent.heads.head_service import HeadService
 from agent.heads.join_server import JoinServer
 from agent.heads.membership_manager import MembershipManager
-from agent.heads.token_claims import TokenMaker
 from agent.heads.token_store import TokenStore
 from agent.peers.messages import PeerClient
 from agent.ports.etcd_member import LocalEtcdMember
@@ -36,6 +33,9 @@ from agent.records.record_store import RecordStore
 from agent.services.supervisor import Supervisor
 from agent.tls.cluster_members import ClusterMembers
 from agent.tls.identity import HeadIdentity
+from agent.web.event_streams import EventStreams
+from agent.web.http_metrics import HttpMetrics
+from agent.web.token_claims import TokenMaker
 
 
 class AppContext(Struct, frozen=True):

@@ -12,12 +12,12 @@ from msgspec import Meta, Struct
 from typing_extensions import override
 
 from agent.api.handlers.heads import HEADS_BY_UID, WarningsMeta
-from agent.api.request_context import RequestContext, Result
-from agent.api.router import Route, RouteAccess
 from agent.base.errors import Conflict, InvalidValue
 from agent.base.model import KeptFile
 from agent.database.file_referrers import FileReferrer
 from agent.peers.head_record import HEADS
+from agent.web.request_context import RequestContext, Result
+from agent.web.router import Route, RouteAccess
 
 _DEPRECATED = Meta(extra_json_schema={"deprecated": True})
 _HEAD_CONSTANTS: dict[str, Any] = {"generation": 1, "edition": 0, "joined_with": ()}

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from agent.api import openapi
 from agent.api.compat import with_old_names
 from agent.api.handlers import (
     ca,
@@ -19,7 +18,8 @@ from agent.api.handlers import (
     tokens,
 )
 from agent.api.metrics import endpoint
-from agent.api.router import Route
+from agent.web import openapi
+from agent.web.router import Route
 
 _MODULES = (heads, join, ca, services, files, database, tokens, config, doctor, health, endpoint, openapi, peers)
 

@@ -16,7 +16,6 @@ from msgspec import Struct
 from agent.adapters.etcd.divergence_check import DivergenceCheck
 from agent.adapters.etcd.member_supervisor import MemberSupervisor
 from agent.adapters.tls.ca_files import CaFiles
-from agent.api.event_streams import EventStreams
 from agent.api.heartbeat_connections import HeartbeatConnections
 from agent.app.certificate import CertificateService
 from agent.app.database_manager import DatabaseManager, open_database
@@ -50,6 +49,7 @@ from agent.systemd.units import UnitManager
 from agent.tls.ca_certificates import select_trusted_cas
 from agent.tls.cluster_members import ClusterMembers
 from agent.tls.identity_files import HeadAddresses, IdentityFiles
+from agent.web.event_streams import EventStreams
 
 log = structlog.get_logger()
 

@@ -20,12 +20,7 @@ from agent.adapters.jwt_tokens import JwtMaker, JwtVerifier
 from agent.adapters.platform_client import PlatformClient
 from agent.adapters.ssh_keys import signing_key_path
 from agent.api.app_context import AppContext
-from agent.api.application import ApiApplication
-from agent.api.authorization import Authorizer
-from agent.api.http_metrics import HttpMetrics
-from agent.api.http_server import systemd_socket_addresses
 from agent.api.metrics.sources import MetricSources
-from agent.api.openapi import cached_document
 from agent.api.routes import ROUTES
 from agent.app.ca_rotation import CaRotation
 from agent.app.certificate import find_addresses
@@ -75,6 +70,11 @@ from agent.systemd.dev_managers import UNIT_MANAGERS
 from agent.systemd.unit_manager import SystemdUnitManager
 from agent.tls.peer_certificate import PeerCertificate
 from agent.tls.server_tls import ServerTls
+from agent.web.application import ApiApplication
+from agent.web.authorization import Authorizer
+from agent.web.http_metrics import HttpMetrics
+from agent.web.openapi import cached_document
+from agent.web.server import systemd_socket_addresses
 
 MEMBERS_INTERVAL = 3600.0
 """Seconds. A change of the members runs the loop at once."""

@@ -18,13 +18,13 @@ from pathlib import Path
 import structlog
 
 from agent import __version__
-from agent.api.http_server import open_sockets, run_server
 from agent.app.composition import AgentComponents, build_agent
 from agent.base.errors import AgentError
 from agent.base.loops import BackgroundTasks, Loops
 from agent.config import ConfigError, LiveConfig, reload, system_files
 from agent.log.setup import Logging
 from agent.systemd import sd_daemon
+from agent.web.server import open_sockets, run_server
 
 log = structlog.get_logger()
 

@@ -15,7 +15,6 @@ from msgspec import Struct
 from agent import __version__
 from agent.adapters.platform_client import PlatformClient
 from agent.adapters.ssh_keys import has_ssh_key_changed
-from agent.api.http_server import are_sockets_configured
 from agent.app import pattern_checks
 from agent.app.certificate import CertificateService
 from agent.app.database_manager import DatabaseManager
@@ -53,6 +52,7 @@ from agent.services.supervisor import Supervisor
 from agent.services.unit_status import full_name, to_service
 from agent.systemd.units import Unit
 from agent.tls.cluster_members import ClusterMembers
+from agent.web.server import are_sockets_configured
 
 _STORE_DISK_TODO = (
     "`cw-headctl files rm` moves unused files into the trash, `cw-headctl files empty-trash` deletes them permanently"

@@ -1,4 +1,4 @@
-"""Expected errors. `agent.api.envelope` maps them to HTTP statuses."""
+"""Expected errors. `agent.web.envelope` maps them to HTTP statuses."""
 
 from __future__ import annotations
 

@@ -14,7 +14,7 @@ from msgspec import Meta, Struct
 from agent.base.errors import Conflict
 from agent.base.model import rfc3339
 from agent.heads.heartbeat_message import PROTOCOL
-from agent.heads.token_claims import LEEWAY
+from agent.web.token_claims import LEEWAY
 
 
 class JoinRequest(Struct, frozen=True, kw_only=True):

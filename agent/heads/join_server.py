@@ -13,13 +13,13 @@ from agent.base.environment import Clock
 from agent.base.errors import AgentError, Conflict, Forbidden, NotFound, PreconditionFailed
 from agent.base.model import Kind, Record, rfc3339
 from agent.heads.join_protocol import JoinRequest, JoinResponse, check_clocks, check_protocol
-from agent.heads.token_claims import ADMIN_PERMISSION, Claims
 from agent.peers import audit_log
 from agent.peers.head_record import HEADS
 from agent.peers.membership_cache import MembershipCache
 from agent.peers.messages import UnverifiedPeerClient
 from agent.records.record_collection import build_put, retry_on_stale_revision
 from agent.records.record_store import ABSENT, Put, RecordStore
+from agent.web.token_claims import ADMIN_PERMISSION, Claims
 
 MAX_HEADS = 15
 """Every pair of heads has two connections. Larger clusters were never tested."""

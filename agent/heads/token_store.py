@@ -11,10 +11,10 @@ from msgspec import Struct
 from agent.base.environment import Clock
 from agent.base.errors import NotFound, PreconditionFailed, Unavailable
 from agent.base.model import Kind, Record, rfc3339
-from agent.heads.token_claims import Claims
 from agent.peers.membership_cache import MembershipCache
 from agent.records.record_collection import retry_on_stale_revision
 from agent.records.record_store import ABSENT, Delete, Put, RecordStore
+from agent.web.token_claims import Claims
 
 KEPT_RECORDS = 100
 """The records that stay after their tokens have expired, because the clock may be ahead. Revoked ones stay too."""

@@ -13,15 +13,15 @@ from pathlib import Path
 
 import pytest
 
-from agent.api.connection_limits import (
+from agent.tls.client_contexts import unverified_context
+from agent.web.connection_limits import (
     MAX_CONNECTIONS,
     MAX_CONNECTIONS_PER_ORIGIN,
     MAX_LARGE_HANDSHAKES,
     MAX_SLOW_CONNECTIONS,
 )
-from agent.api.connections import MAX_BYTES_AHEAD
-from agent.api.request_context import MAX_CONCURRENT_BODY_BYTES
-from agent.tls.client_contexts import unverified_context
+from agent.web.connections import MAX_BYTES_AHEAD
+from agent.web.request_context import MAX_CONCURRENT_BODY_BYTES
 from tests.support.head_daemons import eventually, running
 from tests.support.hostile import exchange, request, taken_apart
 from tests.support.lone_agent import Agent, lone_agent

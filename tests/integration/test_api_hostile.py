@@ -12,9 +12,9 @@ from collections.abc import Iterator, Sequence
 import msgspec
 import pytest
 
-from agent.api.request_context import BODY_TIMEOUT
-from agent.api.router import Route
 from agent.api.routes import ROUTES
+from agent.web.request_context import BODY_TIMEOUT
+from agent.web.router import Route
 from tests.support.hostile import RAW, UID, exchange, faults, request, requests, sound, taken_apart
 from tests.support.lone_agent import Agent, lone_agent
 

@@ -16,12 +16,12 @@ import aiohttp
 import pytest
 
 from agent.adapters.jwt_tokens import JwtMaker
-from agent.api.request_context import RequestContext, Result
-from agent.api.request_log import UserNames
-from agent.api.router import Route, RouteAccess
 from agent.base.clock import SystemClock
 from agent.base.errors import Conflict, Unavailable
 from agent.log.setup import CALLER
+from agent.web.request_context import RequestContext, Result
+from agent.web.request_log import UserNames
+from agent.web.router import Route, RouteAccess
 from tests.support.cluster_members import OTHER
 from tests.support.connected_heads import ConnectedHead, ConnectedHeads, connected_heads
 from tests.support.http import client, served

@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from agent.api.request_context import RequestContext, Result
-from agent.api.router import Route, RouteAccess
+from agent.web.request_context import RequestContext, Result
+from agent.web.router import Route, RouteAccess
 from tests.support.http import client, served
 
 

@@ -13,10 +13,10 @@ from pathlib import Path
 
 import pytest
 
-from agent.api.event_streams import EventStreams
 from agent.api.routes import ROUTES
 from agent.services.service_events import ServiceEvents
 from agent.systemd.units import SystemdDisconnected, Unit, UnitChanged, UnitRemoved, UnitSnapshot
+from agent.web.event_streams import EventStreams
 from tests.support.http import served
 from tests.support.service_events import supervisor_with
 from tests.support.waiting import wait_for

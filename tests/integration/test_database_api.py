@@ -8,12 +8,12 @@ from pathlib import Path
 import aiohttp
 import pytest
 
-from agent.api.openapi import cached_document
 from agent.api.routes import ROUTES
 from agent.base.loops import Loops
 from agent.base.model import Kind
 from agent.ports.file_store import Leftover
 from agent.records.record_store import Put
+from agent.web.openapi import cached_document
 from tests.support.database_services import DatabaseServices, uid
 from tests.support.http import client, served
 

@@ -12,7 +12,6 @@ import pytest
 from aiohttp import web
 from typing_extensions import override
 
-from agent.api.request_context import Caller
 from agent.api.routes import ROUTES
 from agent.base.clock import SystemClock
 from agent.base.model import Head
@@ -22,6 +21,7 @@ from agent.peers.head_status import ClusterView, QuorumState
 from agent.peers.membership_cache import MembershipCache
 from agent.tls.certificate_authority import make_ca
 from agent.tls.cluster_members import ClusterMembers
+from agent.web.request_context import Caller
 from tests.support.http import AllowAll, client, served
 from tests.support.memory_store import MemoryStore
 from tests.support.ssh import pair

@@ -12,10 +12,10 @@ from pathlib import Path
 import aiohttp
 import pytest
 
-from agent.api.request_context import RequestContext, Result
-from agent.api.router import Route, RouteAccess
 from agent.base.errors import Conflict, FieldError, InvalidValue
 from agent.log.setup import REQUEST_ID
+from agent.web.request_context import RequestContext, Result
+from agent.web.router import Route, RouteAccess
 from tests.support.http import client, raw, served
 from tests.support.waiting import wait_for
 

@@ -17,8 +17,8 @@ import pytest
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
-from agent.api.router import Route, RouteAccess
 from agent.api.routes import ROUTES
+from agent.web.router import Route, RouteAccess
 from tests.support.daemon import UID, Daemon, configure, started
 from tests.support.ssh import pair
 

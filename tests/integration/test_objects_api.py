@@ -11,10 +11,10 @@ import aiohttp
 import pytest
 from yarl import URL
 
-from agent.api.router import RouteAccess
 from agent.api.routes import ROUTES
 from agent.files.object_types import object_records
 from agent.records.sqlite.store import SqliteStore
+from agent.web.router import RouteAccess
 from tests.support.http import client, served
 from tests.support.sqlite_files import overwrite
 

@@ -11,10 +11,10 @@ from pathlib import Path
 import aiohttp
 import pytest
 
-from agent.api.event_streams import EventStreams, event_stream
 from agent.api.routes import ROUTES
 from agent.services.service_events import ServiceEvents
 from agent.systemd.units import SystemdDisconnected, Unit, UnitChanged, UnitRemoved, UnitSnapshot
+from agent.web.event_streams import EventStreams, event_stream
 from tests.support.events import PATH, events, next_of, rest_of
 from tests.support.http import client, served
 from tests.support.service_events import supervisor_with

@@ -11,8 +11,8 @@ from pathlib import Path
 import aiohttp
 import pytest
 
-from agent.api.event_streams import KEEP_ALIVE_INTERVAL
 from agent.systemd.units import Unit, UnitChanged, UnitSnapshot
+from agent.web.event_streams import KEEP_ALIVE_INTERVAL
 from tests.integration.test_heartbeat_connections import remove
 from tests.support.connected_heads import ConnectedHead, connected_heads
 from tests.support.events import PATH, events, next_of, rest_of

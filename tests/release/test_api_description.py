@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
-from agent.api.openapi import cached_document
 from agent.api.routes import ROUTES
+from agent.web.openapi import cached_document
 from tests.support.ctl import ctl
 from tests.support.daemon import ROOT, UID, Daemon, configure, started
 from tests.support.fake_systemd import FakeSystemd

@@ -22,10 +22,6 @@ from cryptography import x509
 
 from agent.adapters.jwt_tokens import JwtMaker, JwtVerifier
 from agent.api.app_context import AppContext
-from agent.api.application import ApiApplication
-from agent.api.authorization import Authorizer
-from agent.api.http_metrics import HttpMetrics
-from agent.api.http_server import run_server
 from agent.api.routes import ROUTES
 from agent.app.cluster_services import ClusterServices, build_membership_services, open_cluster_services
 from agent.base.clock import SystemClock
@@ -42,6 +38,10 @@ from agent.ports.etcd_member import EtcdMemberStatus
 from agent.records.record_store import Change
 from agent.tls.identity_files import HeadAddresses
 from agent.tls.peer_certificate import PeerCertificate, fingerprint
+from agent.web.application import ApiApplication
+from agent.web.authorization import Authorizer
+from agent.web.http_metrics import HttpMetrics
+from agent.web.server import run_server
 from tests.support.etcd_unit import EtcdProcess
 from tests.support.private_network import private_network
 from tests.support.ssh import pair

@@ -16,12 +16,7 @@ from msgspec.structs import replace
 
 from agent.adapters.jwt_tokens import JwtVerifier
 from agent.api.app_context import AppContext
-from agent.api.application import ApiApplication
-from agent.api.authorization import Authorizer
-from agent.api.event_streams import EventStreams
 from agent.api.heartbeat_connections import HeartbeatConnections
-from agent.api.http_metrics import HttpMetrics
-from agent.api.http_server import run_server
 from agent.api.routes import ROUTES
 from agent.base.clock import SystemClock
 from agent.base.loops import Loops
@@ -43,6 +38,11 @@ from agent.tls.identity import HeadIdentity
 from agent.tls.identity_files import HeadAddresses, IdentityFiles
 from agent.tls.peer_certificate import PeerCertificate
 from agent.tls.server_tls import ServerTls
+from agent.web.application import ApiApplication
+from agent.web.authorization import Authorizer
+from agent.web.event_streams import EventStreams
+from agent.web.http_metrics import HttpMetrics
+from agent.web.server import run_server
 from tests.support.cluster_members import CLUSTER
 from tests.support.http import unix_listener
 from tests.support.memory_store import MemoryStore

@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import quote
 
-from agent.api.router import Route
+from agent.web.router import Route
 
 SECONDS = 10.0
 """The maximum time for a response."""

@@ -16,15 +16,15 @@ from aiohttp import web
 from typing_extensions import override
 
 from agent.api.app_context import AppContext
-from agent.api.application import ApiApplication
-from agent.api.authorization import Authorizer
-from agent.api.event_streams import EventStreams
 from agent.api.heartbeat_connections import HeartbeatConnections
-from agent.api.http_metrics import HttpMetrics
-from agent.api.http_server import REQUEST_TIMEOUT_AT_STOP, run_server
-from agent.api.request_context import Caller
-from agent.api.router import Route
 from agent.config import Config, LiveConfig
+from agent.web.application import ApiApplication
+from agent.web.authorization import Authorizer
+from agent.web.event_streams import EventStreams
+from agent.web.http_metrics import HttpMetrics
+from agent.web.request_context import Caller
+from agent.web.router import Route
+from agent.web.server import REQUEST_TIMEOUT_AT_STOP, run_server
 from tests.support.openapi_check import checking
 
 

@@ -9,7 +9,6 @@ from typing import cast
 from aiohttp import web
 
 from agent.api.app_context import AppContext
-from agent.api.http_metrics import HttpMetrics
 from agent.api.metrics.endpoint import MetricsSnapshot
 from agent.api.routes import ROUTES
 from agent.base.histogram import Histogram
@@ -28,6 +27,7 @@ from agent.systemd.units import Unit
 from agent.tls.certificate_authority import make_ca
 from agent.tls.cluster_members import ClusterMembers
 from agent.tls.identity import HeadIdentity
+from agent.web.http_metrics import HttpMetrics
 
 HEADS, UNITS = 15, 60
 UIDS = [f"{number:032d}" for number in range(HEADS)]

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from aiohttp import web
 from aiohttp.test_utils import make_mocked_request
 
-from agent.api.router import Route, add_routes, find_route
+from agent.web.router import Route, add_routes, find_route
 
 
 class Routing:

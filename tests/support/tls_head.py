@@ -14,14 +14,7 @@ import aiohttp
 
 from agent.adapters.jwt_tokens import JwtMaker, JwtVerifier
 from agent.api.app_context import AppContext
-from agent.api.application import ApiApplication
-from agent.api.authorization import Authorizer
-from agent.api.event_streams import EventStreams
 from agent.api.heartbeat_connections import HeartbeatConnections
-from agent.api.http_metrics import HttpMetrics
-from agent.api.http_server import run_server
-from agent.api.request_context import RequestContext, Result
-from agent.api.router import Route, RouteAccess
 from agent.api.routes import ROUTES
 from agent.base.clock import SystemClock
 from agent.config import Config, LiveConfig
@@ -31,6 +24,13 @@ from agent.tls.identity import HeadIdentity
 from agent.tls.identity_files import HeadAddresses, IdentityFiles
 from agent.tls.peer_certificate import PeerCertificate
 from agent.tls.server_tls import ServerTls
+from agent.web.application import ApiApplication
+from agent.web.authorization import Authorizer
+from agent.web.event_streams import EventStreams
+from agent.web.http_metrics import HttpMetrics
+from agent.web.request_context import RequestContext, Result
+from agent.web.router import Route, RouteAccess
+from agent.web.server import run_server
 from tests.support.cluster_members import ME, Roster, head, members
 from tests.support.http import unix_listener
 from tests.support.memory_store import MemoryStore

@@ -14,14 +14,14 @@ from aiohttp import web
 from multidict import CIMultiDict
 
 from agent.adapters.jwt_tokens import JwtVerifier
-from agent.api.authorization import Authorizer
-from agent.api.request_context import RequestContext, Result
-from agent.api.router import Route, RouteAccess
 from agent.base.errors import Forbidden, Unauthorized, Unavailable
 from agent.config import AccessConfig as AccessConfig
 from agent.config import Config, LiveConfig
 from agent.config.compat import RetiredKeys
 from agent.tls.peer_certificate import PeerCertificate
+from agent.web.authorization import Authorizer
+from agent.web.request_context import RequestContext, Result
+from agent.web.router import Route, RouteAccess
 from tests.support.clock import StillClock
 from tests.support.cluster_members import CLUSTER, ME, PEER, Roster, head, members
 from tests.support.ssh import pair, signed

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 
-from agent.api.connection_limits import ConnectionLimiter
+from agent.web.connection_limits import ConnectionLimiter
 from tests.support.waiting import wait_for
 
 

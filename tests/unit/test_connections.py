@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from aiohttp import web
 
-from agent.api.connection_limits import MAX_CONNECTIONS, ConnectionLimits
-from agent.api.connections import HttpConnection
+from agent.web.connection_limits import MAX_CONNECTIONS, ConnectionLimits
+from agent.web.connections import HttpConnection
 
 
 async def answer(*_: object) -> web.StreamResponse:

@@ -9,10 +9,10 @@ from pathlib import Path
 import pytest
 
 from agent.__main__ import build_parser as daemon
-from agent.api.router import API_PREFIX
 from agent.api.routes import ROUTES
 from agent.base.errors import AgentError
 from agent.ctl.parser import build_parser, parse_arguments, walk
+from agent.web.router import API_PREFIX
 from tests.support.documents import DOCUMENTS, MESSAGES, ROOT, Said, advice, anchors, code, commands, links
 from tests.support.routing import Routing
 

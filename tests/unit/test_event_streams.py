@@ -7,8 +7,8 @@ from itertools import count
 
 import pytest
 
-from agent.api.event_streams import MAX_EVENT_BYTES, snapshot_stream, split_at_events
 from agent.base.errors import Unavailable
+from agent.web.event_streams import MAX_EVENT_BYTES, snapshot_stream, split_at_events
 
 
 async def sent(*parts: bytes) -> AsyncIterator[bytes]:

@@ -12,10 +12,10 @@ from aiohttp import web
 
 from agent.api.app_context import AppContext
 from agent.api.handlers import health
-from agent.api.request_context import Caller, RequestContext
 from agent.base.environment import Dependency
 from agent.base.errors import Unavailable
 from agent.base.loops import Loops
+from agent.web.request_context import Caller, RequestContext
 
 
 def call(loops: Loops, *dependencies: Dependency, local: bool = False) -> RequestContext:

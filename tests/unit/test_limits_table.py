@@ -6,7 +6,6 @@ import re
 
 from agent.adapters import platform_answers, platform_client
 from agent.adapters.etcd.etcd_settings import QUOTA_BYTES
-from agent.api import connection_limits, connections, event_streams, request_context
 from agent.api.handlers import heads, services, tokens
 from agent.base import token_file
 from agent.config import Config
@@ -14,13 +13,14 @@ from agent.database.cleaner import MAX_FINDINGS
 from agent.files import object_types, text_files
 from agent.files.finder import MAX_KEPT_LISTED
 from agent.heads.join_server import MAX_HEADS
-from agent.heads.token_claims import MAX_TOKEN_BYTES
 from agent.log.journald import MAX_VALUE_LENGTH
 from agent.peers.head_record import HEADS
 from agent.peers.messages import MAX_LIST_RESPONSE_BYTES
 from agent.records.change_checks import MAX_OBJECTS_SIZE
 from agent.records.record_schema import MAX_ERRORS
 from agent.services import action_requests
+from agent.web import connection_limits, connections, event_streams, request_context
+from agent.web.token_claims import MAX_TOKEN_BYTES
 from tests.support.documents import ROOT
 
 UNITS = {"KiB": 2**10, "MiB": 2**20, "GiB": 2**30, "hours": 3600, "days": 86400}

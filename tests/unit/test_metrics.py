@@ -11,12 +11,12 @@ from msgspec.structs import replace
 
 from agent.api.metrics.collector import collect
 from agent.api.metrics.endpoint import MetricsSnapshot
-from agent.api.metrics.exposition import encode_metrics
 from agent.api.routes import ROUTES
 from agent.base.errors import AgentError, Conflict, Unavailable
 from agent.base.loops import Loops, run_periodically
 from agent.ctl.parser import parse_arguments
 from agent.records.commit_gate import CommitGate
+from agent.web.exposition import encode_metrics
 from tests.support.clock import StillClock
 from tests.support.daemon import ROOT
 from tests.support.exposition import Scraped, rules

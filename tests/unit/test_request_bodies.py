@@ -6,8 +6,8 @@ import pytest
 from hypothesis import given, seed
 from hypothesis import strategies as st
 
-from agent.api.request_context import parse_object
 from agent.base.errors import BadRequest
+from agent.web.request_context import parse_object
 
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "utf-16-le", "utf-16-be"])

@@ -7,8 +7,8 @@ from typing import Any
 import pytest
 from msgspec import Struct
 
-from agent.api.request_context import convert_body
 from agent.base.errors import InvalidValue
+from agent.web.request_context import convert_body
 
 
 class Inner(Struct, forbid_unknown_fields=True):

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from agent.api.request_context import RequestContext, Result
-from agent.api.router import Route, RouteAccess
 from agent.base.errors import MethodNotAllowed, NotFound
+from agent.web.request_context import RequestContext, Result
+from agent.web.router import Route, RouteAccess
 from tests.support.routing import Routing
 
 

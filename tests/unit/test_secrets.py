@@ -9,7 +9,7 @@ import pytest
 from agent.api.handlers.join import JoinBody
 from agent.heads.join_client import JoinParameters
 from agent.heads.membership_directories import JoinAttempt, Membership
-from agent.heads.token_claims import Claims, IssuedToken
+from agent.web.token_claims import Claims, IssuedToken
 
 ATTEMPT = JoinAttempt("hush", {}, {}, "c")
 

@@ -7,9 +7,9 @@ from datetime import timedelta
 import pytest
 
 from agent.base.errors import NotFound
-from agent.heads.token_claims import Claims
 from agent.heads.token_store import KEPT_RECORDS, TokenRecord, TokenStore
 from agent.peers.membership_cache import MembershipCache
+from agent.web.token_claims import Claims
 from tests.support.clock import StillClock
 from tests.support.cluster_members import ME
 from tests.support.memory_store import MemoryStore

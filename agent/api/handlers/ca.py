@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from agent.api.request_context import RequestContext, Result
-from agent.api.router import Route, RouteAccess
 from agent.base.model import Progress
 from agent.heads.ca_state import CaState, RotationResult
+from agent.web.request_context import RequestContext, Result
+from agent.web.router import Route, RouteAccess
 
 
 @Route("GET", "/head/ca", RouteAccess.KNOWN_HEAD, data=CaState)

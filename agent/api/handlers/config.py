@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from agent.api.request_context import RequestContext, Result
-from agent.api.router import Route, RouteAccess
 from agent.config.description import Setting, describe
+from agent.web.request_context import RequestContext, Result
+from agent.web.router import Route, RouteAccess
 
 
 @Route("GET", "/head/config", RouteAccess.LOCAL, data=list[Setting])

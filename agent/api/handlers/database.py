@@ -8,8 +8,6 @@ import msgspec
 from msgspec import Struct
 from msgspec.structs import replace
 
-from agent.api.request_context import RequestContext, Result, convert_body, parse_object, read_body
-from agent.api.router import Route, RouteAccess
 from agent.base.model import Progress
 from agent.database.backups import RestorePlan, RestoreResult
 from agent.database.checker import CheckResult
@@ -19,6 +17,8 @@ from agent.database.record_transfer import LoadResult
 from agent.heads.membership_results import LeaveResult, MigrationResult, RecoveryPlan, RecoveryResult
 from agent.peers.messages import MAX_LIST_RESPONSE_BYTES
 from agent.records.backup_directory import Backup
+from agent.web.request_context import RequestContext, Result, convert_body, parse_object, read_body
+from agent.web.router import Route, RouteAccess
 
 
 class CleanRequest(Struct, frozen=True, forbid_unknown_fields=True):

@@ -5,11 +5,11 @@ from __future__ import annotations
 import asyncio
 
 from agent import support_data
-from agent.api.event_streams import EVENT_STREAM_TYPE, snapshot_stream
-from agent.api.request_context import RequestContext, Result
-from agent.api.router import Route, RouteAccess
 from agent.diagnosis.doctor_report import Report, without_measurements
 from agent.diagnosis.finding import Finding
+from agent.web.event_streams import EVENT_STREAM_TYPE, snapshot_stream
+from agent.web.request_context import RequestContext, Result
+from agent.web.router import Route, RouteAccess
 
 MAX_REPORT_AGE = 5.0
 """Seconds for which all event streams share one report."""

@@ -8,9 +8,6 @@ from typing import Any, Literal, NotRequired, TypedDict
 
 from msgspec import Struct
 
-from agent.api.forwarding import OPERATOR_HEADER
-from agent.api.request_context import RequestContext, Result
-from agent.api.router import SCOPE, Route, RouteAccess
 from agent.base.errors import InvalidValue
 from agent.base.model import KeptFile, Progress, StoredFile, TrashedFile
 from agent.database.file_referrers import FileReferrer
@@ -19,6 +16,9 @@ from agent.files.missing_files import MissingFile, MissingObject
 from agent.files.paths import escape_non_utf8
 from agent.files.platform_objects import COLLECTION_NAMES
 from agent.files.typed_names import names_in_store
+from agent.web.forwarding import OPERATOR_HEADER
+from agent.web.request_context import RequestContext, Result
+from agent.web.router import SCOPE, Route, RouteAccess
 
 _KIND_BY_COLLECTION = {name: kind for kind, name in COLLECTION_NAMES.items()}
 

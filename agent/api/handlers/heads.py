@@ -6,9 +6,6 @@ from typing import Any, NotRequired, TypedDict
 
 from msgspec import Struct
 
-from agent.api.event_streams import EVENT_STREAM_TYPE, snapshot_stream
-from agent.api.request_context import RequestContext, Result, parse_duration
-from agent.api.router import Route, RouteAccess
 from agent.base.errors import Conflict, Forbidden
 from agent.base.model import Record
 from agent.config.values import duration
@@ -18,6 +15,9 @@ from agent.heads.stop_check import StopCheck
 from agent.peers.head_record import HEADS, HeadNew, check_identity_unchanged
 from agent.peers.head_status import ClusterView, HeadState, QuorumState
 from agent.records.record_schema import Guard, allow_change
+from agent.web.event_streams import EVENT_STREAM_TYPE, snapshot_stream
+from agent.web.request_context import RequestContext, Result, parse_duration
+from agent.web.router import Route, RouteAccess
 
 
 class WarningsMeta(TypedDict):

@@ -6,10 +6,10 @@ import asyncio
 from collections.abc import Sequence
 from typing import NotRequired, TypedDict
 
-from agent.api.request_context import RequestContext, Result
-from agent.api.router import Route, RouteAccess
 from agent.base.environment import Dependency
 from agent.base.errors import AgentError, Unavailable
+from agent.web.request_context import RequestContext, Result
+from agent.web.router import Route, RouteAccess
 
 DEPENDENCY_TIMEOUT = 2.0
 """Seconds within which a dependency must answer."""

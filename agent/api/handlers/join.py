@@ -10,12 +10,12 @@ from msgspec import Meta, Struct
 from typing_extensions import override
 
 from agent import __version__
-from agent.api.request_context import RequestContext, Result, invalid_field
-from agent.api.router import Route, RouteAccess
 from agent.base.forms import normalize_url
 from agent.heads.join_client import JoinParameters
 from agent.heads.join_protocol import ClusterInfo, JoinRequest, JoinResponse
 from agent.heads.membership_results import JoinResult, Step
+from agent.web.request_context import RequestContext, Result, invalid_field
+from agent.web.router import Route, RouteAccess
 
 
 class JoinBody(Struct, frozen=True, forbid_unknown_fields=True):

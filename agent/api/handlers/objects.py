@@ -6,8 +6,6 @@ import asyncio
 from collections.abc import Awaitable, Callable
 from typing import Any, NotRequired, TypedDict
 
-from agent.api.request_context import RequestContext, Result
-from agent.api.router import Route, RouteAccess
 from agent.base.errors import Unavailable
 from agent.base.model import Kind, Record
 from agent.files.change_warnings import new_files, warn_about_bootconfig, warn_about_users
@@ -15,6 +13,8 @@ from agent.files.object_types import BOOTCONFIGS, IMAGES, REPOS
 from agent.records.object_links import iter_links
 from agent.records.record_collection import RecordCollection
 from agent.records.record_schema import Body, Guard, RecordSchema
+from agent.web.request_context import RequestContext, Result
+from agent.web.router import Route, RouteAccess
 
 
 class ChangeMeta(TypedDict):

@@ -9,10 +9,10 @@ from __future__ import annotations
 from collections.abc import AsyncGenerator
 from typing import Any
 
-from agent.api.request_context import RequestContext, Result, read_body
-from agent.api.router import Route, RouteAccess
 from agent.base.errors import Unavailable
 from agent.peers.messages import MAX_LIST_RESPONSE_BYTES
+from agent.web.request_context import RequestContext, Result, read_body
+from agent.web.router import Route, RouteAccess
 
 ETCD_PREFIX = "/database/etcd"
 ETCD_PATHS = (

@@ -15,11 +15,11 @@ from prometheus_client.metrics_core import Metric
 
 from agent import __version__
 from agent.api.metrics.endpoint import MetricsSnapshot
-from agent.api.metrics.exposition import counter, gauge, histogram
 from agent.peers.head_status import HeadState, QuorumState
 from agent.services.restarter import RestartCount
 from agent.services.unit_status import ENABLED_STATES, is_up, short_name, should_run
 from agent.tls.ca_certificates import parse_cas
+from agent.web.exposition import counter, gauge, histogram
 
 MAX_DESCRIPTION_LENGTH = 64
 

@@ -12,14 +12,14 @@ from msgspec import Struct
 
 from agent.api.app_context import AppContext
 from agent.api.handlers.health import check_dependencies
-from agent.api.request_context import RequestContext, Result
-from agent.api.router import Route, RouteAccess
 from agent.base.errors import AgentError
 from agent.peers.head_status import ClusterView
 from agent.ports.etcd_member import EtcdMemberStatus
 from agent.records.backup_directory import Backup
 from agent.tls.cluster_members import ClusterMembers
 from agent.tls.identity import HeadIdentity
+from agent.web.request_context import RequestContext, Result
+from agent.web.router import Route, RouteAccess
 
 T = TypeVar("T")
 
@@ -57,7 +57,7 @@ class MetricsSnapshot(Struct, frozen=True):
 async def get_metrics(request: RequestContext) -> Result:
     """Return all metrics in the text format or in OpenMetrics, as the Accept header asks."""
     # Import prometheus-client at the first scrape: it costs memory and start time.
-    exposition = await asyncio.to_thread(import_module, "agent.api.metrics.exposition")
+    exposition = await asyncio.to_thread(import_module, "agent.web.exposition")
     collector = import_module("agent.api.metrics.collector")
     accept = ",".join(request.http.headers.getall("Accept", []))
     metrics = list(collector.collect(await take_snapshot(request.ctx)))

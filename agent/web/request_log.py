@@ -13,15 +13,15 @@ from typing import Any
 import structlog
 from aiohttp import web
 
-from agent.api.forwarding import OPERATOR_HEADER, parse_operator
 from agent.api.heartbeat_connections import HeartbeatConnections
-from agent.api.request_context import Caller
-from agent.api.router import Route
 from agent.base.errors import AgentError
 from agent.base.forms import YES
 from agent.heads.heartbeat_message import HEARTBEAT_PATH
 from agent.log.setup import CALLER
 from agent.tls.peer_authentication import normalize_address
+from agent.web.forwarding import OPERATOR_HEADER, parse_operator
+from agent.web.request_context import Caller
+from agent.web.router import Route
 
 log = structlog.get_logger()
 

@@ -10,8 +10,8 @@ from collections.abc import Callable
 from aiohttp import StreamReader, web
 from typing_extensions import override
 
-from agent.api.connection_limits import ConnectionLimiter, ConnectionLimits
 from agent.base.errors import Unavailable
+from agent.web.connection_limits import ConnectionLimiter, ConnectionLimits
 
 KEEPALIVE_TIMEOUT = 75.0
 """Seconds after which an idle connection is closed."""

@@ -11,8 +11,8 @@ from collections.abc import Callable
 
 import structlog
 
-from agent.api.connections import HttpConnection
 from agent.tls.transport import TlsTransport
+from agent.web.connections import HttpConnection
 
 log = structlog.get_logger()
 

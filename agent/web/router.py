@@ -10,14 +10,14 @@ from typing import Any, Self
 
 from aiohttp import web
 
-from agent.api.event_streams import EVENT_STREAM_TYPE
-from agent.api.request_context import RequestContext, Result
 from agent.base.errors import MethodNotAllowed, NotFound
+from agent.web.event_streams import EVENT_STREAM_TYPE
+from agent.web.request_context import RequestContext, Result
 
 API_PREFIX = "/api/v1"
 """The canonical prefix. The same routes answer without it, as the specification prints them."""
 SCOPE = "scope"
-"""A route with this query parameter can answer for all heads (`agent.api.cluster_scope`)."""
+"""A route with this query parameter can answer for all heads (`agent.web.cluster_scope`)."""
 
 Handler = Callable[[RequestContext], Awaitable[Result]]
 

@@ -13,17 +13,17 @@ from aiohttp import web
 from aiohttp.typedefs import Handler
 
 from agent.api.app_context import AppContext
-from agent.api.authorization import Authorizer
-from agent.api.cluster_scope import answer_in_scope
-from agent.api.connections import HttpConnection
-from agent.api.envelope import error_response, internal_error_response, success_response
-from agent.api.forwarding import forward
-from agent.api.request_context import RequestContext, Result
-from agent.api.request_log import DENIED_STATUSES, RequestLog, RequestLogger
-from agent.api.router import SCOPE, Route, add_routes, find_route
 from agent.base import errors
 from agent.base.forms import normalize_uid
 from agent.log.setup import REQUEST_ID
+from agent.web.authorization import Authorizer
+from agent.web.cluster_scope import answer_in_scope
+from agent.web.connections import HttpConnection
+from agent.web.envelope import error_response, internal_error_response, success_response
+from agent.web.forwarding import forward
+from agent.web.request_context import RequestContext, Result
+from agent.web.request_log import DENIED_STATUSES, RequestLog, RequestLogger
+from agent.web.router import SCOPE, Route, add_routes, find_route
 
 log = structlog.get_logger()
 

@@ -7,12 +7,12 @@ from collections.abc import Mapping
 
 import msgspec
 
-from agent.api.event_streams import EVENT_STREAM_TYPE, split_at_events
-from agent.api.request_context import RequestContext, Result, parse_object, read_body
-from agent.api.router import API_PREFIX, Route, RouteAccess
 from agent.base.errors import AgentError, Forbidden, InvalidValue, Unauthorized
 from agent.log.setup import REQUEST_ID
 from agent.peers.messages import MAX_LIST_RESPONSE_BYTES, PeerResponse
+from agent.web.event_streams import EVENT_STREAM_TYPE, split_at_events
+from agent.web.request_context import RequestContext, Result, parse_object, read_body
+from agent.web.router import API_PREFIX, Route, RouteAccess
 
 OPERATOR_HEADER = "X-Operator"
 """The operator who sent the request, for the other head's journal. It has no influence on access."""

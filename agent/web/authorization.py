@@ -14,13 +14,9 @@ import structlog
 from aiohttp import web
 from msgspec.structs import replace
 
-from agent.api.listener import peer_uid
-from agent.api.request_context import Caller
-from agent.api.router import Route, RouteAccess
 from agent.base.environment import Clock
 from agent.base.errors import Conflict, Forbidden, Unauthorized, Unavailable
 from agent.config import LiveConfig
-from agent.heads.token_claims import TokenVerifier, check_permission
 from agent.tls.cluster_members import ClusterMembers
 from agent.tls.peer_authentication import (
     AuthenticatedPeer,
@@ -31,6 +27,10 @@ from agent.tls.peer_authentication import (
     is_clone,
     normalize_address,
 )
+from agent.web.listener import peer_uid
+from agent.web.request_context import Caller
+from agent.web.router import Route, RouteAccess
+from agent.web.token_claims import TokenVerifier, check_permission
 
 log = structlog.get_logger()
 

@@ -13,11 +13,11 @@ import msgspec
 from aiohttp import web
 
 from agent.api.app_context import AppContext
-from agent.api.event_streams import EVENT_STREAM_TYPE
 from agent.base.errors import BadRequest, ContentTooLarge, FieldError, InvalidValue, PreconditionFailed
 from agent.base.forms import FormError, decode_text, parse_boolean
 from agent.config.values import ValueType
-from agent.heads.token_claims import Claims
+from agent.web.event_streams import EVENT_STREAM_TYPE
+from agent.web.token_claims import Claims
 
 T = TypeVar("T")
 

@@ -7,8 +7,8 @@ from typing import Any
 import msgspec
 from aiohttp import web
 
-from agent.api.request_context import Result
 from agent.base import errors
+from agent.web.request_context import Result
 
 HTTP_STATUS: dict[type[errors.AgentError], int] = {
     errors.BadRequest: 400,

@@ -11,10 +11,10 @@ from typing import Any
 import msgspec
 
 from agent import __version__
-from agent.api.cluster_scope import SCOPES, ClusterScopeMeta
-from agent.api.error_codes import ERROR_CODES
-from agent.api.request_context import RequestContext, Result
-from agent.api.router import SCOPE, Route, RouteAccess
+from agent.web.cluster_scope import SCOPES, ClusterScopeMeta
+from agent.web.error_codes import ERROR_CODES
+from agent.web.request_context import RequestContext, Result
+from agent.web.router import SCOPE, Route, RouteAccess
 
 _DESCRIPTION = (
     "The agent's Unix socket opens every route except those with x-access `other-head`. Routes with `local` answer "

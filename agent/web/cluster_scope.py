@@ -5,12 +5,12 @@ from __future__ import annotations
 import asyncio
 from typing import Any, TypedDict
 
-from agent.api.forwarding import operator_headers
-from agent.api.request_context import RequestContext, Result
-from agent.api.router import API_PREFIX, SCOPE, Route
 from agent.base.errors import AgentError, InvalidValue
 from agent.peers.head_status import HeadState
 from agent.peers.messages import MAX_LIST_RESPONSE_BYTES
+from agent.web.forwarding import operator_headers
+from agent.web.request_context import RequestContext, Result
+from agent.web.router import API_PREFIX, SCOPE, Route
 
 SCOPES = ("head", "cluster")
 _CONCURRENT_READS = 4

@@ -17,14 +17,14 @@ import structlog
 from aiohttp import StreamReader, web
 from aiohttp.http import RawRequestMessage
 
-from agent.api.application import ApiApplication
-from agent.api.connection_limits import ConnectionLimits
-from agent.api.connections import HttpConnection
-from agent.api.listener import Listener
 from agent.base.errors import Unavailable
 from agent.base.unix_socket import call_with_address
 from agent.config import Config
 from agent.systemd import sd_daemon
+from agent.web.application import ApiApplication
+from agent.web.connection_limits import ConnectionLimits
+from agent.web.connections import HttpConnection
+from agent.web.listener import Listener
 
 log = structlog.get_logger()
 

@@ -15,9 +15,9 @@ import msgspec
 import structlog
 from aiohttp import web
 
-from agent.api.connections import HttpConnection
 from agent.base.errors import AgentError, Forbidden, Unavailable
 from agent.tls.cluster_members import ClusterMembers
+from agent.web.connections import HttpConnection
 
 log = structlog.get_logger()
 
