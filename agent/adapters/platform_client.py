@@ -33,7 +33,7 @@ from agent.base.forms import FormError
 from agent.base.shell import shell_quote
 from agent.base.token_file import MAX_BYTES, find_token
 from agent.config import LiveConfig
-from agent.diagnosis.finding import format_duration
+from agent.doctor.finding import format_duration
 from agent.files.platform_objects import COLLECTION_NAMES, OPTIONAL_KINDS, Objects, ObjectsByKind
 from agent.records.file_references import has_file, iter_texts
 from agent.tls.site_trust import client_context

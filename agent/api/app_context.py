@@ -17,7 +17,7 @@ from agent.database.backups import BackupManager
 from agent.database.checker import DatabaseChecker
 from agent.database.cleaner import DatabaseCleaner
 from agent.database.record_transfer import RecordTransfer
-from agent.diagnosis.doctor import Doctor
+from agent.doctor.doctor import Doctor
 from agent.files.file_service import FileService
 from agent.files.platform_objects import PlatformObjects
 from agent.files.references import References

@@ -7,7 +7,7 @@ import contextlib
 from collections.abc import Awaitable, Callable
 
 from agent.base.errors import Unavailable
-from agent.diagnosis.finding import Finding
+from agent.doctor.finding import Finding
 from agent.records.record_store import RecordStore
 
 INTERVAL = 5.0

@@ -49,8 +49,8 @@ from agent.database.backups import BackupManager
 from agent.database.checker import DatabaseChecker
 from agent.database.cleaner import DatabaseCleaner
 from agent.database.record_transfer import RecordTransfer
-from agent.diagnosis.doctor import Doctor
-from agent.diagnosis.ignored_findings import IgnoredFindings
+from agent.doctor.doctor import Doctor
+from agent.doctor.ignored import IgnoredFindings
 from agent.files import text_files
 from agent.files.file_service import FileService
 from agent.files.leftovers import LeftoverCleaner

@@ -29,8 +29,10 @@ from agent.config import CheckConfig, ConfigError, LiveConfig, changed_keys, loa
 from agent.database.backups import BackupManager
 from agent.diagnosis import agent_findings, database_findings, file_findings, head_findings
 from agent.diagnosis.database_findings import DatabaseFacts
-from agent.diagnosis.doctor import DoctorCheck, DoctorCheckResult
-from agent.diagnosis.doctor_report import (
+from agent.diagnosis.service_findings import HealthCheckFacts, ServiceFacts, check_health_checks, check_services
+from agent.doctor.doctor import DoctorCheck, DoctorCheckResult
+from agent.doctor.finding import THIS_HEAD, Finding, failed, warning
+from agent.doctor.report import (
     BackupLine,
     CertificateLine,
     DatabaseLine,
@@ -41,8 +43,6 @@ from agent.diagnosis.doctor_report import (
     ServicesLine,
     StoreLine,
 )
-from agent.diagnosis.finding import THIS_HEAD, Finding, failed, warning
-from agent.diagnosis.service_findings import HealthCheckFacts, ServiceFacts, check_health_checks, check_services
 from agent.files.file_service import FileService
 from agent.heads.head_service import HeadService
 from agent.peers.head_status import HeadState

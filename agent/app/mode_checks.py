@@ -9,8 +9,8 @@ from functools import partial
 from msgspec.structs import replace
 
 from agent.config.mode import Mode
-from agent.diagnosis.doctor import DoctorCheck, DoctorCheckResult
-from agent.diagnosis.finding import THIS_HEAD, ok
+from agent.doctor.doctor import DoctorCheck, DoctorCheckResult
+from agent.doctor.finding import THIS_HEAD, ok
 
 
 def adapt_checks(checks: Iterable[DoctorCheck], mode: Mode) -> list[DoctorCheck]:

@@ -7,8 +7,8 @@ import contextlib
 
 from agent.base.errors import Unavailable
 from agent.config import LiveConfig, ServicesConfig
-from agent.diagnosis.doctor import CHECK_TIMEOUT, DoctorCheckResult
-from agent.diagnosis.pattern_findings import check_keep_patterns, check_service_patterns
+from agent.doctor.doctor import CHECK_TIMEOUT, DoctorCheckResult
+from agent.doctor.pattern_findings import check_keep_patterns, check_service_patterns
 from agent.files.file_service import FileService
 from agent.services.supervisor import Supervisor
 

@@ -17,12 +17,10 @@ from agent.base.errors import AgentError, Unavailable
 from agent.base.model import Head
 from agent.config import LiveConfig
 from agent.diagnosis import head_findings
-from agent.diagnosis.doctor import DoctorCheckResult
-from agent.diagnosis.doctor_report import (
-    HeadLine,
-)
-from agent.diagnosis.finding import Finding, Level
 from agent.diagnosis.head_findings import HeadFacts
+from agent.doctor.doctor import DoctorCheckResult
+from agent.doctor.finding import Finding, Level
+from agent.doctor.report import HeadLine
 from agent.heads.heartbeat_message import PROTOCOL
 from agent.heads.split_clusters import find_split_heads
 from agent.peers.head_status import HeadState, HeadStatus

@@ -10,7 +10,7 @@ from pathlib import Path
 from agent.adapters.tls.peer_tls_files import CA_FILE, CA_KEY_FILE, CLIENT_CA_FILE
 from agent.base.durable_files import write_atomically
 from agent.compat import old_files
-from agent.diagnosis.finding import THIS_HEAD, Finding, warning
+from agent.doctor.finding import THIS_HEAD, Finding, warning
 from agent.tls.ca_certificates import parse_cas
 from agent.tls.cluster_members import ClusterMembers
 from agent.tls.key_files import read_key_file

@@ -20,8 +20,8 @@ from agent.compat.object_import import add_objects, read_objects
 from agent.compat.shared_ca import check_shared_ca
 from agent.compat.unlisted_tokens import find_unlisted_tokens_end
 from agent.config import Config
-from agent.diagnosis.doctor import DoctorCheckResult
-from agent.diagnosis.finding import THIS_HEAD, failed
+from agent.doctor.doctor import DoctorCheckResult
+from agent.doctor.finding import THIS_HEAD, failed
 from agent.heads.membership_directories import SQLITE, MembershipDirectory
 from agent.ports.file_store import REFERENCES_UNKNOWN
 from agent.records.record_store import Delete, RecordStore

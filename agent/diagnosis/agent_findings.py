@@ -7,7 +7,7 @@ from collections.abc import Collection, Sequence
 from agent.base.installation import DOCUMENTS
 from agent.base.loops import Loop
 from agent.config.system_files import AGENT_UNIT, ETCD_UNIT, SERVICE_UNIT, restart_command
-from agent.diagnosis.finding import THIS_HEAD, Finding, failed, ok, warning
+from agent.doctor.finding import THIS_HEAD, Finding, failed, ok, warning
 
 _NEXT_STEPS = {
     "systemd": "see `systemctl status dbus`; the agent connects again by itself",

@@ -9,7 +9,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from agent.base.model import format_bytes, wanted_voters
-from agent.diagnosis.finding import (
+from agent.doctor.finding import (
     THIS_HEAD,
     Finding,
     FindingAction,

@@ -8,7 +8,7 @@ from datetime import datetime
 from agent.base.disk_usage import DiskUsage
 from agent.base.model import KeptFile, format_bytes
 from agent.base.shell import shell_quote
-from agent.diagnosis.finding import Finding, FindingAction, failed, format_duration, ok, warning
+from agent.doctor.finding import Finding, FindingAction, failed, format_duration, ok, warning
 from agent.records.object_links import NOUNS
 
 DAY = 86400.0

@@ -12,7 +12,7 @@ from msgspec import Struct
 
 from agent.base.model import Head
 from agent.base.shell import shell_quote
-from agent.diagnosis.finding import THIS_HEAD, Finding, failed, format_duration, head_name, ok, warning
+from agent.doctor.finding import THIS_HEAD, Finding, failed, format_duration, head_name, ok, warning
 
 DAY = 86400.0
 WARN_CLOCK_OFFSET = 5.0

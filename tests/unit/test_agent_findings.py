@@ -6,7 +6,7 @@ import pytest
 
 from agent.base.loops import Loop
 from agent.diagnosis.agent_findings import check_configuration, check_dependency, check_loops
-from agent.diagnosis.finding import Level
+from agent.doctor.finding import Level
 
 
 def test_a_stuck_loop_has_failed_and_a_failing_one_is_a_warning() -> None:

@@ -13,8 +13,8 @@ from agent.diagnosis.database_findings import (
     check_members,
     merge_quorum_findings,
 )
-from agent.diagnosis.finding import Level
 from agent.diagnosis.head_findings import DAY, HeadFacts, check_clocks, check_head_states, check_names
+from agent.doctor.finding import Level
 from agent.ports.etcd_member import EtcdMemberStatus
 
 HEADS = ("a", "b", "c", "d", "e")

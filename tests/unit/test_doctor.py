@@ -8,10 +8,10 @@ from collections.abc import Awaitable, Callable
 import pytest
 
 from agent.base.errors import AgentError, TimedOut, Unavailable
-from agent.diagnosis.doctor import Doctor, DoctorCheck, DoctorCheckResult
-from agent.diagnosis.doctor_report import ServicesLine
-from agent.diagnosis.finding import Level, failed, ok
-from agent.diagnosis.ignored_findings import IgnoredFindings
+from agent.doctor.doctor import Doctor, DoctorCheck, DoctorCheckResult
+from agent.doctor.finding import Level, failed, ok
+from agent.doctor.ignored import IgnoredFindings
+from agent.doctor.report import ServicesLine
 from tests.support.clock import StillClock
 from tests.support.memory_state import MemoryState
 

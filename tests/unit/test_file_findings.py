@@ -8,7 +8,7 @@ import pytest
 
 from agent.base.disk_usage import DiskUsage
 from agent.diagnosis.file_findings import DAY, check_disk, check_platform_token, check_trash
-from agent.diagnosis.finding import Level
+from agent.doctor.finding import Level
 
 NOW = datetime(2030, 5, 1, tzinfo=UTC)
 

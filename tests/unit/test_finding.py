@@ -5,13 +5,7 @@ from __future__ import annotations
 import pytest
 
 from agent.base.model import format_bytes
-from agent.diagnosis.finding import (
-    failed,
-    format_duration,
-    ok,
-    sort_findings,
-    warning,
-)
+from agent.doctor.finding import failed, format_duration, ok, sort_findings, warning
 
 FINE, ODD, BAD = (
     ok("disk", "file store", "10 % used"),

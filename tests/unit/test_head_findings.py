@@ -7,7 +7,6 @@ from typing import Any
 
 import pytest
 
-from agent.diagnosis.finding import Level
 from agent.diagnosis.head_findings import (
     FAIL_CLOCK_OFFSET,
     WARN_CLOCK_OFFSET,
@@ -19,6 +18,7 @@ from agent.diagnosis.head_findings import (
     check_versions,
     clock_offset,
 )
+from agent.doctor.finding import Level
 
 ME, A, B, C = "me", "a", "b", "c"
 TIMEOUT = 5.0

@@ -6,7 +6,7 @@ import json
 
 import pytest
 
-from agent.support_data import redact_secrets
+from agent.doctor.support_data import redact_secrets
 
 KEY = "MC4CAQAwBQYDK2VwBCIEIHunter2Hunter2Hunter2Hunter2\nHunter2Hunter2Hunter2"
 PEM = f"-----BEGIN PRIVATE KEY-----\n{KEY}\n-----END PRIVATE KEY-----"

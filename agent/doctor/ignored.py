@@ -12,7 +12,7 @@ from msgspec import Struct
 
 from agent.base.errors import Unavailable
 from agent.base.persistent_state import PersistentState
-from agent.diagnosis.finding import Finding, Level, worst_level
+from agent.doctor.finding import Finding, Level, worst_level
 
 _ID_LENGTH = 6
 """Hexadecimal digits of an ID."""

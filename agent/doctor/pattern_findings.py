@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Sequence
 from fnmatch import fnmatchcase
 
-from agent.diagnosis.finding import Finding, warning
+from agent.doctor.finding import Finding, warning
 
 
 def check_keep_patterns(unmatched: Sequence[str]) -> list[Finding]:

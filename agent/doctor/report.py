@@ -7,7 +7,7 @@ from typing import Any
 from msgspec import Struct
 from msgspec.structs import replace
 
-from agent.diagnosis.finding import Finding, Level
+from agent.doctor.finding import Finding, Level
 
 
 class HeadLine(Struct, frozen=True):

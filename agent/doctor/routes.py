@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import asyncio
 
-from agent import support_data
-from agent.diagnosis.doctor_report import Report, without_measurements
-from agent.diagnosis.finding import Finding
+from agent.doctor import support_data
+from agent.doctor.finding import Finding
+from agent.doctor.report import Report, without_measurements
 from agent.web.event_streams import EVENT_STREAM_TYPE, snapshot_stream
 from agent.web.request_context import RequestContext, Result
 from agent.web.router import Route, RouteAccess

@@ -52,7 +52,7 @@ class Finding(Struct, frozen=True):
     todo: str | None = None
     """The next step. None if the level is `ok`."""
     id: str | None = None
-    """Identifies the problem (`agent.diagnosis.ignored_findings`). None if the level is `ok`."""
+    """Identifies the problem (`agent.doctor.ignored`). None if the level is `ok`."""
     ignored: bool = False
     """True if an operator ignores this finding. It is then shown, but not counted."""
     action: FindingAction | None = None

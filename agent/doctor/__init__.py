@@ -1,0 +1,1 @@
+"""Collects the findings of all features."""
