@@ -15,7 +15,6 @@ from agent.adapters.etcd.divergence_check import DivergenceCheck
 from agent.adapters.etcd.member_supervisor import MemberSupervisor
 from agent.adapters.filestore.dev_store import TrustingFileStore
 from agent.adapters.filestore.local_store import LocalFileStore
-from agent.adapters.health_probe import HealthProbe
 from agent.adapters.jwt_tokens import JwtMaker, JwtVerifier
 from agent.adapters.platform_client import PlatformClient
 from agent.adapters.ssh_keys import signing_key_path
@@ -65,6 +64,7 @@ from agent.peers.membership_cache import MembershipCache
 from agent.records.maintenance_lock import MaintenanceLock
 from agent.records.sqlite.store import SqliteStore
 from agent.services.health_checker import HealthChecker
+from agent.services.health_probe import HealthProbe
 from agent.services.supervisor import Supervisor
 from agent.systemd.dev_managers import UNIT_MANAGERS
 from agent.systemd.unit_manager import SystemdUnitManager

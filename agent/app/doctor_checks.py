@@ -29,7 +29,6 @@ from agent.config import CheckConfig, ConfigError, LiveConfig, changed_keys, loa
 from agent.database.backups import BackupManager
 from agent.diagnosis import agent_findings, database_findings, file_findings, head_findings
 from agent.diagnosis.database_findings import DatabaseFacts
-from agent.diagnosis.service_findings import HealthCheckFacts, ServiceFacts, check_health_checks, check_services
 from agent.doctor.doctor import DoctorCheck, DoctorCheckResult
 from agent.doctor.finding import THIS_HEAD, Finding, failed, warning
 from agent.doctor.report import (
@@ -47,6 +46,7 @@ from agent.files.file_service import FileService
 from agent.heads.head_service import HeadService
 from agent.peers.head_status import HeadState
 from agent.records.cluster_records import CLUSTER_RECORD_UID
+from agent.services.findings import HealthCheckFacts, ServiceFacts, check_health_checks, check_services
 from agent.services.health_checker import HealthChecker
 from agent.services.supervisor import Supervisor
 from agent.services.unit_status import full_name, to_service

@@ -11,9 +11,9 @@ from pathlib import Path
 
 import pytest
 
-from agent.adapters.health_probe import HealthProbe
 from agent.config import CheckConfig
 from agent.services.check_state import ProbeResult
+from agent.services.health_probe import HealthProbe
 from tests.support.daemon import free_port
 from tests.support.pki import Holder, around_now, authority, certificate
 

@@ -12,10 +12,10 @@ import aiohttp
 import msgspec
 import pytest
 
-from agent.api.handlers import services
 from agent.base.loops import Loops
 from agent.base.model import Service
 from agent.config import Config, ConfigError, LiveConfig, ServicesConfig
+from agent.services import routes as services
 from agent.services.supervisor import DISCONNECT_GRACE, Supervisor
 from agent.systemd.unit_manager import SystemdUnitManager
 from tests.support.clock import StillClock
