@@ -25,7 +25,6 @@ from agent.heads.ca_state import CaRotator
 from agent.heads.head_service import HeadService
 from agent.heads.join_server import JoinServer
 from agent.heads.membership_manager import MembershipManager
-from agent.heads.token_store import TokenStore
 from agent.peers.messages import PeerClient
 from agent.ports.etcd_member import LocalEtcdMember
 from agent.records.record_collection import RecordCollection
@@ -33,6 +32,7 @@ from agent.records.record_store import RecordStore
 from agent.services.supervisor import Supervisor
 from agent.tls.cluster_members import ClusterMembers
 from agent.tls.identity import HeadIdentity
+from agent.tokens.store import TokenStore
 from agent.web.event_streams import EventStreams
 from agent.web.http_metrics import HttpMetrics
 from agent.web.token_claims import TokenMaker

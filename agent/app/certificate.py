@@ -12,7 +12,6 @@ from urllib.parse import urlsplit
 import structlog
 
 from agent import __version__
-from agent.adapters.ssh_keys import load_signing_key
 from agent.base.addresses import addresses_in, host_names, reachable_addresses
 from agent.base.clock import SystemClock
 from agent.base.dns import start_lookup
@@ -26,6 +25,7 @@ from agent.tls.identity import HeadIdentity
 from agent.tls.identity_files import HeadAddresses, IdentityFiles
 from agent.tls.server_tls import ServerTls
 from agent.tls.site_certificate import SiteCertificate
+from agent.tokens.ssh_keys import load_signing_key
 
 log = structlog.get_logger()
 

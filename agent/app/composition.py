@@ -15,9 +15,7 @@ from agent.adapters.etcd.divergence_check import DivergenceCheck
 from agent.adapters.etcd.member_supervisor import MemberSupervisor
 from agent.adapters.filestore.dev_store import TrustingFileStore
 from agent.adapters.filestore.local_store import LocalFileStore
-from agent.adapters.jwt_tokens import JwtMaker, JwtVerifier
 from agent.adapters.platform_client import PlatformClient
-from agent.adapters.ssh_keys import signing_key_path
 from agent.api.app_context import AppContext
 from agent.api.metrics.sources import MetricSources
 from agent.api.routes import ROUTES
@@ -58,7 +56,6 @@ from agent.files.platform_objects import STATE_FILE, PlatformObjects, references
 from agent.files.references import RecordObjects, References
 from agent.heads.head_service import HeadService
 from agent.heads.heartbeat_service import HeartbeatService
-from agent.heads.token_store import TokenStore
 from agent.peers.head_record import HEADS
 from agent.peers.membership_cache import MembershipCache
 from agent.records.maintenance_lock import MaintenanceLock
@@ -70,6 +67,9 @@ from agent.systemd.dev_managers import UNIT_MANAGERS
 from agent.systemd.unit_manager import SystemdUnitManager
 from agent.tls.peer_certificate import PeerCertificate
 from agent.tls.server_tls import ServerTls
+from agent.tokens.jwt import JwtMaker, JwtVerifier
+from agent.tokens.ssh_keys import signing_key_path
+from agent.tokens.store import TokenStore
 from agent.web.application import ApiApplication
 from agent.web.authorization import Authorizer
 from agent.web.http_metrics import HttpMetrics

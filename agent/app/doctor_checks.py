@@ -14,7 +14,6 @@ from msgspec import Struct
 
 from agent import __version__
 from agent.adapters.platform_client import PlatformClient
-from agent.adapters.ssh_keys import has_ssh_key_changed
 from agent.app import pattern_checks
 from agent.app.certificate import CertificateService
 from agent.app.database_manager import DatabaseManager
@@ -52,6 +51,7 @@ from agent.services.supervisor import Supervisor
 from agent.services.unit_status import full_name, to_service
 from agent.systemd.units import Unit
 from agent.tls.cluster_members import ClusterMembers
+from agent.tokens.ssh_keys import has_ssh_key_changed
 from agent.web.server import are_sockets_configured
 
 _STORE_DISK_TODO = (

@@ -22,7 +22,6 @@ from agent.heads.eviction import (
 )
 from agent.heads.firewall_check import FirewallCheck
 from agent.heads.stop_check import StopCheck, check_stop
-from agent.heads.token_store import TokenStore
 from agent.heads.voters import removal_refusal
 from agent.peers import audit_log
 from agent.peers.head_record import HEADS, record_warnings
@@ -39,6 +38,7 @@ from agent.ports.etcd_member import EtcdMemberStatus
 from agent.records.record_collection import RecordCollection, build_put, retry_on_stale_revision
 from agent.records.record_schema import Body, Guard, allow_change, json_roundtrip
 from agent.records.record_store import ABSENT, Change, Delete, RecordStore
+from agent.tokens.store import TokenStore
 
 EVICTION_TIMEOUT = 20.0
 """Seconds to wait until the etcd member of an evicted head is removed. etcd may refuse the removal for about 5."""

@@ -43,10 +43,10 @@ from agent.heads.membership_results import (
     StepLog,
 )
 from agent.heads.split_clusters import standalone_cluster
-from agent.heads.token_store import TokenStore
 from agent.peers.membership_cache import MembershipCache
 from agent.records.cluster_records import CLUSTER_RECORD_UID, read_all_records, select_standalone_records
 from agent.records.record_store import Delete, RecordStore
+from agent.tokens.store import TokenStore
 
 log = structlog.get_logger()
 

@@ -15,10 +15,10 @@ from typing import Any
 import aiohttp
 import pytest
 
-from agent.adapters.jwt_tokens import JwtMaker
 from agent.base.clock import SystemClock
 from agent.base.errors import Conflict, Unavailable
 from agent.log.setup import CALLER
+from agent.tokens.jwt import JwtMaker
 from agent.web.request_context import RequestContext, Result
 from agent.web.request_log import UserNames
 from agent.web.router import Route, RouteAccess

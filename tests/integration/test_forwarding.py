@@ -10,8 +10,8 @@ from pathlib import Path
 import aiohttp
 import pytest
 
-from agent.adapters.jwt_tokens import JwtMaker
 from agent.base.clock import SystemClock
+from agent.tokens.jwt import JwtMaker
 from tests.support.cluster_members import UNKNOWN_UID
 from tests.support.connected_heads import ConnectedHead, connected_heads
 from tests.support.fake_server import fake_server, http_answer

@@ -9,11 +9,11 @@ from pathlib import Path
 
 import pytest
 
-from agent.adapters.jwt_tokens import JwtMaker, JwtVerifier
-from agent.adapters.ssh_keys import has_ssh_key_changed, load_signing_key, signing_key_path
 from agent.base.errors import Conflict, Unauthorized, Unavailable
 from agent.config import AuthConfig
 from agent.tls.cluster_members import ClusterMembers
+from agent.tokens.jwt import JwtMaker, JwtVerifier
+from agent.tokens.ssh_keys import has_ssh_key_changed, load_signing_key, signing_key_path
 from tests.support.clock import StillClock
 from tests.support.cluster_members import ME, Roster, head, members
 from tests.support.ssh import pair

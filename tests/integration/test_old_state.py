@@ -22,7 +22,6 @@ from agent.compat.upgraded_records import UpgradedRecords
 from agent.config import Config, HeadConfig, StateConfig
 from agent.config.compat import RetiredKeys
 from agent.heads.membership_directories import ETCD, Membership, MembershipDirectories
-from agent.heads.token_store import TokenStore
 from agent.peers.membership_cache import MembershipCache
 from agent.records.etcd.cache import Cache, KeyChange
 from agent.records.etcd.key_layout import RecordKey, encode_record
@@ -30,6 +29,7 @@ from agent.records.record_store import Delete, Put
 from agent.records.sqlite import archive
 from agent.records.sqlite.store import SqliteStore
 from agent.tls.identity_files import HeadAddresses, IdentityFiles
+from agent.tokens.store import TokenStore
 from tests.releases.state import KINDS, RELEASES, expected, unpack_state
 from tests.support.crashes import Crasher
 from tests.support.etcd_unit import EtcdProcess

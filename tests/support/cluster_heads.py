@@ -20,7 +20,6 @@ from typing import cast
 
 from cryptography import x509
 
-from agent.adapters.jwt_tokens import JwtMaker, JwtVerifier
 from agent.api.app_context import AppContext
 from agent.api.routes import ROUTES
 from agent.app.cluster_services import ClusterServices, build_membership_services, open_cluster_services
@@ -33,11 +32,12 @@ from agent.database.backups import BackupManager
 from agent.heads.join_client import JoinParameters
 from agent.heads.join_server import JoinServer
 from agent.heads.membership_manager import MembershipManager
-from agent.heads.token_store import TokenStore
 from agent.ports.etcd_member import EtcdMemberStatus
 from agent.records.record_store import Change
 from agent.tls.identity_files import HeadAddresses
 from agent.tls.peer_certificate import PeerCertificate, fingerprint
+from agent.tokens.jwt import JwtMaker, JwtVerifier
+from agent.tokens.store import TokenStore
 from agent.web.application import ApiApplication
 from agent.web.authorization import Authorizer
 from agent.web.http_metrics import HttpMetrics

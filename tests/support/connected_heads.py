@@ -14,7 +14,6 @@ from typing import Any, cast
 import aiohttp
 from msgspec.structs import replace
 
-from agent.adapters.jwt_tokens import JwtVerifier
 from agent.api.app_context import AppContext
 from agent.api.heartbeat_connections import HeartbeatConnections
 from agent.api.routes import ROUTES
@@ -38,6 +37,7 @@ from agent.tls.identity import HeadIdentity
 from agent.tls.identity_files import HeadAddresses, IdentityFiles
 from agent.tls.peer_certificate import PeerCertificate
 from agent.tls.server_tls import ServerTls
+from agent.tokens.jwt import JwtVerifier
 from agent.web.application import ApiApplication
 from agent.web.authorization import Authorizer
 from agent.web.event_streams import EventStreams

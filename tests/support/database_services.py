@@ -12,8 +12,8 @@ from agent.base.model import Head, Kind, rfc3339
 from agent.config import Config, LiveConfig
 from agent.database.backups import BackupManager
 from agent.database.cleaner import DatabaseCleaner
-from agent.heads.token_store import TokenRecord
 from agent.records.record_store import Put, RecordStore
+from agent.tokens.store import TokenRecord
 from tests.support.clock import StillClock
 from tests.support.maintenance_lock import make_lock
 from tests.support.memory_file_cleaner import MemoryFileCleaner

@@ -12,18 +12,18 @@ from typing import Any, cast
 
 import aiohttp
 
-from agent.adapters.jwt_tokens import JwtMaker, JwtVerifier
 from agent.api.app_context import AppContext
 from agent.api.heartbeat_connections import HeartbeatConnections
 from agent.api.routes import ROUTES
 from agent.base.clock import SystemClock
 from agent.config import Config, LiveConfig
-from agent.heads.token_store import TokenStore
 from agent.peers.membership_cache import MembershipCache
 from agent.tls.identity import HeadIdentity
 from agent.tls.identity_files import HeadAddresses, IdentityFiles
 from agent.tls.peer_certificate import PeerCertificate
 from agent.tls.server_tls import ServerTls
+from agent.tokens.jwt import JwtMaker, JwtVerifier
+from agent.tokens.store import TokenStore
 from agent.web.application import ApiApplication
 from agent.web.authorization import Authorizer
 from agent.web.event_streams import EventStreams

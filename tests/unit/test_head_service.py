@@ -9,9 +9,9 @@ import pytest
 
 from agent.base.errors import Conflict, InvalidValue, NotFound, PreconditionFailed
 from agent.base.model import Kind
-from agent.heads.token_store import TokenStore
 from agent.peers.head_status import HeadState, HeadStatus, QuorumState
 from agent.records.record_store import Put
+from agent.tokens.store import TokenStore
 from agent.web.token_claims import JOIN_PERMISSION, Claims
 from tests.support.cluster_members import ME, OTHER, PEER, UNKNOWN_UID
 from tests.support.head_records import HeadRecords, body

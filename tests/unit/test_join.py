@@ -18,10 +18,10 @@ from agent.heads.heartbeat_message import PROTOCOL
 from agent.heads.join_client import JoinClient, JoinParameters, make_join_request
 from agent.heads.join_protocol import ClusterInfo, JoinRequest, check_clocks, check_protocol
 from agent.heads.join_server import MAX_HEADS, JoinServer
-from agent.heads.token_store import TokenStore
 from agent.peers.membership_cache import MembershipCache
 from agent.peers.messages import PeerResponse, UnverifiedPeerClient
 from agent.records.record_store import Delete, Put
+from agent.tokens.store import TokenStore
 from agent.web.token_claims import ADMIN_PERMISSION, JOIN_PERMISSION, Claims
 from tests.support.clock import StillClock
 from tests.support.cluster_members import ME, OTHER, PEER, SOME_KEY

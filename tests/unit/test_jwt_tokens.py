@@ -13,9 +13,9 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from hypothesis import given
 from hypothesis import strategies as st
 
-from agent.adapters.jwt_tokens import JwtVerifier
 from agent.base.errors import Unauthorized
 from agent.tls.cluster_members import ClusterMembers
+from agent.tokens.jwt import JwtVerifier
 from agent.web.token_claims import MAX_TOKEN_BYTES, Claims
 from tests.support.cluster_members import CLUSTER, ME, OTHER, UNKNOWN_UID, head, members
 from tests.support.ssh import pair, segment, signed

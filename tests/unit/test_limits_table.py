@@ -6,7 +6,7 @@ import re
 
 from agent.adapters import platform_answers, platform_client
 from agent.adapters.etcd.etcd_settings import QUOTA_BYTES
-from agent.api.handlers import heads, tokens
+from agent.api.handlers import heads
 from agent.base import token_file
 from agent.config import Config
 from agent.database.cleaner import MAX_FINDINGS
@@ -20,6 +20,7 @@ from agent.records.change_checks import MAX_OBJECTS_SIZE
 from agent.records.record_schema import MAX_ERRORS
 from agent.services import action_requests
 from agent.services import routes as services
+from agent.tokens import routes as tokens
 from agent.web import connection_limits, connections, event_streams, request_context
 from agent.web.token_claims import MAX_TOKEN_BYTES
 from tests.support.documents import ROOT

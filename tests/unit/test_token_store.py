@@ -7,8 +7,8 @@ from datetime import timedelta
 import pytest
 
 from agent.base.errors import NotFound
-from agent.heads.token_store import KEPT_RECORDS, TokenRecord, TokenStore
 from agent.peers.membership_cache import MembershipCache
+from agent.tokens.store import KEPT_RECORDS, TokenRecord, TokenStore
 from agent.web.token_claims import Claims
 from tests.support.clock import StillClock
 from tests.support.cluster_members import ME

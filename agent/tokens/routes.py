@@ -11,7 +11,7 @@ from msgspec import Meta, Struct
 
 from agent.base.model import rfc3339
 from agent.config.values import duration
-from agent.heads.token_store import TokenRecord
+from agent.tokens.store import TokenRecord
 from agent.web.request_context import RequestContext, Result, invalid_field, parse_duration
 from agent.web.router import Route, RouteAccess
 from agent.web.token_claims import JOIN_PERMISSION, PERMISSIONS, is_valid_subject

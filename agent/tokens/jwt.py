@@ -14,10 +14,10 @@ import jwt
 from jwt.types import Options
 from typing_extensions import override
 
-from agent.adapters.ssh_keys import SigningKey, UnusableKey, load_signing_key, parse_verification_key
 from agent.base.environment import Clock
 from agent.base.errors import Conflict, Unauthorized
 from agent.tls.cluster_members import ClusterMembers
+from agent.tokens.ssh_keys import SigningKey, UnusableKey, load_signing_key, parse_verification_key
 from agent.web.token_claims import (
     MAX_TOKEN_BYTES,
     Claims,
