@@ -7,7 +7,6 @@ from pathlib import Path
 
 from msgspec import Struct
 
-from agent.api.heartbeat_connections import HeartbeatConnections
 from agent.api.metrics.sources import MetricSources
 from agent.base.environment import Dependency
 from agent.base.loops import Loops
@@ -25,6 +24,7 @@ from agent.heads.ca_state import CaRotator
 from agent.heads.head_service import HeadService
 from agent.heads.join_server import JoinServer
 from agent.heads.membership_manager import MembershipManager
+from agent.heartbeat.receiver import HeartbeatConnections
 from agent.peers.messages import PeerClient
 from agent.ports.etcd_member import LocalEtcdMember
 from agent.records.record_collection import RecordCollection

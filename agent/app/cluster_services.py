@@ -16,7 +16,6 @@ from msgspec import Struct
 from agent.adapters.etcd.divergence_check import DivergenceCheck
 from agent.adapters.etcd.member_supervisor import MemberSupervisor
 from agent.adapters.tls.ca_files import CaFiles
-from agent.api.heartbeat_connections import HeartbeatConnections
 from agent.app.certificate import CertificateService
 from agent.app.database_manager import DatabaseManager, open_database
 from agent.base.clock import SystemClock
@@ -28,15 +27,16 @@ from agent.compat.state_import import import_old_state
 from agent.compat.upgraded_records import UpgradedRecords
 from agent.config import Config, LiveConfig
 from agent.database.backups import BackupManager
-from agent.heads.failure_detector import FailureDetector
-from agent.heads.firewall_check import FirewallCheck
 from agent.heads.head_service import HeadService
-from agent.heads.heartbeat_service import HeartbeatService
 from agent.heads.join_client import JoinClient
 from agent.heads.join_server import JoinServer
 from agent.heads.membership_directories import ETCD
 from agent.heads.membership_manager import MembershipManager
-from agent.heads.shared_failure_detector import SharedFailureDetector
+from agent.heartbeat.failure_detector import FailureDetector
+from agent.heartbeat.firewall_check import FirewallCheck
+from agent.heartbeat.receiver import HeartbeatConnections
+from agent.heartbeat.service import HeartbeatService
+from agent.heartbeat.verdicts import SharedFailureDetector
 from agent.peers.client import HttpPeerClient
 from agent.peers.clone_check import check_not_cloned
 from agent.peers.event_loop import EventLoop

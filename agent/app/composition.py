@@ -55,7 +55,7 @@ from agent.files.object_types import object_records
 from agent.files.platform_objects import STATE_FILE, PlatformObjects, references_unknown_reason
 from agent.files.references import RecordObjects, References
 from agent.heads.head_service import HeadService
-from agent.heads.heartbeat_service import HeartbeatService
+from agent.heartbeat.service import HeartbeatService
 from agent.peers.head_record import HEADS
 from agent.peers.membership_cache import MembershipCache
 from agent.records.maintenance_lock import MaintenanceLock

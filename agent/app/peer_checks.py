@@ -21,8 +21,8 @@ from agent.diagnosis.head_findings import HeadFacts
 from agent.doctor.doctor import DoctorCheckResult
 from agent.doctor.finding import Finding, Level
 from agent.doctor.report import HeadLine
-from agent.heads.heartbeat_message import PROTOCOL
 from agent.heads.split_clusters import find_split_heads
+from agent.heartbeat.message import PROTOCOL
 from agent.peers.head_status import HeadState, HeadStatus
 from agent.peers.messages import PeerResponse
 

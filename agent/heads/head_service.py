@@ -20,9 +20,9 @@ from agent.heads.eviction import (
     check_quorum,
     reason_to_keep,
 )
-from agent.heads.firewall_check import FirewallCheck
 from agent.heads.stop_check import StopCheck, check_stop
 from agent.heads.voters import removal_refusal
+from agent.heartbeat.firewall_check import FirewallCheck
 from agent.peers import audit_log
 from agent.peers.head_record import HEADS, record_warnings
 from agent.peers.head_status import (

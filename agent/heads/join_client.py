@@ -26,8 +26,8 @@ from agent.base.errors import (
     Unavailable,
 )
 from agent.base.model import Head
-from agent.heads.heartbeat_message import PROTOCOL
 from agent.heads.join_protocol import ClusterInfo, HeadEndpoint, JoinRequest, JoinResponse, check_clocks
+from agent.heartbeat.message import PROTOCOL
 from agent.peers.messages import PeerResponse, UnverifiedPeerClient
 
 T = TypeVar("T")

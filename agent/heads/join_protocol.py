@@ -13,7 +13,7 @@ from msgspec import Meta, Struct
 
 from agent.base.errors import Conflict
 from agent.base.model import rfc3339
-from agent.heads.heartbeat_message import PROTOCOL
+from agent.heartbeat.message import PROTOCOL
 from agent.web.token_claims import LEEWAY
 
 

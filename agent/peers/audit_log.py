@@ -7,7 +7,7 @@ from collections.abc import Mapping
 import structlog
 
 from agent.base.model import Head, Record
-from agent.heads.monitored_peer import MonitoredPeer
+from agent.heartbeat.monitored_peer import MonitoredPeer
 from agent.peers.head_record import KEY_FIELDS
 from agent.peers.head_status import HeadState
 from agent.tls.key_checks import ssh_fingerprint

@@ -11,11 +11,11 @@ from typing import Any, NamedTuple
 
 from typing_extensions import override
 
-from agent.adapters.peers.heartbeat_sender import HeartbeatSender, connect_sender
 from agent.base.environment import Clock
 from agent.base.errors import NotFound, Unavailable
 from agent.base.model import Head
 from agent.config import LiveConfig
+from agent.heartbeat.sender import HeartbeatSender, connect_sender
 from agent.peers.http import client_session, open_stream, send_request
 from agent.peers.messages import CREDENTIALS_CHANGED, MAX_RESPONSE_BYTES, PeerClient, PeerResponse
 from agent.tls.ca_certificates import parse_cas

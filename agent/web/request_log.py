@@ -13,10 +13,10 @@ from typing import Any
 import structlog
 from aiohttp import web
 
-from agent.api.heartbeat_connections import HeartbeatConnections
 from agent.base.errors import AgentError
 from agent.base.forms import YES
-from agent.heads.heartbeat_message import HEARTBEAT_PATH
+from agent.heartbeat.message import HEARTBEAT_PATH
+from agent.heartbeat.receiver import HeartbeatConnections
 from agent.log.setup import CALLER
 from agent.tls.peer_authentication import normalize_address
 from agent.web.forwarding import OPERATOR_HEADER, parse_operator

@@ -10,8 +10,8 @@ import time
 from collections.abc import Callable
 
 from agent.base.environment import Clock
-from agent.heads.failure_detector import TICKS_PER_INTERVAL, FailureDetector
-from agent.heads.heartbeat_message import HeartbeatMessage, decode, encode
+from agent.heartbeat.failure_detector import TICKS_PER_INTERVAL, FailureDetector
+from agent.heartbeat.message import HeartbeatMessage, decode, encode
 from tests.simulator.cluster import Cluster
 from tests.simulator.link import Network
 

@@ -15,8 +15,8 @@ import pytest
 
 from agent.base.errors import Unavailable
 from agent.base.model import Kind
-from agent.heads.heartbeat_cipher import KEY_HEADER, HeartbeatCipher
-from agent.heads.heartbeat_message import HeartbeatMessage, encode
+from agent.heartbeat.cipher import KEY_HEADER, HeartbeatCipher
+from agent.heartbeat.message import HeartbeatMessage, encode
 from agent.records.record_store import Delete
 from tests.support.connected_heads import INTERVAL, SUSPECT, ConnectedHead, ConnectedHeads, connected_heads, uid
 from tests.support.logs import log_lines

@@ -10,9 +10,9 @@ import stat
 
 import pytest
 
-from agent.adapters.peers.heartbeat_sender import SYN_TIMEOUT, connect_sender
 from agent.base.clock import SystemClock
 from agent.base.errors import Unavailable
+from agent.heartbeat.sender import SYN_TIMEOUT, connect_sender
 from agent.tls.client_contexts import pinned_ca_context, unverified_context
 from tests.support.connected_heads import TIMEOUT
 from tests.support.pki import authority

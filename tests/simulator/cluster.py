@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from agent.config import Config, LiveConfig
-from agent.heads.monitored_peer import MonitoredPeer
+from agent.heartbeat.monitored_peer import MonitoredPeer
 from agent.peers.head_status import HeadState
 from agent.tls.cluster_members import ClusterMembers
 from tests.simulator.link import Link, Network

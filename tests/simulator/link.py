@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, NamedTuple
 
-from agent.adapters.peers.heartbeat_sender import SYN_TIMEOUT
-from agent.heads.heartbeat_message import HeartbeatMessage
-from agent.heads.heartbeat_service import MAX_RETRY_DELAY, MIN_RETRY_DELAY
+from agent.heartbeat.message import HeartbeatMessage
+from agent.heartbeat.sender import SYN_TIMEOUT
+from agent.heartbeat.service import MAX_RETRY_DELAY, MIN_RETRY_DELAY
 from agent.peers.client import ACK_TIMEOUT_INTERVALS
 from agent.peers.http import CONNECT_TIMEOUT
 from tests.simulator.world import World

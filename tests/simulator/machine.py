@@ -6,10 +6,10 @@ from collections.abc import Callable
 
 from agent.base.loops import seconds_until_next
 from agent.config import LiveConfig
-from agent.heads.failure_detector import FailureDetector
-from agent.heads.heartbeat_message import HeartbeatMessage
-from agent.heads.monitored_peer import MonitoredPeer
-from agent.heads.shared_failure_detector import SharedFailureDetector
+from agent.heartbeat.failure_detector import FailureDetector
+from agent.heartbeat.message import HeartbeatMessage
+from agent.heartbeat.monitored_peer import MonitoredPeer
+from agent.heartbeat.verdicts import SharedFailureDetector
 from agent.peers.head_status import HeadState
 from agent.tls.cluster_members import ClusterMembers
 from tests.simulator.link import Link

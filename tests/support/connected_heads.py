@@ -15,7 +15,6 @@ import aiohttp
 from msgspec.structs import replace
 
 from agent.api.app_context import AppContext
-from agent.api.heartbeat_connections import HeartbeatConnections
 from agent.api.routes import ROUTES
 from agent.base.clock import SystemClock
 from agent.base.loops import Loops
@@ -23,10 +22,11 @@ from agent.base.model import Head, Kind
 from agent.config import Config, LiveConfig
 from agent.config.sections import HeadConfig as HeadSection
 from agent.config.sections import HeartbeatConfig as HeartbeatSection
-from agent.heads.failure_detector import FailureDetector
 from agent.heads.head_service import HeadService
-from agent.heads.heartbeat_message import HeartbeatMessage
-from agent.heads.heartbeat_service import HeartbeatService
+from agent.heartbeat.failure_detector import FailureDetector
+from agent.heartbeat.message import HeartbeatMessage
+from agent.heartbeat.receiver import HeartbeatConnections
+from agent.heartbeat.service import HeartbeatService
 from agent.peers.client import HttpPeerClient
 from agent.peers.membership_cache import MembershipCache
 from agent.records.record_schema import json_roundtrip

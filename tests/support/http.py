@@ -16,8 +16,8 @@ from aiohttp import web
 from typing_extensions import override
 
 from agent.api.app_context import AppContext
-from agent.api.heartbeat_connections import HeartbeatConnections
 from agent.config import Config, LiveConfig
+from agent.heartbeat.receiver import HeartbeatConnections
 from agent.web.application import ApiApplication
 from agent.web.authorization import Authorizer
 from agent.web.event_streams import EventStreams

@@ -17,7 +17,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from agent.heads.heartbeat_message import PROTOCOL
+from agent.heartbeat.message import PROTOCOL
 from tests.support.heads.layers import CHECKOUT
 
 _PREVIOUS = CHECKOUT / "packaging/previous-version"
@@ -51,7 +51,7 @@ def following() -> Path:
         tree = _named(current_tree(Path(directory)), NEXT)
         added = '("CREATE TABLE of_the_next_version (x INTEGER) STRICT",)'
         _edit(tree / "agent/records/sqlite/schema.py", r"(?m)^(MIGRATIONS: .*?),?\)$", rf"\1, {added})")
-        _edit(tree / "agent/heads/heartbeat_message.py", r"(?m)^PROTOCOL = .*$", f"PROTOCOL = {PROTOCOL + 1}")
+        _edit(tree / "agent/heartbeat/message.py", r"(?m)^PROTOCOL = .*$", f"PROTOCOL = {PROTOCOL + 1}")
         return _built(tree, "following")
 
 

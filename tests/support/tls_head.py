@@ -13,10 +13,10 @@ from typing import Any, cast
 import aiohttp
 
 from agent.api.app_context import AppContext
-from agent.api.heartbeat_connections import HeartbeatConnections
 from agent.api.routes import ROUTES
 from agent.base.clock import SystemClock
 from agent.config import Config, LiveConfig
+from agent.heartbeat.receiver import HeartbeatConnections
 from agent.peers.membership_cache import MembershipCache
 from agent.tls.identity import HeadIdentity
 from agent.tls.identity_files import HeadAddresses, IdentityFiles

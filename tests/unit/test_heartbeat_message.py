@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from agent.base.errors import BadRequest
-from agent.heads.heartbeat_message import HeartbeatMessage, decode, encode
+from agent.heartbeat.message import HeartbeatMessage, decode, encode
 from tests.support.cluster_members import ME, OTHER, PEER
 
 

@@ -16,9 +16,9 @@ from agent.base.loops import Loops
 from agent.base.model import Head, Kind
 from agent.config import Config, LiveConfig
 from agent.config.sections import HeartbeatConfig as HeartbeatSection
-from agent.heads.failure_detector import FailureDetector
-from agent.heads.heartbeat_message import HeartbeatMessage, decode
-from agent.heads.heartbeat_service import HeartbeatService
+from agent.heartbeat.failure_detector import FailureDetector
+from agent.heartbeat.message import HeartbeatMessage, decode
+from agent.heartbeat.service import HeartbeatService
 from agent.peers.membership_cache import MembershipCache
 from agent.peers.messages import CREDENTIALS_CHANGED
 from agent.records.record_store import Delete, Put

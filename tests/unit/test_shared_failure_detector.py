@@ -9,9 +9,9 @@ import pytest
 from agent.base.errors import Unavailable
 from agent.base.model import Kind, Record
 from agent.config import Config, LiveConfig
-from agent.heads.failure_detector import FailureDetector
-from agent.heads.monitored_peer import MonitoredPeer
-from agent.heads.shared_failure_detector import DownRecord, SharedFailureDetector, is_disproved
+from agent.heartbeat.failure_detector import FailureDetector
+from agent.heartbeat.monitored_peer import MonitoredPeer
+from agent.heartbeat.verdicts import DownRecord, SharedFailureDetector, is_disproved
 from agent.peers.head_status import ClusterView, HeadState, QuorumState
 from agent.records.record_store import ABSENT, Delete, Put
 from tests.support.clock import StillClock

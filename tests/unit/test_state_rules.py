@@ -7,9 +7,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from agent.config.sections import HeartbeatConfig
-from agent.heads.heartbeat_message import HeartbeatMessage
-from agent.heads.monitored_peer import NEVER, MonitoredPeer
-from agent.heads.state_rules import HEARTBEATS_TO_BE_UP, RESTART_TIMEOUT, ObserverState, is_silent, next_state
+from agent.heartbeat.message import HeartbeatMessage
+from agent.heartbeat.monitored_peer import NEVER, MonitoredPeer
+from agent.heartbeat.state_rules import HEARTBEATS_TO_BE_UP, RESTART_TIMEOUT, ObserverState, is_silent, next_state
 from agent.peers.head_status import HeadState
 
 TIMEOUTS = HeartbeatConfig(interval=1.0, suspect=3.0, timeout=5.0)

@@ -17,7 +17,7 @@ from agent.adapters.tls.peer_tls_files import PeerTlsFiles
 from agent.base.durable_files import write_atomically
 from agent.base.errors import AgentError
 from agent.base.model import Head
-from agent.heads.heartbeat_service import CONNECT_SPACING
+from agent.heartbeat.service import CONNECT_SPACING
 from agent.peers.messages import UnverifiedPeerClient
 
 PEER_TIMEOUT = 3.0

@@ -7,7 +7,7 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from msgspec import Struct
 
 from agent.base.histogram import Histogram
-from agent.heads.heartbeat_service import HeartbeatService
+from agent.heartbeat.service import HeartbeatService
 from agent.ports.etcd_member import EtcdMemberStatus
 from agent.services.health_checker import HealthChecker
 

@@ -13,8 +13,8 @@ from aiohttp import web
 
 from agent.base.errors import AgentError, BadRequest, Forbidden, InvalidValue, TimedOut, Unavailable
 from agent.config import LiveConfig
-from agent.heads.heartbeat_cipher import KEY_HEADER, HeartbeatCipher, generate_key
-from agent.heads.heartbeat_message import PROTOCOL, UPGRADE_HEADERS, HeartbeatMessage, decode
+from agent.heartbeat.cipher import KEY_HEADER, HeartbeatCipher, generate_key
+from agent.heartbeat.message import PROTOCOL, UPGRADE_HEADERS, HeartbeatMessage, decode
 from agent.log.outage import Outage
 from agent.log.setup import run_outside_request
 from agent.tls.cluster_members import ClusterMembers

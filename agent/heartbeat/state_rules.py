@@ -8,7 +8,7 @@ from __future__ import annotations
 from typing import NamedTuple
 
 from agent.config.sections import HeartbeatConfig
-from agent.heads.monitored_peer import NEVER, MonitoredPeer
+from agent.heartbeat.monitored_peer import NEVER, MonitoredPeer
 from agent.peers.head_status import HeadState
 
 HEARTBEATS_TO_BE_UP = 3

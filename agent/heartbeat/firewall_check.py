@@ -7,8 +7,8 @@ import asyncio
 import structlog
 
 from agent.base.errors import AgentError
-from agent.heads.failure_detector import FailureDetector
-from agent.heads.monitored_peer import MonitoredPeer
+from agent.heartbeat.failure_detector import FailureDetector
+from agent.heartbeat.monitored_peer import MonitoredPeer
 from agent.peers.audit_log import log_state_change
 from agent.peers.head_status import HeadState
 from agent.peers.messages import PeerClient

@@ -6,7 +6,7 @@ from collections import deque
 from dataclasses import dataclass, field
 
 from agent.config.sections import HeartbeatConfig
-from agent.heads.heartbeat_message import HeartbeatMessage
+from agent.heartbeat.message import HeartbeatMessage
 from agent.peers.head_status import HeadState
 
 NEVER = float("-inf")

@@ -15,8 +15,8 @@ import aiohttp
 from typing_extensions import override
 
 from agent.base.errors import Forbidden, Unavailable
-from agent.heads.heartbeat_cipher import KEY_HEADER, HeartbeatCipher
-from agent.heads.heartbeat_message import HEARTBEAT_PATH, UPGRADE_HEADERS
+from agent.heartbeat.cipher import KEY_HEADER, HeartbeatCipher
+from agent.heartbeat.message import HEARTBEAT_PATH, UPGRADE_HEADERS
 from agent.peers.http import CONNECT_TIMEOUT, api_url, client_session, read_response
 from agent.peers.messages import CREDENTIALS_CHANGED, HeartbeatConnection, PeerResponse
 from agent.tls.client_errors import CLIENT_ERRORS, describe_error

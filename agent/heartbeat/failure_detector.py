@@ -11,9 +11,9 @@ from agent.base.environment import Clock
 from agent.base.errors import Unavailable
 from agent.base.model import rfc3339
 from agent.config import LiveConfig
-from agent.heads.heartbeat_message import MAX_AGE, PROTOCOL, HeartbeatMessage
-from agent.heads.monitored_peer import NEVER, MonitoredPeer
-from agent.heads.state_rules import ObserverState, is_silent, next_state
+from agent.heartbeat.message import MAX_AGE, PROTOCOL, HeartbeatMessage
+from agent.heartbeat.monitored_peer import NEVER, MonitoredPeer
+from agent.heartbeat.state_rules import ObserverState, is_silent, next_state
 from agent.log.setup import run_outside_request
 from agent.peers.head_status import ClusterView, HeadState, HeadStatus, QuorumState, quorum_state
 from agent.tls.cluster_members import ClusterMembers

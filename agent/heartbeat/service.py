@@ -13,8 +13,8 @@ from agent.base.errors import AgentError, Unavailable
 from agent.base.histogram import Histogram
 from agent.base.loops import Loops, run_forever, seconds_until_next
 from agent.config import LiveConfig
-from agent.heads.failure_detector import FailureDetector
-from agent.heads.heartbeat_message import HeartbeatMessage, encode
+from agent.heartbeat.failure_detector import FailureDetector
+from agent.heartbeat.message import HeartbeatMessage, encode
 from agent.log.outage import Outage
 from agent.peers.membership_cache import MembershipCache
 from agent.peers.messages import CREDENTIALS_CHANGED, HeartbeatConnection, PeerClient

@@ -1,0 +1,1 @@
+"""Sends and receives heartbeats, and decides which heads are down."""
