@@ -21,12 +21,12 @@ from agent.files.file_service import FileService
 from agent.files.platform_objects import PlatformObjects
 from agent.files.references import References
 from agent.heads.ca_state import CaRotator
-from agent.heads.head_service import HeadService
+from agent.heads.etcd_member import LocalEtcdMember
 from agent.heads.join_server import JoinServer
 from agent.heads.membership_manager import MembershipManager
+from agent.heads.service import HeadService
 from agent.heartbeat.receiver import HeartbeatConnections
 from agent.peers.messages import PeerClient
-from agent.ports.etcd_member import LocalEtcdMember
 from agent.records.record_collection import RecordCollection
 from agent.records.record_store import RecordStore
 from agent.services.supervisor import Supervisor

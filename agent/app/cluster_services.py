@@ -27,11 +27,11 @@ from agent.compat.state_import import import_old_state
 from agent.compat.upgraded_records import UpgradedRecords
 from agent.config import Config, LiveConfig
 from agent.database.backups import BackupManager
-from agent.heads.head_service import HeadService
 from agent.heads.join_client import JoinClient
 from agent.heads.join_server import JoinServer
 from agent.heads.membership_directories import ETCD
 from agent.heads.membership_manager import MembershipManager
+from agent.heads.service import HeadService
 from agent.heartbeat.failure_detector import FailureDetector
 from agent.heartbeat.firewall_check import FirewallCheck
 from agent.heartbeat.receiver import HeartbeatConnections

@@ -31,7 +31,6 @@ from agent.app.cluster_services import (
 from agent.app.doctor_checks import DoctorChecks
 from agent.app.mode_checks import adapt_checks
 from agent.app.peer_checks import PeerChecks
-from agent.app.peer_status import PeerStatus
 from agent.base.addresses import own_addresses
 from agent.base.clock import SystemClock
 from agent.base.disk import Disk
@@ -54,7 +53,8 @@ from agent.files.leftovers import LeftoverCleaner
 from agent.files.object_types import object_records
 from agent.files.platform_objects import STATE_FILE, PlatformObjects, references_unknown_reason
 from agent.files.references import RecordObjects, References
-from agent.heads.head_service import HeadService
+from agent.heads.peer_status import PeerStatus
+from agent.heads.service import HeadService
 from agent.heartbeat.service import HeartbeatService
 from agent.peers.head_record import HEADS
 from agent.peers.membership_cache import MembershipCache

@@ -20,10 +20,10 @@ from agent.base.errors import AgentError, Unavailable
 from agent.base.loops import Loops
 from agent.base.model import Record
 from agent.config import Config, ConfigError
+from agent.heads.etcd_member import EtcdMemberStatus
 from agent.heads.head_database import HeadDatabase
 from agent.heads.membership_directories import ETCD, Membership, MembershipDirectories, MembershipDirectory
 from agent.heads.membership_results import RecordSource
-from agent.ports.etcd_member import EtcdMemberStatus
 from agent.records.etcd.client import EtcdClient
 from agent.records.etcd.disk_copy import write_records
 from agent.records.etcd.store import EtcdStore

@@ -26,7 +26,7 @@ from agent.base.model import Kind, rfc3339
 from agent.compat.upgraded_records import UpgradedRecords
 from agent.config import CheckConfig, ConfigError, LiveConfig, changed_keys, load, system_files
 from agent.database.backups import BackupManager
-from agent.diagnosis import agent_findings, database_findings, file_findings, head_findings
+from agent.diagnosis import agent_findings, database_findings, file_findings
 from agent.diagnosis.database_findings import DatabaseFacts
 from agent.doctor.doctor import DoctorCheck, DoctorCheckResult
 from agent.doctor.finding import THIS_HEAD, Finding, failed, warning
@@ -42,7 +42,8 @@ from agent.doctor.report import (
     StoreLine,
 )
 from agent.files.file_service import FileService
-from agent.heads.head_service import HeadService
+from agent.heads import findings as head_findings
+from agent.heads.service import HeadService
 from agent.peers.head_status import HeadState
 from agent.records.cluster_records import CLUSTER_RECORD_UID
 from agent.services.findings import HealthCheckFacts, ServiceFacts, check_health_checks, check_services

@@ -16,11 +16,11 @@ from agent.base.environment import Clock
 from agent.base.errors import AgentError, Unavailable
 from agent.base.model import Head
 from agent.config import LiveConfig
-from agent.diagnosis import head_findings
-from agent.diagnosis.head_findings import HeadFacts
 from agent.doctor.doctor import DoctorCheckResult
 from agent.doctor.finding import Finding, Level
 from agent.doctor.report import HeadLine
+from agent.heads import findings as head_findings
+from agent.heads.findings import HeadFacts
 from agent.heads.split_clusters import find_split_heads
 from agent.heartbeat.message import PROTOCOL
 from agent.peers.head_status import HeadState, HeadStatus

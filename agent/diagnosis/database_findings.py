@@ -20,7 +20,7 @@ from agent.doctor.finding import (
     ok,
     warning,
 )
-from agent.ports.etcd_member import EtcdMemberStatus
+from agent.heads.etcd_member import EtcdMemberStatus
 
 MAX_COPY_AGE = 180.0
 """Seconds. The agent updates its copy of etcd's records every 10 s, or every minute if the database is large."""

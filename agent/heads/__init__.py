@@ -1,1 +1,1 @@
-"""Heads: their records, who may act as one, who is in the cluster."""
+"""The list of heads, those that are down, and their eviction."""

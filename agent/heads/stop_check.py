@@ -8,8 +8,8 @@ from enum import StrEnum
 from msgspec import Struct
 
 from agent.base.model import Head
+from agent.heads.etcd_member import EtcdMemberStatus
 from agent.heads.voters import quorum_size
-from agent.ports.etcd_member import EtcdMemberStatus
 
 
 class StopObstacle(StrEnum):

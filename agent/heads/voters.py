@@ -8,7 +8,7 @@ from itertools import count
 from typing import NamedTuple
 
 from agent.base.model import Head, wanted_voters
-from agent.ports.etcd_member import EtcdMemberStatus
+from agent.heads.etcd_member import EtcdMemberStatus
 
 REMOVAL_TIMEOUT = 15.0
 """Seconds in which etcd normally removes the vote of an evicted head."""

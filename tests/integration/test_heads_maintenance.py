@@ -13,7 +13,7 @@ import pytest
 from agent.api.routes import ROUTES
 from agent.base.model import Head
 from agent.config import Config, LiveConfig
-from agent.heads.head_service import HeadService
+from agent.heads.service import HeadService
 from agent.peers.head_status import ClusterView, HeadState, HeadStatus, QuorumState
 from agent.peers.membership_cache import MembershipCache
 from agent.tls.certificate_authority import make_ca

@@ -22,7 +22,7 @@ from agent.base.model import Head, Kind
 from agent.config import Config, LiveConfig
 from agent.config.sections import HeadConfig as HeadSection
 from agent.config.sections import HeartbeatConfig as HeartbeatSection
-from agent.heads.head_service import HeadService
+from agent.heads.service import HeadService
 from agent.heartbeat.failure_detector import FailureDetector
 from agent.heartbeat.message import HeartbeatMessage
 from agent.heartbeat.receiver import HeartbeatConnections

@@ -9,10 +9,10 @@ from typing import Any
 
 from agent.base.model import Head
 from agent.config import Config, LiveConfig
-from agent.heads.head_service import HeadService
+from agent.heads.etcd_member import EtcdMemberStatus
+from agent.heads.service import HeadService
 from agent.peers.head_status import ClusterView, HeadStatus, QuorumState
 from agent.peers.membership_cache import MembershipCache
-from agent.ports.etcd_member import EtcdMemberStatus
 from agent.tls.cluster_members import ClusterMembers
 from tests.support.clock import StillClock
 from tests.support.cluster_members import ME

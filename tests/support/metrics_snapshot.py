@@ -17,8 +17,8 @@ from agent.base.model import Head
 from agent.config import Config, LiveConfig
 from agent.files.finder import SearchTotals
 from agent.files.trash import FileTotals
+from agent.heads.etcd_member import EtcdMemberStatus
 from agent.peers.head_status import ClusterView, HeadState, HeadStatus, QuorumState
-from agent.ports.etcd_member import EtcdMemberStatus
 from agent.records.backup_directory import Backup
 from agent.services.action_requests import ServiceAction
 from agent.services.actions import ActionStatus

@@ -13,9 +13,9 @@ from agent.diagnosis.database_findings import (
     check_members,
     merge_quorum_findings,
 )
-from agent.diagnosis.head_findings import DAY, HeadFacts, check_clocks, check_head_states, check_names
 from agent.doctor.finding import Level
-from agent.ports.etcd_member import EtcdMemberStatus
+from agent.heads.etcd_member import EtcdMemberStatus
+from agent.heads.findings import DAY, HeadFacts, check_clocks, check_head_states, check_names
 
 HEADS = ("a", "b", "c", "d", "e")
 NO_QUORUM = DatabaseFacts("etcd", 0, staleness=20.0)

@@ -7,7 +7,8 @@ from typing import Any
 
 import pytest
 
-from agent.diagnosis.head_findings import (
+from agent.doctor.finding import Level
+from agent.heads.findings import (
     FAIL_CLOCK_OFFSET,
     WARN_CLOCK_OFFSET,
     HeadFacts,
@@ -18,7 +19,6 @@ from agent.diagnosis.head_findings import (
     check_versions,
     clock_offset,
 )
-from agent.doctor.finding import Level
 
 ME, A, B, C = "me", "a", "b", "c"
 TIMEOUT = 5.0

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import cast
 
-from agent.app.peer_status import PeerStatus
+from agent.heads.peer_status import PeerStatus
 from agent.peers.head_status import HeadState, HeadStatus, QuorumState
 from agent.peers.messages import PeerClient
 from tests.support.cluster_members import ME, PEER

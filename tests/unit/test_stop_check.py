@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from agent.base.model import Head
+from agent.heads.etcd_member import EtcdMemberStatus
 from agent.heads.stop_check import StopObstacle, check_stop
-from agent.ports.etcd_member import EtcdMemberStatus
 
 
 @pytest.mark.parametrize(

@@ -11,6 +11,7 @@ from hypothesis import strategies as st
 from msgspec.structs import replace
 
 from agent.base.model import Head
+from agent.heads.etcd_member import EtcdMemberStatus
 from agent.heads.voters import (
     REMOVAL_TIMEOUT,
     MemberAction,
@@ -20,7 +21,6 @@ from agent.heads.voters import (
     quorum_size,
     removal_refusal,
 )
-from agent.ports.etcd_member import EtcdMemberStatus
 
 A, B, C, D = "a", "b", "c", "d"
 WANTED = {1: 1, 2: 2, 3: 3, 4: 3, 5: 5, 6: 5, 7: 5}

@@ -17,10 +17,10 @@ from agent.adapters.etcd.cross_signatures import CrossSignatures
 from agent.base.environment import Clock
 from agent.base.errors import AgentError, Unavailable
 from agent.base.model import Head, Kind
+from agent.heads.etcd_member import EtcdMemberStatus
 from agent.heads.voters import MemberAction, MemberChange, next_member_change
 from agent.peers.head_status import ClusterView, HeadState
 from agent.peers.membership_cache import MembershipCache
-from agent.ports.etcd_member import EtcdMemberStatus
 from agent.records.etcd.client import EtcdClient
 from agent.records.etcd.log_flush import DurableVoters, flush_log
 from agent.records.etcd.messages import ListedMember, StatusResponse

@@ -13,8 +13,8 @@ from msgspec import Struct
 from agent.api.app_context import AppContext
 from agent.api.handlers.health import check_dependencies
 from agent.base.errors import AgentError
+from agent.heads.etcd_member import EtcdMemberStatus
 from agent.peers.head_status import ClusterView
-from agent.ports.etcd_member import EtcdMemberStatus
 from agent.records.backup_directory import Backup
 from agent.tls.cluster_members import ClusterMembers
 from agent.tls.identity import HeadIdentity

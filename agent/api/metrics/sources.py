@@ -7,8 +7,8 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from msgspec import Struct
 
 from agent.base.histogram import Histogram
+from agent.heads.etcd_member import EtcdMemberStatus
 from agent.heartbeat.service import HeartbeatService
-from agent.ports.etcd_member import EtcdMemberStatus
 from agent.services.health_checker import HealthChecker
 
 

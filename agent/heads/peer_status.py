@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 
 from agent.base.errors import AgentError
-from agent.heads.head_service import HeadService
+from agent.heads.service import HeadService
 from agent.peers.head_status import HeadState, HeadStatus
 from agent.peers.membership_cache import MembershipCache
 from agent.peers.messages import MAX_LIST_RESPONSE_BYTES, PeerClient

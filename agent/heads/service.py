@@ -12,6 +12,7 @@ from agent.base.errors import Conflict, NotFound, TimedOut, Unavailable
 from agent.base.forms import normalize_uid
 from agent.base.model import Kind, Record, rfc3339
 from agent.config import LiveConfig
+from agent.heads.etcd_member import EtcdMemberStatus
 from agent.heads.eviction import (
     MAINTENANCE_MESSAGE,
     TWO_HEADS_MESSAGE,
@@ -34,7 +35,6 @@ from agent.peers.head_status import (
     with_maintenance,
 )
 from agent.peers.membership_cache import MembershipCache
-from agent.ports.etcd_member import EtcdMemberStatus
 from agent.records.record_collection import RecordCollection, build_put, retry_on_stale_revision
 from agent.records.record_schema import Body, Guard, allow_change, json_roundtrip
 from agent.records.record_store import ABSENT, Change, Delete, RecordStore
