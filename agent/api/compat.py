@@ -13,7 +13,7 @@ from typing_extensions import override
 
 from agent.base.errors import Conflict, InvalidValue
 from agent.base.model import KeptFile
-from agent.database.file_referrers import FileReferrer
+from agent.files.file_referrers import FileReferrer
 from agent.heads.routes import HEADS_BY_UID, WarningsMeta
 from agent.peers.head_record import HEADS
 from agent.web.request_context import RequestContext, Result

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from agent.api.compat import with_old_names
-from agent.api.handlers import ca, config, database, files, health, join, objects, peers
+from agent.api.handlers import ca, config, database, health, join, objects, peers
 from agent.api.metrics import endpoint
 from agent.doctor import routes as doctor
+from agent.files import routes as files
 from agent.heads import routes as heads
 from agent.services import routes as services
 from agent.tokens import routes as tokens

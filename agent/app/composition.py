@@ -13,9 +13,6 @@ from msgspec import Struct
 
 from agent.adapters.etcd.divergence_check import DivergenceCheck
 from agent.adapters.etcd.member_supervisor import MemberSupervisor
-from agent.adapters.filestore.dev_store import TrustingFileStore
-from agent.adapters.filestore.local_store import LocalFileStore
-from agent.adapters.platform_client import PlatformClient
 from agent.api.app_context import AppContext
 from agent.api.metrics.sources import MetricSources
 from agent.api.routes import ROUTES
@@ -48,9 +45,12 @@ from agent.database.record_transfer import RecordTransfer
 from agent.doctor.doctor import Doctor
 from agent.doctor.ignored import IgnoredFindings
 from agent.files import text_files
+from agent.files.disk.dev_store import TrustingFileStore
+from agent.files.disk.local_store import LocalFileStore
 from agent.files.file_service import FileService
 from agent.files.leftovers import LeftoverCleaner
 from agent.files.object_types import object_records
+from agent.files.platform_client import PlatformClient
 from agent.files.platform_objects import STATE_FILE, PlatformObjects, references_unknown_reason
 from agent.files.references import RecordObjects, References
 from agent.heads.peer_status import PeerStatus

@@ -13,7 +13,6 @@ from pathlib import Path
 from msgspec import Struct
 
 from agent import __version__
-from agent.adapters.platform_client import PlatformClient
 from agent.app import pattern_checks
 from agent.app.certificate import CertificateService
 from agent.app.database_manager import DatabaseManager
@@ -26,7 +25,7 @@ from agent.base.model import Kind, rfc3339
 from agent.compat.upgraded_records import UpgradedRecords
 from agent.config import CheckConfig, ConfigError, LiveConfig, changed_keys, load, system_files
 from agent.database.backups import BackupManager
-from agent.diagnosis import agent_findings, database_findings, file_findings
+from agent.diagnosis import agent_findings, database_findings
 from agent.diagnosis.database_findings import DatabaseFacts
 from agent.doctor.doctor import DoctorCheck, DoctorCheckResult
 from agent.doctor.finding import THIS_HEAD, Finding, failed, warning
@@ -41,7 +40,9 @@ from agent.doctor.report import (
     ServicesLine,
     StoreLine,
 )
+from agent.files import findings as file_findings
 from agent.files.file_service import FileService
+from agent.files.platform_client import PlatformClient
 from agent.heads import findings as head_findings
 from agent.heads.service import HeadService
 from agent.peers.head_status import HeadState

@@ -22,8 +22,8 @@ from agent.compat.unlisted_tokens import find_unlisted_tokens_end
 from agent.config import Config
 from agent.doctor.doctor import DoctorCheckResult
 from agent.doctor.finding import THIS_HEAD, failed
+from agent.files.file_store import REFERENCES_UNKNOWN
 from agent.heads.membership_directories import SQLITE, MembershipDirectory
-from agent.ports.file_store import REFERENCES_UNKNOWN
 from agent.records.record_store import Delete, RecordStore
 from agent.records.released_names import split_into_commits
 from agent.records.sqlite.database_file import remove_database

@@ -11,7 +11,7 @@ import msgspec
 from msgspec import Struct
 
 from agent.base.model import CleanAction, Kind, Record, rfc3339
-from agent.ports.file_store import Leftover
+from agent.files.file_store import Leftover
 from agent.records.backup_directory import Backup, backup_name, select_surplus
 
 

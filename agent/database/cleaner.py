@@ -23,7 +23,7 @@ from agent.database.clean_plan import (
     obsolete_reason,
     plan_actions,
 )
-from agent.ports.file_store import FileStoreCleaner, Leftover
+from agent.files.file_store import FileStoreCleaner, Leftover
 from agent.records.backup_directory import Backup, select_surplus
 from agent.records.maintenance_lock import MaintenanceLock, RenewableLock
 from agent.records.object_links import find_broken_links, to_finding

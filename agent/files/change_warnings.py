@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from agent.base.model import Record
-from agent.database.file_referrers import FileReferrer, iter_filename_fields
+from agent.files.file_referrers import FileReferrer, iter_filename_fields
 from agent.records.file_references import has_file
 from agent.records.object_links import NOUNS, Link, iter_links, label, targets_of
 

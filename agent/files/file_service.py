@@ -16,6 +16,7 @@ from agent.base.loops import Loops, run_periodically
 from agent.base.model import OBJECT_KINDS, KeptFile, Kind, Progress, StoredFile
 from agent.base.shell import shell_quote
 from agent.config import LiveConfig
+from agent.files.file_store import FileStore
 from agent.files.finder import (
     BATCH_SIZE,
     SearchResult,
@@ -30,7 +31,6 @@ from agent.files.paths import escape_non_utf8
 from agent.files.references import References
 from agent.files.trash import FileTotals, TrashService
 from agent.files.unused_rules import safety_refusal
-from agent.ports.file_store import FileStore
 from agent.records.maintenance_lock import MaintenanceLock, RenewableLock
 
 log = structlog.get_logger()

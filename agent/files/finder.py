@@ -17,10 +17,10 @@ from agent.base.errors import Unavailable
 from agent.base.model import FileInspection, FileStat, KeptFile, Progress, StoredFile, rfc3339
 from agent.config import LiveConfig
 from agent.files.file_kinds import BACKING_KINDS
+from agent.files.file_store import FileStore
 from agent.files.paths import escape_non_utf8
 from agent.files.references import References
 from agent.files.unused_rules import effective_min_age, hard_link_reason, keep_reason, untraced_reason, unused_reason
-from agent.ports.file_store import FileStore
 from agent.records.file_references import ReferenceMatcher
 
 log = structlog.get_logger()

@@ -11,10 +11,10 @@ from msgspec import Struct
 from msgspec.structs import asdict
 
 from agent.base.errors import Unavailable
-from agent.database.file_referrers import FileReferrer, iter_filename_fields
+from agent.files.file_referrers import FileReferrer, iter_filename_fields
+from agent.files.file_store import FileStore, PathStatus, StoredObject
 from agent.files.finder import batches
 from agent.files.references import References
-from agent.ports.file_store import FileStore, PathStatus, StoredObject
 from agent.records.file_references import possible_paths
 from agent.records.object_links import find_broken_links, label
 

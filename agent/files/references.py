@@ -13,7 +13,8 @@ from agent.base.errors import Unavailable
 from agent.base.model import OBJECT_KINDS, Record, rfc3339
 from agent.base.persistent_state import PersistentState
 from agent.config import LiveConfig
-from agent.database.file_referrers import FileReferrer, find_referrers, iter_filename_fields
+from agent.files.file_referrers import FileReferrer, find_referrers, iter_filename_fields
+from agent.files.file_store import REFERENCES_UNKNOWN, FileStore, ObjectSource, ScanResult, StoredObject
 from agent.files.keep_patterns import KeepPatterns, compile_keep
 from agent.files.paths import Links, add_aliases
 from agent.files.reference_chains import ReferenceChains
@@ -21,7 +22,6 @@ from agent.files.text_files import TextFiles, TextNames
 from agent.files.trash_expiry import STEADY_TIME, ClockJumpDetector
 from agent.files.typed_names import store_paths
 from agent.files.unused_rules import is_rsync_leftover
-from agent.ports.file_store import REFERENCES_UNKNOWN, FileStore, ObjectSource, ScanResult, StoredObject
 from agent.records import released_names
 from agent.records.file_references import ReferenceMatcher, possible_paths
 from agent.records.object_links import NOUNS, Link, find_broken_links, hold_reason

@@ -17,9 +17,9 @@ from agent.base.environment import Clock
 from agent.base.errors import Unavailable
 from agent.base.persistent_state import PersistentState
 from agent.config import LiveConfig
+from agent.files.file_store import REFERENCES_UNKNOWN, FileStore, PathStatus, ScanResult
 from agent.files.paths import Links, add_aliases, escape_non_utf8
 from agent.files.remembered_names import RememberedNames, release_names
-from agent.ports.file_store import REFERENCES_UNKNOWN, FileStore, PathStatus, ScanResult
 from agent.records.file_references import DIRECTORY_SUFFIX, ReferenceMatcher, extract_names, possible_paths
 
 STATE_FILE = "text-files.json"

@@ -12,11 +12,11 @@ from agent.base.environment import Clock
 from agent.base.errors import Conflict, FieldError, InvalidValue, NotFound
 from agent.base.model import FileStat, KeptFile, TrashedFile
 from agent.config import LiveConfig
+from agent.files.file_store import FileStore
 from agent.files.finder import batches
 from agent.files.paths import escape_non_utf8
 from agent.files.references import References
 from agent.files.trash_expiry import ClockJumpDetector, select_expired, select_for_early_removal
-from agent.ports.file_store import FileStore
 from agent.records.maintenance_lock import MaintenanceLock
 
 log = structlog.get_logger()

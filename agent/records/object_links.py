@@ -8,7 +8,7 @@ from typing import NamedTuple
 from urllib.parse import unquote
 
 from agent.base.model import Kind, RecordFinding
-from agent.ports.file_store import StoredObject
+from agent.files.file_store import StoredObject
 from agent.records.file_references import has_file
 
 NOUNS: dict[str, str] = {Kind.IMAGE: "image", Kind.REPO: "repository"}

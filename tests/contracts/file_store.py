@@ -8,7 +8,7 @@ from typing import Protocol
 
 import pytest
 
-from agent.ports.file_store import FileStore
+from agent.files.file_store import FileStore
 
 Link = Callable[[str, str], None]
 """Gives a file of the store a second name."""

@@ -11,7 +11,7 @@ import pytest
 from agent.api.routes import ROUTES
 from agent.base.loops import Loops
 from agent.base.model import Kind
-from agent.ports.file_store import Leftover
+from agent.files.file_store import Leftover
 from agent.records.record_store import Put
 from agent.web.openapi import cached_document
 from tests.support.database_services import DatabaseServices, uid

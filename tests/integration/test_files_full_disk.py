@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from agent.adapters.filestore.local_store import LocalFileStore
 from agent.base.errors import Unavailable
+from agent.files.disk.local_store import LocalFileStore
 from tests.support.file_trees import fill, present, write
 from tests.support.full_store import remove_and_restore
 from tests.support.loop_disk import TYPES, loop_disk

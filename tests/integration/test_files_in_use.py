@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from agent.adapters.filestore.local_store import LocalFileStore
+from agent.files.disk.local_store import LocalFileStore
 from tests.support.file_trees import present, write
 from tests.support.loop_disk import TYPES, disk, files, root
 

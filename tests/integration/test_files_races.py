@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
-from agent.adapters.filestore.leases import FileNotMovable, Lease, ignore_lease_breaks
-from agent.adapters.filestore.local_store import LocalFileStore
+from agent.files.disk.leases import FileNotMovable, Lease, ignore_lease_breaks
+from agent.files.disk.local_store import LocalFileStore
 from tests.support.file_trees import present, write
 
 

@@ -15,8 +15,8 @@ from pathlib import Path
 import pytest
 from typing_extensions import override
 
-from agent.adapters.filestore.local_store import LocalFileStore
 from agent.base.errors import Unavailable
+from agent.files.disk.local_store import LocalFileStore
 from tests.contracts.file_store import FileStoreContract, Link, Put
 from tests.support.file_trees import present, write
 

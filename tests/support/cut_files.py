@@ -7,8 +7,8 @@ from typing import Any
 
 from typing_extensions import override
 
-from agent.adapters.filestore.local_store import LocalFileStore
 from agent.base.model import FileStat, TrashedFile
+from agent.files.disk.local_store import LocalFileStore
 
 
 class Cut(BaseException):

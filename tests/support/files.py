@@ -13,9 +13,9 @@ from agent.base.loops import Loops
 from agent.base.model import Kind, Record
 from agent.config import Config, FilesConfig, LiveConfig
 from agent.files.file_service import FileService
+from agent.files.file_store import FileStore
 from agent.files.leftovers import LeftoverCleaner
 from agent.files.references import References
-from agent.ports.file_store import FileStore
 from agent.records.file_references import extract_names
 from agent.records.maintenance_lock import MaintenanceLock
 from tests.support.clock import StillClock

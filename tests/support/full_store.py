@@ -6,7 +6,7 @@ import asyncio
 import sys
 from pathlib import Path
 
-from agent.adapters.filestore.local_store import LocalFileStore
+from agent.files.disk.local_store import LocalFileStore
 from tests.support.file_trees import fill, present, write
 
 NAMES = {f"{n:03d}-{'n' * 200}" for n in range(300)} | {f"{'d' * 200}/{'f' * 200}"}

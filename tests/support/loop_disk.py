@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from agent.adapters.filestore.local_store import LocalFileStore
+from agent.files.disk.local_store import LocalFileStore
 
 _MAKE = {
     "ext4": ("mkfs.ext4", "-q", "-m", "0"),  # no blocks that only root can use

@@ -7,8 +7,8 @@ from pathlib import Path
 
 from agent.base.errors import Conflict, NotFound, Unavailable
 from agent.base.model import RecordFinding
-from agent.database.file_referrers import iter_filename_fields
-from agent.ports.file_store import Leftover, StoredObject
+from agent.files.file_referrers import iter_filename_fields
+from agent.files.file_store import Leftover, StoredObject
 
 
 class MemoryFileCleaner:

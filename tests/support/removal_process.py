@@ -17,8 +17,8 @@ from typing import Any
 
 import msgspec
 
-from agent.adapters.filestore.local_store import LocalFileStore
 from agent.base.errors import AgentError
+from agent.files.disk.local_store import LocalFileStore
 from tests.support.files import FilesSetup, SetReferences
 
 ROOT = Path(__file__).parents[2]

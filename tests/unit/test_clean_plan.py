@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 
 from agent.base.model import CleanAction, Kind, Record, rfc3339
 from agent.database.clean_plan import PlanInput, digest, obsolete_reason, plan_actions
-from agent.ports.file_store import Leftover
+from agent.files.file_store import Leftover
 from agent.records.backup_directory import Backup, backup_name, is_due, select_oldest_to_free_space, select_surplus
 
 NOW = datetime(2030, 5, 1, 12, tzinfo=UTC)

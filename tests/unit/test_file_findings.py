@@ -7,8 +7,8 @@ from datetime import UTC, datetime, timedelta
 import pytest
 
 from agent.base.disk_usage import DiskUsage
-from agent.diagnosis.file_findings import DAY, check_disk, check_platform_token, check_trash
 from agent.doctor.finding import Level
+from agent.files.findings import DAY, check_disk, check_platform_token, check_trash
 
 NOW = datetime(2030, 5, 1, tzinfo=UTC)
 

@@ -7,10 +7,10 @@ from msgspec.structs import replace
 
 from agent.base.disk_usage import DiskUsage
 from agent.base.errors import NotFound, Unavailable
-from agent.diagnosis.file_findings import check_disk
 from agent.doctor.doctor import Doctor, DoctorCheck, DoctorCheckResult
 from agent.doctor.finding import Finding, Level, failed, ok, warning
 from agent.doctor.ignored import IgnoredFinding, IgnoredFindings, compute_id, filter_ignored
+from agent.files.findings import check_disk
 from tests.support.clock import StillClock
 from tests.support.logs import log_lines
 from tests.support.memory_state import MemoryState

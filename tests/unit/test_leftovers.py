@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from agent.base.errors import Conflict, NotFound, Unavailable
-from agent.ports.file_store import Leftover
+from agent.files.file_store import Leftover
 from tests.support.files import FailLater, FilesSetup
 from tests.support.memory_files import MemoryFiles
 from tests.support.small_store import setup, store

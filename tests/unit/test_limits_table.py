@@ -4,12 +4,11 @@ from __future__ import annotations
 
 import re
 
-from agent.adapters import platform_answers, platform_client
 from agent.adapters.etcd.etcd_settings import QUOTA_BYTES
 from agent.base import token_file
 from agent.config import Config
 from agent.database.cleaner import MAX_FINDINGS
-from agent.files import object_types, text_files
+from agent.files import object_types, platform_answers, platform_client, text_files
 from agent.files.finder import MAX_KEPT_LISTED
 from agent.heads import routes as heads
 from agent.heads.join_server import MAX_HEADS

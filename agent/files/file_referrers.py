@@ -10,7 +10,7 @@ from urllib.parse import unquote
 
 from msgspec import Struct
 
-from agent.ports.file_store import StoredObject
+from agent.files.file_store import StoredObject
 from agent.records.file_references import ReferenceMatcher, extract_names, iter_texts
 
 

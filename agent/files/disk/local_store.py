@@ -14,7 +14,11 @@ from typing import TypeVar
 
 from msgspec.structs import replace
 
-from agent.adapters.filestore.leases import (
+from agent.base.disk_usage import DiskUsage, read_disk_usage
+from agent.base.errors import Unavailable
+from agent.base.model import FileInspection, FileStat, TrashedFile
+from agent.base.shell import shell_quote
+from agent.files.disk.leases import (
     CHANGED,
     IN_USE,
     TRUSTED_FILESYSTEMS,
@@ -24,18 +28,14 @@ from agent.adapters.filestore.leases import (
     is_unchanged,
     open_with_lease,
 )
-from agent.adapters.filestore.permission_problems import MoveRights, read_problem, store_group
-from agent.adapters.filestore.scanner import Scanner, find_overlays, resolve_symlinks
-from agent.adapters.filestore.store_root import REMOVED_ERRORS, StoreRoot
-from agent.adapters.filestore.syscalls import BTRFS, shared_bytes, sync_filesystem
-from agent.adapters.filestore.text_reader import read_text
-from agent.adapters.filestore.trash_directory import DISK_FULL_ERRORS, TRASH_NAME, TrashDirectory, path_in_trash
-from agent.base.disk_usage import DiskUsage, read_disk_usage
-from agent.base.errors import Unavailable
-from agent.base.model import FileInspection, FileStat, TrashedFile
-from agent.base.shell import shell_quote
+from agent.files.disk.permission_problems import MoveRights, read_problem, store_group
+from agent.files.disk.scanner import Scanner, find_overlays, resolve_symlinks
+from agent.files.disk.store_root import REMOVED_ERRORS, StoreRoot
+from agent.files.disk.syscalls import BTRFS, shared_bytes, sync_filesystem
+from agent.files.disk.text_reader import read_text
+from agent.files.disk.trash_directory import DISK_FULL_ERRORS, TRASH_NAME, TrashDirectory, path_in_trash
 from agent.files.file_kinds import OTHER_KIND, detect_kind
-from agent.ports.file_store import PathStatus, ScanResult
+from agent.files.file_store import PathStatus, ScanResult
 
 T = TypeVar("T")
 

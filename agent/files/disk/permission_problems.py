@@ -11,8 +11,8 @@ import stat
 
 from msgspec import Struct
 
-from agent.adapters.filestore.syscalls import InodeAttributes, read_attributes
 from agent.base.shell import shell_quote
+from agent.files.disk.syscalls import InodeAttributes, read_attributes
 
 
 def store_group(root: os.stat_result) -> int:

@@ -11,10 +11,10 @@ from pathlib import Path
 from types import TracebackType
 from typing import Self
 
-from agent.adapters.filestore.permission_problems import MoveRights, store_group
-from agent.adapters.filestore.syscalls import BTRFS, XFS, filesystem_type, read_attributes
 from agent.base.model import FileStat
-from agent.ports.file_store import PathStatus
+from agent.files.disk.permission_problems import MoveRights, store_group
+from agent.files.disk.syscalls import BTRFS, XFS, filesystem_type, read_attributes
+from agent.files.file_store import PathStatus
 
 DIRECTORY_FLAGS = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC
 FILE_FLAGS = os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC

@@ -8,12 +8,12 @@ import os
 import stat
 from contextlib import suppress
 
-from agent.adapters.filestore.permission_problems import read_problem
-from agent.adapters.filestore.store_root import FILE_FLAGS, REMOVED_ERRORS, StoreRoot, check_path
 from agent.base.errors import Unavailable
 from agent.base.shell import shell_quote
+from agent.files.disk.permission_problems import read_problem
+from agent.files.disk.store_root import FILE_FLAGS, REMOVED_ERRORS, StoreRoot, check_path
+from agent.files.file_store import REFERENCES_UNKNOWN
 from agent.files.paths import escape_non_utf8
-from agent.ports.file_store import REFERENCES_UNKNOWN
 
 _FIRST_READ = 4096
 """Bytes. Nearly every binary file has a NUL in them."""

@@ -20,13 +20,6 @@ import aiohttp
 import jwt
 from yarl import URL
 
-from agent.adapters.platform_answers import (
-    AnswerBudget,
-    check_complete,
-    failure_reason,
-    parse_object,
-    parse_page,
-)
 from agent.base.environment import Clock
 from agent.base.errors import Unavailable
 from agent.base.forms import FormError
@@ -34,6 +27,7 @@ from agent.base.shell import shell_quote
 from agent.base.token_file import MAX_BYTES, find_token
 from agent.config import LiveConfig
 from agent.doctor.finding import format_duration
+from agent.files.platform_answers import AnswerBudget, check_complete, failure_reason, parse_object, parse_page
 from agent.files.platform_objects import COLLECTION_NAMES, OPTIONAL_KINDS, Objects, ObjectsByKind
 from agent.records.file_references import has_file, iter_texts
 from agent.tls.site_trust import client_context

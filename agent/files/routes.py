@@ -10,7 +10,7 @@ from msgspec import Struct
 
 from agent.base.errors import InvalidValue
 from agent.base.model import KeptFile, Progress, StoredFile, TrashedFile
-from agent.database.file_referrers import FileReferrer
+from agent.files.file_referrers import FileReferrer
 from agent.files.finder import format_timestamp
 from agent.files.missing_files import MissingFile, MissingObject
 from agent.files.paths import escape_non_utf8

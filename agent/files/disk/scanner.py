@@ -14,13 +14,13 @@ from collections.abc import Sequence, Set
 from contextlib import suppress
 from pathlib import Path
 
-from agent.adapters.filestore.permission_problems import read_problem
-from agent.adapters.filestore.store_root import REMOVED_ERRORS, StoreRoot
-from agent.adapters.filestore.trash_directory import TRASH_NAME, path_in_trash
 from agent.base.model import KeptFile, TrashedFile
+from agent.files.disk.permission_problems import read_problem
+from agent.files.disk.store_root import REMOVED_ERRORS, StoreRoot
+from agent.files.disk.trash_directory import TRASH_NAME, path_in_trash
 from agent.files.file_kinds import backing_file
+from agent.files.file_store import ScanResult
 from agent.files.unused_rules import is_temporary
-from agent.ports.file_store import ScanResult
 
 _LOST_AND_FOUND = "lost+found"
 """The directory in which fsck puts files that it repaired. Only root can read it."""
