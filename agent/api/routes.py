@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from agent.api.compat import with_old_names
-from agent.api.handlers import ca, config, database, health, join, objects, peers
+from agent.api.handlers import ca, config, database, health, join, peers
 from agent.api.metrics import endpoint
 from agent.doctor import routes as doctor
 from agent.files import routes as files
 from agent.heads import routes as heads
+from agent.images import routes as objects
 from agent.services import routes as services
 from agent.tokens import routes as tokens
 from agent.web import openapi

@@ -49,13 +49,13 @@ from agent.files.disk.dev_store import TrustingFileStore
 from agent.files.disk.local_store import LocalFileStore
 from agent.files.file_service import FileService
 from agent.files.leftovers import LeftoverCleaner
-from agent.files.object_types import object_records
 from agent.files.platform_client import PlatformClient
 from agent.files.platform_objects import STATE_FILE, PlatformObjects, references_unknown_reason
 from agent.files.references import RecordObjects, References
 from agent.heads.peer_status import PeerStatus
 from agent.heads.service import HeadService
 from agent.heartbeat.service import HeartbeatService
+from agent.images.object_types import object_records
 from agent.peers.head_record import HEADS
 from agent.peers.membership_cache import MembershipCache
 from agent.records.maintenance_lock import MaintenanceLock

@@ -12,7 +12,7 @@ import pytest
 from yarl import URL
 
 from agent.api.routes import ROUTES
-from agent.files.object_types import object_records
+from agent.images.object_types import object_records
 from agent.records.sqlite.store import SqliteStore
 from agent.web.router import RouteAccess
 from tests.support.http import client, served

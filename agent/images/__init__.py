@@ -1,0 +1,1 @@
+"""Images, boot configurations and repositories."""
