@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from agent.api.compat import with_old_names
-from agent.api.handlers import ca, config, database, health, join, peers
+from agent.api.handlers import ca, config, health, join, peers
 from agent.api.metrics import endpoint
+from agent.database import routes as database
 from agent.doctor import routes as doctor
 from agent.files import routes as files
 from agent.heads import routes as heads

@@ -1,1 +1,1 @@
-"""Records and their operations, cleaning, backups."""
+"""Cleans, checks, backs up and restores the database."""
