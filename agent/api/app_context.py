@@ -11,6 +11,9 @@ from agent.api.metrics.sources import MetricSources
 from agent.base.environment import Dependency
 from agent.base.loops import Loops
 from agent.base.model import Kind
+from agent.cluster.ca_state import CaRotator
+from agent.cluster.join_server import JoinServer
+from agent.cluster.membership_manager import MembershipManager
 from agent.config import LiveConfig
 from agent.database.backups import BackupManager
 from agent.database.checker import DatabaseChecker
@@ -20,10 +23,7 @@ from agent.doctor.doctor import Doctor
 from agent.files.file_service import FileService
 from agent.files.platform_objects import PlatformObjects
 from agent.files.references import References
-from agent.heads.ca_state import CaRotator
 from agent.heads.etcd_member import LocalEtcdMember
-from agent.heads.join_server import JoinServer
-from agent.heads.membership_manager import MembershipManager
 from agent.heads.service import HeadService
 from agent.heartbeat.receiver import HeartbeatConnections
 from agent.peers.messages import PeerClient

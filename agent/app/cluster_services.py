@@ -13,24 +13,24 @@ from pathlib import Path
 import structlog
 from msgspec import Struct
 
-from agent.adapters.etcd.divergence_check import DivergenceCheck
-from agent.adapters.etcd.member_supervisor import MemberSupervisor
-from agent.adapters.tls.ca_files import CaFiles
 from agent.app.certificate import CertificateService
-from agent.app.database_manager import DatabaseManager, open_database
 from agent.base.clock import SystemClock
 from agent.base.durable_files import write_atomically
 from agent.base.errors import Conflict, Unavailable
 from agent.base.loops import Loops
 from agent.base.model import Head
+from agent.cluster.ca_files import CaFiles
+from agent.cluster.database_manager import DatabaseManager, open_database
+from agent.cluster.directories import ETCD
+from agent.cluster.divergence_check import DivergenceCheck
+from agent.cluster.join_client import JoinClient
+from agent.cluster.join_server import JoinServer
+from agent.cluster.member_supervisor import MemberSupervisor
+from agent.cluster.membership_manager import MembershipManager
 from agent.compat.state_import import import_old_state
 from agent.compat.upgraded_records import UpgradedRecords
 from agent.config import Config, LiveConfig
 from agent.database.backups import BackupManager
-from agent.heads.join_client import JoinClient
-from agent.heads.join_server import JoinServer
-from agent.heads.membership_directories import ETCD
-from agent.heads.membership_manager import MembershipManager
 from agent.heads.service import HeadService
 from agent.heartbeat.failure_detector import FailureDetector
 from agent.heartbeat.firewall_check import FirewallCheck

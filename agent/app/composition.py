@@ -11,14 +11,10 @@ from pathlib import Path
 
 from msgspec import Struct
 
-from agent.adapters.etcd.divergence_check import DivergenceCheck
-from agent.adapters.etcd.member_supervisor import MemberSupervisor
 from agent.api.app_context import AppContext
 from agent.api.metrics.sources import MetricSources
 from agent.api.routes import ROUTES
-from agent.app.ca_rotation import CaRotation
 from agent.app.certificate import find_addresses
-from agent.app.clock_check import ClockCheck
 from agent.app.cluster_services import (
     build_membership_services,
     open_cluster_services,
@@ -27,7 +23,6 @@ from agent.app.cluster_services import (
 )
 from agent.app.doctor_checks import DoctorChecks
 from agent.app.mode_checks import adapt_checks
-from agent.app.peer_checks import PeerChecks
 from agent.base.addresses import own_addresses
 from agent.base.clock import SystemClock
 from agent.base.disk import Disk
@@ -36,6 +31,11 @@ from agent.base.errors import Unavailable
 from agent.base.loops import BackgroundTasks, Loops
 from agent.base.model import Kind
 from agent.base.state_file import JsonStateFile
+from agent.cluster.ca_rotation import CaRotation
+from agent.cluster.clock_check import ClockCheck
+from agent.cluster.divergence_check import DivergenceCheck
+from agent.cluster.member_supervisor import MemberSupervisor
+from agent.cluster.peer_checks import PeerChecks
 from agent.config import LiveConfig, load
 from agent.config.system_files import read_drop_ins
 from agent.database.backups import BackupManager

@@ -12,10 +12,10 @@ import sys
 from collections.abc import Callable
 from pathlib import Path
 
-from agent.adapters.tls.peer_tls_files import CLIENT_CA_FILE
 from agent.app import dev_directory
 from agent.base.distribution import local_bindings_command
 from agent.base.errors import AgentError
+from agent.cluster.etcd_certificates import CLIENT_CA_FILE
 from agent.config import Config, ConfigError, LiveConfig
 from agent.config.mode import DEV_CONFIG, DEV_LOG, DEV_MARKER, NO_CLUSTER, USER_UNIT_COMMANDS, Mode, SystemdAccess
 from agent.config.system_files import AGENT_UNIT

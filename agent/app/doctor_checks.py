@@ -15,18 +15,19 @@ from msgspec import Struct
 from agent import __version__
 from agent.app import pattern_checks
 from agent.app.certificate import CertificateService
-from agent.app.database_manager import DatabaseManager
-from agent.app.peer_checks import PeerChecks
 from agent.base.disk import Disk
 from agent.base.environment import Clock, Dependency
 from agent.base.errors import Unavailable
 from agent.base.loops import Loops
 from agent.base.model import Kind, rfc3339
+from agent.cluster import findings as database_findings
+from agent.cluster.database_manager import DatabaseManager
+from agent.cluster.findings import DatabaseFacts
+from agent.cluster.peer_checks import PeerChecks
 from agent.compat.upgraded_records import UpgradedRecords
 from agent.config import CheckConfig, ConfigError, LiveConfig, changed_keys, load, system_files
 from agent.database.backups import BackupManager
-from agent.diagnosis import agent_findings, database_findings
-from agent.diagnosis.database_findings import DatabaseFacts
+from agent.diagnosis import agent_findings
 from agent.doctor.doctor import DoctorCheck, DoctorCheckResult
 from agent.doctor.finding import THIS_HEAD, Finding, failed, warning
 from agent.doctor.report import (

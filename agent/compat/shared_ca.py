@@ -7,8 +7,8 @@ import re
 from datetime import datetime, timedelta
 from pathlib import Path
 
-from agent.adapters.tls.peer_tls_files import CA_FILE, CA_KEY_FILE, CLIENT_CA_FILE
 from agent.base.durable_files import write_atomically
+from agent.cluster.etcd_certificates import CA_FILE, CA_KEY_FILE, CLIENT_CA_FILE
 from agent.compat import old_files
 from agent.doctor.finding import THIS_HEAD, Finding, warning
 from agent.tls.ca_certificates import parse_cas

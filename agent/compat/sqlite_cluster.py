@@ -7,8 +7,8 @@ cluster's record lists them. A head leaves that list when it has joined and adde
 from __future__ import annotations
 
 from agent.base.model import Kind
+from agent.cluster.directories import SQLITE
 from agent.compat.shared_ca import is_shared_ca
-from agent.heads.membership_directories import SQLITE
 from agent.records.cluster_records import CLUSTER_RECORD_UID
 from agent.records.record_store import Put, RecordStore
 from agent.tls.cluster_members import ClusterMembers

@@ -15,22 +15,15 @@ from pathlib import Path
 import msgspec
 import structlog
 
-from agent.adapters.etcd.etcd_unit import EtcdUnit
-from agent.adapters.tls.peer_tls_files import HEAD_CERTIFICATE_FILE, PeerTlsFiles
 from agent.base.durable_files import fsync_path, write_atomically
 from agent.base.errors import Unavailable
+from agent.cluster.directories import DIRECTORIES, ETCD, SQLITE, Membership, MembershipDirectories, MembershipDirectory
+from agent.cluster.etcd_certificates import HEAD_CERTIFICATE_FILE, PeerTlsFiles
+from agent.cluster.etcd_unit import EtcdUnit
+from agent.cluster.unknown_state import check_no_unknown_state
 from agent.compat import old_files
 from agent.compat.shared_ca import has_old_ca_file, import_ca
 from agent.config import Config, StateConfig
-from agent.heads.membership_directories import (
-    DIRECTORIES,
-    ETCD,
-    SQLITE,
-    Membership,
-    MembershipDirectories,
-    MembershipDirectory,
-)
-from agent.heads.unknown_state import check_no_unknown_state
 from agent.systemd.units import UnitManager
 
 log = structlog.get_logger()

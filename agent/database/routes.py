@@ -9,12 +9,12 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from agent.base.model import Progress
+from agent.cluster.results import LeaveResult, MigrationResult, RecoveryPlan, RecoveryResult
 from agent.database.backups import RestorePlan, RestoreResult
 from agent.database.checker import CheckResult
 from agent.database.cleaner import CleanPlan, CleanResult
 from agent.database.load_plan import LoadPlan, SavedRecords
 from agent.database.record_transfer import LoadResult
-from agent.heads.membership_results import LeaveResult, MigrationResult, RecoveryPlan, RecoveryResult
 from agent.peers.messages import MAX_LIST_RESPONSE_BYTES
 from agent.records.backup_directory import Backup
 from agent.web.request_context import RequestContext, Result, convert_body, parse_object, read_body

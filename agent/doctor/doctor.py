@@ -11,7 +11,7 @@ from msgspec.structs import replace
 
 from agent.base.environment import Clock
 from agent.base.errors import AgentError, NotFound, TimedOut
-from agent.diagnosis.database_findings import merge_quorum_findings
+from agent.cluster.findings import merge_quorum_findings
 from agent.doctor.finding import Finding, Level, failed, redact_paths, sort_findings, warning, worst_level
 from agent.doctor.ignored import IgnoredFinding, IgnoredFindings, compute_id
 from agent.doctor.report import Report, ReportFields

@@ -8,9 +8,9 @@ from msgspec import Struct
 
 from agent.base.errors import Conflict, Forbidden
 from agent.base.model import Record
+from agent.cluster.results import RecordSource
 from agent.config.values import duration
 from agent.heads.eviction import DownHead, KeptHead
-from agent.heads.membership_results import RecordSource
 from agent.heads.stop_check import StopCheck
 from agent.peers.head_record import HEADS, HeadNew, check_identity_unchanged
 from agent.peers.head_status import ClusterView, HeadState, QuorumState

@@ -14,7 +14,7 @@ from msgspec import Struct
 from agent.base.environment import Clock
 from agent.base.errors import Conflict, NotFound, PreconditionFailed, Unavailable
 from agent.base.model import Kind, Record
-from agent.heads.membership_directories import ETCD
+from agent.cluster.directories import ETCD
 from agent.heartbeat.failure_detector import FailureDetector
 from agent.heartbeat.monitored_peer import MonitoredPeer
 from agent.peers.head_status import ClusterView, HeadState, HeadStatus, QuorumState

@@ -15,15 +15,15 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding
 from msgspec import Struct
 
-from agent.adapters.tls.peer_tls_files import (
+from agent.base.durable_files import write_atomically
+from agent.base.errors import Unavailable
+from agent.cluster.etcd_certificates import (
     CA_FILE,
     CA_KEY_FILE,
     CLIENT_CA_FILE,
     HEAD_CERTIFICATE_FILE,
     SIGNATURES_DIRECTORY,
 )
-from agent.base.durable_files import write_atomically
-from agent.base.errors import Unavailable
 from agent.config.loader import UID_FILE, saved_uid
 from agent.tls.certificate_authority import (
     CertificateAndKey,

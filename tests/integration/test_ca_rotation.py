@@ -9,7 +9,7 @@ from functools import partial
 
 import pytest
 
-from agent.adapters.tls.ca_files import CaFiles
+from agent.cluster.ca_files import CaFiles
 from agent.tls.certificate_authority import make_ca
 from tests.support.head_daemons import eventually, head
 

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from agent.adapters.etcd.etcd_unit import EtcdUnit
+from agent.cluster.etcd_unit import EtcdUnit
 from tests.support.etcd_unit import EtcdProcess
 from tests.support.loop_disk import loop_disk
 

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from agent.adapters.etcd.etcd_settings import LocalMember
-from agent.adapters.etcd.etcd_unit import EtcdUnit
-from agent.adapters.etcd.member_checks import MemberChecks
+from agent.cluster.etcd_settings import LocalMember
+from agent.cluster.etcd_unit import EtcdUnit
+from agent.cluster.member_checks import MemberChecks
 from agent.records.etcd.messages import StatusResponse
 from tests.support.etcd import client, one_etcd  # noqa: F401
 from tests.support.etcd_unit import EtcdProcess

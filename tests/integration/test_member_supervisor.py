@@ -14,8 +14,8 @@ from pathlib import Path
 import aiohttp
 import pytest
 
-from agent.adapters.tls.peer_tls_files import HEAD_CERTIFICATE_FILE, PEER_CERTIFICATE_FILE, RELOAD_FILE
 from agent.base.model import Kind
+from agent.cluster.etcd_certificates import HEAD_CERTIFICATE_FILE, PEER_CERTIFICATE_FILE, RELOAD_FILE
 from agent.config.sections import EtcdConfig
 from agent.records.record_store import Put
 from tests.support.cluster_heads import LONG, ClusterHead, cluster_heads

@@ -14,10 +14,10 @@ import pytest
 from agent.base.clock import SystemClock
 from agent.base.errors import Conflict, Forbidden, Unavailable
 from agent.base.model import Kind
-from agent.heads.join_client import JoinClient, make_join_request
-from agent.heads.join_protocol import HeadEndpoint
-from agent.heads.membership_checks import MembershipChecks
-from agent.heads.membership_directories import ETCD, SQLITE, JoinAttempt, Membership, MembershipDirectories
+from agent.cluster.directories import ETCD, SQLITE, JoinAttempt, Membership, MembershipDirectories
+from agent.cluster.join_client import JoinClient, make_join_request
+from agent.cluster.join_protocol import HeadEndpoint
+from agent.cluster.preconditions import MembershipChecks
 from agent.peers.unverified_client import HttpUnverifiedPeerClient
 from agent.records.etcd.messages import EtcdResponse
 from agent.records.record_store import Put

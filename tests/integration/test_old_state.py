@@ -16,12 +16,12 @@ import pytest
 from agent.base.clock import SystemClock
 from agent.base.errors import NotFound, Unavailable
 from agent.base.model import OBJECT_KINDS, Kind, Record
+from agent.cluster.directories import ETCD, Membership, MembershipDirectories
 from agent.compat.object_import import list_objects, plan_additions
 from agent.compat.state_import import import_old_state
 from agent.compat.upgraded_records import UpgradedRecords
 from agent.config import Config, HeadConfig, StateConfig
 from agent.config.compat import RetiredKeys
-from agent.heads.membership_directories import ETCD, Membership, MembershipDirectories
 from agent.peers.membership_cache import MembershipCache
 from agent.records.etcd.cache import Cache, KeyChange
 from agent.records.etcd.key_layout import RecordKey, encode_record

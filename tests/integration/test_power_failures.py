@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from agent.adapters.etcd.etcd_settings import DATABASE_FILE
 from agent.base.model import Kind
+from agent.cluster.etcd_settings import DATABASE_FILE
 from agent.records.record_store import Put
 from tests.support.cluster_heads import ClusterHead, cluster_heads
 from tests.support.waiting import wait_for

@@ -26,13 +26,13 @@ from agent.app.cluster_services import ClusterServices, build_membership_service
 from agent.base.clock import SystemClock
 from agent.base.errors import Unavailable
 from agent.base.loops import BackgroundTasks, Loops, run_periodically
+from agent.cluster.join_client import JoinParameters
+from agent.cluster.join_server import JoinServer
+from agent.cluster.membership_manager import MembershipManager
 from agent.config import Config, LiveConfig, StateConfig
 from agent.config import HeadConfig as HeadSection
 from agent.database.backups import BackupManager
 from agent.heads.etcd_member import EtcdMemberStatus
-from agent.heads.join_client import JoinParameters
-from agent.heads.join_server import JoinServer
-from agent.heads.membership_manager import MembershipManager
 from agent.records.record_store import Change
 from agent.tls.identity_files import HeadAddresses
 from agent.tls.peer_certificate import PeerCertificate, fingerprint

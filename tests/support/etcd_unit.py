@@ -10,8 +10,8 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from agent.adapters.etcd.etcd_settings import DATA_LINK, DATABASE_FILE, NEW_MEMBER_FILE
 from agent.base.errors import NotFound
+from agent.cluster.etcd_settings import DATA_LINK, DATABASE_FILE, NEW_MEMBER_FILE
 from agent.config.system_files import ETCD_UNIT
 from agent.systemd.units import JobType, UnitEvent
 

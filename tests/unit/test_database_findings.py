@@ -6,13 +6,7 @@ from collections.abc import Sequence
 
 import pytest
 
-from agent.diagnosis.database_findings import (
-    DatabaseFacts,
-    check_backups,
-    check_database,
-    check_members,
-    merge_quorum_findings,
-)
+from agent.cluster.findings import DatabaseFacts, check_backups, check_database, check_members, merge_quorum_findings
 from agent.doctor.finding import Level
 from agent.heads.etcd_member import EtcdMemberStatus
 from agent.heads.findings import DAY, HeadFacts, check_clocks, check_head_states, check_names

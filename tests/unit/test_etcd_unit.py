@@ -7,8 +7,8 @@ import sys
 from pathlib import Path
 from typing import cast
 
-from agent.adapters.etcd.etcd_settings import NEW_MEMBER_FILE
-from agent.adapters.etcd.etcd_unit import EtcdUnit
+from agent.cluster.etcd_settings import NEW_MEMBER_FILE
+from agent.cluster.etcd_unit import EtcdUnit
 from agent.systemd.units import JobType, UnitManager
 
 

@@ -14,9 +14,9 @@ from typing_extensions import override
 
 from agent.base.errors import AgentError, Conflict, Forbidden, InvalidValue, Unavailable
 from agent.base.model import Head, Kind
-from agent.heads.join_client import JoinClient, JoinParameters, make_join_request
-from agent.heads.join_protocol import ClusterInfo, JoinRequest, check_clocks, check_protocol
-from agent.heads.join_server import MAX_HEADS, JoinServer
+from agent.cluster.join_client import JoinClient, JoinParameters, make_join_request
+from agent.cluster.join_protocol import ClusterInfo, JoinRequest, check_clocks, check_protocol
+from agent.cluster.join_server import MAX_HEADS, JoinServer
 from agent.heartbeat.message import PROTOCOL
 from agent.peers.membership_cache import MembershipCache
 from agent.peers.messages import PeerResponse, UnverifiedPeerClient

@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from agent.base.model import Head
-from agent.heads.join_protocol import ClusterInfo, JoinResponse
-from agent.heads.join_refusals import explain_joined, find_reinstalled_head
+from agent.cluster.join_protocol import ClusterInfo, JoinResponse
+from agent.cluster.join_refusals import explain_joined, find_reinstalled_head
 from tests.support.cluster_members import CLUSTER, OTHER, members
 
 NEW = "n" * 32

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import re
 
-from agent.adapters.etcd.etcd_settings import QUOTA_BYTES
 from agent.base import token_file
+from agent.cluster.etcd_settings import QUOTA_BYTES
+from agent.cluster.join_server import MAX_HEADS
 from agent.config import Config
 from agent.database.cleaner import MAX_FINDINGS
 from agent.files import platform_answers, platform_client, text_files
 from agent.files.finder import MAX_KEPT_LISTED
 from agent.heads import routes as heads
-from agent.heads.join_server import MAX_HEADS
 from agent.images import object_types
 from agent.log.journald import MAX_VALUE_LENGTH
 from agent.peers.head_record import HEADS

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from agent.base.errors import Unavailable
-from agent.heads.membership_directories import ETCD, SQLITE, Membership, MembershipDirectories
+from agent.cluster.directories import ETCD, SQLITE, Membership, MembershipDirectories
 from tests.support.crashes import Crasher
 
 

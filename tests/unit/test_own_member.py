@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from agent.adapters.etcd.own_member import OwnMemberStep, next_own_member_step
 from agent.base.model import Head
+from agent.cluster.own_member import OwnMemberStep, next_own_member_step
 from agent.records.etcd.messages import ListedMember
 
 WILLING, UNWILLING = Head("key", peer_url="https://192.0.2.1:2380"), Head("key")

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from agent.base.model import Head
-from agent.heads.own_vote import ShutdownStep, is_vote_due, next_shutdown_step
+from agent.cluster.own_vote import ShutdownStep, is_vote_due, next_shutdown_step
 
 
 def heads(uids: str) -> dict[str, Head]:

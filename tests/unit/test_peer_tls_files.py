@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 from cryptography import x509
 
-from agent.adapters.tls.peer_tls_files import CA_FILE, CRL_FILE, PEER_CERTIFICATE_FILE, RELOAD_FILE, PeerTlsFiles
+from agent.cluster.etcd_certificates import CA_FILE, CRL_FILE, PEER_CERTIFICATE_FILE, RELOAD_FILE, PeerTlsFiles
 from agent.tls.identity_files import HeadAddresses, IdentityFiles
 
 

@@ -6,9 +6,9 @@ from datetime import UTC, datetime
 
 import pytest
 
-from agent.api.handlers.join import JoinBody
-from agent.heads.join_client import JoinParameters
-from agent.heads.membership_directories import JoinAttempt, Membership
+from agent.cluster.directories import JoinAttempt, Membership
+from agent.cluster.join_client import JoinParameters
+from agent.cluster.routes import JoinBody
 from agent.web.token_claims import Claims, IssuedToken
 
 ATTEMPT = JoinAttempt("hush", {}, {}, "c")

@@ -12,7 +12,7 @@ from agent import __version__
 from agent.base.environment import Clock
 from agent.base.errors import AgentError, Conflict, Forbidden, NotFound, PreconditionFailed
 from agent.base.model import Kind, Record, rfc3339
-from agent.heads.join_protocol import JoinRequest, JoinResponse, check_clocks, check_protocol
+from agent.cluster.join_protocol import JoinRequest, JoinResponse, check_clocks, check_protocol
 from agent.peers import audit_log
 from agent.peers.head_record import HEADS
 from agent.peers.membership_cache import MembershipCache

@@ -6,13 +6,10 @@ from msgspec import Struct
 
 from agent.base.errors import Conflict, Unavailable
 from agent.base.model import OBJECT_KINDS
-from agent.heads.head_database import HeadDatabase
-from agent.heads.join_protocol import ClusterInfo, JoinResponse
-from agent.heads.join_refusals import explain_joined, explain_reinstalled, find_reinstalled_head
-from agent.heads.membership_directories import (
-    SQLITE,
-    Membership,
-)
+from agent.cluster.directories import SQLITE, Membership
+from agent.cluster.head_database import HeadDatabase
+from agent.cluster.join_protocol import ClusterInfo, JoinResponse
+from agent.cluster.join_refusals import explain_joined, explain_reinstalled, find_reinstalled_head
 from agent.heads.voters import removal_refusal
 from agent.peers.membership_cache import MembershipCache
 from agent.records.record_store import RecordStore

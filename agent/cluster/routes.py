@@ -11,9 +11,9 @@ from typing_extensions import override
 
 from agent import __version__
 from agent.base.forms import normalize_url
-from agent.heads.join_client import JoinParameters
-from agent.heads.join_protocol import ClusterInfo, JoinRequest, JoinResponse
-from agent.heads.membership_results import JoinResult, Step
+from agent.cluster.join_client import JoinParameters
+from agent.cluster.join_protocol import ClusterInfo, JoinRequest, JoinResponse
+from agent.cluster.results import JoinResult, Step
 from agent.web.request_context import RequestContext, Result, invalid_field
 from agent.web.router import Route, RouteAccess
 

@@ -13,10 +13,10 @@ from functools import partial
 import structlog
 from msgspec.structs import replace
 
-from agent.adapters.etcd.cross_signatures import CrossSignatures
 from agent.base.environment import Clock
 from agent.base.errors import AgentError, Unavailable
 from agent.base.model import Head, Kind
+from agent.cluster.cross_signatures import CrossSignatures
 from agent.heads.etcd_member import EtcdMemberStatus
 from agent.heads.voters import MemberAction, MemberChange, next_member_change
 from agent.peers.head_status import ClusterView, HeadState

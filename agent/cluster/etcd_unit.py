@@ -14,12 +14,12 @@ from typing import TypeVar
 
 import structlog
 
-from agent.adapters.etcd.etcd_settings import DATA_LINK, DATABASE_FILE, NEW_MEMBER_FILE, SETTINGS_FILE, LocalMember
-from agent.adapters.etcd.etcd_versions import format_version, parse_version
-from agent.adapters.tls.peer_tls_files import RELOAD_FILE
 from agent.base import durable_files
 from agent.base.addresses import accepted_connections, is_port_taken
 from agent.base.errors import DependencyFailed, Forbidden, NotFound, TimedOut, Unavailable
+from agent.cluster.etcd_certificates import RELOAD_FILE
+from agent.cluster.etcd_settings import DATA_LINK, DATABASE_FILE, NEW_MEMBER_FILE, SETTINGS_FILE, LocalMember
+from agent.cluster.etcd_versions import format_version, parse_version
 from agent.config.system_files import ETCD_UNIT
 from agent.systemd.units import JobType, UnitManager
 

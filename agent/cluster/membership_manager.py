@@ -19,20 +19,12 @@ import structlog
 from agent.base.environment import Clock
 from agent.base.errors import AgentError, Conflict, Forbidden, NotFound, PreconditionFailed, TimedOut, Unavailable
 from agent.base.model import Head, Kind, Record, rfc3339
-from agent.database.backups import BackupManager
-from agent.heads.head_database import HeadDatabase
-from agent.heads.join_client import JoinClient, JoinParameters, make_join_request
-from agent.heads.join_protocol import JoinResponse
-from agent.heads.membership_checks import MembershipChecks
-from agent.heads.membership_directories import (
-    ETCD,
-    SQLITE,
-    JoinAttempt,
-    Membership,
-    MembershipDirectories,
-    MembershipDirectory,
-)
-from agent.heads.membership_results import (
+from agent.cluster.directories import ETCD, SQLITE, JoinAttempt, Membership, MembershipDirectories, MembershipDirectory
+from agent.cluster.head_database import HeadDatabase
+from agent.cluster.join_client import JoinClient, JoinParameters, make_join_request
+from agent.cluster.join_protocol import JoinResponse
+from agent.cluster.preconditions import MembershipChecks
+from agent.cluster.results import (
     JoinResult,
     LeaveResult,
     MigrationResult,
@@ -42,6 +34,7 @@ from agent.heads.membership_results import (
     Step,
     StepLog,
 )
+from agent.database.backups import BackupManager
 from agent.heads.split_clusters import standalone_cluster
 from agent.peers.membership_cache import MembershipCache
 from agent.records.cluster_records import CLUSTER_RECORD_UID, read_all_records, select_standalone_records

@@ -10,20 +10,20 @@ from pathlib import Path
 
 from typing_extensions import override
 
-from agent.adapters.etcd.bootstrap import bootstrap_etcd
-from agent.adapters.etcd.etcd_unit import EtcdUnit
-from agent.adapters.etcd.member_copy import open_member_copy
-from agent.adapters.etcd.member_supervisor import MemberSupervisor
-from agent.adapters.tls.peer_tls_files import PeerTlsFiles
 from agent.base.clock import SystemClock
 from agent.base.errors import AgentError, Unavailable
 from agent.base.loops import Loops
 from agent.base.model import Record
+from agent.cluster.directories import ETCD, Membership, MembershipDirectories, MembershipDirectory
+from agent.cluster.etcd_bootstrap import bootstrap_etcd
+from agent.cluster.etcd_certificates import PeerTlsFiles
+from agent.cluster.etcd_unit import EtcdUnit
+from agent.cluster.head_database import HeadDatabase
+from agent.cluster.member_copy import open_member_copy
+from agent.cluster.member_supervisor import MemberSupervisor
+from agent.cluster.results import RecordSource
 from agent.config import Config, ConfigError
 from agent.heads.etcd_member import EtcdMemberStatus
-from agent.heads.head_database import HeadDatabase
-from agent.heads.membership_directories import ETCD, Membership, MembershipDirectories, MembershipDirectory
-from agent.heads.membership_results import RecordSource
 from agent.records.etcd.client import EtcdClient
 from agent.records.etcd.disk_copy import write_records
 from agent.records.etcd.store import EtcdStore

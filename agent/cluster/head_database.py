@@ -7,9 +7,9 @@ from pathlib import Path
 from typing import Protocol
 
 from agent.base.model import Record
+from agent.cluster.directories import Membership, MembershipDirectory
+from agent.cluster.results import RecordSource
 from agent.heads.etcd_member import EtcdMemberStatus
-from agent.heads.membership_directories import Membership, MembershipDirectory
-from agent.heads.membership_results import RecordSource
 
 
 class HeadDatabase(Protocol):

@@ -16,13 +16,13 @@ from collections.abc import Callable, Sequence
 import structlog
 from typing_extensions import override
 
-from agent.adapters.tls.ca_files import CaFiles
 from agent.app.cluster_services import ClusterServices
 from agent.base.errors import AgentError, Conflict, Unavailable
 from agent.base.model import Head, Kind, Record
+from agent.cluster.ca_files import CaFiles
+from agent.cluster.ca_state import CaRotator, CaState, RotationResult
+from agent.cluster.results import Step, StepLog
 from agent.database.backups import BackupManager
-from agent.heads.ca_state import CaRotator, CaState, RotationResult
-from agent.heads.membership_results import Step, StepLog
 from agent.peers import audit_log
 from agent.peers.head_record import HEADS
 from agent.records.record_collection import build_put, retry_on_stale_revision

@@ -7,14 +7,14 @@ from collections.abc import Sequence
 
 from msgspec.structs import replace
 
-from agent.adapters.etcd.etcd_settings import make_local_member, render_settings
-from agent.adapters.etcd.etcd_unit import EtcdUnit, run_in_thread
-from agent.adapters.tls.peer_tls_files import PeerTlsFiles
 from agent.base.environment import Clock
 from agent.base.errors import AgentError, Conflict, Unavailable
 from agent.base.model import Kind, Record
+from agent.cluster.directories import ETCD, Membership, MembershipDirectory
+from agent.cluster.etcd_certificates import PeerTlsFiles
+from agent.cluster.etcd_settings import make_local_member, render_settings
+from agent.cluster.etcd_unit import EtcdUnit, run_in_thread
 from agent.config import Config
-from agent.heads.membership_directories import ETCD, Membership, MembershipDirectory
 from agent.records.etcd.client import EtcdClient
 from agent.records.etcd.generations import replace_all_records
 from agent.records.etcd.key_layout import KeyLayout

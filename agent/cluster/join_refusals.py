@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from agent.heads.join_protocol import ClusterInfo, JoinResponse
+from agent.cluster.join_protocol import ClusterInfo, JoinResponse
 from agent.tls.cluster_members import ClusterMembers
 
 

@@ -26,7 +26,7 @@ from agent.base.errors import (
     Unavailable,
 )
 from agent.base.model import Head
-from agent.heads.join_protocol import ClusterInfo, HeadEndpoint, JoinRequest, JoinResponse, check_clocks
+from agent.cluster.join_protocol import ClusterInfo, HeadEndpoint, JoinRequest, JoinResponse, check_clocks
 from agent.heartbeat.message import PROTOCOL
 from agent.peers.messages import PeerResponse, UnverifiedPeerClient
 

@@ -15,9 +15,9 @@ from pathlib import Path
 import aiohttp
 from typing_extensions import override
 
-from agent.adapters.etcd.etcd_settings import MAX_REQUEST_BYTES, MAX_TXN_OPS, QUOTA_BYTES
 from agent.base.environment import Clock
 from agent.base.errors import AgentError, Unavailable
+from agent.cluster.etcd_settings import MAX_REQUEST_BYTES, MAX_TXN_OPS, QUOTA_BYTES
 from agent.records.etcd.client import RETRY_DELAY, EtcdClient
 
 START_TIMEOUT = 60.0

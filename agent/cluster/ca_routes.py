@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from agent.base.model import Progress
-from agent.heads.ca_state import CaState, RotationResult
+from agent.cluster.ca_state import CaState, RotationResult
 from agent.web.request_context import RequestContext, Result
 from agent.web.router import Route, RouteAccess
 

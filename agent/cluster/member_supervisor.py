@@ -15,20 +15,20 @@ import aiohttp
 import structlog
 from msgspec.structs import replace
 
-from agent.adapters.etcd.cross_signatures import CrossSignatures
-from agent.adapters.etcd.etcd_settings import LocalMember, make_local_member, permanent_settings, render_settings
-from agent.adapters.etcd.etcd_unit import EtcdUnit, run_in_thread
-from agent.adapters.etcd.member_changer import MemberChanger
-from agent.adapters.etcd.member_checks import MemberChecks
-from agent.adapters.etcd.own_member import OwnMemberStep, next_own_member_step
-from agent.adapters.etcd.vote_keeper import VoteKeeper
-from agent.adapters.tls.peer_tls_files import PeerTlsFiles
 from agent.base.environment import Clock
 from agent.base.errors import Unavailable
 from agent.base.model import Head, wanted_voters
+from agent.cluster.cross_signatures import CrossSignatures
+from agent.cluster.directories import Membership, MembershipDirectory
+from agent.cluster.etcd_certificates import PeerTlsFiles
+from agent.cluster.etcd_settings import LocalMember, make_local_member, permanent_settings, render_settings
+from agent.cluster.etcd_unit import EtcdUnit, run_in_thread
+from agent.cluster.member_changer import MemberChanger
+from agent.cluster.member_checks import MemberChecks
+from agent.cluster.own_member import OwnMemberStep, next_own_member_step
+from agent.cluster.vote_keeper import VoteKeeper
 from agent.config import Config
 from agent.config.system_files import ETCD_UNIT
-from agent.heads.membership_directories import Membership, MembershipDirectory
 from agent.heads.voters import may_close_connections
 from agent.peers.head_status import ClusterView
 from agent.peers.membership_cache import REMOVED_MESSAGE, MembershipCache

@@ -6,12 +6,12 @@ import asyncio
 import contextlib
 from collections.abc import Callable, Sequence
 
-from agent.adapters.etcd.etcd_settings import LocalMember
-from agent.adapters.etcd.etcd_unit import EtcdUnit
-from agent.adapters.etcd.etcd_versions import parse_version, version_problem
-from agent.adapters.etcd.raft_log import is_raft_learner
 from agent.base import durable_files
 from agent.base.errors import Unavailable
+from agent.cluster.etcd_settings import LocalMember
+from agent.cluster.etcd_unit import EtcdUnit
+from agent.cluster.etcd_versions import parse_version, version_problem
+from agent.cluster.raft_log import is_raft_learner
 from agent.records.etcd.client import EtcdClient
 from agent.records.etcd.messages import ListedMember, StatusResponse
 

@@ -1,4 +1,4 @@
-"""This head's vote in etcd when the head starts and when it shuts down. `agent.heads.own_vote` has the rules."""
+"""This head's vote in etcd when the head starts and when it shuts down. `agent.cluster.own_vote` has the rules."""
 
 from __future__ import annotations
 
@@ -8,9 +8,9 @@ from collections.abc import Awaitable, Callable, Sequence
 
 import structlog
 
-from agent.adapters.etcd.member_changer import MemberChanger
 from agent.base.errors import AgentError
-from agent.heads.own_vote import ShutdownStep, is_vote_due, next_shutdown_step
+from agent.cluster.member_changer import MemberChanger
+from agent.cluster.own_vote import ShutdownStep, is_vote_due, next_shutdown_step
 from agent.peers.head_status import ClusterView, HeadState
 from agent.peers.membership_cache import MembershipCache
 from agent.records.etcd.messages import ListedMember

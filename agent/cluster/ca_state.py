@@ -6,7 +6,7 @@ from typing import Protocol
 
 from msgspec import Struct
 
-from agent.heads.membership_results import Step
+from agent.cluster.results import Step
 
 
 class CaState(Struct, frozen=True):

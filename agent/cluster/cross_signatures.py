@@ -12,11 +12,11 @@ from typing import Any
 
 import msgspec
 
-from agent.adapters.etcd.etcd_unit import run_in_thread
-from agent.adapters.tls.peer_tls_files import PeerTlsFiles
 from agent.base.durable_files import write_atomically
 from agent.base.errors import AgentError
 from agent.base.model import Head
+from agent.cluster.etcd_certificates import PeerTlsFiles
+from agent.cluster.etcd_unit import run_in_thread
 from agent.heartbeat.service import CONNECT_SPACING
 from agent.peers.messages import UnverifiedPeerClient
 

@@ -1,0 +1,1 @@
+"""Joining, leaving and recovering a cluster, and the members of etcd."""
