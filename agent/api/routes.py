@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from agent.api.compat import with_old_names
 from agent.api.handlers import config, health
 from agent.api.metrics import endpoint
 from agent.cluster import ca_routes as ca
 from agent.cluster import peer_routes as peers
 from agent.cluster import routes as join
+from agent.compat.routes import with_old_names
 from agent.database import routes as database
 from agent.doctor import routes as doctor
 from agent.files import routes as files
