@@ -10,7 +10,8 @@ import sys
 from collections.abc import Callable
 from pathlib import Path
 
-from agent import __version__, startup
+from agent import __version__
+from agent.app import startup
 from agent.config import CONFIG_PATH, ConfigError, LiveConfig, check_readable, load
 from agent.config.system_files import AGENT_USER
 from agent.log import journald

@@ -11,9 +11,7 @@ from pathlib import Path
 
 from msgspec import Struct
 
-from agent.api.app_context import AppContext
-from agent.api.metrics.sources import MetricSources
-from agent.api.routes import ROUTES
+from agent.app.app_context import AppContext
 from agent.app.certificate import find_addresses
 from agent.app.cluster_services import (
     build_membership_services,
@@ -22,7 +20,9 @@ from agent.app.cluster_services import (
     restart_if_diverged,
 )
 from agent.app.doctor_checks import DoctorChecks
+from agent.app.metric_sources import MetricSources
 from agent.app.mode_checks import adapt_checks
+from agent.app.routes import ROUTES
 from agent.base.addresses import own_addresses
 from agent.base.clock import SystemClock
 from agent.base.disk import Disk

@@ -13,6 +13,7 @@ from pathlib import Path
 from msgspec import Struct
 
 from agent import __version__
+from agent.app import findings as agent_findings
 from agent.app import pattern_checks
 from agent.app.certificate import CertificateService
 from agent.base.disk import Disk
@@ -27,7 +28,6 @@ from agent.cluster.peer_checks import PeerChecks
 from agent.compat.upgraded_records import UpgradedRecords
 from agent.config import CheckConfig, ConfigError, LiveConfig, changed_keys, load, system_files
 from agent.database.backups import BackupManager
-from agent.diagnosis import agent_findings
 from agent.doctor.doctor import DoctorCheck, DoctorCheckResult
 from agent.doctor.finding import THIS_HEAD, Finding, failed, warning
 from agent.doctor.report import (

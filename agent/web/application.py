@@ -12,7 +12,7 @@ import structlog
 from aiohttp import web
 from aiohttp.typedefs import Handler
 
-from agent.api.app_context import AppContext
+from agent.app.app_context import AppContext
 from agent.base import errors
 from agent.base.forms import normalize_uid
 from agent.log.setup import REQUEST_ID

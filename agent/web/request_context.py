@@ -12,7 +12,7 @@ from typing import Any, TypeVar
 import msgspec
 from aiohttp import web
 
-from agent.api.app_context import AppContext
+from agent.app.app_context import AppContext
 from agent.base.errors import BadRequest, ContentTooLarge, FieldError, InvalidValue, PreconditionFailed
 from agent.base.forms import FormError, decode_text, parse_boolean
 from agent.config.values import ValueType

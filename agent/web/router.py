@@ -39,7 +39,7 @@ class RouteAccess(StrEnum):
 class Route:
     """One method of one path. A route is the decorator of its handler: it replaces the function by itself.
 
-    `agent.api.routes` collects all routes. The types of bodies and responses are for GET /openapi.json.
+    `agent.app.routes` collects all routes. The types of bodies and responses are for GET /openapi.json.
     """
 
     method: str

@@ -11,8 +11,8 @@ from collections.abc import Callable
 
 from prometheus_client import CollectorRegistry, Gauge, generate_latest
 
-from agent.api.metrics.collector import collect
-from agent.api.routes import ROUTES
+from agent.app.metrics import collect
+from agent.app.routes import ROUTES
 from agent.web.exposition import encode_metrics
 from tests.support.metrics_snapshot import HEADS, UNITS, full_snapshot
 

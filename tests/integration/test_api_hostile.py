@@ -12,7 +12,7 @@ from collections.abc import Iterator, Sequence
 import msgspec
 import pytest
 
-from agent.api.routes import ROUTES
+from agent.app.routes import ROUTES
 from agent.web.request_context import BODY_TIMEOUT
 from agent.web.router import Route
 from tests.support.hostile import RAW, UID, exchange, faults, request, requests, sound, taken_apart

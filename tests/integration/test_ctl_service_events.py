@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from agent.api.routes import ROUTES
+from agent.app.routes import ROUTES
 from agent.services.service_events import ServiceEvents
 from agent.systemd.units import SystemdDisconnected, Unit, UnitChanged, UnitRemoved, UnitSnapshot
 from agent.web.event_streams import EventStreams

@@ -8,7 +8,7 @@ from pathlib import Path
 import aiohttp
 import pytest
 
-from agent.api.routes import ROUTES
+from agent.app.routes import ROUTES
 from agent.base.loops import Loops
 from agent.base.model import Kind
 from agent.files.file_store import Leftover

@@ -6,7 +6,7 @@ import asyncio
 
 import pytest
 
-from agent.api.routes import ROUTES
+from agent.app.routes import ROUTES
 from agent.base.errors import InvalidValue
 from agent.base.model import Kind
 from agent.database.checker import _check_records

@@ -9,7 +9,7 @@ from typing import Any
 import aiohttp
 import pytest
 
-from agent.api.routes import ROUTES
+from agent.app.routes import ROUTES
 from tests.support.files import FilesSetup, SetReferences
 from tests.support.http import client, served
 from tests.support.memory_files import MemoryFiles

@@ -11,7 +11,7 @@ from typing import Any
 import aiohttp
 import pytest
 
-from agent.api.routes import ROUTES
+from agent.app.routes import ROUTES
 from agent.base.clock import SystemClock
 from agent.base.model import Head
 from agent.config import Config, LiveConfig

@@ -7,7 +7,7 @@ from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
 
-from agent.api.routes import ROUTES
+from agent.app.routes import ROUTES
 from agent.peers.head_status import ClusterView, QuorumState
 from tests.support.events import events, next_of
 from tests.support.http import client, served

@@ -12,7 +12,7 @@ import pytest
 from aiohttp import web
 from typing_extensions import override
 
-from agent.api.routes import ROUTES
+from agent.app.routes import ROUTES
 from agent.base.clock import SystemClock
 from agent.base.model import Head
 from agent.config import Config, LiveConfig

@@ -10,7 +10,7 @@ from typing import Any
 import aiohttp
 import pytest
 
-from agent.api.routes import ROUTES
+from agent.app.routes import ROUTES
 from agent.base.model import Head
 from agent.config import Config, LiveConfig
 from agent.heads.service import HeadService

@@ -17,7 +17,7 @@ import pytest
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
-from agent.api.routes import ROUTES
+from agent.app.routes import ROUTES
 from agent.web.router import Route, RouteAccess
 from tests.support.daemon import UID, Daemon, configure, started
 from tests.support.ssh import pair

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from agent.api.routes import ROUTES
+from agent.app.routes import ROUTES
 from agent.web.openapi import cached_document
 from tests.support.ctl import ctl
 from tests.support.daemon import ROOT, UID, Daemon, configure, started

@@ -20,9 +20,9 @@ from typing import cast
 
 from cryptography import x509
 
-from agent.api.app_context import AppContext
-from agent.api.routes import ROUTES
+from agent.app.app_context import AppContext
 from agent.app.cluster_services import ClusterServices, build_membership_services, open_cluster_services
+from agent.app.routes import ROUTES
 from agent.base.clock import SystemClock
 from agent.base.errors import Unavailable
 from agent.base.loops import BackgroundTasks, Loops, run_periodically

@@ -14,8 +14,8 @@ from typing import Any, cast
 import aiohttp
 from msgspec.structs import replace
 
-from agent.api.app_context import AppContext
-from agent.api.routes import ROUTES
+from agent.app.app_context import AppContext
+from agent.app.routes import ROUTES
 from agent.base.clock import SystemClock
 from agent.base.loops import Loops
 from agent.base.model import Head, Kind

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from pathlib import Path
 
-from agent.api.routes import ROUTES
+from agent.app.routes import ROUTES
 from agent.web.router import SCOPE, Route, RouteAccess
 
 DOCUMENT = Path(__file__).parents[2] / "docs" / "api.md"

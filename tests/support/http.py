@@ -15,7 +15,7 @@ import aiohttp
 from aiohttp import web
 from typing_extensions import override
 
-from agent.api.app_context import AppContext
+from agent.app.app_context import AppContext
 from agent.config import Config, LiveConfig
 from agent.heartbeat.receiver import HeartbeatConnections
 from agent.web.application import ApiApplication

@@ -8,9 +8,9 @@ from typing import cast
 
 from aiohttp import web
 
-from agent.api.app_context import AppContext
-from agent.api.metrics.endpoint import MetricsSnapshot
-from agent.api.routes import ROUTES
+from agent.app.app_context import AppContext
+from agent.app.metrics_route import MetricsSnapshot
+from agent.app.routes import ROUTES
 from agent.base.histogram import Histogram
 from agent.base.loops import Loops
 from agent.base.model import Head

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import dataclass
 
-from agent.api.metrics import collector
-from agent.api.metrics.endpoint import MetricsSnapshot
+from agent.app import metrics as collector
+from agent.app.metrics_route import MetricsSnapshot
 from tests.support.daemon import ROOT
 from tests.support.exposition import RULES, rules
 from tests.support.metrics_snapshot import full_snapshot

@@ -12,7 +12,7 @@ from jsonschema import Draft202012Validator
 from referencing import Registry
 from referencing.jsonschema import DRAFT202012
 
-from agent.api.routes import ROUTES
+from agent.app.routes import ROUTES
 from agent.base.errors import MethodNotAllowed, NotFound
 from agent.web.openapi import cached_document
 from agent.web.router import API_PREFIX

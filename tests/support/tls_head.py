@@ -12,8 +12,8 @@ from typing import Any, cast
 
 import aiohttp
 
-from agent.api.app_context import AppContext
-from agent.api.routes import ROUTES
+from agent.app.app_context import AppContext
+from agent.app.routes import ROUTES
 from agent.base.clock import SystemClock
 from agent.config import Config, LiveConfig
 from agent.heartbeat.receiver import HeartbeatConnections

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
+from agent.app.findings import check_configuration, check_dependency, check_loops
 from agent.base.loops import Loop
-from agent.diagnosis.agent_findings import check_configuration, check_dependency, check_loops
 from agent.doctor.finding import Level
 
 

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from agent.__main__ import build_parser as daemon
-from agent.api.routes import ROUTES
+from agent.app.routes import ROUTES
 from agent.base.errors import AgentError
 from agent.ctl.parser import build_parser, parse_arguments, walk
 from agent.web.router import API_PREFIX

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from agent.api.routes import ROUTES
+from agent.app.routes import ROUTES
 from tests.support.endpoint_table import DOCUMENT, written
 
 

@@ -10,8 +10,8 @@ from typing import Any, cast
 import pytest
 from aiohttp import web
 
-from agent.api.app_context import AppContext
-from agent.api.handlers import health
+from agent.app import health_routes as health
+from agent.app.app_context import AppContext
 from agent.base.environment import Dependency
 from agent.base.errors import Unavailable
 from agent.base.loops import Loops

@@ -9,9 +9,9 @@ import re
 import pytest
 from msgspec.structs import replace
 
-from agent.api.metrics.collector import collect
-from agent.api.metrics.endpoint import MetricsSnapshot
-from agent.api.routes import ROUTES
+from agent.app.metrics import collect
+from agent.app.metrics_route import MetricsSnapshot
+from agent.app.routes import ROUTES
 from agent.base.errors import AgentError, Conflict, Unavailable
 from agent.base.loops import Loops, run_periodically
 from agent.ctl.parser import parse_arguments

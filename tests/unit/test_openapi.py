@@ -9,7 +9,7 @@ import msgspec
 import pytest
 from openapi_spec_validator import OpenAPIV31SpecValidator, validate
 
-from agent.api.routes import ROUTES
+from agent.app.routes import ROUTES
 from agent.web.openapi import build_document, cached_document
 from agent.web.router import Route, RouteAccess
 from tests.releases.surface import error_codes

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from agent.startup import MAX_DELAY, START_WINDOW, UNDELAYED_STARTS, start_delay
+from agent.app.startup import MAX_DELAY, START_WINDOW, UNDELAYED_STARTS, start_delay
 
 
 def test_the_first_starts_are_not_delayed() -> None:

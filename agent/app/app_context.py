@@ -7,7 +7,7 @@ from pathlib import Path
 
 from msgspec import Struct
 
-from agent.api.metrics.sources import MetricSources
+from agent.app.metric_sources import MetricSources
 from agent.base.environment import Dependency
 from agent.base.loops import Loops
 from agent.base.model import Kind

@@ -14,7 +14,7 @@ from datetime import datetime
 from prometheus_client.metrics_core import Metric
 
 from agent import __version__
-from agent.api.metrics.endpoint import MetricsSnapshot
+from agent.app.metrics_route import MetricsSnapshot
 from agent.peers.head_status import HeadState, QuorumState
 from agent.services.restarter import RestartCount
 from agent.services.unit_status import ENABLED_STATES, is_up, short_name, should_run

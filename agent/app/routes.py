@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from agent.api.handlers import config, health
-from agent.api.metrics import endpoint
+from agent.app import config_routes as config
+from agent.app import health_routes as health
+from agent.app import metrics_route as endpoint
 from agent.cluster import ca_routes as ca
 from agent.cluster import peer_routes as peers
 from agent.cluster import routes as join

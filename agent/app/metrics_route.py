@@ -10,8 +10,8 @@ from typing import TypeVar
 
 from msgspec import Struct
 
-from agent.api.app_context import AppContext
-from agent.api.handlers.health import check_dependencies
+from agent.app.app_context import AppContext
+from agent.app.health_routes import check_dependencies
 from agent.base.errors import AgentError
 from agent.heads.etcd_member import EtcdMemberStatus
 from agent.peers.head_status import ClusterView
@@ -58,7 +58,7 @@ async def get_metrics(request: RequestContext) -> Result:
     """Return all metrics in the text format or in OpenMetrics, as the Accept header asks."""
     # Import prometheus-client at the first scrape: it costs memory and start time.
     exposition = await asyncio.to_thread(import_module, "agent.web.exposition")
-    collector = import_module("agent.api.metrics.collector")
+    collector = import_module("agent.app.metrics")
     accept = ",".join(request.http.headers.getall("Accept", []))
     metrics = list(collector.collect(await take_snapshot(request.ctx)))
     text, content_type = await asyncio.to_thread(exposition.encode_metrics, metrics, accept)

@@ -1,1 +1,0 @@
-"""Adapters: the outside world behind the ports; no library's exception leaves this room."""

@@ -1,1 +1,0 @@
-"""The file store in a directory of this head."""

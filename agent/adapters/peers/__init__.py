@@ -1,1 +1,0 @@
-"""HTTPS clients for the agents of other heads."""

@@ -1,1 +1,0 @@
-"""The embedded database: one SQLite file, off the event loop through aiosqlite."""

@@ -1,1 +1,0 @@
-"""systemd as the UnitManager: over D-Bus, through pydbus."""

@@ -1,1 +1,0 @@
-"""TLS of this head: its CA, its certificate, and the checks of other heads' certificates."""

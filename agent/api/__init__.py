@@ -1,1 +1,0 @@
-"""The HTTP interface: one route table, access rules, the envelope."""

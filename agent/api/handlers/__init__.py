@@ -1,1 +1,0 @@
-"""Handlers by resource: each parses, makes one call, and renders."""

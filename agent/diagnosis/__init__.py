@@ -1,1 +1,0 @@
-"""The agent's diagnosis of its head: facts become findings, each with what to do next."""
