@@ -53,7 +53,7 @@ def agent(tmp_path: Path) -> Iterator[Script]:
     [
         ("serv", {"services"}),
         ("services re", {"restart", "reload", "resume"}),
-        ("--json heads ", {"ls", "show", "down", "evict", "maintenance"}),
+        ("--json heads ", {"ls", "show", "down", "evict", "maintenance", "ok-to-stop"}),
         ("heads evict --d", {"--down", "--dry-run"}),
         ("services ls --js", {"--json"}),
         ("services restart chronyd clu", {"clusterware-dns"}),

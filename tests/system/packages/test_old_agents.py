@@ -58,8 +58,15 @@ files references used.iso
 token ls
 database remove-backup $(cw-headctl database backup) --yes --force""".splitlines()
 ONLY_674B54B = ["database save /root/saved.json --force", "database load /root/saved.json --yes"]
-IN_NEITHER = ["heads ok-to-stop", "database restore $(cw-headctl database backup) --dry-run"]
-REFUSED = ["leave --yes", "database recover --yes", "heads evict self --yes", "status --ignore 0", "token revoke 0"]
+IN_NEITHER = ["database restore $(cw-headctl database backup) --dry-run"]
+REFUSED = [
+    "heads ok-to-stop",
+    "leave --yes",
+    "database recover --yes",
+    "heads evict self --yes",
+    "status --ignore 0",
+    "token revoke 0",
+]
 
 
 @pytest.mark.parametrize("commit", ["674b54b", "c16ca8e"])

@@ -199,6 +199,8 @@ def _keep_the_records(head: Head) -> None:
 
 
 def _change_the_configuration(head: Head) -> None:
+    head.write("/etc/systemd/system/chronyd.service", "[Service]\nExecStart=/bin/sleep infinity\n")
+    head.systemctl("start", "chronyd")
     _set(head, "services", "patterns", "clusterware*.service, chronyd.service")
     assert "unit files" not in steps(head, DEGRADED)
     assert steps(head, DEGRADED)["configuration"].startswith("`cw-headctl config apply`")
