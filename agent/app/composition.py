@@ -11,7 +11,7 @@ from pathlib import Path
 
 from msgspec import Struct
 
-from agent.app.app_context import AppContext
+from agent.app import config_routes, health_routes, metrics_route
 from agent.app.certificate import find_addresses
 from agent.app.cluster_services import (
     build_membership_services,
@@ -22,7 +22,6 @@ from agent.app.cluster_services import (
 from agent.app.doctor_checks import DoctorChecks
 from agent.app.metric_sources import MetricSources
 from agent.app.mode_checks import adapt_checks
-from agent.app.routes import ROUTES
 from agent.base.addresses import own_addresses
 from agent.base.clock import SystemClock
 from agent.base.disk import Disk
@@ -31,19 +30,25 @@ from agent.base.errors import Unavailable
 from agent.base.loops import BackgroundTasks, Loops
 from agent.base.model import Kind
 from agent.base.state_file import JsonStateFile
+from agent.cluster import ca_routes, peer_routes
+from agent.cluster import routes as cluster_routes
 from agent.cluster.ca_rotation import CaRotation
 from agent.cluster.clock_check import ClockCheck
 from agent.cluster.divergence_check import DivergenceCheck
 from agent.cluster.member_supervisor import MemberSupervisor
 from agent.cluster.peer_checks import PeerChecks
+from agent.compat.routes import with_old_names
 from agent.config import LiveConfig, load
 from agent.config.system_files import read_drop_ins
+from agent.database import routes as database_routes
 from agent.database.backups import BackupManager
 from agent.database.checker import DatabaseChecker
 from agent.database.cleaner import DatabaseCleaner
 from agent.database.record_transfer import RecordTransfer
+from agent.doctor import routes as doctor_routes
 from agent.doctor.doctor import Doctor
 from agent.doctor.ignored import IgnoredFindings
+from agent.files import routes as files_routes
 from agent.files import text_files
 from agent.files.disk.dev_store import TrustingFileStore
 from agent.files.disk.local_store import LocalFileStore
@@ -52,14 +57,18 @@ from agent.files.leftovers import LeftoverCleaner
 from agent.files.platform_client import PlatformClient
 from agent.files.platform_objects import STATE_FILE, PlatformObjects, references_unknown_reason
 from agent.files.references import RecordObjects, References
+from agent.heads import routes as heads_routes
 from agent.heads.peer_status import PeerStatus
 from agent.heads.service import HeadService
+from agent.heartbeat import routes as heartbeat_routes
 from agent.heartbeat.service import HeartbeatService
+from agent.images import routes as images_routes
 from agent.images.object_types import object_records
 from agent.peers.head_record import HEADS
 from agent.peers.membership_cache import MembershipCache
 from agent.records.maintenance_lock import MaintenanceLock
 from agent.records.sqlite.store import SqliteStore
+from agent.services import routes as services_routes
 from agent.services.health_checker import HealthChecker
 from agent.services.health_probe import HealthProbe
 from agent.services.supervisor import Supervisor
@@ -67,13 +76,15 @@ from agent.systemd.dev_managers import UNIT_MANAGERS
 from agent.systemd.unit_manager import SystemdUnitManager
 from agent.tls.peer_certificate import PeerCertificate
 from agent.tls.server_tls import ServerTls
+from agent.tokens import routes as tokens_routes
 from agent.tokens.jwt import JwtMaker, JwtVerifier
 from agent.tokens.ssh_keys import signing_key_path
 from agent.tokens.store import TokenStore
-from agent.web.application import ApiApplication
+from agent.web.application import ApiApplication, ClusterAccess
 from agent.web.authorization import Authorizer
 from agent.web.http_metrics import HttpMetrics
-from agent.web.openapi import cached_document
+from agent.web.openapi import with_document
+from agent.web.request_log import RequestLogger
 from agent.web.server import systemd_socket_addresses
 
 MEMBERS_INTERVAL = 3600.0
@@ -222,52 +233,66 @@ async def build_agent(
     # The API.
     objects = object_records(store)
     schemas = {Kind.HEAD: HEADS, **{kind: records.schema for kind, records in objects.items()}}
-    context = AppContext(
-        live=live,
-        config_path=config_path,
-        loops=loops,
-        http_metrics=HttpMetrics(),
-        metric_sources=MetricSources(
-            cluster.heartbeat,
-            health_checker,
-            database.members,
-            peers.round_trips,
-            store.gate.durations,
-            lambda: store.gate.failures,
-            lost_log_lines,
-        ),
-        # The doctor has its own finding about a head without a vote.
-        dependencies=(*dependencies, Dependency("database vote", etcd.vote.problem)) if etcd else dependencies,
-        doctor=doctor,
-        openapi_json=cached_document(ROUTES),
-        database_cleaner=cleaner,
-        backups=backups,
-        record_transfer=RecordTransfer(store, schemas, backups, config.head.uid, clock),
-        database_checker=DatabaseChecker(store, cleaner, schemas),
-        membership=membership,
-        join_server=join_server,
-        ca=ca_rotation,
-        store=store,
-        etcd=etcd,
-        run_id=cluster.detector.run_id,
-        staleness=lambda: store.staleness,
-        clock_problem=lambda: clock_check.problem,
-        peers=peers,
-        heartbeat_connections=cluster.heartbeat_connections,
-        event_streams=cluster.event_streams,
-        members=lambda: membership_cache.members,
-        identity=certificate.identity,
-        token_maker=JwtMaker(ssh_key_path, lambda: membership_cache.members, clock),
-        token_store=TokenStore(store, membership_cache, clock, cluster.upgrade.unlisted_tokens_end),
-        heads=heads,
-        objects=objects,
-        supervisor=supervisor,
-        files=files,
-        file_references=references,
-        platform=platform,
+    members, http_metrics = lambda: membership_cache.members, HttpMetrics()
+    if etcd is not None:  # The doctor has its own finding about a head without a vote.
+        dependencies = (*dependencies, Dependency("database vote", etcd.vote.problem))
+    metric_sources = MetricSources(
+        live,
+        loops,
+        http_metrics,
+        cluster.event_streams,
+        dependencies,
+        supervisor,
+        heads,
+        files,
+        backups,
+        store,
+        members,
+        certificate.identity,
+        cluster.heartbeat_connections,
+        cluster.heartbeat,
+        health_checker,
+        database.members,
+        peers.round_trips,
+        store.gate.durations,
+        lambda: store.gate.failures,
+        lost_log_lines,
     )
-    authorizer = Authorizer(live, context.members, JwtVerifier(), PeerCertificate.from_der, own_addresses, clock)
-    api = ApiApplication(context, authorizer, ROUTES)
+
+    async def refresh_records() -> None:
+        if store.staleness is not None:
+            await membership.load_newest_records()
+
+    transfer = RecordTransfer(store, schemas, backups, config.head.uid, clock)
+    token_store = TokenStore(store, membership_cache, clock, cluster.upgrade.unlisted_tokens_end)
+    routes = [
+        *heads_routes.routes(heads, live, membership.recover),
+        *cluster_routes.routes(
+            membership, join_server, etcd, store, certificate.identity, members, cluster.detector.run_id, live
+        ),
+        *ca_routes.routes(ca_rotation),
+        *services_routes.routes(supervisor),
+        *files_routes.routes(files, references, platform, live),
+        *database_routes.routes(cleaner, DatabaseChecker(store, cleaner, schemas), backups, transfer, refresh_records),
+        *tokens_routes.routes(JwtMaker(ssh_key_path, members, clock), token_store),
+        *config_routes.routes(live),
+        *doctor_routes.routes(doctor, config_path),
+        *health_routes.routes(loops, dependencies),
+        *metrics_route.routes(metric_sources),
+        *heartbeat_routes.routes(cluster.heartbeat_connections),
+        *images_routes.routes(objects, files, live),
+        *peer_routes.routes(etcd, store),
+    ]
+    api = ApiApplication(
+        with_document(with_old_names(routes, references, members)),
+        Authorizer(live, members, JwtVerifier(), PeerCertificate.from_der, own_addresses, clock),
+        live,
+        ClusterAccess(peers, heads.all, lambda: store.staleness, lambda: heads.problem, lambda: clock_check.problem),
+        http_metrics,
+        cluster.event_streams,
+        RequestLogger(lambda: config.head.uid, cluster.heartbeat_connections),
+        on_stop=cluster.heartbeat_connections.close,
+    )
 
     # The loops.
     background.run_forever(files.run_scans, files.run_trash, cluster.heartbeat.run, doctor.watch_ignored)

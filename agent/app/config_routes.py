@@ -2,12 +2,18 @@
 
 from __future__ import annotations
 
+from agent.config import LiveConfig
 from agent.config.description import Setting, describe
 from agent.web.request_context import RequestContext, Result
 from agent.web.router import Route, RouteAccess
 
 
 @Route("GET", "/head/config", RouteAccess.LOCAL, data=list[Setting])
-async def show_config(request: RequestContext) -> Result:
+async def show_config(request: RequestContext, live: LiveConfig) -> Result:
     """List the values that this agent uses, and where each comes from."""
-    return Result(describe(request.ctx.live.config))
+    return Result(describe(live.config))
+
+
+def routes(live: LiveConfig) -> list[Route]:
+    """Return the route of the configuration."""
+    return [show_config.bind(live)]

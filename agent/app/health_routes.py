@@ -8,6 +8,7 @@ from typing import NotRequired, TypedDict
 
 from agent.base.environment import Dependency
 from agent.base.errors import AgentError, Unavailable
+from agent.base.loops import Loops
 from agent.web.request_context import RequestContext, Result
 from agent.web.router import Route, RouteAccess
 
@@ -30,19 +31,19 @@ class DependencyStatus(TypedDict):
 
 
 @Route("GET", "/healthz", RouteAccess.PUBLIC, data=RunningLoops)
-async def healthz(request: RequestContext) -> Result:
+async def healthz(request: RequestContext, loops: Loops) -> Result:
     """Check that all loops of the agent run. If this fails, restart the agent."""
     now = asyncio.get_running_loop().time()
-    if stuck := request.ctx.loops.stuck_names(now):
+    if stuck := loops.stuck_names(now):
         raise Unavailable(f"these loops hang: {', '.join(stuck)}", code="stuck", data={"stuck": stuck})
-    return Result({"loops": [loop.name for loop in request.ctx.loops.all]})
+    return Result({"loops": [loop.name for loop in loops.all]})
 
 
 @Route("GET", "/readyz", RouteAccess.PUBLIC, data=list[DependencyStatus])
-async def readyz(request: RequestContext) -> Result:
+async def readyz(request: RequestContext, dependencies: Sequence[Dependency]) -> Result:
     """Check that all dependencies of the agent are usable."""
     statuses: list[DependencyStatus] = []
-    for dependency, problem in await check_dependencies(request.ctx.dependencies):
+    for dependency, problem in await check_dependencies(dependencies):
         status = DependencyStatus(name=dependency.name, ready=problem is None)
         if problem is not None and request.caller.local:
             status["problem"] = problem
@@ -67,3 +68,8 @@ async def _find_problem(dependency: Dependency) -> str | None:
         return err.reason
     except TimeoutError:
         return f"has not answered within {DEPENDENCY_TIMEOUT:g} s"
+
+
+def routes(loops: Loops, dependencies: Sequence[Dependency]) -> list[Route]:
+    """Return the routes of the health checks."""
+    return [healthz.bind(loops), readyz.bind(dependencies)]

@@ -76,20 +76,20 @@ def head_metrics(snapshot: MetricsSnapshot) -> Iterator[Metric]:
     yield gauge(
         "heartbeat_round_trip_seconds",
         "Smoothed TCP round-trip time of the heartbeat connection to another head.",
-        ctx.metric_sources.round_trips(),
+        ctx.round_trips(),
         "head",
     )
     yield gauge(
         "heartbeat_links",
         "Open heartbeat connections. `out`: from this head to others. `in`: from others to this head.",
-        {"out": ctx.metric_sources.heartbeat.connection_count, "in": len(ctx.heartbeat_connections)},
+        {"out": ctx.heartbeat.connection_count, "in": len(ctx.heartbeat_connections)},
         "direction",
     )
 
 
 def service_metrics(snapshot: MetricsSnapshot) -> Iterator[Metric]:
     """Services of this head, and the restart policy."""
-    supervisor, checker = snapshot.ctx.supervisor, snapshot.ctx.metric_sources.health_checker
+    supervisor, checker = snapshot.ctx.supervisor, snapshot.ctx.health_checker
     restarter = supervisor.restarter
     units = {short_name(unit.name): unit for unit in supervisor.units}
     restarts = {name: restarter.restart_counts.get(unit.name, RestartCount()) for name, unit in units.items()}
@@ -206,7 +206,7 @@ def file_metrics(snapshot: MetricsSnapshot) -> Iterator[Metric]:
 def database_metrics(snapshot: MetricsSnapshot) -> Iterator[Metric]:
     """Database, its etcd members, and the backups on this head."""
     ctx, backups = snapshot.ctx, snapshot.backups
-    engine, age = ctx.store, ctx.staleness()
+    engine, age = ctx.store, ctx.store.staleness
     members = {member.head_uid: member for member in snapshot.etcd_members}
     yield gauge("database_info", "Always 1. The label is sqlite or etcd.", {engine.backend: 1}, "engine")
     yield gauge("database_usable", "1 if the database accepts writes.", engine.problem is None)
@@ -239,12 +239,12 @@ def database_metrics(snapshot: MetricsSnapshot) -> Iterator[Metric]:
     yield histogram(
         "database_commit_duration_seconds",
         "Duration of commits, until they are on disk. For etcd, on the disks of a quorum.",
-        {(): ctx.metric_sources.commit_durations},
+        {(): ctx.commit_durations},
     )
     yield counter(
         "database_commit_failures_total",
         "Commits that failed because the database was not available.",
-        ctx.metric_sources.failed_commits(),
+        ctx.failed_commits(),
     )
     yield gauge("database_backups", "Number of backups on this head.", None if backups is None else len(backups))
     yield gauge(
@@ -347,11 +347,9 @@ def agent_metrics(snapshot: MetricsSnapshot) -> Iterator[Metric]:
     yield histogram(
         "event_loop_lag_seconds",
         "Delay of timers in the event loop.",
-        {(): ctx.metric_sources.heartbeat.tick_lag},
+        {(): ctx.heartbeat.tick_lag},
     )
-    yield counter(
-        "log_lines_lost_total", "Log lines that journald did not accept.", ctx.metric_sources.lost_log_lines()
-    )
+    yield counter("log_lines_lost_total", "Log lines that journald did not accept.", ctx.lost_log_lines())
     yield gauge(
         "certificate_expiry_timestamp_seconds",
         "Time at which this head's certificate, or its CA, expires.",

@@ -10,8 +10,8 @@ from typing import TypeVar
 
 from msgspec import Struct
 
-from agent.app.app_context import AppContext
 from agent.app.health_routes import check_dependencies
+from agent.app.metric_sources import MetricSources
 from agent.base.errors import AgentError
 from agent.heads.etcd_member import EtcdMemberStatus
 from agent.peers.head_status import ClusterView
@@ -30,7 +30,7 @@ READ_TIMEOUT = 1.0
 class MetricsSnapshot(Struct, frozen=True):
     """The state of the agent at one moment. A field is None if it could not be read."""
 
-    ctx: AppContext
+    ctx: MetricSources
     now: float
     """Seconds of the monotonic clock."""
     members: ClusterMembers | None
@@ -54,23 +54,23 @@ class MetricsSnapshot(Struct, frozen=True):
     data=str,
     media_types=("text/plain", "application/openmetrics-text"),
 )
-async def get_metrics(request: RequestContext) -> Result:
+async def get_metrics(request: RequestContext, sources: MetricSources) -> Result:
     """Return all metrics in the text format or in OpenMetrics, as the Accept header asks."""
     # Import prometheus-client at the first scrape: it costs memory and start time.
     exposition = await asyncio.to_thread(import_module, "agent.web.exposition")
     collector = import_module("agent.app.metrics")
     accept = ",".join(request.http.headers.getall("Accept", []))
-    metrics = list(collector.collect(await take_snapshot(request.ctx)))
+    metrics = list(collector.collect(await take_snapshot(sources)))
     text, content_type = await asyncio.to_thread(exposition.encode_metrics, metrics, accept)
     return Result(body=text, headers={"Content-Type": content_type})
 
 
-async def take_snapshot(ctx: AppContext) -> MetricsSnapshot:
+async def take_snapshot(ctx: MetricSources) -> MetricsSnapshot:
     """Read everything that the metrics need."""
     size, backups, etcd_members, dependencies = await asyncio.gather(
         _await_or_none(ctx.store.size()),
         _await_or_none(ctx.backups.list_backups()),
-        _await_or_none(ctx.metric_sources.etcd_members()),
+        _await_or_none(ctx.etcd_members()),
         check_dependencies(ctx.dependencies),
     )
     return MetricsSnapshot(
@@ -99,3 +99,8 @@ def _call_or_none(read: Callable[[], T]) -> T | None:
         return read()
     except AgentError:
         return None
+
+
+def routes(sources: MetricSources) -> list[Route]:
+    """Return the route of the metrics."""
+    return [get_metrics.bind(sources)]

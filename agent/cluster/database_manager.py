@@ -21,9 +21,9 @@ from agent.cluster.etcd_unit import EtcdUnit
 from agent.cluster.head_database import HeadDatabase
 from agent.cluster.member_copy import open_member_copy
 from agent.cluster.member_supervisor import MemberSupervisor
-from agent.cluster.results import RecordSource
 from agent.config import Config, ConfigError
 from agent.heads.etcd_member import EtcdMemberStatus
+from agent.heads.eviction import RecordSource
 from agent.records.etcd.client import EtcdClient
 from agent.records.etcd.disk_copy import write_records
 from agent.records.etcd.store import EtcdStore

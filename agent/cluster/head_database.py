@@ -8,8 +8,8 @@ from typing import Protocol
 
 from agent.base.model import Record
 from agent.cluster.directories import Membership, MembershipDirectory
-from agent.cluster.results import RecordSource
 from agent.heads.etcd_member import EtcdMemberStatus
+from agent.heads.eviction import RecordSource
 
 
 class HeadDatabase(Protocol):

@@ -24,17 +24,9 @@ from agent.cluster.head_database import HeadDatabase
 from agent.cluster.join_client import JoinClient, JoinParameters, make_join_request
 from agent.cluster.join_protocol import JoinResponse
 from agent.cluster.preconditions import MembershipChecks
-from agent.cluster.results import (
-    JoinResult,
-    LeaveResult,
-    MigrationResult,
-    RecordSource,
-    RecoveryPlan,
-    RecoveryResult,
-    Step,
-    StepLog,
-)
+from agent.cluster.results import JoinResult, LeaveResult, MigrationResult, RecoveryPlan, RecoveryResult, Step, StepLog
 from agent.database.backups import BackupManager
+from agent.heads.eviction import RecordSource
 from agent.heads.split_clusters import standalone_cluster
 from agent.peers.membership_cache import MembershipCache
 from agent.records.cluster_records import CLUSTER_RECORD_UID, read_all_records, select_standalone_records

@@ -1,4 +1,4 @@
-"""Routes for the agents of other heads: heartbeats, and requests to this head's etcd member.
+"""Routes for the agents of other heads: requests to this head's etcd member.
 
 The etcd member accepts connections only from this agent. The agent checks the other head's certificate at each request,
 so a removed head is refused at once.
@@ -10,7 +10,9 @@ from collections.abc import AsyncGenerator
 from typing import Any
 
 from agent.base.errors import Unavailable
+from agent.heads.etcd_member import LocalEtcdMember
 from agent.peers.messages import MAX_LIST_RESPONSE_BYTES
+from agent.records.record_store import RecordStore
 from agent.web.request_context import RequestContext, Result, read_body
 from agent.web.router import Route, RouteAccess
 
@@ -28,17 +30,9 @@ ETCD_PATHS = (
 """Requests for records, and for a clean of the database. No request changes the members of etcd."""
 
 
-@Route("GET", "/head/heartbeat", RouteAccess.OTHER_HEAD, status=101)
-async def receive_heartbeats(request: RequestContext) -> Result:
-    """Receive another head's heartbeats, after an HTTP upgrade."""
-    connections, authorize = request.ctx.heartbeat_connections, request.authorize
-    return Result(sent_response=await connections.accept(request.http, lambda: authorize().head_uid))
-
-
-async def forward_to_etcd(request: RequestContext) -> Result:
+async def forward_to_etcd(request: RequestContext, etcd: LocalEtcdMember | None, store: RecordStore) -> Result:
     """Forward a request of another head to this head's etcd member."""
-    etcd = request.ctx.etcd
-    if etcd is None or request.ctx.staleness() is not None:
+    if etcd is None or store.staleness is not None:
         raise Unavailable("this head has no connection to the quorum of the database", code="no-member")
     path = request.http.path.rpartition(f"{ETCD_PREFIX}/v3/")[2]
     body = await read_body(request.http, MAX_LIST_RESPONSE_BYTES)
@@ -55,7 +49,7 @@ async def forward_to_etcd(request: RequestContext) -> Result:
         return await request.stream(chunks(), "application/json", status)
 
 
-def _etcd_route(path: str) -> Route:
+def _etcd_route(path: str, etcd: LocalEtcdMember | None, store: RecordStore) -> Route:
     # The other head logs what it changed, and for whom. So this head does not log the request as a change.
     route = Route(
         "POST",
@@ -65,7 +59,9 @@ def _etcd_route(path: str) -> Route:
         media_types=("application/json",),
         read_only=True,
     )
-    return route(forward_to_etcd)
+    return route(forward_to_etcd).bind(etcd, store)
 
 
-ETCD_ROUTES = tuple(_etcd_route(path) for path in ETCD_PATHS)
+def routes(etcd: LocalEtcdMember | None, store: RecordStore) -> list[Route]:
+    """Return a route for each of `ETCD_PATHS`. `etcd` is None on a single head, and if the site runs etcd."""
+    return [_etcd_route(path, etcd, store) for path in ETCD_PATHS]

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from contextlib import contextmanager
-from typing import Literal
 
 from msgspec import Struct
 
+from agent.heads.eviction import RecordSource
 from agent.records.backup_directory import Backup
 
 
@@ -63,13 +63,6 @@ class LeaveResult(Struct, frozen=True):
     cluster: str
     remaining: tuple[str, ...]
     steps: list[Step]
-
-
-class RecordSource(Struct, frozen=True):
-    """Where a head without a quorum has its records from: its etcd `member`, or the agent's `copy`."""
-
-    source: Literal["member", "copy"]
-    reason: str
 
 
 class RecoveryPlan(RecordSource, frozen=True):

@@ -1,8 +1,9 @@
-"""Joining a cluster, on both sides."""
+"""The membership of this head: join a cluster (on both sides), form one, leave it, and recover."""
 
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Callable
 from typing import Annotated
 
 import msgspec.structs
@@ -13,7 +14,14 @@ from agent import __version__
 from agent.base.forms import normalize_url
 from agent.cluster.join_client import JoinParameters
 from agent.cluster.join_protocol import ClusterInfo, JoinRequest, JoinResponse
-from agent.cluster.results import JoinResult, Step
+from agent.cluster.join_server import JoinServer
+from agent.cluster.membership_manager import MembershipManager
+from agent.cluster.results import JoinResult, LeaveResult, MigrationResult, RecoveryPlan, RecoveryResult, Step
+from agent.config import LiveConfig
+from agent.heads.etcd_member import LocalEtcdMember
+from agent.records.record_store import RecordStore
+from agent.tls.cluster_members import ClusterMembers
+from agent.tls.identity import HeadIdentity
 from agent.web.request_context import RequestContext, Result, invalid_field
 from agent.web.router import Route, RouteAccess
 
@@ -34,24 +42,31 @@ class JoinBody(Struct, frozen=True, forbid_unknown_fields=True):
 
 
 @Route("GET", "/head/peerurl", RouteAccess.PUBLIC, parameters=("uid",), data=ClusterInfo)
-async def show_cluster_info(request: RequestContext) -> Result:
+async def show_cluster_info(
+    request: RequestContext,
+    etcd: LocalEtcdMember | None,
+    store: RecordStore,
+    identity: Callable[[], HeadIdentity],
+    members: Callable[[], ClusterMembers],
+    run_id: str,
+    live: LiveConfig,
+) -> Result:
     """Show what a head must know before it joins. Nothing here is secret.
 
     With `uid`, the answer has this head's signature of that head's CA. Heads request it here because they may not trust
     each other's CA yet.
     """
-    ctx = request.ctx
-    identity, etcd, uid = ctx.identity(), ctx.etcd, request.query_param("uid")
+    own, uid = identity(), request.query_param("uid")
     signature = await asyncio.to_thread(etcd.cross_sign_ca, uid) if etcd is not None and uid else None
     return Result(
         ClusterInfo(
-            uid=identity.uid,
-            cluster=ctx.members().cluster,
-            store=ctx.store.backend,
+            uid=own.uid,
+            cluster=members().cluster,
+            store=store.backend,
             version=__version__,
-            ca_pem=identity.ca_pem,
-            run=ctx.run_id,
-            peer_url=ctx.live.config.peer_url or identity.url,
+            ca_pem=own.ca_pem,
+            run=run_id,
+            peer_url=live.config.peer_url or own.url,
             etcd_peer_url=etcd.peer_url if etcd is not None else None,
             signature=signature,
             signed_by=tuple(etcd.accepted_by) if etcd is not None else (),
@@ -60,21 +75,21 @@ async def show_cluster_info(request: RequestContext) -> Result:
 
 
 @Route("GET", "/heads/join", RouteAccess.TOKEN, "HeadsJoin", data=JoinResponse)
-async def show_join_info(request: RequestContext) -> Result:
+async def show_join_info(request: RequestContext, join_server: JoinServer) -> Result:
     """List the heads of the cluster, for a head that is about to join."""
-    return Result(request.ctx.join_server.describe_cluster())
+    return Result(join_server.describe_cluster())
 
 
 @Route("POST", "/heads/join", RouteAccess.TOKEN, "HeadsJoin", body=JoinRequest, data=JoinResponse)
-async def add_head(request: RequestContext) -> Result:
+async def add_head(request: RequestContext, join_server: JoinServer) -> Result:
     """Add a head to the cluster. The same request again returns the same answer."""
     body = await request.body_as(JoinRequest)
     request.audit_fields["head_uid"] = body.uid
-    return Result(await request.ctx.join_server.add_head(body, request.caller.claims))
+    return Result(await join_server.add_head(body, request.caller.claims))
 
 
 @Route("POST", "/head/join", RouteAccess.ROOT, body=JoinBody, data=JoinResult)
-async def join(request: RequestContext) -> Result:
+async def join(request: RequestContext, membership: MembershipManager) -> Result:
     """Join a cluster. If this fails, nothing is changed."""
     body = await request.body_as(JoinBody)
     body = msgspec.structs.replace(body, url=normalize_url(body.url))
@@ -82,16 +97,65 @@ async def join(request: RequestContext) -> Result:
         raise invalid_field("url", "must be the URL of a head of the cluster, such as https://10.0.0.1:52390")
     if "@" in body.url:
         raise invalid_field("url", "must not contain a user or password: the journal shows it, and the token suffices")
-    return Result(await request.ctx.membership.join(JoinParameters(**msgspec.structs.asdict(body))))
+    return Result(await membership.join(JoinParameters(**msgspec.structs.asdict(body))))
 
 
 @Route("GET", "/head/join", RouteAccess.LOCAL, data=list[Step] | None)
-async def show_join_progress(request: RequestContext) -> Result:
+async def show_join_progress(request: RequestContext, membership: MembershipManager) -> Result:
     """Show the steps of a running join, or null."""
-    return Result(request.ctx.membership.steps)
+    return Result(membership.steps)
 
 
 @Route("DELETE", "/head/join", RouteAccess.ROOT, data=bool)
-async def abort_join(request: RequestContext) -> Result:
+async def abort_join(request: RequestContext, membership: MembershipManager) -> Result:
     """Abort a join that has no answer yet."""
-    return Result(await request.ctx.membership.abort_join())
+    return Result(await membership.abort_join())
+
+
+@Route("POST", "/database/leave", RouteAccess.KNOWN_HEAD, data=LeaveResult)
+async def leave(request: RequestContext, membership: MembershipManager) -> Result:
+    """Leave the cluster. This head continues alone with a copy of the records."""
+    return Result(await membership.leave())
+
+
+@Route("POST", "/database/migrate", RouteAccess.ROOT, data=MigrationResult)
+async def migrate(request: RequestContext, membership: MembershipManager) -> Result:
+    """Form a cluster: move the records of a single head from SQLite to etcd. Writes a backup first."""
+    return Result(await membership.form_cluster())
+
+
+@Route("GET", "/database/recover", RouteAccess.ROOT, data=RecoveryPlan)
+async def plan_recovery(request: RequestContext, membership: MembershipManager) -> Result:
+    """Show whether this head would continue with the records of its etcd member, or with the agent's copy."""
+    return Result(await membership.plan_recovery())
+
+
+@Route("POST", "/database/recover", RouteAccess.ROOT, data=RecoveryResult)
+async def recover(request: RequestContext, membership: MembershipManager) -> Result:
+    """Continue alone with this head's newest records after the other heads are lost. Writes a backup first."""
+    return Result(await membership.recover())
+
+
+def routes(
+    membership: MembershipManager,
+    join_server: JoinServer,
+    etcd: LocalEtcdMember | None,
+    store: RecordStore,
+    identity: Callable[[], HeadIdentity],
+    members: Callable[[], ClusterMembers],
+    run_id: str,
+    live: LiveConfig,
+) -> list[Route]:
+    """Return the routes of the membership. `run_id` identifies this run of the agent."""
+    return [
+        show_cluster_info.bind(etcd, store, identity, members, run_id, live),
+        show_join_info.bind(join_server),
+        add_head.bind(join_server),
+        join.bind(membership),
+        show_join_progress.bind(membership),
+        abort_join.bind(membership),
+        leave.bind(membership),
+        migrate.bind(membership),
+        plan_recovery.bind(membership),
+        recover.bind(membership),
+    ]

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import dataclasses
-from collections.abc import Callable
-from functools import cache
+from collections.abc import Callable, Sequence
+from functools import cache, partial
 from typing import Annotated, Any, TypedDict
 
 import msgspec
@@ -14,8 +14,10 @@ from typing_extensions import override
 from agent.base.errors import Conflict, InvalidValue
 from agent.base.model import KeptFile
 from agent.files.file_referrers import FileReferrer
+from agent.files.references import References
 from agent.heads.routes import HEADS_BY_UID, WarningsMeta
 from agent.peers.head_record import HEADS
+from agent.tls.cluster_members import ClusterMembers
 from agent.web.request_context import RequestContext, Result
 from agent.web.router import Route, RouteAccess
 
@@ -38,21 +40,27 @@ class PageMeta(TypedDict):
     files: int
 
 
-def with_old_names(*routes: Route) -> tuple[Route, ...]:
+def with_old_names(
+    routes: Sequence[Route], references: References, members: Callable[[], ClusterMembers]
+) -> list[Route]:
     """Return the routes with their former parameters and fields, and the routes that only old programs use."""
+    extensions: dict[tuple[str, str], Callable[[Route], Route]] = {
+        **_EXTENSIONS,
+        ("POST", "/database/leave"): partial(_with_never_joined, members),
+    }
     extended = []
     for route in routes:
         if route.data == HEADS_BY_UID:
             route = _with_head_constants(route)
-        extend = _EXTENSIONS.get((route.method, route.path))
+        extend = extensions.get((route.method, route.path))
         extended.append(extend(route) if extend else route)
-    return (*extended, filter_referenced)
+    return [*extended, filter_referenced.bind(references)]
 
 
 @Route("POST", "/head/files/references", RouteAccess.KNOWN_HEAD, body=FilenamesRequest, data=list[str], read_only=True)
-async def filter_referenced(request: RequestContext) -> Result:
+async def filter_referenced(request: RequestContext, references: References) -> Result:
     """List those of some files to which an object refers. Deprecated: use GET with `filename`."""
-    body, references = await request.body_as(FilenamesRequest), request.ctx.file_references
+    body = await request.body_as(FilenamesRequest)
     return Result(sorted(set(body.filenames).difference((await references.search(body.filenames)).unreferenced)))
 
 
@@ -68,7 +76,9 @@ def _with_pages_of_names(route: Route) -> Route:
         return Result(names, meta=PageMeta(files=len(names)))
 
     parameters = (*route.parameters, "after", "limit")
-    return dataclasses.replace(route, parameters=parameters, data=list[FileReferrer | str], meta=PageMeta)(handler)
+    return dataclasses.replace(
+        route, parameters=parameters, data=list[FileReferrer | str], meta=PageMeta, handler=handler
+    )
 
 
 def _with_kept(route: Route) -> Route:
@@ -77,11 +87,11 @@ def _with_kept(route: Route) -> Route:
         result.extra_fields = {**result.extra_fields, "kept": (result.meta or {})["kept"]}
         return result
 
-    return dataclasses.replace(route, extra_fields={**route.extra_fields, "kept": list[KeptFile]})(handler)
+    return dataclasses.replace(route, extra_fields={**route.extra_fields, "kept": list[KeptFile]}, handler=handler)
 
 
 def _with_ignored_force(route: Route) -> Route:
-    return dataclasses.replace(route, flags=(*route.flags, "force"))(route.handler)
+    return dataclasses.replace(route, flags=(*route.flags, "force"))
 
 
 def _with_head_constants(route: Route) -> Route:
@@ -90,7 +100,7 @@ def _with_head_constants(route: Route) -> Route:
         result.data = {uid: {**head, **_HEAD_CONSTANTS} for uid, head in result.data.items()}
         return result
 
-    return dataclasses.replace(route, data=_heads_with_constants())(handler)
+    return dataclasses.replace(route, data=_heads_with_constants(), handler=handler)
 
 
 @cache
@@ -108,7 +118,7 @@ def _with_described_constants(route: Route) -> Route:
             result.data[name] = {**schema, "required": False, "read_only": True, "default": _HEAD_CONSTANTS[name]}
         return result
 
-    return dataclasses.replace(route)(handler)
+    return dataclasses.replace(route, handler=handler)
 
 
 class _HeadRequest(RequestContext):
@@ -137,7 +147,7 @@ def _with_ignored_head_fields(route: Route) -> Route:
     field = ("peer_url", Annotated[str | None, _DEPRECATED], None)
     namespace = {"__doc__": route.body.__doc__}
     body = msgspec.defstruct(route.body.__name__, [field], bases=(route.body,), namespace=namespace, kw_only=True)
-    return dataclasses.replace(route, body=body)(handler)
+    return dataclasses.replace(route, body=body, handler=handler)
 
 
 def _with_tombstone_count(route: Route) -> Route:
@@ -146,15 +156,15 @@ def _with_tombstone_count(route: Route) -> Route:
         result.data.records.setdefault("tombstone", 0)
         return result
 
-    return dataclasses.replace(route)(handler)
+    return dataclasses.replace(route, handler=handler)
 
 
-def _with_never_joined(route: Route) -> Route:
+def _with_never_joined(members: Callable[[], ClusterMembers], route: Route) -> Route:
     async def handler(request: RequestContext) -> Result:
         try:
             return await route.handler(request)
         except Conflict as err:
-            if err.code != "alone" or len(request.ctx.members().heads) < 2:
+            if err.code != "alone" or len(members().heads) < 2:
                 raise
             raise Conflict(
                 "cannot leave: this head shares no database with the other heads in its list. "
@@ -162,7 +172,7 @@ def _with_never_joined(route: Route) -> Route:
                 code="never-joined",
             ) from err
 
-    return dataclasses.replace(route)(handler)
+    return dataclasses.replace(route, handler=handler)
 
 
 _EXTENSIONS: dict[tuple[str, str], Callable[[Route], Route]] = {
@@ -175,5 +185,4 @@ _EXTENSIONS: dict[tuple[str, str], Callable[[Route], Route]] = {
     ("PUT", "/head/{uid}"): _with_ignored_head_fields,
     ("PATCH", "/head/{uid}"): _with_ignored_head_fields,
     ("GET", "/database/check"): _with_tombstone_count,
-    ("POST", "/database/leave"): _with_never_joined,
 }

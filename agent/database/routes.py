@@ -1,20 +1,20 @@
-"""The database: check, clean, backups, and this head's membership of a cluster."""
+"""The database: check, clean, backups, and saved records."""
 
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Awaitable, Callable
 
 import msgspec
 from msgspec import Struct
 from msgspec.structs import replace
 
 from agent.base.model import Progress
-from agent.cluster.results import LeaveResult, MigrationResult, RecoveryPlan, RecoveryResult
-from agent.database.backups import RestorePlan, RestoreResult
-from agent.database.checker import CheckResult
-from agent.database.cleaner import CleanPlan, CleanResult
+from agent.database.backups import BackupManager, RestorePlan, RestoreResult
+from agent.database.checker import CheckResult, DatabaseChecker
+from agent.database.cleaner import CleanPlan, CleanResult, DatabaseCleaner
 from agent.database.load_plan import LoadPlan, SavedRecords
-from agent.database.record_transfer import LoadResult
+from agent.database.record_transfer import LoadResult, RecordTransfer
 from agent.peers.messages import MAX_LIST_RESPONSE_BYTES
 from agent.records.backup_directory import Backup
 from agent.web.request_context import RequestContext, Result, convert_body, parse_object, read_body
@@ -41,79 +41,56 @@ class LoadRequest(Struct, frozen=True, forbid_unknown_fields=True):
 
 
 @Route("GET", "/database/clean", RouteAccess.TOKEN, "HeadsRead", data=CleanPlan)
-async def plan_clean(request: RequestContext) -> Result:
+async def plan_clean(request: RequestContext, cleaner: DatabaseCleaner) -> Result:
     """Show what a clean of the database would do. Nothing is changed."""
-    return Result(await request.ctx.database_cleaner.plan())
+    return Result(await cleaner.plan())
 
 
 @Route(
     "POST", "/database/clean", RouteAccess.TOKEN, "HeadsWrite", body=CleanRequest, body_optional=True, data=CleanResult
 )
-async def clean(request: RequestContext) -> Result:
+async def clean(request: RequestContext, cleaner: DatabaseCleaner) -> Result:
     """Clean the database. With `plan`, nothing is changed if the plan is no longer the same."""
     body = await request.body_as(CleanRequest, optional=True)
-    result = await request.ctx.database_cleaner.clean(body.plan)
+    result = await cleaner.clean(body.plan)
     if result.backup is not None and not request.caller.local:  # Only the Unix socket shows paths.
         result = replace(result, backup=replace(result.backup, path=""))
     return Result(result)
 
 
 @Route("GET", "/database/check", RouteAccess.LOCAL, data=CheckResult)
-async def check(request: RequestContext) -> Result:
+async def check(request: RequestContext, checker: DatabaseChecker) -> Result:
     """Check the database engine, every record and its references. Nothing is changed."""
-    return Result(await request.ctx.database_checker.check())
+    return Result(await checker.check())
 
 
 @Route("GET", "/database/progress", RouteAccess.LOCAL, data=Progress | None)
-async def show_progress(request: RequestContext) -> Result:
+async def show_progress(request: RequestContext, cleaner: DatabaseCleaner) -> Result:
     """Show the progress of a running clean, or null."""
-    return Result(request.ctx.database_cleaner.progress)
-
-
-@Route("POST", "/database/leave", RouteAccess.KNOWN_HEAD, data=LeaveResult)
-async def leave(request: RequestContext) -> Result:
-    """Leave the cluster. This head continues alone with a copy of the records."""
-    return Result(await request.ctx.membership.leave())
-
-
-@Route("POST", "/database/migrate", RouteAccess.ROOT, data=MigrationResult)
-async def migrate(request: RequestContext) -> Result:
-    """Form a cluster: move the records of a single head from SQLite to etcd. Writes a backup first."""
-    return Result(await request.ctx.membership.form_cluster())
-
-
-@Route("GET", "/database/recover", RouteAccess.ROOT, data=RecoveryPlan)
-async def plan_recovery(request: RequestContext) -> Result:
-    """Show whether this head would continue with the records of its etcd member, or with the agent's copy."""
-    return Result(await request.ctx.membership.plan_recovery())
-
-
-@Route("POST", "/database/recover", RouteAccess.ROOT, data=RecoveryResult)
-async def recover(request: RequestContext) -> Result:
-    """Continue alone with this head's newest records after the other heads are lost. Writes a backup first."""
-    return Result(await request.ctx.membership.recover())
+    return Result(cleaner.progress)
 
 
 @Route("GET", "/database/backups", RouteAccess.LOCAL, data=list[Backup])
-async def list_backups(request: RequestContext) -> Result:
+async def list_backups(request: RequestContext, backups: BackupManager) -> Result:
     """List the backups, the newest first."""
-    return Result(await request.ctx.backups.list_backups())
+    return Result(await backups.list_backups())
 
 
 @Route("POST", "/database/backups", RouteAccess.LOCAL, data=Backup, status=201)
-async def make_backup(request: RequestContext) -> Result:
+async def make_backup(
+    request: RequestContext, backups: BackupManager, refresh_records: Callable[[], Awaitable[None]]
+) -> Result:
     """Make a backup."""
-    if request.ctx.staleness() is not None:
-        await request.ctx.membership.load_newest_records()
-    return Result(await request.ctx.backups.create(), status=201)
+    await refresh_records()
+    return Result(await backups.create(), status=201)
 
 
 @Route("DELETE", "/database/backups/{name}", RouteAccess.LOCAL, flags=("force",), data=Backup)
-async def remove_backup(request: RequestContext) -> Result:
+async def remove_backup(request: RequestContext, backups: BackupManager) -> Result:
     """Remove a backup. `force` also removes the only valid one."""
     name = request.path_param("name")
     request.audit_fields["backup"] = name
-    return Result(await request.ctx.backups.remove(name, force=request.flag("force")))
+    return Result(await backups.remove(name, force=request.flag("force")))
 
 
 @Route(
@@ -125,10 +102,10 @@ async def remove_backup(request: RequestContext) -> Result:
     data=RestoreResult,
     dry_run_data=RestorePlan,
 )
-async def restore_backup(request: RequestContext) -> Result:
+async def restore_backup(request: RequestContext, backups: BackupManager) -> Result:
     """Replace the database, which may be damaged, by a backup. The replaced database is kept beside it."""
     body = await request.body_as(RestoreBackupRequest)
-    return await _restore(request, body.name, None)
+    return await _restore(request, backups, body.name, None)
 
 
 @Route(
@@ -140,22 +117,21 @@ async def restore_backup(request: RequestContext) -> Result:
     data=RestoreResult,
     dry_run_data=RestorePlan,
 )
-async def restore_uploaded_backup(request: RequestContext) -> Result:
+async def restore_uploaded_backup(request: RequestContext, backups: BackupManager) -> Result:
     """Replace the database by the backup file in the body."""
     content = await read_body(request.http, MAX_LIST_RESPONSE_BYTES, "the limit for backups")
-    return await _restore(request, request.path_param("name"), content)
+    return await _restore(request, backups, request.path_param("name"), content)
 
 
-async def _restore(request: RequestContext, name: str, content: bytes | None) -> Result:
+async def _restore(request: RequestContext, backups: BackupManager, name: str, content: bytes | None) -> Result:
     request.audit_fields["backup"] = name
-    backups = request.ctx.backups
     return Result(await (backups.plan_restore if request.flag("dry_run") else backups.restore)(name, content))
 
 
 @Route("GET", "/database/records", RouteAccess.LOCAL, data=SavedRecords)
-async def save_records(request: RequestContext) -> Result:
+async def save_records(request: RequestContext, transfer: RecordTransfer) -> Result:
     """Show the cluster, its heads and all objects as one document."""
-    saved = await request.ctx.record_transfer.save()
+    saved = await transfer.save()
     return Result(body=await asyncio.to_thread(msgspec.json.encode, {"success": True, "data": saved}))
 
 
@@ -168,11 +144,33 @@ async def save_records(request: RequestContext) -> Result:
     data=LoadResult,
     dry_run_data=LoadPlan,
 )
-async def load_records(request: RequestContext) -> Result:
+async def load_records(request: RequestContext, transfer: RecordTransfer) -> Result:
     """Add and change objects as such a document has them. None is removed. Writes a backup first."""
     raw = await read_body(request.http, MAX_LIST_RESPONSE_BYTES, "the limit for saved records")
     body = await asyncio.to_thread(lambda: convert_body(parse_object(raw), LoadRequest))
-    transfer = request.ctx.record_transfer
     return Result(
         await (transfer.plan(body.saved) if request.flag("dry_run") else transfer.load(body.saved, body.plan))
     )
+
+
+def routes(
+    cleaner: DatabaseCleaner,
+    checker: DatabaseChecker,
+    backups: BackupManager,
+    transfer: RecordTransfer,
+    refresh_records: Callable[[], Awaitable[None]],
+) -> list[Route]:
+    """Return the routes of the database. `refresh_records` loads this head's newest records if it has no quorum."""
+    return [
+        plan_clean.bind(cleaner),
+        clean.bind(cleaner),
+        check.bind(checker),
+        show_progress.bind(cleaner),
+        list_backups.bind(backups),
+        make_backup.bind(backups, refresh_records),
+        remove_backup.bind(backups),
+        restore_backup.bind(backups),
+        restore_uploaded_backup.bind(backups),
+        save_records.bind(transfer),
+        load_records.bind(transfer),
+    ]

@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import asyncio
+from pathlib import Path
 
 from agent.doctor import support_data
+from agent.doctor.doctor import Doctor
 from agent.doctor.finding import Finding
 from agent.doctor.report import Report, without_measurements
 from agent.web.event_streams import EVENT_STREAM_TYPE, snapshot_stream
@@ -16,38 +18,49 @@ MAX_REPORT_AGE = 5.0
 
 
 @Route("GET", "/head/doctor", RouteAccess.KNOWN_HEAD, data=Report)
-async def show_report(request: RequestContext) -> Result:
+async def show_report(request: RequestContext, doctor: Doctor) -> Result:
     """Show the findings and measurements of this head. Only the Unix socket shows paths."""
-    return Result(await request.ctx.doctor.examine(local=request.caller.local))
+    return Result(await doctor.examine(local=request.caller.local))
 
 
 @Route("GET", "/head/doctor/events", RouteAccess.KNOWN_HEAD, media_types=(EVENT_STREAM_TYPE,))
-async def follow_report(request: RequestContext) -> Result:
+async def follow_report(request: RequestContext, doctor: Doctor) -> Result:
     """Follow the same report as Server-Sent Events: the whole report first, and again after each change."""
 
     async def read() -> tuple[Report, Report]:
-        report = await request.ctx.doctor.examine(local=request.caller.local, max_age=MAX_REPORT_AGE)
+        report = await doctor.examine(local=request.caller.local, max_age=MAX_REPORT_AGE)
         return report, without_measurements(report)
 
     return await request.stream(snapshot_stream("report", read))
 
 
 @Route("PUT", "/head/doctor/ignored/{id}", RouteAccess.KNOWN_HEAD, data=Finding)
-async def ignore_finding(request: RequestContext) -> Result:
+async def ignore_finding(request: RequestContext, doctor: Doctor) -> Result:
     """Ignore a finding of GET /head/doctor, by its `id`, until it gets worse or comes back."""
     request.audit_fields["finding"] = request.path_param("id")
-    return Result(await request.ctx.doctor.ignore(request.path_param("id")))
+    return Result(await doctor.ignore(request.path_param("id")))
 
 
 @Route("DELETE", "/head/doctor/ignored/{id}", RouteAccess.KNOWN_HEAD, data=str)
-async def unignore_finding(request: RequestContext) -> Result:
+async def unignore_finding(request: RequestContext, doctor: Doctor) -> Result:
     """Count an ignored finding again."""
     request.audit_fields["finding"] = request.path_param("id")
-    await request.ctx.doctor.unignore(request.path_param("id"))
+    await doctor.unignore(request.path_param("id"))
     return Result(request.path_param("id"))
 
 
 @Route("POST", "/head/report", RouteAccess.KNOWN_HEAD, data=dict[str, str])
-async def collect_support_files(request: RequestContext) -> Result:
+async def collect_support_files(request: RequestContext, config_path: Path) -> Result:
     """Collect this head's configuration and journal for support, by file name. Secrets are masked."""
-    return Result(await asyncio.to_thread(support_data.collect_files, request.ctx.config_path))
+    return Result(await asyncio.to_thread(support_data.collect_files, config_path))
+
+
+def routes(doctor: Doctor, config_path: Path) -> list[Route]:
+    """Return the routes of the doctor."""
+    return [
+        show_report.bind(doctor),
+        follow_report.bind(doctor),
+        ignore_finding.bind(doctor),
+        unignore_finding.bind(doctor),
+        collect_support_files.bind(config_path),
+    ]

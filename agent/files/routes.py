@@ -10,11 +10,14 @@ from msgspec import Struct
 
 from agent.base.errors import InvalidValue
 from agent.base.model import KeptFile, Progress, StoredFile, TrashedFile
+from agent.config import LiveConfig
 from agent.files.file_referrers import FileReferrer
+from agent.files.file_service import FileService
 from agent.files.finder import format_timestamp
 from agent.files.missing_files import MissingFile, MissingObject
 from agent.files.paths import escape_non_utf8
-from agent.files.platform_objects import COLLECTION_NAMES
+from agent.files.platform_objects import COLLECTION_NAMES, PlatformObjects
+from agent.files.references import References
 from agent.files.typed_names import names_in_store
 from agent.web.forwarding import OPERATOR_HEADER
 from agent.web.request_context import RequestContext, Result
@@ -90,9 +93,9 @@ class MissingMeta(TypedDict):
 
 
 @Route("GET", "/head/files/unused", RouteAccess.KNOWN_HEAD, parameters=(SCOPE,), data=list[StoredFile], meta=UnusedMeta)
-async def list_unused(request: RequestContext) -> Result:
+async def list_unused(request: RequestContext, files: FileService) -> Result:
     """List the files that no object refers to and no process uses."""
-    scan = await request.ctx.files.find_unused()
+    scan = await files.find_unused()
     return Result([candidate.stored_file for candidate in scan.unused], meta=scan.meta)
 
 
@@ -105,9 +108,9 @@ async def list_unused(request: RequestContext) -> Result:
     data=list[StoredFile],
     meta=RemovalMeta,
 )
-async def remove_unused(request: RequestContext) -> Result:
+async def remove_unused(request: RequestContext, files: FileService) -> Result:
     """Move the unused files to the trash. `force` allows a removal that is so large that it looks like a mistake."""
-    return await _remove(request, None)
+    return await _remove(request, files, None)
 
 
 @Route(
@@ -119,40 +122,40 @@ async def remove_unused(request: RequestContext) -> Result:
     data=list[StoredFile],
     meta=RemovalMeta,
 )
-async def remove_named(request: RequestContext) -> Result:
+async def remove_named(request: RequestContext, files: FileService, live: LiveConfig) -> Result:
     """Move some of the unused files to the trash, by name."""
     body = await request.body_as(RemoveFilesRequest)
-    request.audit_fields["filename"] = filenames = await _names_in_store(request, sorted(body.filenames))
-    return await _remove(request, frozenset(filenames))
+    request.audit_fields["filename"] = filenames = await _names_in_store(live, sorted(body.filenames))
+    return await _remove(request, files, frozenset(filenames))
 
 
-async def _names_in_store(request: RequestContext, typed: Iterable[str]) -> list[str]:
-    return await asyncio.to_thread(names_in_store, typed, request.ctx.live.config.files.root)
+async def _names_in_store(live: LiveConfig, typed: Iterable[str]) -> list[str]:
+    return await asyncio.to_thread(names_in_store, typed, live.config.files.root)
 
 
-async def _remove(request: RequestContext, filenames: frozenset[str] | None) -> Result:
-    removal = await request.ctx.files.remove(filenames, dry_run=request.flag("dry_run"), force=request.flag("force"))
+async def _remove(request: RequestContext, files: FileService, filenames: frozenset[str] | None) -> Result:
+    removal = await files.remove(filenames, dry_run=request.flag("dry_run"), force=request.flag("force"))
     request.audit_fields |= {"files": len(removal.removed), "bytes": removal.meta["bytes"]}
     return Result(removal.removed, meta=removal.meta)
 
 
 @Route("GET", "/head/files/progress", RouteAccess.KNOWN_HEAD, data=Progress | None)
-async def show_progress(request: RequestContext) -> Result:
+async def show_progress(request: RequestContext, files: FileService) -> Result:
     """Show the progress of a running search or removal of unused files, or null."""
-    return Result(request.ctx.files.progress)
+    return Result(files.progress)
 
 
 @Route("GET", "/head/files/references", RouteAccess.KNOWN_HEAD, parameters=("filename",), data=list[FileReferrer])
-async def list_references(request: RequestContext) -> Result:
+async def list_references(request: RequestContext, references: References, live: LiveConfig) -> Result:
     """List the fields of objects that name files. With `filename`, list every field that means this file."""
-    (filename,) = await _names_in_store(request, [request.query_param("filename")])
-    return Result(await request.ctx.file_references.uses(filename))
+    (filename,) = await _names_in_store(live, [request.query_param("filename")])
+    return Result(await references.uses(filename))
 
 
 @Route("GET", "/head/files/missing", RouteAccess.KNOWN_HEAD, data=list[MissingFile], meta=MissingMeta)
-async def list_missing(request: RequestContext) -> Result:
+async def list_missing(request: RequestContext, files: FileService) -> Result:
     """List the files that objects name and that are not in this head's store, or are incomplete."""
-    missing = request.ctx.files.missing
+    missing = files.missing
     is_operator = request.caller.local or OPERATOR_HEADER in request.http.headers
     # Other agents call this route to compare, at each check of their status.
     await missing.refresh(cached=not is_operator and request.caller.authenticated_by == "certificate")
@@ -169,20 +172,20 @@ async def list_missing(request: RequestContext) -> Result:
 
 
 @Route("POST", "/head/files/accept-empty", RouteAccess.ROOT, body=AcceptEmptyRequest, data=str)
-async def accept_empty(request: RequestContext) -> Result:
+async def accept_empty(request: RequestContext, platform: PlatformObjects, live: LiveConfig) -> Result:
     """Confirm that the platform has no file of one kind on purpose. This ends when it has one again."""
     body = await request.body_as(AcceptEmptyRequest)
     request.audit_fields["object"] = body.kind
-    if not request.ctx.live.config.files.platform_url:
+    if not live.config.files.platform_url:
         raise InvalidValue("files.platform_url is not set, so there is nothing to confirm", code="no-platform")
-    await request.ctx.platform.accept_empty(_KIND_BY_COLLECTION[body.kind])
+    await platform.accept_empty(_KIND_BY_COLLECTION[body.kind])
     return Result(body.kind)
 
 
 @Route("GET", "/head/files/trash", RouteAccess.KNOWN_HEAD, parameters=(SCOPE,), data=list[TrashEntry], meta=Totals)
-async def list_trash(request: RequestContext) -> Result:
+async def list_trash(request: RequestContext, files: FileService) -> Result:
     """List the files in the trash, the oldest first."""
-    trash = await request.ctx.files.trash.list_files()
+    trash = await files.trash.list_files()
     return Result([_trash_entry(file) for file in trash], meta=_totals(trash))
 
 
@@ -195,11 +198,11 @@ async def list_trash(request: RequestContext) -> Result:
     meta=Totals,
     extra_fields={"kept": list[KeptFile]},
 )
-async def restore_files(request: RequestContext) -> Result:
+async def restore_files(request: RequestContext, files: FileService, live: LiveConfig) -> Result:
     """Restore files from the trash: all named files, or none. Never replaces another file."""
     body = await request.body_as(RestoreFilesRequest)
-    request.audit_fields["filename"] = filenames = await _names_in_store(request, body.filenames)
-    restored, kept = await request.ctx.files.trash.restore(filenames, body.slot)
+    request.audit_fields["filename"] = filenames = await _names_in_store(live, body.filenames)
+    restored, kept = await files.trash.restore(filenames, body.slot)
     return _trash_result(restored, kept)
 
 
@@ -212,9 +215,9 @@ async def restore_files(request: RequestContext) -> Result:
     meta=Totals,
     extra_fields={"kept": list[KeptFile]},
 )
-async def empty_trash(request: RequestContext) -> Result:
+async def empty_trash(request: RequestContext, files: FileService) -> Result:
     """Delete all files in the trash. `force` does not check whether an object refers to them."""
-    deleted, kept = await request.ctx.files.trash.empty(force=request.flag("force"))
+    deleted, kept = await files.trash.empty(force=request.flag("force"))
     request.audit_fields |= _totals(deleted)
     return _trash_result(deleted, kept)
 
@@ -234,3 +237,19 @@ def _trash_entry(file: TrashedFile) -> dict[str, Any]:
 
 def _totals(files: Sequence[TrashedFile]) -> dict[str, int]:
     return {"files": len(files), "bytes": sum(file.size for file in files)}
+
+
+def routes(files: FileService, references: References, platform: PlatformObjects, live: LiveConfig) -> list[Route]:
+    """Return the routes of the file store."""
+    return [
+        list_unused.bind(files),
+        remove_unused.bind(files),
+        remove_named.bind(files, live),
+        show_progress.bind(files),
+        list_references.bind(references, live),
+        list_missing.bind(files),
+        accept_empty.bind(platform, live),
+        list_trash.bind(files),
+        restore_files.bind(files, live),
+        empty_trash.bind(files),
+    ]

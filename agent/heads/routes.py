@@ -2,15 +2,17 @@
 
 from __future__ import annotations
 
+from collections.abc import Awaitable, Callable
 from typing import Any, NotRequired, TypedDict
 
 from msgspec import Struct
 
 from agent.base.errors import Conflict, Forbidden
 from agent.base.model import Record
-from agent.cluster.results import RecordSource
+from agent.config import LiveConfig
 from agent.config.values import duration
-from agent.heads.eviction import DownHead, KeptHead
+from agent.heads.eviction import DownHead, KeptHead, RecordSource
+from agent.heads.service import HeadService
 from agent.heads.stop_check import StopCheck
 from agent.peers.head_record import HEADS, HeadNew, check_identity_unchanged
 from agent.peers.head_status import ClusterView, HeadState, QuorumState
@@ -70,9 +72,9 @@ MAINTENANCE_DURATION = duration(1, 31 * 86400)
 
 
 @Route("GET", "/heads", RouteAccess.TOKEN, "HeadsRead", data=HEADS_BY_UID, meta=HeadsMeta)
-async def list_heads(request: RequestContext) -> Result:
+async def list_heads(request: RequestContext, heads: HeadService, live: LiveConfig) -> Result:
     """List the heads by uid, with their states."""
-    data, meta = await _read_heads(request)
+    data, meta = await _read_heads(heads, live)
     return Result(data, meta=meta)
 
 
@@ -87,25 +89,25 @@ async def list_heads(request: RequestContext) -> Result:
     status=201,
     has_etag=True,
 )
-async def create_head(request: RequestContext) -> Result:
+async def create_head(request: RequestContext, heads: HeadService) -> Result:
     """Register a head."""
-    record = await request.ctx.heads.register(await request.body(), _select_guard(request))
+    record = await heads.register(await request.body(), _select_guard(request))
     request.audit_fields["head_uid"] = record.uid
     return Result(
         record.uid,
         status=201,
-        meta=_warnings_meta(request, record),
+        meta=_warnings_meta(heads, record),
         revision=record.revision,
         headers={"Location": f"/api/v1/head/{record.uid}"},
     )
 
 
 @Route("GET", "/heads/events", RouteAccess.TOKEN, "HeadsRead", media_types=(EVENT_STREAM_TYPE,))
-async def follow_heads(request: RequestContext) -> Result:
+async def follow_heads(request: RequestContext, heads: HeadService, live: LiveConfig) -> Result:
     """Follow the heads as Server-Sent Events: all heads first, and again after each change."""
 
     async def read() -> tuple[Any, Any]:
-        data, meta = await _read_heads(request)
+        data, meta = await _read_heads(heads, live)
         without_ages = {uid: _without_ages(head, meta["timeout"]) for uid, head in data.items()}
         return {"data": data, "meta": meta}, (without_ages, meta)
 
@@ -119,9 +121,8 @@ async def describe_heads(request: RequestContext) -> Result:
 
 
 @Route("GET", "/heads/down", RouteAccess.TOKEN, "HeadsRead", data=list[DownHead], meta=ClusterViewMeta)
-async def list_down_heads(request: RequestContext) -> Result:
+async def list_down_heads(request: RequestContext, heads: HeadService) -> Result:
     """List the heads that are down."""
-    heads = request.ctx.heads
     return Result(heads.list_down(), meta=_cluster_view_meta(heads.cluster_view()))
 
 
@@ -135,12 +136,13 @@ async def list_down_heads(request: RequestContext) -> Result:
     meta=EvictionMeta,
     extra_fields={"kept": list[KeptHead]},
 )
-async def delete_down_heads(request: RequestContext) -> Result:
+async def delete_down_heads(
+    request: RequestContext, heads: HeadService, recover: Callable[[], Awaitable[RecordSource]]
+) -> Result:
     """Remove the heads that are down from the cluster.
 
     In a cluster of two whose other head is down, `force` makes this head continue alone. The agent restarts for this.
     """
-    heads = request.ctx.heads
     dry_run, force = request.flag("dry_run"), request.flag("force")
     recovery = {}
     if force and not request.caller.has_root_rights:
@@ -153,7 +155,7 @@ async def delete_down_heads(request: RequestContext) -> Result:
             raise
         removed, kept, alone = heads.list_down(), [], True
         if not dry_run:
-            done = await request.ctx.membership.recover()
+            done = await recover()
             recovery["records"] = RecordSource(done.source, done.reason)
     request.audit_fields["head_uid"] = [head["uid"] for head in removed]
     meta = {"dry_run": dry_run, "alone": alone, **recovery, **_cluster_view_meta(heads.cluster_view())}
@@ -170,9 +172,9 @@ async def delete_down_heads(request: RequestContext) -> Result:
     extra_fields={"self": str},
     has_etag=True,
 )
-async def read_head(request: RequestContext) -> Result:
+async def read_head(request: RequestContext, heads: HeadService) -> Result:
     """Read a head. `self` is the head that answers."""
-    return _head_result(request, await request.ctx.heads.get(request.path_param("uid")))
+    return _head_result(heads, await heads.get(request.path_param("uid")))
 
 
 @Route(
@@ -186,12 +188,12 @@ async def read_head(request: RequestContext) -> Result:
     extra_fields={"self": str},
     has_etag=True,
 )
-async def patch_head(request: RequestContext) -> Result:
+async def patch_head(request: RequestContext, heads: HeadService) -> Result:
     """Change some fields of a head. null resets a field to its default."""
-    record = await request.ctx.heads.patch(
+    record = await heads.patch(
         request.path_param("uid"), await request.body(), request.if_match, _select_guard(request)
     )
-    return _head_result(request, record)
+    return _head_result(heads, record)
 
 
 @Route(
@@ -205,44 +207,43 @@ async def patch_head(request: RequestContext) -> Result:
     extra_fields={"self": str},
     has_etag=True,
 )
-async def replace_head(request: RequestContext) -> Result:
+async def replace_head(request: RequestContext, heads: HeadService) -> Result:
     """Change all fields of a head."""
-    record = await request.ctx.heads.replace(
+    record = await heads.replace(
         request.path_param("uid"), await request.body(), request.if_match, _select_guard(request)
     )
-    return _head_result(request, record)
+    return _head_result(heads, record)
 
 
 @Route("DELETE", "/head/{uid}", RouteAccess.TOKEN, "HeadsWrite", data=str, has_etag=True)
-async def delete_head(request: RequestContext) -> Result:
+async def delete_head(request: RequestContext, heads: HeadService) -> Result:
     """Remove another head from the cluster, whether it is up or down."""
-    return Result((await request.ctx.heads.remove(request.path_param("uid"), request.if_match)).uid)
+    return Result((await heads.remove(request.path_param("uid"), request.if_match)).uid)
 
 
 @Route("PUT", "/head/{uid}/maintenance", RouteAccess.TOKEN, "HeadsWrite", body=MaintenanceRequest, data=Maintenance)
-async def begin_maintenance(request: RequestContext) -> Result:
+async def begin_maintenance(request: RequestContext, heads: HeadService) -> Result:
     """Begin a head's maintenance. Until its end, the head is not removed as down, and no service is restarted."""
     body = await request.body_as(MaintenanceRequest)
-    return await _set_maintenance(request, parse_duration("duration", body.duration, MAINTENANCE_DURATION))
+    return await _set_maintenance(request, heads, parse_duration("duration", body.duration, MAINTENANCE_DURATION))
 
 
 @Route("DELETE", "/head/{uid}/maintenance", RouteAccess.TOKEN, "HeadsWrite", data=Maintenance)
-async def end_maintenance(request: RequestContext) -> Result:
+async def end_maintenance(request: RequestContext, heads: HeadService) -> Result:
     """End a head's maintenance."""
-    return await _set_maintenance(request, 0.0)
+    return await _set_maintenance(request, heads, 0.0)
 
 
 @Route("GET", "/head/{uid}/ok-to-stop", RouteAccess.TOKEN, "HeadsRead", data=StopCheck)
-async def check_stop(request: RequestContext) -> Result:
+async def check_stop(request: RequestContext, heads: HeadService) -> Result:
     """Tell whether the other heads still accept changes if this head is shut down now."""
-    return Result(await request.ctx.heads.check_stop(request.path_param("uid")))
+    return Result(await heads.check_stop(request.path_param("uid")))
 
 
-async def _read_heads(request: RequestContext) -> tuple[dict[str, Any], dict[str, Any]]:
-    heads = request.ctx.heads
+async def _read_heads(heads: HeadService, live: LiveConfig) -> tuple[dict[str, Any], dict[str, Any]]:
     meta = {
         "self": heads.self_uid,
-        "timeout": request.ctx.live.config.heartbeat.timeout,
+        "timeout": live.config.heartbeat.timeout,
         **_cluster_view_meta(heads.cluster_view()),
     }
     if witnesses := await heads.all(witnesses=True):
@@ -255,8 +256,8 @@ def _without_ages(head: dict[str, Any], timeout: float) -> dict[str, Any]:
     return {**head, "last_seen": None, "heard_by": heard_by}
 
 
-async def _set_maintenance(request: RequestContext, seconds: float) -> Result:
-    record = await request.ctx.heads.set_maintenance(request.path_param("uid"), seconds)
+async def _set_maintenance(request: RequestContext, heads: HeadService, seconds: float) -> Result:
+    record = await heads.set_maintenance(request.path_param("uid"), seconds)
     return Result({"uid": record.uid, "maintenance": record.body.get("maintenance")})
 
 
@@ -265,21 +266,39 @@ def _select_guard(request: RequestContext) -> Guard:
     return check_identity_unchanged if request.caller.local and not request.caller.has_root_rights else allow_change
 
 
-def _head_result(request: RequestContext, record: Record) -> Result:
-    heads = request.ctx.heads
+def _head_result(heads: HeadService, record: Record) -> Result:
     return Result(
         {record.uid: heads.view(record)},
         extra_fields={"self": heads.self_uid},
-        meta=_warnings_meta(request, record),
+        meta=_warnings_meta(heads, record),
         revision=record.revision,
     )
 
 
-def _warnings_meta(request: RequestContext, record: Record) -> dict[str, Any] | None:
-    warnings = request.ctx.heads.warnings(record)
+def _warnings_meta(heads: HeadService, record: Record) -> dict[str, Any] | None:
+    warnings = heads.warnings(record)
     return {"warnings": warnings} if warnings else None
 
 
 def _cluster_view_meta(view: ClusterView) -> dict[str, Any]:
     unknown = [uid for uid, status in view.statuses.items() if status.state is HeadState.UNKNOWN]
     return {"standing": view.quorum_state, "verdict": view.source, "unknown": unknown}
+
+
+def routes(heads: HeadService, live: LiveConfig, recover: Callable[[], Awaitable[RecordSource]]) -> list[Route]:
+    """Return the routes of the heads. `recover` makes this head continue alone."""
+    return [
+        list_heads.bind(heads, live),
+        create_head.bind(heads),
+        follow_heads.bind(heads, live),
+        describe_heads.bind(),
+        list_down_heads.bind(heads),
+        delete_down_heads.bind(heads, recover),
+        read_head.bind(heads),
+        patch_head.bind(heads),
+        replace_head.bind(heads),
+        delete_head.bind(heads),
+        begin_maintenance.bind(heads),
+        end_maintenance.bind(heads),
+        check_stop.bind(heads),
+    ]

@@ -3,18 +3,23 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Mapping
+from functools import partial
 from typing import Any, NotRequired, TypedDict
 
 from agent.base.errors import Unavailable
 from agent.base.model import Kind, Record
+from agent.config import LiveConfig
 from agent.files.change_warnings import new_files, warn_about_bootconfig, warn_about_users
+from agent.files.file_service import FileService
 from agent.images.object_types import BOOTCONFIGS, IMAGES, REPOS
 from agent.records.object_links import iter_links
 from agent.records.record_collection import RecordCollection
 from agent.records.record_schema import Body, Guard, RecordSchema
 from agent.web.request_context import RequestContext, Result
 from agent.web.router import Route, RouteAccess
+
+_ChangeMetaOf = Callable[[Record | None, Record | None], Awaitable[dict[str, Any] | None]]
 
 
 class ChangeMeta(TypedDict):
@@ -23,14 +28,18 @@ class ChangeMeta(TypedDict):
     warnings: NotRequired[list[str]]
 
 
-def object_routes(schema: RecordSchema, plural: str, singular: str, permission: str) -> tuple[Route, ...]:
+def _routes_of_kind(
+    schema: RecordSchema,
+    plural: str,
+    singular: str,
+    permission: str,
+    objects: Mapping[Kind, RecordCollection],
+    change_meta: _ChangeMetaOf,
+) -> list[Route]:
     """Return the routes of one kind. The names of its permissions begin with `permission`."""
     access, read, write = RouteAccess.TOKEN, f"{permission}Read", f"{permission}Write"
     path, noun = singular + "/{uid}", schema.noun
     by_uid: Any = dict[str, schema.response_type]  # type: ignore[name-defined]  # The schema makes this type.
-
-    def records(request: RequestContext) -> RecordCollection:
-        return request.ctx.objects[schema.kind]
 
     def record_result(record: Record, meta: dict[str, Any] | None = None) -> Result:
         return Result({record.uid: schema.view(record)}, revision=record.revision, meta=meta)
@@ -44,11 +53,11 @@ def object_routes(schema: RecordSchema, plural: str, singular: str, permission: 
         if not replaced:
             return record_result(after)
         before = Record(after.kind, after.uid, 0, replaced[-1], replaced[-1].get("name"))
-        return record_result(after, await _change_meta(request, before, after))
+        return record_result(after, await change_meta(before, after))
 
     @Route("GET", plural, access, read, summary=f"List the {plural[1:]} by uid", data=by_uid)
     async def list_all(request: RequestContext) -> Result:
-        return Result(await records(request).list_all())
+        return Result(await objects[schema.kind].list_all())
 
     @Route(
         "POST",
@@ -63,10 +72,10 @@ def object_routes(schema: RecordSchema, plural: str, singular: str, permission: 
         has_etag=True,
     )
     async def create(request: RequestContext) -> Result:
-        record = await records(request).create(await request.body())
+        record = await objects[schema.kind].create(await request.body())
         request.audit_fields["object"] = record.uid
         location = f"/api/v1{singular}/{record.uid}"
-        meta = await _change_meta(request, None, record)
+        meta = await change_meta(None, record)
         return Result(record.uid, status=201, revision=record.revision, headers={"Location": location}, meta=meta)
 
     @Route(
@@ -82,7 +91,7 @@ def object_routes(schema: RecordSchema, plural: str, singular: str, permission: 
 
     @Route("GET", path, access, read, summary=f"Read {noun}, by uid or name", data=by_uid, has_etag=True)
     async def read_one(request: RequestContext) -> Result:
-        return record_result(await records(request).get(request.path_param("uid")))
+        return record_result(await objects[schema.kind].get(request.path_param("uid")))
 
     @Route(
         "PATCH",
@@ -96,7 +105,7 @@ def object_routes(schema: RecordSchema, plural: str, singular: str, permission: 
         has_etag=True,
     )
     async def patch(request: RequestContext) -> Result:
-        return await change(request, records(request).patch)
+        return await change(request, objects[schema.kind].patch)
 
     @Route(
         "PUT",
@@ -110,7 +119,7 @@ def object_routes(schema: RecordSchema, plural: str, singular: str, permission: 
         has_etag=True,
     )
     async def replace(request: RequestContext) -> Result:
-        return await change(request, records(request).replace)
+        return await change(request, objects[schema.kind].replace)
 
     @Route(
         "DELETE",
@@ -123,15 +132,21 @@ def object_routes(schema: RecordSchema, plural: str, singular: str, permission: 
         has_etag=True,
     )
     async def delete(request: RequestContext) -> Result:
-        record = await records(request).delete(request.path_param("uid"), request.if_match)
-        return Result(record.uid, meta=await _change_meta(request, record, None))
+        record = await objects[schema.kind].delete(request.path_param("uid"), request.if_match)
+        return Result(record.uid, meta=await change_meta(record, None))
 
-    return (list_all, create, describe, read_one, patch, replace, delete)
+    return [route.bind() for route in (list_all, create, describe, read_one, patch, replace, delete)]
 
 
-async def _change_meta(request: RequestContext, before: Record | None, after: Record | None) -> dict[str, Any] | None:
+async def _change_meta(
+    objects: Mapping[Kind, RecordCollection],
+    files: FileService,
+    live: LiveConfig,
+    before: Record | None,
+    after: Record | None,
+) -> dict[str, Any] | None:
     """Return the warnings about a change that is committed. No failure here makes it look undone."""
-    objects, warnings = request.ctx.objects, []
+    warnings = []
     try:
         if after is not None and after.kind is Kind.BOOTCONFIG:
             missing = [
@@ -142,19 +157,18 @@ async def _change_meta(request: RequestContext, before: Record | None, after: Re
             warnings += await asyncio.to_thread(
                 warn_about_users, before, after, await objects[Kind.BOOTCONFIG].list_records()
             )
-        if (
-            before is not None
-            and after is not None
-            and (named := new_files(before, after, request.ctx.live.config.files.root))
-        ):
-            warnings += [f"{file.filename} {file.problem}." for file in await request.ctx.files.missing.check(named)]
+        if before is not None and after is not None and (named := new_files(before, after, live.config.files.root)):
+            warnings += [f"{file.filename} {file.problem}." for file in await files.missing.check(named)]
     except Unavailable as err:
         warnings.append(f"the agent could not check what this change breaks: {err.reason}")
     return {"warnings": warnings} if warnings else None
 
 
-ROUTES = (
-    *object_routes(IMAGES, "/images", "/image", "Images"),
-    *object_routes(BOOTCONFIGS, "/bootconfigs", "/bootconfig", "BootConfigs"),
-    *object_routes(REPOS, "/repos", "/repo", "Repos"),
-)
+def routes(objects: Mapping[Kind, RecordCollection], files: FileService, live: LiveConfig) -> list[Route]:
+    """Return the routes of all kinds."""
+    change_meta = partial(_change_meta, objects, files, live)
+    return [
+        *_routes_of_kind(IMAGES, "/images", "/image", "Images", objects, change_meta),
+        *_routes_of_kind(BOOTCONFIGS, "/bootconfigs", "/bootconfig", "BootConfigs", objects, change_meta),
+        *_routes_of_kind(REPOS, "/repos", "/repo", "Repos", objects, change_meta),
+    ]

@@ -8,6 +8,7 @@ from agent.base.errors import DependencyFailed, NotFound, TimedOut
 from agent.base.model import Service
 from agent.config.values import duration
 from agent.services.actions import ActionStatus, ServiceResult
+from agent.services.supervisor import Supervisor
 from agent.services.unit_status import full_name, is_up, to_service
 from agent.systemd.units import Unit
 from agent.web.event_streams import EVENT_STREAM_TYPE, encode_event, event_stream
@@ -64,17 +65,17 @@ class ServiceDetails(msgspec.Struct, frozen=True):
 
 
 @Route("GET", "/head/services", RouteAccess.KNOWN_HEAD, data=list[Service])
-async def list_services(request: RequestContext) -> Result:
+async def list_services(request: RequestContext, supervisor: Supervisor) -> Result:
     """List the services of this head, each up or down."""
-    await request.ctx.supervisor.wait_until_current()
-    return Result(msgspec.Raw(request.ctx.supervisor.table_json))
+    await supervisor.wait_until_current()
+    return Result(msgspec.Raw(supervisor.table_json))
 
 
 @Route("GET", "/head/services/events", RouteAccess.KNOWN_HEAD, media_types=(EVENT_STREAM_TYPE,))
-async def follow_services(request: RequestContext) -> Result:
+async def follow_services(request: RequestContext, supervisor: Supervisor) -> Result:
     """Follow the services as Server-Sent Events: the whole table first, and then each change."""
-    await request.ctx.supervisor.wait_until_current(ask_systemd=True)
-    reader = request.ctx.supervisor.events.subscribe()
+    await supervisor.wait_until_current(ask_systemd=True)
+    reader = supervisor.events.subscribe()
     try:
         return await request.stream(
             event_stream(
@@ -88,9 +89,8 @@ async def follow_services(request: RequestContext) -> Result:
 
 
 @Route("POST", "/head/services", RouteAccess.KNOWN_HEAD, body=ServicesRequest, data=list[ServiceResult])
-async def act_on_services(request: RequestContext) -> Result:
+async def act_on_services(request: RequestContext, supervisor: Supervisor) -> Result:
     """Start, stop, restart, reload, enable or disable services."""
-    supervisor = request.ctx.supervisor
     actions = await supervisor.parse_request(await request.body())
     request.audit_fields |= {"unit": list(actions.units), "action": [str(action) for action in actions.actions]}
     results = await supervisor.run_actions(actions)
@@ -103,9 +103,8 @@ async def act_on_services(request: RequestContext) -> Result:
 
 
 @Route("GET", "/head/service/{name}", RouteAccess.KNOWN_HEAD, data=ServiceDetails)
-async def show_service(request: RequestContext) -> Result:
+async def show_service(request: RequestContext, supervisor: Supervisor) -> Result:
     """Show a service with the reasons for its state, and the decision of the restart policy."""
-    supervisor = request.ctx.supervisor
     name = request.path_param("name")
     unit_name = (await supervisor.resolve_names([name])).get(full_name(name))
     if unit_name is None:
@@ -132,22 +131,24 @@ async def show_service(request: RequestContext) -> Result:
 
 
 @Route("POST", "/head/services/pause", RouteAccess.KNOWN_HEAD, body=PauseRequest, data=dict[str, str])
-async def pause_restarts(request: RequestContext) -> Result:
+async def pause_restarts(request: RequestContext, supervisor: Supervisor) -> Result:
     """Pause the restart policy for some services, or for all."""
     body = await request.body_as(PauseRequest)
-    return await _set_pause(request, body.services, parse_duration("duration", body.duration, PAUSE_DURATION))
+    return await _set_pause(
+        request, supervisor, body.services, parse_duration("duration", body.duration, PAUSE_DURATION)
+    )
 
 
 @Route("POST", "/head/services/resume", RouteAccess.KNOWN_HEAD, body=ResumeRequest, data=dict[str, str])
-async def resume_restarts(request: RequestContext) -> Result:
+async def resume_restarts(request: RequestContext, supervisor: Supervisor) -> Result:
     """End the pause of the restart policy for some services, or for all."""
-    return await _set_pause(request, (await request.body_as(ResumeRequest)).services, 0.0)
+    return await _set_pause(request, supervisor, (await request.body_as(ResumeRequest)).services, 0.0)
 
 
-async def _set_pause(request: RequestContext, services: list[str], seconds: float) -> Result:
+async def _set_pause(request: RequestContext, supervisor: Supervisor, services: list[str], seconds: float) -> Result:
     request.audit_fields["unit"] = services or ["*"]
-    await request.ctx.supervisor.pause_restarts(services, seconds)
-    return Result(request.ctx.supervisor.paused_until)
+    await supervisor.pause_restarts(services, seconds)
+    return Result(supervisor.paused_until)
 
 
 def raise_for_failures(results: list[ServiceResult]) -> None:
@@ -166,3 +167,15 @@ def raise_for_failures(results: list[ServiceResult]) -> None:
     if all(result is ActionStatus.TIMEOUT for _, _, result in failed):
         raise TimedOut(reason, data=results)
     raise DependencyFailed(reason, data=results)
+
+
+def routes(supervisor: Supervisor) -> list[Route]:
+    """Return the routes of the services."""
+    return [
+        list_services.bind(supervisor),
+        follow_services.bind(supervisor),
+        act_on_services.bind(supervisor),
+        show_service.bind(supervisor),
+        pause_restarts.bind(supervisor),
+        resume_restarts.bind(supervisor),
+    ]

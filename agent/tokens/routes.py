@@ -11,10 +11,10 @@ from msgspec import Meta, Struct
 
 from agent.base.model import rfc3339
 from agent.config.values import duration
-from agent.tokens.store import TokenRecord
+from agent.tokens.store import TokenRecord, TokenStore
 from agent.web.request_context import RequestContext, Result, invalid_field, parse_duration
 from agent.web.router import Route, RouteAccess
-from agent.web.token_claims import JOIN_PERMISSION, PERMISSIONS, is_valid_subject
+from agent.web.token_claims import JOIN_PERMISSION, PERMISSIONS, TokenMaker, is_valid_subject
 
 log = structlog.get_logger()
 
@@ -47,7 +47,7 @@ class TokenListMeta(TypedDict, total=False):
 
 
 @Route("POST", "/head/token", RouteAccess.ROOT, body=TokenRequest, data=Token, status=201)
-async def make_token(request: RequestContext) -> Result:
+async def make_token(request: RequestContext, token_maker: TokenMaker, token_store: TokenStore) -> Result:
     """Make a token. Nothing else contains it: the audit has only its id."""
     body = await request.body_as(TokenRequest)
     permissions = _parse_permissions(body.permissions)
@@ -59,9 +59,9 @@ async def make_token(request: RequestContext) -> Result:
     if JOIN_PERMISSION in permissions and lifespan > MAX_JOIN_LIFESPAN:
         hours = MAX_JOIN_LIFESPAN.total_seconds() / 3600
         raise invalid_field("lifespan", f"must be at most {hours:g} h with {JOIN_PERMISSION}")
-    issued = await request.ctx.token_maker.make(body.subject, permissions, lifespan)
+    issued = await token_maker.make(body.subject, permissions, lifespan)
     claims = issued.claims
-    await request.ctx.token_store.add(claims)
+    await token_store.add(claims)
     expires = rfc3339(claims.expires)
     log.info(
         "Token issued",
@@ -76,19 +76,18 @@ async def make_token(request: RequestContext) -> Result:
 
 
 @Route("GET", "/tokens", RouteAccess.LOCAL, data=dict[str, TokenRecord], meta=TokenListMeta)
-async def list_tokens(request: RequestContext) -> Result:
+async def list_tokens(request: RequestContext, token_store: TokenStore) -> Result:
     """List the tokens by id, without expired ones."""
-    tokens = request.ctx.token_store
-    until = tokens.unlisted_until
-    return Result(await tokens.all(), meta={"unlisted_until": until} if until else {})
+    until = token_store.unlisted_until
+    return Result(await token_store.all(), meta={"unlisted_until": until} if until else {})
 
 
 @Route("DELETE", "/token/{id}", RouteAccess.ROOT, data=TokenRecord)
-async def revoke_token(request: RequestContext) -> Result:
+async def revoke_token(request: RequestContext, token_store: TokenStore) -> Result:
     """Revoke a token on all heads."""
     token_id = request.path_param("id")
     request.audit_fields["token_id"] = token_id
-    revoked = await request.ctx.token_store.revoke(token_id)
+    revoked = await token_store.revoke(token_id)
     log.info("Token revoked", token_id=token_id, subject=revoked.subject, audit=1)
     return Result(revoked)
 
@@ -100,3 +99,8 @@ def _parse_permissions(names: Sequence[str]) -> list[str]:
     if not names:
         raise invalid_field("permissions", f"must not be empty. Known are {', '.join(PERMISSIONS)}")
     return [permission for permission in PERMISSIONS if permission in names]
+
+
+def routes(token_maker: TokenMaker, token_store: TokenStore) -> list[Route]:
+    """Return the routes of the tokens."""
+    return [make_token.bind(token_maker, token_store), list_tokens.bind(token_store), revoke_token.bind(token_store)]

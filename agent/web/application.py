@@ -5,22 +5,26 @@ from __future__ import annotations
 import asyncio
 import re
 import secrets
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from itertools import count
 
 import structlog
 from aiohttp import web
 from aiohttp.typedefs import Handler
+from msgspec import Struct
 
-from agent.app.app_context import AppContext
 from agent.base import errors
 from agent.base.forms import normalize_uid
+from agent.config import LiveConfig
 from agent.log.setup import REQUEST_ID
+from agent.peers.messages import PeerClient
 from agent.web.authorization import Authorizer
-from agent.web.cluster_scope import answer_in_scope
+from agent.web.cluster_scope import ListHeads, answer_in_scope
 from agent.web.connections import HttpConnection
 from agent.web.envelope import error_response, internal_error_response, success_response
+from agent.web.event_streams import EventStreams
 from agent.web.forwarding import forward
+from agent.web.http_metrics import HttpMetrics
 from agent.web.request_context import RequestContext, Result
 from agent.web.request_log import DENIED_STATUSES, RequestLog, RequestLogger
 from agent.web.router import SCOPE, Route, add_routes, find_route
@@ -33,26 +37,52 @@ _EXPECT_REFUSED = "this agent does not support this Expect header. Leave it out"
 _BAD_HTTP = "the request is not valid HTTP. A header may have 128 lines of 8190 bytes each, and 32768 bytes in total"
 
 
+class ClusterAccess(Struct, frozen=True):
+    """What every request may need of the cluster: the other heads, and the state of the quorum."""
+
+    peers: PeerClient
+    list_heads: ListHeads
+    staleness: Callable[[], float | None]
+    """Returns the age of the records in seconds while the database has no quorum, otherwise None."""
+    removal: Callable[[], str | None]
+    """Returns what to do if this head was removed from its cluster."""
+    clock_problem: Callable[[], str | None]
+    """Returns what to do if the database has no quorum and the clocks of the heads differ."""
+
+
 class ApiApplication:
     """Answers every request. After `stop`, each response closes its connection."""
 
-    def __init__(self, ctx: AppContext, authorizer: Authorizer, routes: Sequence[Route]) -> None:
-        self._ctx = ctx
+    def __init__(
+        self,
+        routes: Sequence[Route],
+        authorizer: Authorizer,
+        live: LiveConfig,
+        cluster: ClusterAccess,
+        http_metrics: HttpMetrics,
+        streams: EventStreams,
+        request_logger: RequestLogger,
+        on_stop: Callable[[], None],
+    ) -> None:
+        self._live = live
+        self._cluster = cluster
+        self._streams = streams
+        self._on_stop = on_stop
         self._authorizer = authorizer
         self.app = web.Application(middlewares=[self.handle_request])
         self.app.on_response_prepare.append(self._prepare_response)
         self._routes = add_routes(self.app.router, routes, _unreachable_handler)
-        self._request_logger = RequestLogger(lambda: ctx.live.config.head.uid, ctx.heartbeat_connections)
+        self._request_logger = request_logger
         self._request_numbers = count(1)
         self._request_id_prefix = secrets.token_hex(4)
-        self.http_metrics = ctx.http_metrics
+        self.http_metrics = http_metrics
         self.is_stopping = False
 
     def stop(self) -> None:
-        """Close connections after their next response. End all streams and heartbeat connections."""
+        """Close connections after their next response. Call `on_stop`, and end all streams."""
         self.is_stopping = True
-        self._ctx.heartbeat_connections.close()
-        self._ctx.event_streams.close()
+        self._on_stop()
+        self._streams.close()
 
     @web.middleware
     async def handle_request(self, request: web.Request, handler: Handler) -> web.StreamResponse:
@@ -61,14 +91,14 @@ class ApiApplication:
         entry = self._request_logger.start(request)
         after_response = None
         error: errors.AgentError | None = None
-        clock_problem = self._ctx.clock_problem()  # A later one must not hide that a change may have been made.
+        clock_problem = self._cluster.clock_problem()  # A later one must not hide that a change may have been made.
         self.http_metrics.in_flight += 1
         try:
             result, error = await self._handle(request, entry)
             response, after_response = success_response(result), result.after_response
         except errors.AgentError as err:
             error = err
-            if err.code == "no-quorum" and (removed := self._ctx.heads.problem):  # The quorum will not return.
+            if err.code == "no-quorum" and (removed := self._cluster.removal()):  # The quorum will not return.
                 error = errors.Unavailable(removed, code=err.code)
             elif err.code in ("no-quorum", "two-heads") and clock_problem:
                 error = type(err)(clock_problem, code=err.code)  # The usual advice, a recovery, splits the cluster.
@@ -113,12 +143,15 @@ class ApiApplication:
             request.protocol.mark_authenticated(head=caller.head_uid is not None)
         _check_query(route, request)
         _check_expectation(request)
-        context = RequestContext(request, self._ctx, caller, authorize, entry.audit_fields)
+        config, cluster = self._live.config, self._cluster
+        context = RequestContext(
+            request, caller, authorize, config.api.max_body, self.http_metrics, self._streams, entry.audit_fields
+        )
         head = normalize_uid(request.headers.get("X-Head", "self"))
-        if head not in ("self", self._ctx.live.config.head.uid):
-            return await forward(route, context, head)
+        if head not in ("self", config.head.uid):
+            return await forward(route, context, head, cluster.peers, config)
         if SCOPE in route.parameters:
-            return await answer_in_scope(route, context), None
+            return await answer_in_scope(route, context, cluster.peers, cluster.list_heads, config.head.uid), None
         return await route.handler(context), None
 
     def handle_protocol_error(
@@ -153,7 +186,7 @@ class ApiApplication:
         response.headers["X-Request-Id"] = REQUEST_ID.get() or ""
         response.headers["Server"] = _SERVER_HEADER
         if request.method in ("GET", "HEAD") and "X-Stale" not in response.headers:
-            age = self._ctx.staleness()
+            age = self._cluster.staleness()
             if age is not None:
                 response.headers["X-Stale"] = str(int(age))
 

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Awaitable, Callable, Mapping
 from typing import Any, TypedDict
 
 from agent.base.errors import AgentError, InvalidValue
 from agent.peers.head_status import HeadState
-from agent.peers.messages import MAX_LIST_RESPONSE_BYTES
+from agent.peers.messages import MAX_LIST_RESPONSE_BYTES, PeerClient
 from agent.web.forwarding import operator_headers
 from agent.web.request_context import RequestContext, Result
 from agent.web.router import API_PREFIX, SCOPE, Route
@@ -19,6 +20,9 @@ _READ_TIMEOUT = 120.0
 _WRITE_TIMEOUT = 900.0
 """Seconds for a change on another head."""
 
+ListHeads = Callable[[], Awaitable[Mapping[str, Mapping[str, Any]]]]
+"""Returns the heads by uid, each with its `state`. Raises Unavailable."""
+
 
 class ClusterScopeMeta(TypedDict):
     """With `scope=cluster`: the number of heads, and the uids of those whose answer is an error."""
@@ -28,14 +32,16 @@ class ClusterScopeMeta(TypedDict):
     failed: list[str]
 
 
-async def answer_in_scope(route: Route, request: RequestContext) -> Result:
+async def answer_in_scope(
+    route: Route, request: RequestContext, peers: PeerClient, list_heads: ListHeads, self_uid: str
+) -> Result:
     """Answer for this head, or for all heads by uid. If this head fails, its error is raised and no other is asked."""
     scope = request.query_param(SCOPE, "head")
     if scope not in SCOPES:
         raise InvalidValue(f"?{SCOPE}={scope[:20]} must be head or cluster")
     if scope == "head":
         return await route.handler(request)
-    heads, self_uid = await request.ctx.heads.all(), request.ctx.heads.self_uid
+    heads, headers = await list_heads(), operator_headers(request, self_uid)
     own = await route.handler(request)
     # A change takes the cluster's maintenance lock, so the heads make it one after the other.
     turn = asyncio.Semaphore(1 if route.is_write else _CONCURRENT_READS)
@@ -44,7 +50,7 @@ async def answer_in_scope(route: Route, request: RequestContext) -> Result:
         if heads[uid]["state"] == HeadState.DOWN:
             return _failure(AgentError(f"head {uid} is down", code="down"))
         async with turn:
-            return await _ask_head(request, uid, _WRITE_TIMEOUT if route.is_write else _READ_TIMEOUT)
+            return await _ask_head(request, peers, uid, headers, _WRITE_TIMEOUT if route.is_write else _READ_TIMEOUT)
 
     others = sorted(heads.keys() - {self_uid})
     answers = dict(zip(others, await asyncio.gather(*map(ask, others)), strict=True))
@@ -53,16 +59,18 @@ async def answer_in_scope(route: Route, request: RequestContext) -> Result:
     return Result(data, meta=ClusterScopeMeta(scope=scope, heads=len(data), failed=failed))
 
 
-async def _ask_head(request: RequestContext, uid: str, timeout: float) -> dict[str, Any]:
+async def _ask_head(
+    request: RequestContext, peers: PeerClient, uid: str, headers: Mapping[str, str], timeout: float
+) -> dict[str, Any]:
     """Return another head's envelope without `success`. An error keeps `data` only if that lists what was done."""
     path = request.http.rel_url.without_query_params(SCOPE).raw_path_qs.removeprefix(API_PREFIX)
     try:
-        response = await request.ctx.peers.request(
+        response = await peers.request(
             uid,
             "GET" if request.http.method == "HEAD" else request.http.method,
             path,
             timeout=timeout,
-            headers=operator_headers(request),
+            headers=headers,
             largest=MAX_LIST_RESPONSE_BYTES,
         )
     except AgentError as err:

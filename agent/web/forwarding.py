@@ -8,8 +8,9 @@ from collections.abc import Mapping
 import msgspec
 
 from agent.base.errors import AgentError, Forbidden, InvalidValue, Unauthorized
+from agent.config import Config
 from agent.log.setup import REQUEST_ID
-from agent.peers.messages import MAX_LIST_RESPONSE_BYTES, PeerResponse
+from agent.peers.messages import MAX_LIST_RESPONSE_BYTES, PeerClient, PeerResponse
 from agent.web.event_streams import EVENT_STREAM_TYPE, split_at_events
 from agent.web.request_context import RequestContext, Result, parse_object, read_body
 from agent.web.router import API_PREFIX, Route, RouteAccess
@@ -23,20 +24,22 @@ _EXTRA_TIMEOUT = 30.0
 _OPERATOR_PATTERN = re.compile(r"[\w =@.:-]{1,80}")
 
 
-async def forward(route: Route, request: RequestContext, uid: str) -> tuple[Result, AgentError | None]:
+async def forward(
+    route: Route, request: RequestContext, uid: str, peers: PeerClient, config: Config
+) -> tuple[Result, AgentError | None]:
     """Send the request to another head. Returns its response, and its error for this head's journal.
 
     Raises Forbidden, InvalidValue or Unauthorized if the request cannot be forwarded; NotFound and Unavailable.
     """
     _check_forwardable(route, request, uid)
-    http, config = request.http, request.ctx.live.config
+    http = request.http
     raw = await read_body(http, config.api.max_body)
     headers = {name: http.headers[name] for name in _REQUEST_HEADERS if name in http.headers}
-    headers |= operator_headers(request)
+    headers |= operator_headers(request, config.head.uid)
     path = http.rel_url.raw_path_qs.removeprefix(API_PREFIX)
     if EVENT_STREAM_TYPE in route.media_types and http.method == "GET":
-        return await _forward_stream(request, uid, path, headers)
-    response = await request.ctx.peers.request(
+        return await _forward_stream(request, peers, uid, path, headers)
+    response = await peers.request(
         uid,
         http.method,
         path,
@@ -48,18 +51,18 @@ async def forward(route: Route, request: RequestContext, uid: str) -> tuple[Resu
     return _peer_result(response)
 
 
-def operator_headers(request: RequestContext) -> dict[str, str]:
+def operator_headers(request: RequestContext, self_uid: str) -> dict[str, str]:
     """Return the headers with which another head logs the request's id, and who sent it."""
     headers = {"X-Request-Id": REQUEST_ID.get() or ""}
     if request.caller.uid is not None:
-        headers[OPERATOR_HEADER] = f"uid {request.caller.uid} on head {request.ctx.live.config.head.uid}"
+        headers[OPERATOR_HEADER] = f"uid {request.caller.uid} on head {self_uid}"
     return headers
 
 
 async def _forward_stream(
-    request: RequestContext, uid: str, path: str, headers: Mapping[str, str]
+    request: RequestContext, peers: PeerClient, uid: str, path: str, headers: Mapping[str, str]
 ) -> tuple[Result, AgentError | None]:
-    async with request.ctx.peers.stream(uid, path, headers) as response:
+    async with peers.stream(uid, path, headers) as response:
         if isinstance(response, PeerResponse):
             return _peer_result(response)
         return await request.stream(split_at_events(response)), None

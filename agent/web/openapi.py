@@ -105,9 +105,14 @@ _COMPONENTS: dict[str, Any] = {
 
 
 @Route("GET", "/openapi.json", RouteAccess.PUBLIC, data=dict[str, Any], media_types=("application/json",))
-async def show_openapi(request: RequestContext) -> Result:
+async def show_openapi(request: RequestContext, document: Callable[[], bytes]) -> Result:
     """Describe this API in OpenAPI 3.1."""
-    return Result(body=request.ctx.openapi_json())
+    return Result(body=document())
+
+
+def with_document(routes: Sequence[Route]) -> list[Route]:
+    """Return the routes and GET /openapi.json, which describes them all."""
+    return [*routes, show_openapi.bind(cached_document([*routes, show_openapi.route]))]
 
 
 def cached_document(routes: Sequence[Route]) -> Callable[[], bytes]:

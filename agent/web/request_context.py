@@ -12,11 +12,11 @@ from typing import Any, TypeVar
 import msgspec
 from aiohttp import web
 
-from agent.app.app_context import AppContext
 from agent.base.errors import BadRequest, ContentTooLarge, FieldError, InvalidValue, PreconditionFailed
 from agent.base.forms import FormError, decode_text, parse_boolean
 from agent.config.values import ValueType
-from agent.web.event_streams import EVENT_STREAM_TYPE
+from agent.web.event_streams import EVENT_STREAM_TYPE, EventStreams
+from agent.web.http_metrics import HttpMetrics
 from agent.web.token_claims import Claims
 
 T = TypeVar("T")
@@ -59,10 +59,13 @@ class RequestContext:
     """One authorized request."""
 
     http: web.Request
-    ctx: AppContext
     caller: Caller
     authorize: Callable[[], Caller]
     """Authorize the request again, for responses without an end. Raises Forbidden, Unauthorized, Unavailable."""
+    max_body: int
+    """Bytes."""
+    metrics: HttpMetrics
+    streams: EventStreams
     audit_fields: dict[str, Any] = field(default_factory=dict)
     """The targets of the request, for the audit line: `unit`, `head_uid`, `object`, `filename` and similar."""
 
@@ -111,20 +114,19 @@ class RequestContext:
         return convert_body({} if optional and not raw.strip() else parse_object(raw), shape)
 
     async def _read_body(self) -> bytes:
-        limit = self.ctx.live.config.api.max_body
+        limit = self.max_body
         if self.caller.claims is None or not self.http.body_exists:
             return await read_body(self.http, limit)
         length = self.http.content_length
         size = limit if length is None else min(length, limit)
-        with self.ctx.http_metrics.reserve_body(size, max(MAX_CONCURRENT_BODY_BYTES, limit)):
+        with self.metrics.reserve_body(size, max(MAX_CONCURRENT_BODY_BYTES, limit)):
             return await read_body(self.http, limit)
 
     async def stream(
         self, chunks: AsyncGenerator[bytes, None], content_type: str = EVENT_STREAM_TYPE, status: int = 200
     ) -> Result:
         """Send chunks until the client disconnects or is no longer authorized. Raises Unavailable (`readers`)."""
-        streams = self.ctx.event_streams
-        return Result(sent_response=await streams.serve(self.http, self.authorize, chunks, content_type, status))
+        return Result(sent_response=await self.streams.serve(self.http, self.authorize, chunks, content_type, status))
 
 
 @dataclass(slots=True)

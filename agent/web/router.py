@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import re
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
-from dataclasses import KW_ONLY, dataclass, field
+from dataclasses import KW_ONLY, dataclass, field, replace
 from enum import StrEnum
-from typing import Any, Self
+from typing import Any, Concatenate, Generic, ParamSpec
 
 from aiohttp import web
 
@@ -20,6 +20,11 @@ SCOPE = "scope"
 """A route with this query parameter can answer for all heads (`agent.web.cluster_scope`)."""
 
 Handler = Callable[[RequestContext], Awaitable[Result]]
+P = ParamSpec("P")
+
+
+async def _no_handler(_: RequestContext) -> Result:
+    raise AssertionError("the route is not bound")
 
 
 class RouteAccess(StrEnum):
@@ -37,9 +42,9 @@ class RouteAccess(StrEnum):
 
 @dataclass(slots=True, eq=False)
 class Route:
-    """One method of one path. A route is the decorator of its handler: it replaces the function by itself.
+    """One method of one path. A route is the decorator of its handler, which it replaces by an `UnboundRoute`.
 
-    `agent.app.routes` collects all routes. The types of bodies and responses are for GET /openapi.json.
+    The types of bodies and responses are for GET /openapi.json.
     """
 
     method: str
@@ -72,14 +77,12 @@ class Route:
     """The media types of a response without the envelope, the default first."""
     read_only: bool = False
     """The route changes nothing, although its method is not GET."""
-    handler: Handler = field(init=False)
+    handler: Handler = _no_handler
 
-    def __call__(self, handler: Handler) -> Self:
-        """Set the handler."""
-        self.handler = handler
-        if not self.summary:
-            self.summary = " ".join((handler.__doc__ or "").partition("\n\n")[0].split()).removesuffix(".")
-        return self
+    def __call__(self, handler: Callable[Concatenate[RequestContext, P], Awaitable[Result]]) -> UnboundRoute[P]:
+        """Take the handler. Its parameters after the request are the objects that it uses."""
+        summary = self.summary or " ".join((handler.__doc__ or "").partition("\n\n")[0].split()).removesuffix(".")
+        return UnboundRoute(replace(self, summary=summary), handler)
 
     @property
     def is_write(self) -> bool:
@@ -96,6 +99,18 @@ class Route:
     def accepts_if_match(self) -> bool:
         """Return whether the route accepts If-Match."""
         return self.has_etag and self.method in ("PATCH", "PUT", "DELETE")
+
+
+@dataclass(frozen=True)
+class UnboundRoute(Generic[P]):
+    """A route whose handler lacks the objects that it uses."""
+
+    route: Route
+    handler: Callable[Concatenate[RequestContext, P], Awaitable[Result]]
+
+    def bind(self, *args: P.args, **kwargs: P.kwargs) -> Route:
+        """Return the route that calls the handler with these objects."""
+        return replace(self.route, handler=lambda request: self.handler(request, *args, **kwargs))
 
 
 RouteMap = Mapping[web.AbstractRoute, Route]

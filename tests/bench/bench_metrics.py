@@ -12,9 +12,9 @@ from collections.abc import Callable
 from prometheus_client import CollectorRegistry, Gauge, generate_latest
 
 from agent.app.metrics import collect
-from agent.app.routes import ROUTES
 from agent.web.exposition import encode_metrics
 from tests.support.metrics_snapshot import HEADS, UNITS, full_snapshot
+from tests.support.routes import ROUTES
 
 ROUNDS = 200
 

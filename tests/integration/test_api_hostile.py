@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import json
 import socket
 import ssl
 import struct
@@ -12,11 +13,12 @@ from collections.abc import Iterator, Sequence
 import msgspec
 import pytest
 
-from agent.app.routes import ROUTES
+from agent.web.openapi import cached_document
 from agent.web.request_context import BODY_TIMEOUT
 from agent.web.router import Route
 from tests.support.hostile import RAW, UID, exchange, faults, request, requests, sound, taken_apart
 from tests.support.lone_agent import Agent, lone_agent
+from tests.support.routes import ROUTES
 
 RESTARTING = ("POST", "/heads/ca/rotate")
 """It has no input that could be invalid, and ends the agent that all tests share."""
@@ -114,6 +116,11 @@ async def test_disconnecting_clients_do_no_harm(agent: Agent) -> None:
                 sock.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
                 sock.sendall(data)
     assert (await exchange(agent.socket, request("GET", "/healthz"))).status == 200
+
+
+async def test_the_agent_serves_the_routes_that_the_tests_list(agent: Agent) -> None:
+    reply = await exchange(agent.socket, request("GET", "/openapi.json"))
+    assert json.loads(reply.body) == json.loads(cached_document(ROUTES)())
 
 
 def test_unauthenticated_tls_clients_see_only_public_routes(agent: Agent) -> None:

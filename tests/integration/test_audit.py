@@ -49,11 +49,11 @@ async def _nothing(call: RequestContext) -> Result:
 
 
 ROUTES = (
-    Route("POST", "/act", RouteAccess.LOCAL)(_act),
-    Route("POST", "/look", RouteAccess.LOCAL, read_only=True)(_nothing),
-    Route("DELETE", "/act", RouteAccess.LOCAL, flags=("dry_run",))(_nothing),
-    Route("GET", "/act", RouteAccess.LOCAL)(_nothing),
-    Route("DELETE", "/image/{uid}", RouteAccess.LOCAL)(_nothing),
+    Route("POST", "/act", RouteAccess.LOCAL, handler=_act),
+    Route("POST", "/look", RouteAccess.LOCAL, read_only=True, handler=_nothing),
+    Route("DELETE", "/act", RouteAccess.LOCAL, flags=("dry_run",), handler=_nothing),
+    Route("GET", "/act", RouteAccess.LOCAL, handler=_nothing),
+    Route("DELETE", "/image/{uid}", RouteAccess.LOCAL, handler=_nothing),
 )
 
 
@@ -101,7 +101,7 @@ async def test_an_interrupted_change_is_audited(tmp_path: Path) -> None:
         await asyncio.Event().wait()
         return Result()
 
-    path, route = tmp_path / "socket", Route("POST", "/act", RouteAccess.LOCAL)(wait)
+    path, route = tmp_path / "socket", Route("POST", "/act", RouteAccess.LOCAL, handler=wait)
     with log_lines() as lines:
         async with served(path, [route]), client(path) as session:
             with pytest.raises(aiohttp.ServerDisconnectedError):

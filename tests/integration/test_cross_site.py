@@ -15,7 +15,7 @@ async def _done(call: RequestContext) -> Result:
     return Result("done")
 
 
-ROWS = [Route(method, "/x", RouteAccess.LOCAL)(_done) for method in ("GET", "POST", "DELETE")]
+ROWS = [Route(method, "/x", RouteAccess.LOCAL, handler=_done) for method in ("GET", "POST", "DELETE")]
 
 
 @pytest.mark.parametrize(

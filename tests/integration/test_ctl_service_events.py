@@ -13,15 +13,15 @@ from pathlib import Path
 
 import pytest
 
-from agent.app.routes import ROUTES
 from agent.services.service_events import ServiceEvents
 from agent.systemd.units import SystemdDisconnected, Unit, UnitChanged, UnitRemoved, UnitSnapshot
 from agent.web.event_streams import EventStreams
+from agent.web.router import Route
 from tests.support.http import served
+from tests.support.routes import agent_routes
 from tests.support.service_events import supervisor_with
 from tests.support.waiting import wait_for
 
-ROWS = [row for row in ROUTES if row.path.startswith("/head/services")]
 UP = Unit("clusterware-a.service", active_state="active", sub_state="running", main_pid=7)
 DOWN = replace(UP, active_state="failed", sub_state="failed", main_pid=0, result="exit-code")
 OTHER = replace(UP, name="clusterware-bb.service")
@@ -88,12 +88,12 @@ def path(tmp_path: Path) -> Path:
     return tmp_path / "socket"
 
 
-def context(events: ServiceEvents) -> dict[str, object]:
-    return {"supervisor": supervisor_with(events), "event_streams": EventStreams()}
+def routes(events: ServiceEvents) -> list[Route]:
+    return agent_routes(supervisor=supervisor_with(events))
 
 
 async def test_services_and_then_changes_are_printed_until_ctrl_c(path: Path, events: ServiceEvents) -> None:
-    async with served(path, ROWS, context=context(events)), watching(path) as watch:
+    async with served(path, routes(events)), watching(path) as watch:
         assert await watch.line() == "clusterware-a                up    active (running)         success"
         assert await watch.line() == "clusterware-bb               up    active (running)         success"
         events.on_event(UnitChanged(DOWN))
@@ -107,7 +107,7 @@ async def test_services_and_then_changes_are_printed_until_ctrl_c(path: Path, ev
 
 async def test_json_has_one_line_for_each_event(path: Path, events: ServiceEvents) -> None:
     words = ("--json", "clusterware-a", "clusterware-bb.service")
-    async with served(path, ROWS, context=context(events)), watching(path, *words) as watch:
+    async with served(path, routes(events)), watching(path, *words) as watch:
         table = await watch.event()
         assert (table["event"], len(list(table["services"]))) == ("table", 2)  # type: ignore[call-overload]
         events.on_event(UnitChanged(replace(UP, name="clusterware-c.service")))
@@ -123,33 +123,31 @@ async def test_a_broken_connection_is_made_again(path: Path, events: ServiceEven
         assert "no agent answers" in await refused.error_line()
         assert await refused.process.wait() == 4
     async with contextlib.AsyncExitStack() as stack:
-        async with served(path, ROWS, context=context(events)) as api:
+        async with served(path, routes(events)) as api:
             watch = await stack.enter_async_context(watching(path, "clusterware-a"))
             await watch.line()
             api.stop()
             assert "this agent is stopping. Connecting again" in await watch.error_line()
         path.unlink()
         events.on_event(UnitChanged(DOWN))
-        async with served(path, ROWS, context=context(events)):
+        async with served(path, routes(events)):
             assert await watch.error_line() == "cw-headctl: connected again"
             assert (await watch.line()).split()[1] == "down"
             assert await watch.interrupt() == (0, b"")
 
 
 async def test_an_unknown_service_is_a_wrong_argument(path: Path, events: ServiceEvents) -> None:
-    ctx = context(events)
-    async with served(path, ROWS, context=ctx), watching(path, "sshd") as watch:
+    streams = EventStreams()
+    async with served(path, routes(events), streams=streams), watching(path, "sshd") as watch:
         assert "this head has no service sshd" in await watch.error_line()
         assert await watch.process.wait() == 2
-        streams = ctx["event_streams"]
-        assert isinstance(streams, EventStreams)
         await wait_for(lambda: not len(streams))
 
 
 async def test_the_watch_continues_if_a_service_is_missing_from_a_later_table(
     path: Path, events: ServiceEvents
 ) -> None:
-    async with served(path, ROWS, context=context(events)), watching(path, "clusterware-a") as watch:
+    async with served(path, routes(events)), watching(path, "clusterware-a") as watch:
         await watch.line()
         events.on_event(UnitSnapshot((OTHER,), 0))
         assert (await watch.line()).split() == ["clusterware-a", "gone", "-"]

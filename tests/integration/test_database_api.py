@@ -4,20 +4,18 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator
 from pathlib import Path
+from unittest.mock import AsyncMock
 
 import aiohttp
 import pytest
 
-from agent.app.routes import ROUTES
 from agent.base.loops import Loops
 from agent.base.model import Kind
 from agent.files.file_store import Leftover
 from agent.records.record_store import Put
-from agent.web.openapi import cached_document
 from tests.support.database_services import DatabaseServices, uid
 from tests.support.http import client, served
-
-ROWS = [route for route in ROUTES if route.path.startswith(("/database/", "/healthz", "/readyz", "/openapi"))]
+from tests.support.routes import agent_routes
 
 
 @pytest.fixture
@@ -30,15 +28,10 @@ async def services(tmp_path: Path) -> DatabaseServices:
 
 @pytest.fixture
 async def http(services: DatabaseServices, tmp_path: Path) -> AsyncIterator[aiohttp.ClientSession]:
-    context = {
-        "live": services.live,
-        "loops": Loops(),
-        "dependencies": (),
-        "openapi_json": cached_document(ROWS),
-        "database_cleaner": services.cleaner,
-        "backups": services.backups,
-    }
-    async with served(tmp_path / "s", ROWS, context=context), client(tmp_path / "s") as session:
+    routes = agent_routes(
+        loops=Loops(), dependencies=(), cleaner=services.cleaner, backups=services.backups, refresh_records=AsyncMock()
+    )
+    async with served(tmp_path / "s", routes), client(tmp_path / "s") as session:
         yield session
 
 

@@ -6,7 +6,6 @@ import asyncio
 
 import pytest
 
-from agent.app.routes import ROUTES
 from agent.base.errors import InvalidValue
 from agent.base.model import Kind
 from agent.database.checker import _check_records
@@ -16,6 +15,7 @@ from agent.records.record_schema import MAX_ERRORS
 from agent.records.record_store import Put
 from agent.records.sqlite.store import SqliteStore
 from tests.support.http import served
+from tests.support.routes import agent_routes
 
 LONG = "a" * 900_000
 UID = "u" * 32
@@ -58,7 +58,7 @@ async def test_record_of_an_earlier_release_keeps_its_long_checksum(store):
 
 async def test_client_that_sends_a_whole_image_before_it_reads_gets_the_413(store, tmp_path):
     pieces, piece = 25, bytes(2**20)
-    async with served(tmp_path / "socket", ROUTES, context={"objects": object_records(store)}):
+    async with served(tmp_path / "socket", agent_routes(objects=object_records(store))):
         reader, writer = await asyncio.open_unix_connection(tmp_path / "socket")
         writer.write(b"POST /images HTTP/1.1\r\nHost: x\r\nContent-Length: %d\r\n\r\n" % (pieces * len(piece)))
         for _ in range(pieces):
@@ -70,7 +70,7 @@ async def test_client_that_sends_a_whole_image_before_it_reads_gets_the_413(stor
 
 
 async def test_client_that_asks_first_does_not_have_to_send_the_image(store, tmp_path):
-    async with served(tmp_path / "socket", ROUTES, context={"objects": object_records(store)}):
+    async with served(tmp_path / "socket", agent_routes(objects=object_records(store))):
         reader, writer = await asyncio.open_unix_connection(tmp_path / "socket")
         writer.write(b"POST /images HTTP/1.1\r\nHost: x\r\nExpect: 100-continue\r\nContent-Length: 4000000000\r\n\r\n")
         header = await reader.readuntil(b"\r\n\r\n")

@@ -9,10 +9,10 @@ from typing import Any
 import aiohttp
 import pytest
 
-from agent.app.routes import ROUTES
 from tests.support.files import FilesSetup, SetReferences
 from tests.support.http import client, served
 from tests.support.memory_files import MemoryFiles
+from tests.support.routes import agent_routes
 
 ISO = b"\0" * 32769 + b"CD001" + b"\0" * 2043
 
@@ -38,10 +38,9 @@ def setup(files: MemoryFiles) -> FilesSetup:
 @pytest.fixture
 async def http(setup: FilesSetup, tmp_path: Path) -> AsyncIterator[aiohttp.ClientSession]:
     """A client of the API."""
-    routes = [route for route in ROUTES if route.path.startswith("/head/files/")]
-    context = {"files": setup.service, "file_references": setup.all_references}
+    routes = agent_routes(files=setup.service, references=setup.all_references)
     async with (
-        served(tmp_path / "s", routes, context=context),
+        served(tmp_path / "s", routes),
         client(tmp_path / "s") as session,
     ):
         yield session

@@ -5,13 +5,11 @@ from __future__ import annotations
 from collections.abc import AsyncIterator
 from datetime import datetime
 from pathlib import Path
-from types import SimpleNamespace
 from typing import Any
 
 import aiohttp
 import pytest
 
-from agent.app.routes import ROUTES
 from agent.base.clock import SystemClock
 from agent.base.model import Head
 from agent.config import Config, LiveConfig
@@ -25,19 +23,8 @@ from tests.support.head_records import body
 from tests.support.http import client, served
 from tests.support.logs import log_lines
 from tests.support.no_detector import view_without_detector
+from tests.support.routes import agent_routes
 from tests.support.ssh import pair
-
-ROWS = [
-    row
-    for row in ROUTES
-    if row.path.startswith(("/heads", "/head/{uid}")) and row.permission in ("HeadsRead", "HeadsWrite")
-]
-
-
-@pytest.fixture
-def engine() -> SimpleNamespace:
-    """The record store."""
-    return SimpleNamespace(backend="sqlite", staleness=None)
 
 
 @pytest.fixture
@@ -47,7 +34,7 @@ def dead() -> set[str]:
 
 
 @pytest.fixture
-async def http(tmp_path: Path, engine: SimpleNamespace, dead: set[str]) -> AsyncIterator[aiohttp.ClientSession]:
+async def http(tmp_path: Path, dead: set[str]) -> AsyncIterator[aiohttp.ClientSession]:
     clock = SystemClock()
     nobody = view_without_detector(clock.now())
 
@@ -64,8 +51,7 @@ async def http(tmp_path: Path, engine: SimpleNamespace, dead: set[str]) -> Async
         membership_cache = MembershipCache(store, ME, clock)
         await membership_cache.publish_own_head(Head(ssh_public=pair("ed25519").public, addresses=("10.0.0.1",)))
         heads = HeadService(store, membership_cache, clock, watch, LiveConfig(Config()))
-        context = {"heads": heads, "engine": engine}
-        async with served(tmp_path / "socket", ROWS, context=context), client(tmp_path / "socket") as session:
+        async with served(tmp_path / "socket", agent_routes(heads=heads)), client(tmp_path / "socket") as session:
             yield session
 
 

@@ -7,10 +7,10 @@ from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
 
-from agent.app.routes import ROUTES
 from agent.peers.head_status import ClusterView, QuorumState
 from tests.support.events import events, next_of
 from tests.support.http import client, served
+from tests.support.routes import agent_routes
 
 PATH = "/heads/events"
 
@@ -27,11 +27,10 @@ async def test_the_event_stream_has_changes_but_not_heartbeats(tmp_path: Path) -
         head.update(next(looks, {}))
         return {"a": dict(head)}
 
-    rows = [row for row in ROUTES if row.path == PATH]
     outlook = ClusterView(QuorumState.ALONE, "local", {})
-    context = {"heads": SimpleNamespace(all=heads, self_uid="a", cluster_view=lambda: outlook, problem=None)}
+    routes = agent_routes(heads=SimpleNamespace(all=heads, self_uid="a", cluster_view=lambda: outlook, problem=None))
     async with (
-        served(tmp_path / "s", rows, context=context),
+        served(tmp_path / "s", routes),
         client(tmp_path / "s") as http,
         http.get(PATH) as response,
     ):

@@ -12,7 +12,6 @@ import pytest
 from aiohttp import web
 from typing_extensions import override
 
-from agent.app.routes import ROUTES
 from agent.base.clock import SystemClock
 from agent.base.model import Head
 from agent.config import Config, LiveConfig
@@ -24,11 +23,11 @@ from agent.tls.cluster_members import ClusterMembers
 from agent.web.request_context import Caller
 from tests.support.http import AllowAll, client, served
 from tests.support.memory_store import MemoryStore
+from tests.support.routes import agent_routes
 from tests.support.ssh import pair
 
 ME, PEER = "0" * 32, "1" * 32
 CA = make_ca(ME).certificate_pem
-ROWS = [row for row in ROUTES if row.path in ("/heads", "/head/{uid}")]
 OPERATOR = Caller(local=True, address="local", uid=1000)
 ROOT = Caller(local=True, address="local", uid=0)
 TOKEN = Caller(local=False, address="192.0.2.9")
@@ -60,7 +59,7 @@ async def http(tmp_path: Path, authorizer: FixedCaller) -> AsyncIterator[aiohttp
     await membership_cache.publish_own_head(Head(ssh_public=pair("ed25519").public, ca_pem=CA, addresses=("10.0.0.1",)))
     heads = HeadService(store, membership_cache, clock, watch, LiveConfig(Config()))
     path = tmp_path / "socket"
-    async with served(path, ROWS, context={"heads": heads}, authorizer=authorizer), client(path) as session:
+    async with served(path, agent_routes(heads=heads), authorizer=authorizer), client(path) as session:
         yield session
 
 

@@ -10,7 +10,6 @@ from typing import Any
 import aiohttp
 import pytest
 
-from agent.app.routes import ROUTES
 from agent.base.model import Head
 from agent.config import Config, LiveConfig
 from agent.heads.service import HeadService
@@ -21,10 +20,10 @@ from agent.tls.cluster_members import ClusterMembers
 from tests.support.clock import StillClock
 from tests.support.http import client, served
 from tests.support.memory_store import MemoryStore
+from tests.support.routes import agent_routes
 from tests.support.ssh import pair
 
 ME, PEER = "0" * 32, "1" * 32
-ROWS = [row for row in ROUTES if row.path.startswith(("/heads", "/head/{uid}"))]
 
 
 @pytest.fixture
@@ -46,7 +45,7 @@ async def http(tmp_path: Path, clock: StillClock) -> AsyncIterator[aiohttp.Clien
     heads = HeadService(store, membership_cache, clock, watch, LiveConfig(Config()))
     await heads.register({"uid": PEER, "ssh_public": pair("ed25519", 1).public})
     path = tmp_path / "socket"
-    async with served(path, ROWS, context={"heads": heads}), client(path) as session:
+    async with served(path, agent_routes(heads=heads)), client(path) as session:
         yield session
 
 

@@ -53,7 +53,7 @@ class Slow:
 
 
 def row(method: str, path: str, handler: object, *switches: str) -> Route:
-    return Route(method, path, RouteAccess.PUBLIC, flags=switches)(handler)  # type: ignore[arg-type]
+    return Route(method, path, RouteAccess.PUBLIC, flags=switches, handler=handler)  # type: ignore[arg-type]
 
 
 ROWS = [

@@ -151,7 +151,7 @@ async def test_parallel_scrapes_succeed(daemon: Daemon) -> None:
 
 
 def test_prometheus_client_is_imported_at_the_first_scrape() -> None:
-    script = "import sys, agent.app.daemon, agent.app.routes; sys.exit('prometheus_client' in sys.modules)"
+    script = "import sys, agent.app.daemon; sys.exit('prometheus_client' in sys.modules)"
     subprocess.run([sys.executable, "-c", script], cwd=ROOT, check=True)
 
 

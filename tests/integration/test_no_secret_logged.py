@@ -17,9 +17,9 @@ import pytest
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
-from agent.app.routes import ROUTES
 from agent.web.router import Route, RouteAccess
 from tests.support.daemon import UID, Daemon, configure, started
+from tests.support.routes import ROUTES
 from tests.support.ssh import pair
 
 OTHER = "1other11111111111111111111111111"

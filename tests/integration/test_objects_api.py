@@ -11,11 +11,11 @@ import aiohttp
 import pytest
 from yarl import URL
 
-from agent.app.routes import ROUTES
 from agent.images.object_types import object_records
 from agent.records.sqlite.store import SqliteStore
 from agent.web.router import RouteAccess
 from tests.support.http import client, served
+from tests.support.routes import ROUTES, agent_routes
 from tests.support.sqlite_files import overwrite
 
 KINDS = [("/images", "/image", "Images"), ("/bootconfigs", "/bootconfig", "BootConfigs"), ("/repos", "/repo", "Repos")]
@@ -26,7 +26,7 @@ ROWS = [row for row in ROUTES if row.path.startswith(("/image", "/bootconfig", "
 async def http(tmp_path: Path) -> AsyncIterator[aiohttp.ClientSession]:
     async with (
         SqliteStore.open(tmp_path / "agent.db") as store,
-        served(tmp_path / "socket", ROWS, context={"objects": object_records(store)}),
+        served(tmp_path / "socket", agent_routes(objects=object_records(store))),
         client(tmp_path / "socket") as session,
     ):
         yield session
@@ -112,7 +112,7 @@ async def test_a_damaged_database_is_503_without_its_path(tmp_path: Path) -> Non
     overwrite(path, 0, b"garbage " * 20)
     async with (
         SqliteStore.open(path) as store,
-        served(tmp_path / "socket", ROWS, context={"objects": object_records(store)}),
+        served(tmp_path / "socket", agent_routes(objects=object_records(store))),
         client(tmp_path / "socket") as http,
     ):
         for method, where, sent in (

@@ -11,16 +11,16 @@ from pathlib import Path
 import aiohttp
 import pytest
 
-from agent.app.routes import ROUTES
 from agent.services.service_events import ServiceEvents
 from agent.systemd.units import SystemdDisconnected, Unit, UnitChanged, UnitRemoved, UnitSnapshot
 from agent.web.event_streams import EventStreams, event_stream
+from agent.web.router import Route
 from tests.support.events import PATH, events, next_of, rest_of
 from tests.support.http import client, served
+from tests.support.routes import agent_routes
 from tests.support.service_events import supervisor_with
 from tests.support.waiting import wait_for
 
-ROWS = [row for row in ROUTES if row.path.startswith("/head/services")]
 UNIT = Unit("clusterware-a.service", active_state="active", sub_state="running", main_pid=7, description="d" * 500)
 LIMIT = 60
 ASK = f"GET {PATH} HTTP/1.1\r\nHost: head\r\n\r\n".encode()
@@ -38,8 +38,8 @@ class EventsSetup:
         self.changes.on_event(UnitChanged(replace(UNIT, main_pid=pid)))
 
     @property
-    def context(self) -> dict[str, object]:
-        return {"supervisor": supervisor_with(self.changes), "event_streams": self.streams}
+    def routes(self) -> list[Route]:
+        return agent_routes(supervisor=supervisor_with(self.changes))
 
 
 @pytest.fixture
@@ -49,7 +49,7 @@ def setup() -> EventsSetup:
 
 @pytest.fixture
 async def http(setup: EventsSetup, tmp_path: Path) -> AsyncIterator[aiohttp.ClientSession]:
-    async with served(tmp_path / "socket", ROWS, context=setup.context), client(tmp_path / "socket") as session:
+    async with served(tmp_path / "socket", setup.routes, streams=setup.streams), client(tmp_path / "socket") as session:
         yield session
 
 
@@ -111,7 +111,7 @@ async def test_the_number_of_streams_is_limited(http: aiohttp.ClientSession, set
 
 async def test_the_number_of_streams_of_one_client_is_limited(tmp_path: Path, setup: EventsSetup) -> None:
     setup.streams = EventStreams(LIMIT, max_per_origin=3)
-    async with served(tmp_path / "socket", ROWS, context=setup.context), client(tmp_path / "socket") as http:
+    async with served(tmp_path / "socket", setup.routes, streams=setup.streams), client(tmp_path / "socket") as http:
         responses = [await http.get(PATH) for _ in range(3)]
         async with http.get(PATH) as one_more:
             assert one_more.status == 503
@@ -169,7 +169,7 @@ async def test_a_head_request_has_no_body(http: aiohttp.ClientSession, setup: Ev
 async def test_a_stopping_agent_ends_the_streams(tmp_path: Path, setup: EventsSetup) -> None:
     place = tmp_path / "socket"
     async with client(place) as http:
-        async with served(place, ROWS, context=setup.context, drain=0.2) as api:
+        async with served(place, setup.routes, streams=setup.streams, drain=0.2) as api:
             response = await http.get(PATH)
             stream = events(response)
             await next_of(stream)
@@ -181,7 +181,7 @@ async def test_a_stopping_agent_ends_the_streams(tmp_path: Path, setup: EventsSe
                 assert (refused.status, (await refused.json())["code"]) == (503, "stopping")
         place.unlink()
         async with (
-            served(place, ROWS, context={**setup.context, "event_streams": EventStreams()}),
+            served(place, setup.routes),
             http.get(PATH) as again,
         ):
             assert (await next_of(events(again))).names == ["clusterware-a"]
@@ -190,7 +190,7 @@ async def test_a_stopping_agent_ends_the_streams(tmp_path: Path, setup: EventsSe
 async def test_open_streams_do_not_delay_a_stop(tmp_path: Path, setup: EventsSetup) -> None:
     place = tmp_path / "socket"
     async with client(place) as http:
-        async with served(place, ROWS, context=setup.context):
+        async with served(place, setup.routes, streams=setup.streams):
             streams = [events(await http.get(PATH)) for _ in range(5)]
             for stream in streams:
                 await next_of(stream)

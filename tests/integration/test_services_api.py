@@ -27,7 +27,6 @@ from tests.support.unit_specs import Behaviour, Spec
 from tests.support.waiting import wait_for
 
 PATH = "/head/services"
-ROUTES = (services.list_services, services.act_on_services)
 AGENT = "clusterware-head-agent"
 
 
@@ -98,7 +97,7 @@ async def setting(tmp_path: Path) -> AsyncIterator[Setting]:
     running = asyncio.create_task(supervisor.run())
     await supervisor.wait_until_ready()
     async with (
-        served(tmp_path / "agent", ROUTES, context={"supervisor": supervisor}),
+        served(tmp_path / "agent", services.routes(supervisor)),
         client(tmp_path / "agent") as session,
     ):
         yield Setting(systemd, bus, supervisor, live, clock, session, faults)

@@ -10,12 +10,12 @@ from pathlib import Path
 
 import pytest
 
-from agent.app.routes import ROUTES
 from agent.web.openapi import cached_document
 from tests.support.ctl import ctl
 from tests.support.daemon import ROOT, UID, Daemon, configure, started
 from tests.support.fake_systemd import FakeSystemd
 from tests.support.private_bus import PrivateBus
+from tests.support.routes import ROUTES
 
 TOOLS = ROOT / "build/api-tools/bin"
 PERMISSIONS = [f"{noun}{verb}" for noun in ("Heads", "Images", "BootConfigs", "Repos") for verb in ("Read", "Write")]

@@ -15,14 +15,10 @@ from contextlib import AsyncExitStack
 from datetime import timedelta
 from functools import partial
 from pathlib import Path
-from types import SimpleNamespace
-from typing import cast
 
 from cryptography import x509
 
-from agent.app.app_context import AppContext
 from agent.app.cluster_services import ClusterServices, build_membership_services, open_cluster_services
-from agent.app.routes import ROUTES
 from agent.base.clock import SystemClock
 from agent.base.errors import Unavailable
 from agent.base.loops import BackgroundTasks, Loops, run_periodically
@@ -38,12 +34,12 @@ from agent.tls.identity_files import HeadAddresses
 from agent.tls.peer_certificate import PeerCertificate, fingerprint
 from agent.tokens.jwt import JwtMaker, JwtVerifier
 from agent.tokens.store import TokenStore
-from agent.web.application import ApiApplication
 from agent.web.authorization import Authorizer
-from agent.web.http_metrics import HttpMetrics
 from agent.web.server import run_server
 from tests.support.etcd_unit import EtcdProcess
+from tests.support.http import application
 from tests.support.private_network import private_network
+from tests.support.routes import agent_routes
 from tests.support.ssh import pair
 from tests.support.waiting import wait_for
 
@@ -109,25 +105,25 @@ class ClusterHead:
             backups = BackupManager(store, self.state / "backups", live, clock, membership_cache.load)
             self.cluster = cluster
             self.changes, self.join_server = build_membership_services(cluster, backups, clock, self.restart)
-            app_context = SimpleNamespace(
+            members = lambda: membership_cache.members  # noqa: E731
+            routes = agent_routes(
                 live=live,
-                http_metrics=HttpMetrics(),
                 store=store,
-                staleness=lambda: store.staleness,
-                clock_problem=lambda: None,
-                members=lambda: membership_cache.members,
+                members=members,
                 identity=cluster.certificate.identity,
-                peers=cluster.peers,
-                heartbeat_connections=cluster.heartbeat_connections,
-                event_streams=cluster.event_streams,
+                connections=cluster.heartbeat_connections,
                 etcd=etcd,
                 run_id=cluster.detector.run_id,
                 join_server=self.join_server,
             )
-            authorizer = Authorizer(
-                live, app_context.members, JwtVerifier(), PeerCertificate.from_der, lambda: (), clock
+            api = application(
+                [route for route in routes if route.path.startswith(_SERVED)],
+                Authorizer(live, members, JwtVerifier(), PeerCertificate.from_der, lambda: (), clock),
+                live,
+                streams=cluster.event_streams,
+                connections=cluster.heartbeat_connections,
+                staleness=lambda: store.staleness,
             )
-            routes = [route for route in ROUTES if route.path.startswith(_SERVED)]
             background = BackgroundTasks(group)
             background.run_forever(
                 cluster.heartbeat.run,
@@ -148,12 +144,7 @@ class ClusterHead:
             assert cluster.certificate.tls is not None
             with socket.create_server((self.address, PORT)) as listener:
                 context = cluster.certificate.tls.listener_context
-                async with run_server(
-                    ApiApplication(cast("AppContext", app_context), authorizer, routes),
-                    [listener],
-                    context,
-                    lambda: 0.0,
-                ):
+                async with run_server(api, [listener], context, lambda: 0.0):
                     self.starts += 1
                     await self._end.wait()
             background.stop()

@@ -8,14 +8,11 @@ import socket
 from collections.abc import AsyncIterator, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
-from types import SimpleNamespace
-from typing import Any, cast
+from typing import Any
 
 import aiohttp
 from msgspec.structs import replace
 
-from agent.app.app_context import AppContext
-from agent.app.routes import ROUTES
 from agent.base.clock import SystemClock
 from agent.base.loops import Loops
 from agent.base.model import Head, Kind
@@ -38,15 +35,14 @@ from agent.tls.identity_files import HeadAddresses, IdentityFiles
 from agent.tls.peer_certificate import PeerCertificate
 from agent.tls.server_tls import ServerTls
 from agent.tokens.jwt import JwtVerifier
-from agent.web.application import ApiApplication
 from agent.web.authorization import Authorizer
 from agent.web.event_streams import EventStreams
-from agent.web.http_metrics import HttpMetrics
 from agent.web.server import run_server
 from tests.support.cluster_members import CLUSTER
-from tests.support.http import unix_listener
+from tests.support.http import application, unix_listener
 from tests.support.memory_store import MemoryStore
 from tests.support.openapi_check import checking
+from tests.support.routes import agent_routes
 from tests.support.service_events import supervisor_with
 from tests.support.ssh import pair
 from tests.support.tls_head import TEST_ROUTES
@@ -220,19 +216,13 @@ class ConnectedHeads:
     @contextlib.asynccontextmanager
     async def running(self, head: ConnectedHead) -> AsyncIterator[ConnectedHead]:
         """Run a head: its server, its heartbeats, and its membership cache. The test stops it in order, if needed."""
-        context = SimpleNamespace(
+        routes = agent_routes(
             live=head.live,
-            http_metrics=HttpMetrics(),
             store=head.store,
-            staleness=lambda: head.age[-1],
-            clock_problem=lambda: None,
-            etcd=None,
             run_id="a run",
             members=lambda: head.members,
             identity=lambda: head.identity,
-            peers=head.peers,
-            heartbeat_connections=head.links,
-            event_streams=head.streams,
+            connections=head.links,
             supervisor=supervisor_with(head.changes),
             heads=head.heads,
         )
@@ -240,8 +230,16 @@ class ConnectedHeads:
             head.live, lambda: head.members, JwtVerifier(), PeerCertificate.from_der, lambda: (), SystemClock()
         )
         tls = ServerTls(lambda: head.members, lambda: head.identity)
-        routes = [*(route for route in ROUTES if route.path in _SERVED), *TEST_ROUTES]
-        api = ApiApplication(cast("AppContext", context), authorizer, routes)
+        api = application(
+            [*(route for route in routes if route.path in _SERVED), *TEST_ROUTES],
+            authorizer,
+            head.live,
+            streams=head.streams,
+            connections=head.links,
+            peers=head.peers,
+            list_heads=head.heads.all,
+            staleness=lambda: head.age[-1],
+        )
         with head.listener, unix_listener(head.socket) as unix:
             async with (
                 head.ends,

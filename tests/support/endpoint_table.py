@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from pathlib import Path
 
-from agent.app.routes import ROUTES
 from agent.web.router import SCOPE, Route, RouteAccess
+from tests.support.routes import ROUTES
 
 DOCUMENT = Path(__file__).parents[2] / "docs" / "api.md"
 BEGIN, END = "<!-- endpoints: begin -->", "<!-- endpoints: end -->"

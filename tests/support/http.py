@@ -6,23 +6,22 @@ import asyncio
 import contextlib
 import socket
 import ssl
-from collections.abc import AsyncIterator, Callable, Mapping, Sequence
+from collections.abc import AsyncIterator, Callable, Sequence
 from pathlib import Path
-from types import SimpleNamespace
-from typing import Any, cast
+from typing import Any
 
 import aiohttp
 from aiohttp import web
 from typing_extensions import override
 
-from agent.app.app_context import AppContext
 from agent.config import Config, LiveConfig
 from agent.heartbeat.receiver import HeartbeatConnections
-from agent.web.application import ApiApplication
+from agent.web.application import ApiApplication, ClusterAccess
 from agent.web.authorization import Authorizer
 from agent.web.event_streams import EventStreams
 from agent.web.http_metrics import HttpMetrics
 from agent.web.request_context import Caller
+from agent.web.request_log import RequestLogger
 from agent.web.router import Route
 from agent.web.server import REQUEST_TIMEOUT_AT_STOP, run_server
 from tests.support.openapi_check import checking
@@ -45,6 +44,25 @@ class AllowAll(Authorizer):
         return Caller(local=True, address="local", uid=0)
 
 
+def application(
+    routes: Sequence[Route],
+    authorizer: Authorizer,
+    live: LiveConfig,
+    *,
+    streams: EventStreams | None = None,
+    connections: HeartbeatConnections | None = None,
+    peers: Any = None,
+    list_heads: Any = None,
+    staleness: Callable[[], float | None] = lambda: None,
+) -> ApiApplication:
+    """Return the application of these routes. Only X-Head and `?scope=cluster` need `peers` and `list_heads`."""
+    streams = EventStreams() if streams is None else streams
+    connections = HeartbeatConnections(live, lambda _: None) if connections is None else connections
+    cluster = ClusterAccess(peers, list_heads, staleness, removal=lambda: None, clock_problem=lambda: None)
+    request_logger = RequestLogger(lambda: live.config.head.uid, connections)
+    return ApiApplication(routes, authorizer, live, cluster, HttpMetrics(), streams, request_logger, connections.close)
+
+
 def unix_listener(path: Path) -> socket.socket:
     """Return a listening Unix socket at `path`."""
     sock = socket.socket(socket.AF_UNIX)
@@ -60,26 +78,15 @@ async def served(
     *,
     drain: float | Callable[[], float] = 0.0,
     request_timeout: float = REQUEST_TIMEOUT_AT_STOP,
-    context: Mapping[str, object] | None = None,
+    streams: EventStreams | None = None,
     tcp_listeners: Sequence[socket.socket] = (),
     authorizer: Authorizer | None = None,
 ) -> AsyncIterator[ApiApplication]:
-    """Serve these routes on a Unix socket at `path`. `context` has the attributes of AppContext that they need.
+    """Serve these routes on a Unix socket at `path`.
 
     On the `tcp_listeners`, every TLS handshake fails, because there is no certificate.
     """
-    live = LiveConfig(Config())
-    attributes = {
-        "live": live,
-        "staleness": lambda: None,
-        "clock_problem": lambda: None,
-        "heartbeat_connections": HeartbeatConnections(live, lambda _: None),
-        "event_streams": EventStreams(),
-        "http_metrics": HttpMetrics(),
-        **(context or {}),
-    }
-    app_context = cast("AppContext", SimpleNamespace(**attributes))
-    api = ApiApplication(app_context, authorizer or AllowAll(), routes)
+    api = application(routes, authorizer or AllowAll(), LiveConfig(Config()), streams=streams)
     tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     with unix_listener(path) as sock:
         async with run_server(

@@ -8,9 +8,8 @@ from typing import cast
 
 from aiohttp import web
 
-from agent.app.app_context import AppContext
+from agent.app.metric_sources import MetricSources
 from agent.app.metrics_route import MetricsSnapshot
-from agent.app.routes import ROUTES
 from agent.base.histogram import Histogram
 from agent.base.loops import Loops
 from agent.base.model import Head
@@ -28,6 +27,7 @@ from agent.tls.certificate_authority import make_ca
 from agent.tls.cluster_members import ClusterMembers
 from agent.tls.identity import HeadIdentity
 from agent.web.http_metrics import HttpMetrics
+from tests.support.routes import ROUTES
 
 HEADS, UNITS = 15, 60
 UIDS = [f"{number:032d}" for number in range(HEADS)]
@@ -70,16 +70,13 @@ def full_snapshot() -> MetricsSnapshot:
             missing=SimpleNamespace(on_this_head=("a",), on_all_heads=()),
             trash=SimpleNamespace(disk_usage=50.0, content=FileTotals(), restored=FileTotals(), purged=FileTotals()),
         ),
-        store=SimpleNamespace(backend="etcd", problem=None, revision=1),
-        staleness=lambda: None,
-        metric_sources=SimpleNamespace(
-            heartbeat=SimpleNamespace(connection_count=HEADS - 1, tick_lag=Histogram((0.1, 1.0))),
-            health_checker=SimpleNamespace(state=lambda _: CheckState(since=0, started_at=0.0)),
-            round_trips=lambda: dict.fromkeys(UIDS[1:], 0.0003),
-            commit_durations=Histogram((0.1, 1.0)),
-            failed_commits=lambda: 0,
-            lost_log_lines=lambda: 0,
-        ),
+        store=SimpleNamespace(backend="etcd", problem=None, revision=1, staleness=None),
+        heartbeat=SimpleNamespace(connection_count=HEADS - 1, tick_lag=Histogram((0.1, 1.0))),
+        health_checker=SimpleNamespace(state=lambda _: CheckState(since=0, started_at=0.0)),
+        round_trips=lambda: dict.fromkeys(UIDS[1:], 0.0003),
+        commit_durations=Histogram((0.1, 1.0)),
+        failed_commits=lambda: 0,
+        lost_log_lines=lambda: 0,
     )
     heads = {uid: Head(ssh_public="", description="a head", version="0.2.0") for uid in UIDS}
     members = ClusterMembers("c" * 32, UIDS[0], heads, {}, 1)
@@ -93,5 +90,5 @@ def full_snapshot() -> MetricsSnapshot:
     identity = cast("HeadIdentity", SimpleNamespace(ca_pem=ca_pem, expires_at=datetime(2030, 1, 1, tzinfo=UTC)))
     backups = [Backup("daily", 1000, "2026-01-31T12:00:00.000Z", "")]
     return MetricsSnapshot(
-        cast("AppContext", context), 1.0, members, outlook, identity, ready, 10_000_000, backups, etcd
+        cast("MetricSources", context), 1.0, members, outlook, identity, ready, 10_000_000, backups, etcd
     )

@@ -12,10 +12,10 @@ from jsonschema import Draft202012Validator
 from referencing import Registry
 from referencing.jsonschema import DRAFT202012
 
-from agent.app.routes import ROUTES
 from agent.base.errors import MethodNotAllowed, NotFound
 from agent.web.openapi import cached_document
 from agent.web.router import API_PREFIX
+from tests.support.routes import ROUTES
 from tests.support.routing import Routing
 
 _DOCUMENT = "urn:openapi"

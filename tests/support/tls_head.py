@@ -8,15 +8,12 @@ from collections.abc import AsyncIterator, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 from types import SimpleNamespace
-from typing import Any, cast
+from typing import Any
 
 import aiohttp
 
-from agent.app.app_context import AppContext
-from agent.app.routes import ROUTES
 from agent.base.clock import SystemClock
 from agent.config import Config, LiveConfig
-from agent.heartbeat.receiver import HeartbeatConnections
 from agent.peers.membership_cache import MembershipCache
 from agent.tls.identity import HeadIdentity
 from agent.tls.identity_files import HeadAddresses, IdentityFiles
@@ -24,18 +21,16 @@ from agent.tls.peer_certificate import PeerCertificate
 from agent.tls.server_tls import ServerTls
 from agent.tokens.jwt import JwtMaker, JwtVerifier
 from agent.tokens.store import TokenStore
-from agent.web.application import ApiApplication
 from agent.web.authorization import Authorizer
-from agent.web.event_streams import EventStreams
-from agent.web.http_metrics import HttpMetrics
 from agent.web.request_context import RequestContext, Result
 from agent.web.router import Route, RouteAccess
 from agent.web.server import run_server
 from tests.support.cluster_members import ME, Roster, head, members
-from tests.support.http import unix_listener
+from tests.support.http import application, unix_listener
 from tests.support.memory_store import MemoryStore
 from tests.support.openapi_check import checking
 from tests.support.pki import Holder, client_context
+from tests.support.routes import agent_routes
 from tests.support.ssh import pair
 
 
@@ -58,7 +53,8 @@ TEST_ROUTES = tuple(
         f"/test/{access.value}",
         access,
         "HeadsRead" if access is RouteAccess.TOKEN else None,
-    )(_show_caller)
+        handler=_show_caller,
+    )
     for access in RouteAccess
 )
 _OWN = {("GET", "/head/peerurl"), ("POST", "/head/token")}
@@ -118,23 +114,17 @@ async def running_head(directory: Path) -> AsyncIterator[Head]:
         running.live, roster, JwtVerifier(), PeerCertificate.from_der, lambda: running.own_addresses, clock
     )
     store = MemoryStore()
-    context = SimpleNamespace(
+    routes = agent_routes(
         store=SimpleNamespace(backend="sqlite", staleness=None),
-        etcd=None,
         run_id="a run",
         token_store=TokenStore(store, MembershipCache(store, ME, clock), clock),
-        staleness=lambda: None,
-        clock_problem=lambda: None,
-        heartbeat_connections=HeartbeatConnections(running.live, lambda _: None),
-        event_streams=EventStreams(),
         live=running.live,
-        http_metrics=HttpMetrics(),
         members=roster,
         identity=lambda: running.identity,
         token_maker=JwtMaker(ssh.write(directory / "ssh_key"), roster, clock),
     )
-    routes = [route for route in ROUTES if (route.method, route.path) in _OWN]
-    api = ApiApplication(cast("AppContext", context), authorizer, [*routes, *TEST_ROUTES])
+    own = [route for route in routes if (route.method, route.path) in _OWN]
+    api = application([*own, *TEST_ROUTES], authorizer, running.live)
     tcp = socket.create_server(("::", 0), family=socket.AF_INET6, dualstack_ipv6=True)
     with tcp, unix_listener(running.socket) as unix:
         async with run_server(api, [tcp, unix], tls.listener_context, lambda: 0.0):

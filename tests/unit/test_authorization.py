@@ -77,7 +77,7 @@ class AuthorizerSetup:
         self, access: RouteAccess, request: Request, permission: str | None = None, method: str = "GET"
     ) -> Any:
         """Authorize a request."""
-        route = Route(method, "/x", access, permission)(_nothing)
+        route = Route(method, "/x", access, permission, handler=_nothing)
         return self.authorizer.bind(route, cast("web.BaseRequest", request))()
 
     def token(self, **changes: Any) -> str:

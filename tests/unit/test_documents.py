@@ -9,11 +9,11 @@ from pathlib import Path
 import pytest
 
 from agent.__main__ import build_parser as daemon
-from agent.app.routes import ROUTES
 from agent.base.errors import AgentError
 from agent.ctl.parser import build_parser, parse_arguments, walk
 from agent.web.router import API_PREFIX
 from tests.support.documents import DOCUMENTS, MESSAGES, ROOT, Said, advice, anchors, code, commands, links
+from tests.support.routes import ROUTES
 from tests.support.routing import Routing
 
 ROUTER = Routing(ROUTES)

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from agent.app.routes import ROUTES
 from tests.support.endpoint_table import DOCUMENT, written
+from tests.support.routes import ROUTES
 
 
 def test_documented_endpoints_are_those_of_the_route_table() -> None:

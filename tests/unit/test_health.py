@@ -8,20 +8,16 @@ from types import SimpleNamespace
 from typing import Any, cast
 
 import pytest
-from aiohttp import web
 
 from agent.app import health_routes as health
-from agent.app.app_context import AppContext
 from agent.base.environment import Dependency
 from agent.base.errors import Unavailable
 from agent.base.loops import Loops
 from agent.web.request_context import Caller, RequestContext
 
 
-def call(loops: Loops, *dependencies: Dependency, local: bool = False) -> RequestContext:
-    context = cast("AppContext", SimpleNamespace(loops=loops, dependencies=dependencies))
-    caller = Caller(local=local, address="192.0.2.1")
-    return RequestContext(cast("web.Request", None), context, caller, lambda: caller)
+def request(*, local: bool = False) -> RequestContext:
+    return cast("RequestContext", SimpleNamespace(caller=Caller(local=local, address="192.0.2.1")))
 
 
 def saying(problem: str | None) -> Callable[[], Awaitable[str | None]]:
@@ -48,18 +44,18 @@ def loops(*, ago: float) -> Loops:
 
 
 async def test_healthz_lists_the_running_loops() -> None:
-    assert (await health.healthz.handler(call(loops(ago=29)))).data == {"loops": ["files-trash"]}
+    assert (await health.healthz.handler(request(), loops(ago=29))).data == {"loops": ["files-trash"]}
 
 
 async def test_healthz_names_a_stuck_loop() -> None:
     with pytest.raises(Unavailable) as refused:
-        await health.healthz.handler(call(loops(ago=31)))
+        await health.healthz.handler(request(), loops(ago=31))
     assert (refused.value.code, refused.value.data) == ("stuck", {"stuck": ["files-trash"]})
 
 
 async def test_readyz_lists_the_dependencies() -> None:
     answer = await health.readyz.handler(
-        call(Loops(), Dependency("dbus", saying(None)), Dependency("files", saying(None)))
+        request(), [Dependency("dbus", saying(None)), Dependency("files", saying(None))]
     )
     assert answer.data == [{"name": "dbus", "ready": True}, {"name": "files", "ready": True}]
 
@@ -68,18 +64,18 @@ async def test_readyz_lists_the_dependencies() -> None:
 async def test_readyz_hides_the_problem_from_remote_clients(bad: Callable[[], Awaitable[str | None]]) -> None:
     dependencies = (Dependency("dbus", saying(None)), Dependency("database", bad))
     with pytest.raises(Unavailable) as refused:
-        await health.readyz.handler(call(Loops(), *dependencies))
+        await health.readyz.handler(request(), dependencies)
     assert "database" in refused.value.reason
     assert refused.value.data == [{"name": "dbus", "ready": True}, {"name": "database", "ready": False}]
 
 
 async def test_readyz_shows_the_problem_on_the_socket() -> None:
     with pytest.raises(Unavailable) as refused:
-        await health.readyz.handler(call(Loops(), Dependency("dbus", failing), local=True))
+        await health.readyz.handler(request(local=True), [Dependency("dbus", failing)])
     assert refused.value.data == [{"name": "dbus", "ready": False, "problem": "the bus is away"}]
 
 
 async def test_a_dependency_that_does_not_answer_is_not_ready() -> None:
     with pytest.raises(Unavailable) as refused:
-        await health.readyz.handler(call(Loops(), Dependency("files", hanging), local=True))
+        await health.readyz.handler(request(local=True), [Dependency("files", hanging)])
     assert "has not answered within" in cast("list[dict[str, Any]]", refused.value.data)[0]["problem"]

@@ -11,7 +11,6 @@ from msgspec.structs import replace
 
 from agent.app.metrics import collect
 from agent.app.metrics_route import MetricsSnapshot
-from agent.app.routes import ROUTES
 from agent.base.errors import AgentError, Conflict, Unavailable
 from agent.base.loops import Loops, run_periodically
 from agent.ctl.parser import parse_arguments
@@ -24,6 +23,7 @@ from tests.support.files import FilesSetup, SetReferences
 from tests.support.memory_files import MemoryFiles
 from tests.support.metrics_snapshot import HEADS, UNITS, full_snapshot
 from tests.support.metrics_table import DOCUMENT, MetricRow, metrics, update_tables
+from tests.support.routes import ROUTES
 
 LABELS = {
     *("head", "state", "standing", "description", "version", "direction", "unit", "action", "result", "engine"),

@@ -9,11 +9,11 @@ import msgspec
 import pytest
 from openapi_spec_validator import OpenAPIV31SpecValidator, validate
 
-from agent.app.routes import ROUTES
 from agent.web.openapi import build_document, cached_document
 from agent.web.router import Route, RouteAccess
 from tests.releases.surface import error_codes
 from tests.support.documents import ROOT
+from tests.support.routes import ROUTES
 
 PERMISSIONS = {
     f"{noun}{verb}" for noun in ("Heads", "Images", "BootConfigs", "Repos") for verb in ("Read", "Write")
@@ -84,7 +84,7 @@ def test_a_body_is_described_with_its_fields() -> None:
 
         services: list[str]
 
-    made = build_document([Route("POST", "/x/{uid}", RouteAccess.PUBLIC, body=Shape)(handler)])
+    made = build_document([Route("POST", "/x/{uid}", RouteAccess.PUBLIC, body=Shape, handler=handler)])
     assert made["paths"]["/x/{uid}"]["post"]["requestBody"]["content"]["application/json"]["schema"] == {
         "$ref": "#/components/schemas/Shape"
     }

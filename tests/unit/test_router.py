@@ -15,7 +15,7 @@ async def handler(call: RequestContext) -> Result:
 
 
 def row(method: str, path: str) -> Route:
-    return Route(method, path, RouteAccess.PUBLIC)(handler)
+    return Route(method, path, RouteAccess.PUBLIC, handler=handler)
 
 
 ROWS = [

@@ -1,0 +1,18 @@
+"""The route on which other heads send their heartbeats."""
+
+from __future__ import annotations
+
+from agent.heartbeat.receiver import HeartbeatConnections
+from agent.web.request_context import RequestContext, Result
+from agent.web.router import Route, RouteAccess
+
+
+@Route("GET", "/head/heartbeat", RouteAccess.OTHER_HEAD, status=101)
+async def receive_heartbeats(request: RequestContext, connections: HeartbeatConnections) -> Result:
+    """Receive another head's heartbeats, after an HTTP upgrade."""
+    return Result(sent_response=await connections.accept(request.http, lambda: request.authorize().head_uid))
+
+
+def routes(connections: HeartbeatConnections) -> list[Route]:
+    """Return the route of the heartbeats."""
+    return [receive_heartbeats.bind(connections)]

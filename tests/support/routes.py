@@ -1,0 +1,42 @@
+"""The routes of all features, without an agent. A test compares them with the routes of a running one."""
+
+from __future__ import annotations
+
+from importlib import import_module
+from inspect import signature
+
+from agent.compat.routes import with_old_names
+from agent.config import Config, LiveConfig
+from agent.web.openapi import with_document
+from agent.web.router import Route
+
+_MODULES = (
+    "heads.routes",
+    "cluster.routes",
+    "cluster.ca_routes",
+    "services.routes",
+    "files.routes",
+    "database.routes",
+    "tokens.routes",
+    "app.config_routes",
+    "doctor.routes",
+    "app.health_routes",
+    "app.metrics_route",
+    "heartbeat.routes",
+    "images.routes",
+    "cluster.peer_routes",
+)
+
+
+def agent_routes(**objects: object) -> list[Route]:
+    """Return all routes. Each feature's `routes` gets the objects that its parameters name, and None for others."""
+    objects.setdefault("live", LiveConfig(Config()))
+    routes = []
+    for name in _MODULES:
+        make = import_module(f"agent.{name}").routes
+        routes += make(*(objects.get(parameter) for parameter in signature(make).parameters))
+    return with_document(with_old_names(routes, objects.get("references"), objects.get("members")))
+
+
+ROUTES = agent_routes()
+"""For their descriptions: the handlers lack their objects."""
