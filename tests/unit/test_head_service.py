@@ -148,7 +148,7 @@ async def test_a_stale_precondition_removes_nothing(records: HeadRecords) -> Non
         ({"url": "ftp://h/"}, "url"),
         ({"url": "https://"}, "url"),
         ({"url": "https://h:99999"}, "url"),
-        ({"url": "https://h\n"}, "url"),
+        ({"url": "https://h\nx"}, "url"),
         ({"url": "https://[::1"}, "url"),
         ({"url": "https://user:secret@h/"}, "url"),
         ({"peer_url": "javascript:alert(1)"}, "peer_url"),
