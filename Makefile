@@ -17,7 +17,7 @@ say = @printf '\n\033[1m== %s\033[0m\n'
 
 ifneq ($(shell id -u),0)
 ifneq ($(filter test test-unit test-system test-release record-release coverage,$(MAKECMDGOALS)),)
-$(error these tests need root. Without root, run: make test-without-root (tests/unit, and the tests of --dev))
+$(error these tests need root. Without root, run: make test-without-root)
 endif
 endif
 
@@ -26,7 +26,7 @@ endif
 help:
 	@echo 'make run           run the agent: as root in a temporary container (HEADS=3 for a cluster), else with --dev'
 	@echo 'make test          lint, and all tests that need one head'
-	@echo 'make test-unit     unit and integration tests only    (TESTS="tests/unit/x.py -k name" to select)'
+	@echo 'make test-unit     unit and integration tests only    (TESTS="tests/files -k name" to select)'
 	@echo 'make test-without-root the unit tests, and the tests of --dev'
 	@echo 'make test-system   tests on booted heads only'
 	@echo 'make test-release  clusters, upgrades, both releases of Debian, a browser'
@@ -48,7 +48,7 @@ help:
 setup: packages .venv/installed build/lib/installed build/kernel/vmlinuz build/promtool build/etcd-3.5
 
 packages:
-	@packaging/install-missing $(if $(filter test-without-root,$(MAKECMDGOALS)),tests/unit,packaging)/debian-packages
+	@packaging/install-missing $(if $(filter test-without-root,$(MAKECMDGOALS)),tests/debian-packages-without-root,packaging/debian-packages)
 
 # gi, pydbus and systemd come from the distribution. All other packages come from the lock file, also if the
 # distribution has an older version.
@@ -67,8 +67,8 @@ build/lib/installed: packaging/requirements.lock packaging/fetch-libraries packa
 
 # Only `make test-release` needs Cockpit and a browser.
 test-release: .venv/release build/api-tools/installed
-.venv/release: packaging/requirements-release.lock tests/release/debian-packages | .venv/installed
-	@packaging/install-missing tests/release/debian-packages
+.venv/release: packaging/requirements-release.lock tests/debian-packages-release | .venv/installed
+	@packaging/install-missing tests/debian-packages-release
 	@$(python) -m pip install --quiet --disable-pip-version-check --no-deps --require-hashes \
 	    --requirement packaging/requirements-release.lock
 	@touch $@
@@ -119,25 +119,20 @@ lint: setup
 
 test: lint
 	@tests/side-by-side $(lanes) \
-	    'Integration tests: addresses to lost records' '$(pytest) $(wildcard tests/integration/test_[a-l]*.py)' \
-	    'A booted head: attacks to heads' '$(pytest) $(wildcard tests/system/test_[a-h]*.py)' \
-	    'A booted head: installation to units' '$(pytest) $(wildcard tests/system/test_[i-z]*.py)' \
-	    'Cases from users, on booted heads' '$(pytest) tests/field --ignore-glob="*/test_cluster*"' \
-	    'Integration tests: manual to units' '$(pytest) $(wildcard tests/integration/test_[m-z]*.py)' \
-	    'Names and state of earlier releases' '$(pytest) tests/releases' \
-	    'Unit tests' '$(pytest) tests/unit'
+	    'Booted heads' '$(pytest) -m "booted and not release" --ignore tests/field' \
+	    'Cases from users' '$(pytest) -m "not release" tests/field' \
+	    'A bus or etcd' '$(pytest) -m "(bus or etcd) and not (booted or release)" --ignore tests/field' \
+	    'All others' '$(pytest) -m "not (bus or etcd or booted or release)" --ignore tests/field'
 
 # Slow by nature: clusters of booted heads, upgrades, other releases of Debian, a browser.
 test-release: setup
 	@$(MAKE) --no-print-directory -j 2 build/debian-12 build/debian-13
 	@tests/side-by-side $(lanes) \
-	    'Clusters of booted heads' '$(pytest) tests/field/test_clusters.py tests/system/cluster' \
-	    'Public reports about clusters' '$(pytest) tests/field/test_cluster_reports.py' \
-	    'Packages' '$(pytest) tests/system/packages -m "not alone"' \
-	    'Both releases of Debian, a browser, generated requests' '$(pytest) tests/release' \
-	    'Public reports about networks and operators' '$(pytest) $(wildcard tests/field/test_cluster_[a-q]*.py)'
+	    'Cases from users' '$(pytest) -m release tests/field' \
+	    'Packages' '$(pytest) -m "release and not alone" tests/packaging' \
+	    'All others' '$(pytest) -m release --ignore tests/field --ignore tests/packaging'
 	$(say) 'An upgrade under load'
-	@$(pytest) tests/system/packages -m alone
+	@$(pytest) -m alone
 
 record-release: setup
 	@tests/with-tmp $(python) -m tests.releases.add '$(COMMIT)'
@@ -146,18 +141,18 @@ record-release: setup
 coverage: setup
 	@rm -rf .coverage .coverage.* build/coverage
 	@HEADS_COVERAGE=$(CURDIR)/build/coverage COVERAGE_CORE=ctrace tests/with-tmp $(python) -m coverage run -m \
-	    pytest -q $${TESTS:-tests/unit tests/integration tests/system tests/field tests/releases}
+	    pytest -q -m 'not release' $(TESTS)
 	@$(python) -m coverage combine --quiet . build/coverage
 	@$(python) -m coverage report
 
 test-unit: setup
-	@tests/with-tmp $(python) -m pytest -q $${TESTS:-tests/unit tests/integration}
+	@tests/with-tmp $(python) -m pytest -q -m 'not (booted or release)' $(TESTS)
 
 test-without-root: .venv/installed
-	@$(pytest) tests/unit tests/integration/test_dev_mode.py
+	@$(pytest) -m 'not (bus or etcd or booted or release)'
 
 test-system: setup
-	@tests/with-tmp $(python) -m pytest -q $${TESTS:-tests/system}
+	@tests/with-tmp $(python) -m pytest -q -m 'booted and not release' $(TESTS)
 
 bench: setup
 	@for bench in tests/bench/*.py; do \
@@ -173,7 +168,7 @@ soak: setup
 	@$(python) -m tests.soak.live --hours $${HOURS:-0.25} $${SEED:+--seed $$SEED}
 
 run:
-	@exec tests/system/demo/start
+	@exec tests/demo/start
 
 # --- Installed files -------------------------------------------------------------------------------------------------
 

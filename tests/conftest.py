@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import importlib.util
 import os
 import signal
 import threading
@@ -15,6 +16,11 @@ import structlog
 from hypothesis import HealthCheck, settings
 
 from agent.peers.event_loop import EventLoop
+
+pytest_plugins = ["tests.support.booted", "tests.support.booted_cluster", "tests.support.needs"]
+
+# `make test-release` installs what drives the browser.
+collect_ignore = [] if importlib.util.find_spec("playwright") else ["packaging/test_cockpit.py"]
 
 # A shell that runs this in the background may have it ignore Ctrl-C, and all that it starts with it.
 signal.signal(signal.SIGINT, signal.default_int_handler)

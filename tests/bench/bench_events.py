@@ -14,10 +14,10 @@ from typing import Any
 
 import aiohttp
 
+from tests.demo.throwaway import furnish
 from tests.support.events import PATH, events
 from tests.support.heads import Head, Heads
 from tests.support.heads.head import SOCKET
-from tests.system.demo.throwaway import furnish
 
 DEATHS = 20
 READERS = (1, 50)

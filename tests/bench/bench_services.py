@@ -26,9 +26,9 @@ from agent.config import Config, LiveConfig
 from agent.services.supervisor import Supervisor
 from agent.systemd.unit_manager import SystemdUnitManager
 from agent.systemd.units import UnitEvent
+from tests.demo.throwaway import furnish
 from tests.support.heads import Head, Heads
 from tests.support.heads.head import SOCKET, UNIT, wait_for
-from tests.system.demo.throwaway import furnish
 
 ROUNDS, REQUESTS = 9, 3000
 DEATHS = 30

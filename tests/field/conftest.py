@@ -8,10 +8,6 @@ import pytest
 
 from tests.support.heads import Head, Heads
 from tests.support.unit_files import UnitFiles, unit_files
-from tests.system.cluster.conftest import pytest_runtest_makereport
-from tests.system.conftest import fresh, heads
-
-__all__ = ["fresh", "heads", "pytest_runtest_makereport"]
 
 
 @pytest.fixture(scope="session")

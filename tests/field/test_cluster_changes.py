@@ -12,6 +12,8 @@ from tests.support.heads.cluster import ETCD, Cluster, failing, says_removed
 from tests.support.heads.head import UNIT, Done, wait_for
 from tests.support.heads.operations import copied_state, problems, recovers, replace_state, reports
 
+pytestmark = pytest.mark.release
+
 
 def evict(head: Head, other: Head) -> Done:
     return head.run("cw-headctl", "heads", "evict", other.uid, "--yes", check=False)

@@ -13,6 +13,8 @@ from tests.support.heads.cluster import ETCD, STATE, Cluster, everywhere
 from tests.support.heads.head import wait_for
 from tests.support.heads.writing import missing, writing
 
+pytestmark = pytest.mark.release
+
 PEER_PORT = 52392
 
 

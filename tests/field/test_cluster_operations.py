@@ -13,6 +13,8 @@ from tests.support.heads.cluster import STATE, Cluster, everywhere, failing, sto
 from tests.support.heads.head import UNIT, wait_for
 from tests.support.heads.operations import copied_state, recovers, replace_state
 
+pytestmark = pytest.mark.release
+
 SSH_KEY = "/etc/ssh/ssh_host_ed25519_key"
 
 

@@ -12,6 +12,8 @@ from tests.support.heads.cluster import Cluster
 from tests.support.heads.head import wait_for
 from tests.support.heads.writing import missing, writing
 
+pytestmark = pytest.mark.release
+
 
 @pytest.fixture(scope="module")
 def cluster(heads: Heads) -> Iterator[Cluster]:

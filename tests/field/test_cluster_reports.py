@@ -15,6 +15,8 @@ from tests.support.heads.head import UNIT, wait_for
 from tests.support.heads.operations import member_directories, problems, recovers, reports, set_address
 from tests.support.heads.writing import missing, writing
 
+pytestmark = pytest.mark.release
+
 
 def url_of(head: Head, asked: Head) -> str:
     return str(asked.api("GET", "/heads").data[head.uid]["url"])

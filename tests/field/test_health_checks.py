@@ -11,9 +11,6 @@ import pytest
 from tests.support.heads import Head, Heads
 from tests.support.heads.head import CONFIG, UNIT, wait_for
 from tests.support.pki import authority, certificate
-from tests.system.conftest import heads
-
-__all__ = ["heads"]
 
 SERVER = """\
 import http.server, os, socket, ssl, sys, time

@@ -20,7 +20,7 @@ from agent.files.disk.store_root import FILE_FLAGS, REMOVED_ERRORS, StoreRoot
 from agent.files.disk.syscalls import BTRFS, EXT4, TMPFS, XFS, read_attributes
 
 TRUSTED_FILESYSTEMS = frozenset((EXT4, XFS, BTRFS, TMPFS))
-"""The file systems on which a lease shows every user of a file (tests/integration/test_files_in_use.py)."""
+"""The file systems on which a lease shows every user of a file (tests/files/test_files_in_use.py)."""
 
 IN_USE = "is in use"
 VANISHED = "is not there any more"

@@ -1,0 +1,126 @@
+"""Runs every command of docs/cluster.md."""
+
+from __future__ import annotations
+
+import re
+import shlex
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from tests.support.booted_cluster import CONFIG, SLACK, TIMEOUT
+from tests.support.heads import Head, Heads
+from tests.support.heads.cluster import STATE, Cluster, says_removed, stop_with_etcd
+from tests.support.heads.head import Done, wait_for
+
+pytestmark = pytest.mark.release
+
+PAGE = Path(__file__).parents[2] / "docs/cluster.md"
+
+
+class Operator:
+    """Runs commands of the page. `open` has those that were not run yet."""
+
+    def __init__(self) -> None:
+        text = PAGE.read_text()
+        blocks = re.findall(r"^    (?:head1\$ |head2\$ )?(cw-headctl .*)$", text, re.MULTILINE)
+        inline = re.findall(r"`(cw-headctl [^`]*)`", text)
+        self.open = {*blocks, *inline}
+
+    def types(self, head: Head, command: str, *more: str, check: bool = True, **words: str) -> Done:
+        """Run a command of the page, with words in capitals replaced."""
+        assert command in PAGE.read_text(), f"{command} is not in the page"
+        self.open.discard(command)
+        argv = [words.get(word, word) for word in shlex.split(command)]
+        return head.run(*argv, *more, check=check, timeout=120)
+
+
+@pytest.fixture
+def three_alone(heads: Heads) -> Iterator[list[Head]]:
+    """Three single heads."""
+    machines = list(heads.boot_all("page1", "page2", "page3"))
+    for head in machines:
+        head.start_agent(CONFIG)
+    yield machines
+    heads.shut_down_all(machines)
+
+
+def test_every_command_of_the_page_works(heads: Heads, three_alone: list[Head]) -> None:
+    operator = Operator()
+    one, two, three = three_alone
+    cluster = Cluster(heads, [one], CONFIG)
+    image = one.api("POST", "/images", {"name": "kept"}).data
+
+    def join(head: Head, *more: str) -> None:
+        printed = operator.types(one, "cw-headctl token --join").stdout.strip().splitlines()[-1]
+        head.run("sh", "-c", " ".join((printed, *more)))
+        cluster.heads.append(head)
+        cluster.settled(seconds=3 * SLACK)
+
+    def remains(*left: Head) -> None:
+        cluster.heads = list(left)
+        cluster.settled(seconds=3 * SLACK)
+
+    def is_well() -> bool:
+        status = operator.types(two, "cw-headctl status", check=False)
+        return status.returncode == 0 and "1 may fail" in status.stdout
+
+    join(two)
+    join(three)
+    wait_for(is_well, "a status without findings", 3 * SLACK)
+    assert operator.types(two, "cw-headctl heads ls").stdout.count(" up ") == 3
+    operator.types(two, "cw-headctl doctor", check=False)
+    operator.types(one, "cw-headctl --head UID services", check=False, UID=two.uid)
+    rows = operator.types(one, "cw-headctl --all-heads services", check=False).stdout.splitlines()[1:]
+    assert {row.split()[0] for row in rows} == {"page1", "page2", "page3"}
+
+    operator.types(three, "cw-headctl leave", "--yes")
+    remains(one, two)
+    operator.types(one, "cw-headctl heads evict UID", "--yes", UID=two.uid)
+    remains(one)
+    join(two, "--force")
+    join(three, "--force")
+
+    three.kill_for_good()
+    wait_for(lambda: _down(one) == {three.uid}, "the head to be down", TIMEOUT + SLACK)
+    assert three.uid in operator.types(one, "cw-headctl heads evict --down", "--yes").stdout
+    remains(one, two)
+    heads.power_off(two)
+    wait_for(lambda: _down(one) == {two.uid}, "the other one of two to be down", TIMEOUT + SLACK)
+    wait_for(lambda: _code(one) == "no-quorum", "changes to be refused", SLACK)
+    operator.types(one, "cw-headctl heads evict --down --force", "--yes")
+    assert set(one.api("GET", "/heads").data) == {one.uid}
+    assert _code(one) is None
+    heads.power_on(two)
+    wait_for(lambda: says_removed(two), "the other head to say how to join again", 3 * SLACK)
+    assert two.api("POST", "/repos", {"name": "refused"}).status == 503
+
+    three.revive()
+    cluster.heads = [one]
+    join(three, "--force")
+    heads.power_off(three)
+    wait_for(lambda: "X-Stale" in one.api("GET", "/heads").headers, "the quorum to be lost", TIMEOUT + 2 * SLACK)
+    operator.types(one, "cw-headctl database recover", "--yes")
+    assert one.api("GET", f"/image/{image}").data[image]["name"] == "kept"
+    assert set(one.api("GET", "/heads").data) == {one.uid}
+
+    one.run("cw-headctl", "database", "backup")
+    stop_with_etcd(two)
+    two.run("sh", "-c", f"rm -r {STATE}/*")
+    two.start_agent(CONFIG)
+    two.write("/root/backup.db", max(one.path(f"{STATE}/backups").glob("*.db")).read_bytes())
+    operator.types(two, "cw-headctl database restore FILE", "--yes", FILE="/root/backup.db")
+    assert two.api("GET", f"/image/{image}").data[image]["name"] == "kept"
+
+    assert not operator.open, f"commands of the page that the test does not run: {', '.join(operator.open)}"
+
+
+def _down(head: Head) -> set[str]:
+    return {found["uid"] for found in head.api("GET", "/heads/down").data}
+
+
+def _code(head: Head) -> str | None:
+    """The error code of a change, or None."""
+    code: str | None = head.api("POST", "/repos", {"name": "x"}).body.get("code")
+    return None if code in ("name-taken", "conflict") else code

@@ -1,0 +1,123 @@
+"""Clusters of the first release, upgraded with the real packages."""
+
+from __future__ import annotations
+
+import json
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+from tests.support import packages
+from tests.support.heads.cluster import Cluster, ca_sha256, everywhere, failing
+from tests.support.heads.head import wait_for
+from tests.support.heads.writing import missing, writing
+from tests.support.installing import dpkg, platform
+
+pytestmark = pytest.mark.release
+
+CONFIG = "[files]\nroot = /srv/store\nmin_age = 1s\n"
+
+
+@pytest.fixture
+def old_heads(bare):
+    """Return a function that boots heads with the first release."""
+    package, made = packages.previous("674b54b"), []
+
+    def boot(*names):
+        made.extend(bare.boot_all(*names))
+        with ThreadPoolExecutor(len(made)) as pool:
+            list(pool.map(lambda head: install(head, package), made))
+        return made
+
+    yield boot
+    for head in made:
+        head.crash()
+    bare.shut_down_all(made)
+
+
+def install(head, package):
+    platform(head, CONFIG)
+    dpkg(head, package, "--force-confold")
+
+
+def create(head, kind, body):
+    wait_for(lambda: head.api("POST", f"/{kind}", body).status in (201, 409), f"{head.name} to take a write")
+
+
+def store(head, *names):
+    head.run("sh", "-c", f"cd /srv/store && touch -d -2days {' '.join(names)}")
+
+
+def unused(head):
+    answer = head.api("GET", "/head/files/unused")
+    return [file["filename"] for file in answer.data] if answer.status == 200 else answer.body["code"]
+
+
+def problems(head):
+    report = json.loads(head.run("cw-headctl", "doctor", "--json", check=False).stdout)
+    return {finding["check"] for finding in report["findings"] if finding["level"] != "ok"}
+
+
+def test_three_heads_on_etcd_stay_one_cluster_and_rotate_their_ca(bare, old_heads, current):
+    heads = old_heads("first1", "first2", "first3")
+    cluster = Cluster(bare, heads[:1])
+    heads[0].run("cw-headctl", "database", "migrate", "--yes", timeout=120)
+    for head in heads[1:]:
+        head.run("cw-headctl", "join", *cluster.invitation(heads[0]), timeout=120)
+        cluster.heads.append(head)
+    cluster.settled()
+    store(heads[0], "old.ks", "late.ks", "spare")
+    create(heads[0], "bootconfigs", {"name": "old", "kernel": {"filename": "k"}, "cmdline": "ks=http://head/old.ks"})
+
+    install(heads[0], current)
+    create(heads[1], "bootconfigs", {"name": "late", "kernel": {"filename": "k"}, "cmdline": "ks=http://head/late.ks"})
+    wait_for(lambda: unused(heads[0]) == ["spare"], "the files in texts to count as referenced")
+    assert "not upgraded" in failing(heads[0], "cw-headctl", "ca", "rotate").stderr
+    for head in heads[1:]:
+        install(head, current)
+        for writer in heads:
+            create(writer, "images", {"name": f"{writer.name}-after-{head.name}"})
+    cluster.settled()
+    everywhere(heads, lambda head: len(head.api("GET", "/images").data) == 6, "all records")
+    assert all("CA" in problems(head) for head in heads)
+
+    shared = ca_sha256(heads[0])
+    for head in heads:
+        with writing(cluster.others(head), every=0.1) as written:
+            head.run("cw-headctl", "ca", "rotate", timeout=240)
+            cluster.settled()
+        assert [done.refusals for done in written] == [[], []]
+        everywhere(heads, lambda reader, written=written: not missing(reader, written), "all acknowledged writes")
+    trusted = heads[0].api("GET", "/head/ca").data["records"]
+    assert trusted == {head.uid: [ca_sha256(head)] for head in heads}
+    assert shared not in {ca_sha256(head) for head in heads}
+    everywhere(heads, lambda head: problems(head).isdisjoint({"CA", "database members"}), "all members", 60)
+
+
+def test_two_heads_on_sqlite_keep_all_objects(bare, old_heads, current):
+    first, second = heads = old_heads("apart1", "apart2")
+    cluster = Cluster(bare, [first])
+    second.run("cw-headctl", "join", *cluster.invitation(first), timeout=120)
+    store(first, "apart1.img", "apart2.img", "spare")
+    for head in heads:
+        create(head, "images", {"name": "default", "content": {"filename": f"{head.name}.img"}})
+    for head in heads:
+        install(head, current)
+    assert [unused(head) for head in heads] == ["references-unknown"] * 2
+    assert "upgrade" in problems(first)
+
+    command = first.run("cw-headctl", "token", "--join").stdout
+    assert unused(first) == "references-unknown"
+    second.run("sh", "-c", command, timeout=120)
+    cluster.heads.append(second)
+    cluster.settled()
+    wait_for(lambda: unused(first) == ["spare"], "the objects of the second head")
+    images = {one["name"]: one["content"]["filename"] for one in second.api("GET", "/images").data.values()}
+    assert images == {"default": "apart1.img", f"default-{second.uid[:8]}": "apart2.img"}
+
+    for head in heads:
+        with writing(cluster.others(head), every=0.1) as written:
+            head.run("cw-headctl", "ca", "rotate", timeout=240)
+            cluster.settled()
+        assert [done.refusals for done in written] == [[]]
+    everywhere(heads, lambda head: problems(head).isdisjoint({"CA", "upgrade"}), "no finding", 60)

@@ -1,0 +1,102 @@
+"""Our cw-headctl, while the agent of an earlier release still runs."""
+
+from __future__ import annotations
+
+import pytest
+
+from tests.support import packages
+from tests.support.heads.head import wait_for
+from tests.support.installing import dpkg, platform, put
+
+pytestmark = pytest.mark.release
+
+OK, FAILED, USAGE, DEGRADED = range(4)
+CONFIG = "[files]\nroot = /srv/store\nmin_age = 1s\n"
+UNIT = "[Service]\nExecStart=/bin/sleep infinity\n[Install]\nWantedBy=multi-user.target\n"
+IN_BOTH = """\
+status
+--all-heads status
+doctor
+--all-heads doctor
+logs
+report /root/report$$.tar.gz
+heads
+heads show
+heads down
+heads evict --down --yes
+services
+services enable --now clusterware-x
+services restart clusterware-x
+files unused
+files references
+files rm --dry-run
+files rm used.iso --yes
+files rm old.iso --yes
+files trash
+files restore old.iso
+files rm --yes --force
+files empty-trash --yes
+database check
+database backup
+database backups
+database restore $(cw-headctl database backup) --yes
+database clean --yes
+token --lifespan 1h --permissions HeadsRead
+ca
+config check
+config show
+database migrate
+token --join""".splitlines()
+"""Commands for which both releases have the routes."""
+ONLY_C16CA8E = """\
+services status clusterware-x
+services show clusterware-x
+services pause --all --for 1h
+services resume --all
+heads maintenance self --for 1h
+heads maintenance self --end
+files missing
+files references used.iso
+token ls
+database remove-backup $(cw-headctl database backup) --yes --force""".splitlines()
+ONLY_674B54B = ["database save /root/saved.json --force", "database load /root/saved.json --yes"]
+IN_NEITHER = ["database restore $(cw-headctl database backup) --dry-run"]
+REFUSED = [
+    "heads ok-to-stop",
+    "leave --yes",
+    "database recover --yes",
+    "heads evict self --yes",
+    "status --ignore 0",
+    "token revoke 0",
+]
+
+
+@pytest.mark.parametrize("commit", ["674b54b", "c16ca8e"])
+def test_each_command_works_or_says_why_not(boot, current, commit):
+    head = boot()
+    platform(head, CONFIG)
+    head.write("/etc/systemd/system/clusterware-x.service", UNIT)
+    dpkg(head, packages.previous(commit), "--force-confold")
+    head.run("dpkg", "--extract", put(head, current), "/opt/new")
+    head.api("POST", "/repos", {"name": "r", "iso": {"filename": "used.iso"}})
+    head.run("sh", "-c", "cd /srv/store && echo 1 | tee used.iso older.iso > old.iso && touch -d -2days *")
+    wait_for(lambda: len(head.api("GET", "/head/files/unused").data) == 2, "two unused files")
+    wrong = []
+
+    def run(command, *statuses, says=""):
+        done = head.run("sh", "-c", f"/opt/new/usr/bin/cw-headctl {command}", check=False, timeout=120)
+        if done.returncode not in statuses or "Traceback" in done.stderr or says not in done.stderr:
+            wrong.append((command, done.returncode, done.stderr[-300:]))
+
+    head.write("/root/saved.json", '{"records": []}')
+    has, lacks = (ONLY_674B54B, ONLY_C16CA8E) if commit == "674b54b" else (ONLY_C16CA8E, ONLY_674B54B)
+    for command in (*lacks, *IN_NEITHER):
+        run(command, FAILED, USAGE, says="another version")
+    for command in has:
+        run(command, OK, DEGRADED)
+    for command in REFUSED:
+        run(command, FAILED, says="cannot ")
+    for command in IN_BOTH:
+        run(command, OK, DEGRADED)
+
+    assert wrong == []

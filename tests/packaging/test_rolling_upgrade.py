@@ -1,0 +1,126 @@
+"""Upgrading a cluster of the previous release, one head after the other."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+import jwt
+import pytest
+
+from agent import __version__
+from tests.support.heads import Head, Heads, Host
+from tests.support.heads.cluster import PORT, Cluster, everywhere
+from tests.support.heads.head import UNIT, wait_for
+from tests.support.heads.watching import watching
+from tests.support.heads.writing import Written, missing, writing
+from tests.support.installing import NAME, answering, dpkg, platform
+
+pytestmark = pytest.mark.release
+
+STORE = "/srv/store"
+CONFIG = f"""\
+[files]
+root = {STORE}
+min_age = 1s
+[heads]
+evict_after = 2s
+"""
+
+
+@pytest.fixture(scope="module")
+def cluster(bare: Heads, previous: Path) -> Iterator[Cluster]:
+    """Three heads with the package of the previous release."""
+    heads = bare.boot_all("mixed1", "mixed2", "mixed3")
+    made = Cluster(bare, heads[:1])
+    for head in heads:
+        platform(head, CONFIG)
+    with ThreadPoolExecutor(3) as pool:
+        list(pool.map(lambda head: install(head, previous), heads))
+    for head in heads[1:]:
+        made.join(head)
+    made.settled()
+    yield made
+    for head in heads:
+        head.crash()
+    bare.shut_down_all(heads)
+
+
+def install(head: Head, package: Path) -> None:
+    """Install a package over whatever is there; the configuration stays."""
+    dpkg(head, package, "--force-confold")
+
+
+def ctl(head: Head, *words: str):
+    return json.loads(head.run("cw-headctl", *words, "--json").stdout)
+
+
+def status_with(token: str, client: Host, head: Head) -> str:
+    """Return the HTTP status of a request with a token from another machine."""
+    curl = ("curl", "-sko", "/dev/null", "--noproxy", "*", "-w", "%{http_code}", "-H", f"Authorization: Bearer {token}")
+    return client.run(*curl, f"https://{head.address}:{PORT}/api/v1/heads").stdout
+
+
+def put_in_trash(head: Head) -> None:
+    head.run("sh", "-c", f"cd {STORE} && echo {head.name} | tee used.iso > old.iso && touch -d -2days *.iso")
+    wait_for(lambda: ctl(head, "files", "unused")["unused"], "the file to be unused")
+    assert [file["filename"] for file in ctl(head, "files", "rm", "--yes")["removed"]] == ["old.iso"]
+
+
+def wait_for_more_writes(written: list[Written]) -> None:
+    counts = [len(done.uids) for done in written]
+    for done, count in zip(written, counts, strict=True):
+        wait_for(lambda done=done, count=count: len(done.uids) > count + 5, f"writes through {done.head.name}")
+
+
+def test_a_rolling_upgrade_keeps_everything(cluster: Cluster, client: Host, current: Path) -> None:
+    first, _, last = heads = cluster.heads
+    assert __version__ not in map(answering, heads)
+    first.api("POST", "/repos", {"name": "before", "iso": {"filename": "used.iso"}})
+    for head in heads:
+        put_in_trash(head)
+    backup = ctl(last, "database", "backup")["name"]
+    revoked = cluster.token(first)
+    first.run("cw-headctl", "token", "revoke", jwt.decode(revoked, options={"verify_signature": False})["jti"])
+    tokens = [cluster.token(last)]
+
+    with watching(heads, every=0.1) as seen, writing(heads, every=0.1) as written:
+        for head in heads:
+            wait_for_more_writes(written)
+            if head is not first:
+                first.run("cw-headctl", "heads", "ok-to-stop", head.uid, "--wait", "50")
+            install(head, current)
+            everywhere([head], lambda one: answering(one) == __version__, "the new version")
+            cluster.settled()
+            tokens.append(cluster.token(head))
+            for one in heads:  # Both versions accept the tokens of both, and their commands reach each other.
+                assert [status_with(token, client, one) for token in (*tokens, revoked)] == [
+                    *["200"] * len(tokens),
+                    "401",
+                ]
+                assert all(result["ok"] for result in ctl(one, "--all-heads", "files", "trash").values())
+            assert head.api("GET", "/head/files/trash?scope=cluster").body["meta"]["failed"] == []
+        wait_for_more_writes(written)
+
+    assert seen.said(("down",), 0.0) == []
+    assert [done.refusals for done in written] == [[], [], []]
+    everywhere(heads, lambda reader: not missing(reader, written), "all acknowledged writes")
+    assert {head["version"] for head in last.api("GET", "/heads").data.values()} == {__version__}
+    for head in heads:
+        ctl(head, "files", "restore", "old.iso")
+        assert head.path(f"{STORE}/old.iso").read_text() == f"{head.name}\n"
+
+    newer = ctl(last, "database", "backup")["name"]
+    ctl(last, "database", "restore", backup, "--yes")
+    everywhere(heads, lambda reader: reader.api("GET", "/images").data == {}, "the records of the old backup")
+    assert [repo["name"] for repo in first.api("GET", "/repos").data.values()] == ["before"]
+    ctl(last, "database", "restore", newer, "--yes")
+    everywhere(heads, lambda reader: not missing(reader, written), "the records of the new backup")
+
+    warned = last.run("dpkg", "--remove", NAME).stderr
+
+    assert f"{NAME}: this head is still a member of its cluster" in warned
+    assert f"cw-headctl heads evict {last.uid}" in warned
+    assert last.show(UNIT, "LoadState") == "not-found"

@@ -1,0 +1,77 @@
+"""Events of another head's services: with a certificate, and forwarded by X-Head."""
+
+from __future__ import annotations
+
+import asyncio
+import ssl
+from collections.abc import AsyncIterator
+from dataclasses import replace
+from pathlib import Path
+
+import aiohttp
+import pytest
+
+from agent.systemd.units import Unit, UnitChanged, UnitSnapshot
+from agent.web.event_streams import KEEP_ALIVE_INTERVAL
+from tests.heartbeat.test_heartbeat_connections import remove
+from tests.support.connected_heads import ConnectedHead, connected_heads
+from tests.support.events import PATH, events, next_of, rest_of
+from tests.support.http import client
+from tests.support.waiting import wait_for
+
+UNIT = Unit("clusterware-a.service", active_state="active", main_pid=7)
+
+
+@pytest.fixture
+async def heads(tmp_path: Path) -> AsyncIterator[list[ConnectedHead]]:
+    async with connected_heads(tmp_path, 2) as made:
+        for head in made:
+            head.changes.on_event(UnitSnapshot((UNIT,)))
+        yield made
+
+
+async def test_the_stream_of_a_removed_head_ends_at_once(heads: list[ConnectedHead]) -> None:
+    first, second = heads
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+    context.load_cert_chain(second.identity.certificate_path)
+    async with (
+        aiohttp.ClientSession(connector=aiohttp.TCPConnector(ssl=context)) as session,
+        session.get(f"{first.url}/api/v1{PATH}") as response,
+    ):
+        stream = events(response)
+        assert (await next_of(stream)).names == ["clusterware-a"]
+        await remove(first, second)
+        async with asyncio.timeout(KEEP_ALIVE_INTERVAL / 2):  # it is not noticed with the next comment only
+            (end,) = await rest_of(stream)
+        assert end.name == "end"
+        assert "has no record here" in end.data["reason"]
+        assert not len(first.streams)
+
+
+async def test_events_of_another_head_are_forwarded(heads: list[ConnectedHead]) -> None:
+    first, second = heads
+    async with client(first.socket) as http, http.get(PATH, headers={"X-Head": second.uid}) as response:
+        stream = events(response)
+        assert (await next_of(stream)).names == ["clusterware-a"]
+        first.changes.on_event(UnitChanged(replace(UNIT, main_pid=1)))
+        second.changes.on_event(UnitChanged(replace(UNIT, main_pid=2)))
+        assert (await next_of(stream)).data["pid"] == 2
+        assert (len(first.streams), len(second.streams)) == (1, 1)
+        second.streams.close()
+        assert [end.data for end in await rest_of(stream)] == [{"reason": "this agent is stopping"}]
+    async with client(first.socket) as http, http.get(PATH, headers={"X-Head": second.uid}) as refused:
+        assert (refused.status, (await refused.json())["code"]) == (503, "stopping")
+
+
+async def test_a_forwarded_stream_ends_on_both_heads(heads: list[ConnectedHead]) -> None:
+    first, second = heads
+    async with client(first.socket) as http, http.get(PATH, headers={"X-Head": second.uid}) as response:
+        await next_of(events(response))
+    await wait_for(lambda: not len(first.streams) and not len(second.streams))
+
+
+async def test_an_unknown_head_is_an_error(heads: list[ConnectedHead]) -> None:
+    first, _ = heads
+    async with client(first.socket) as http, http.get(PATH, headers={"X-Head": "x" * 32}) as refused:
+        assert (refused.status, (await refused.json())["code"]) == (404, "not-found")
