@@ -17,10 +17,10 @@ from agent.base.clock import SystemClock
 from agent.base.dns import start_lookup
 from agent.base.errors import Unavailable
 from agent.base.loops import Loops
-from agent.base.model import Head
 from agent.config import Config, LiveConfig
-from agent.peers.membership_cache import MembershipCache
+from agent.peers.head_registry import HeadRegistry
 from agent.tls.certificate_renewer import CertificateRenewer
+from agent.tls.cluster_members import Head
 from agent.tls.identity import HeadIdentity
 from agent.tls.identity_files import HeadAddresses, IdentityFiles
 from agent.tls.server_tls import ServerTls
@@ -44,7 +44,7 @@ class CertificateService:
         self.renewer: CertificateRenewer | None = None
         self._files = files
         self._clock = clock
-        self._membership_cache: MembershipCache | None = None
+        self._registry: HeadRegistry | None = None
         self._ssh_key_path = Path()
         try:
             self.renewer = CertificateRenewer(files, files.load_or_issue(clock.now()), clock, loops, self._on_change)
@@ -63,14 +63,12 @@ class CertificateService:
         await asyncio.to_thread(self._files.load_or_issue, self._clock.now())
         restart()
 
-    async def enable_tls(self, membership_cache: MembershipCache, ssh_key_path: Path) -> None:
+    async def enable_tls(self, registry: HeadRegistry, ssh_key_path: Path) -> None:
         """Use the certificate for TLS, and write it to the record of this head now and after each renewal."""
         if self.renewer is None:
             return
-        self._membership_cache, self._ssh_key_path = membership_cache, ssh_key_path
-        self.tls = await asyncio.to_thread(
-            ServerTls, lambda: membership_cache.members, self.identity, self.site_certificate
-        )
+        self._registry, self._ssh_key_path = registry, ssh_key_path
+        self.tls = await asyncio.to_thread(ServerTls, lambda: registry.members, self.identity, self.site_certificate)
         try:
             await self._on_change(self.identity())
         except Unavailable as err:
@@ -79,10 +77,10 @@ class CertificateService:
     async def _on_change(self, identity: HeadIdentity) -> None:
         if self.tls is not None:
             self.tls.refresh()
-        if self._membership_cache is None:
+        if self._registry is None:
             return
         signing_key = await asyncio.to_thread(load_signing_key, self._ssh_key_path)
-        await self._membership_cache.publish_own_head(
+        await self._registry.publish_own_head(
             Head(
                 ssh_public=signing_key.ssh_public,
                 description=socket.gethostname(),

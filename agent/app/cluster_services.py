@@ -18,7 +18,6 @@ from agent.base.clock import SystemClock
 from agent.base.durable_files import write_atomically
 from agent.base.errors import Conflict, Unavailable
 from agent.base.loops import Loops
-from agent.base.model import Head
 from agent.cluster.ca_files import CaFiles
 from agent.cluster.database_manager import DatabaseManager, open_database
 from agent.cluster.directories import ETCD
@@ -40,14 +39,14 @@ from agent.heartbeat.verdicts import SharedFailureDetector
 from agent.peers.client import HttpPeerClient
 from agent.peers.clone_check import check_not_cloned
 from agent.peers.event_loop import EventLoop
-from agent.peers.membership_cache import MembershipCache
-from agent.peers.unverified_client import HttpUnverifiedPeerClient
+from agent.peers.head_registry import HeadRegistry
+from agent.peers.pinned_ca_client import PinnedCaClient
 from agent.records.etcd.client import EtcdClient
 from agent.records.etcd.store import EtcdStore
 from agent.records.sqlite.sqlite_errors import DatabaseDamaged
 from agent.systemd.units import UnitManager
 from agent.tls.ca_certificates import select_trusted_cas
-from agent.tls.cluster_members import ClusterMembers
+from agent.tls.cluster_members import ClusterMembers, Head
 from agent.tls.identity_files import HeadAddresses, IdentityFiles
 from agent.web.event_streams import EventStreams
 
@@ -58,7 +57,7 @@ class ClusterServices(Struct, frozen=True):
     """The services for the cluster, built by `open_cluster_services`."""
 
     database: DatabaseManager
-    membership_cache: MembershipCache
+    registry: HeadRegistry
     detector: FailureDetector
     firewall: FirewallCheck
     verdicts: SharedFailureDetector
@@ -68,8 +67,13 @@ class ClusterServices(Struct, frozen=True):
     heartbeat: HeartbeatService
     heartbeat_connections: HeartbeatConnections
     event_streams: EventStreams
-    unverified_peers: HttpUnverifiedPeerClient
+    pinned_ca_client: PinnedCaClient
     upgrade: UpgradedRecords
+
+    @property
+    def membership_cache(self) -> HeadRegistry:
+        """The former name of `registry`."""
+        return self.registry
 
 
 async def open_cluster_services(
@@ -87,20 +91,20 @@ async def open_cluster_services(
     files = IdentityFiles(config.state.directory, config.head.uid, find_addresses)
     certificate = CertificateService(files, live, clock, loops)
     database = await open_database(
-        config, stack, units, clock, loops, certificate.identity, lambda: membership_cache.members,
+        config, stack, units, clock, loops, certificate.identity, lambda: registry.members,
         is_disk_full=certificate.renewer is None,
     )  # fmt: skip
     store = database.store
-    membership_cache = MembershipCache(store, config.head.uid, clock, shared=database.membership.engine == ETCD)
+    registry = HeadRegistry(store, config.head.uid, clock, shared=database.membership.engine == ETCD)
     if isinstance(loop := asyncio.get_running_loop(), EventLoop):
-        loop.known_address = partial(_known_address, membership_cache)
+        loop.known_address = partial(_known_address, registry)
     detector = FailureDetector(
-        lambda: membership_cache.members, config.head.uid, live, clock, can_write=lambda: store.staleness is None
+        lambda: registry.members, config.head.uid, live, clock, can_write=lambda: store.staleness is None
     )
-    peers = HttpPeerClient(live, lambda: membership_cache.members, certificate.identity, clock)
+    peers = HttpPeerClient(live, lambda: registry.members, certificate.identity, clock)
     firewall = FirewallCheck(detector, peers, _describe_ports(config))
-    verdicts = SharedFailureDetector(store, lambda: membership_cache.members, detector, clock, firewall.is_blocked)
-    unverified_peers = HttpUnverifiedPeerClient(clock)
+    verdicts = SharedFailureDetector(store, lambda: registry.members, detector, clock, firewall.is_blocked)
+    pinned_ca_client = PinnedCaClient(clock)
     if database.etcd_client is not None and not database.uses_site_etcd:
         database.etcd = MemberSupervisor(
             config,
@@ -110,22 +114,22 @@ async def open_cluster_services(
             database.etcd_unit,
             database.peer_files,
             certificate.identity,
-            membership_cache,
+            registry,
             store,
-            lambda: verdicts.cluster_view(membership_cache.members, clock.now()),
-            unverified_peers,
+            lambda: verdicts.cluster_view(registry.members, clock.now()),
+            pinned_ca_client,
             clock,
         )
     try:
         # In a cluster, this reads the copy on the disk: etcd needs the addresses of the heads.
-        await membership_cache.load()
+        await registry.load()
     except Unavailable as err:
         damaged = err.code == DatabaseDamaged.default_code
         todo = "see `cw-headctl database restore`" if damaged else "fix this; the agent tries again by itself"
         log.error("Database cannot be used", reason=err.reason, todo=todo)
     if database.etcd is not None:
         try:
-            await _check_not_cloned(certificate, membership_cache, detector.run_id, clock)
+            await _check_not_cloned(certificate, registry, detector.run_id, clock)
         except Conflict:
             await database.etcd_unit.stop()  # It has the member id of the original.
             raise
@@ -135,11 +139,11 @@ async def open_cluster_services(
     if isinstance(store, EtcdStore):
         await store.wait_for_quorum()
         with contextlib.suppress(Unavailable):
-            await membership_cache.load()
-    await certificate.enable_tls(membership_cache, ssh_key_path)
+            await registry.load()
+    await certificate.enable_tls(registry, ssh_key_path)
     head_service = HeadService(
         store,
-        membership_cache,
+        registry,
         clock,
         verdicts.cluster_view,
         live,
@@ -147,20 +151,20 @@ async def open_cluster_services(
         database.etcd.cluster.has_member if database.etcd is not None else None,
         firewall,
     )
-    heartbeat = HeartbeatService(live, membership_cache, peers, detector, loops, clock)
+    heartbeat = HeartbeatService(live, registry, peers, detector, loops, clock)
     heartbeat_connections, event_streams = HeartbeatConnections(live, heartbeat.receive), EventStreams()
-    membership_cache.on_change(heartbeat_connections.recheck)
-    membership_cache.on_change(event_streams.recheck)
-    membership_cache.on_change(write_ca_file)
+    registry.on_change(heartbeat_connections.recheck)
+    registry.on_change(event_streams.recheck)
+    registry.on_change(write_ca_file)
     with contextlib.suppress(Unavailable):
-        write_ca_file(membership_cache.members)
+        write_ca_file(registry.members)
     upgrade = UpgradedRecords(
-        config, store, database.membership_directory, lambda: membership_cache.members, certificate.identity, clock
+        config, store, database.membership_directory, lambda: registry.members, certificate.identity, clock
     )
     await upgrade.start()
     return ClusterServices(
         database=database,
-        membership_cache=membership_cache,
+        registry=registry,
         detector=detector,
         firewall=firewall,
         verdicts=verdicts,
@@ -170,14 +174,14 @@ async def open_cluster_services(
         heartbeat=heartbeat,
         heartbeat_connections=heartbeat_connections,
         event_streams=event_streams,
-        unverified_peers=unverified_peers,
+        pinned_ca_client=pinned_ca_client,
         upgrade=upgrade,
     )
 
 
-def _known_address(membership_cache: MembershipCache, host: str) -> str | None:
+def _known_address(registry: HeadRegistry, host: str) -> str | None:
     with contextlib.suppress(Unavailable):
-        return next(iter(membership_cache.members.addresses_by_host.get(host, ())), None)
+        return next(iter(registry.members.addresses_by_host.get(host, ())), None)
     return None
 
 
@@ -189,17 +193,17 @@ def _describe_ports(config: Config) -> str:
 
 
 async def _check_not_cloned(
-    certificate: CertificateService, membership_cache: MembershipCache, run_id: str, clock: SystemClock
+    certificate: CertificateService, registry: HeadRegistry, run_id: str, clock: SystemClock
 ) -> None:
     with contextlib.suppress(Unavailable):
-        if own := membership_cache.members.heads.get(membership_cache.self_uid):
+        if own := registry.members.heads.get(registry.self_uid):
             await check_not_cloned(certificate.identity(), own, run_id, clock, "Then the agent starts by itself")
 
 
 async def restart_if_cloned(cluster: ClusterServices, clock: SystemClock, restart: Callable[[], None]) -> None:
     """Repeat the check of the start, which a copy passes if its network comes up late. Raises Unavailable."""
     try:
-        await _check_not_cloned(cluster.certificate, cluster.membership_cache, cluster.detector.run_id, clock)
+        await _check_not_cloned(cluster.certificate, cluster.registry, cluster.detector.run_id, clock)
     except Conflict as err:
         restart()
         raise Unavailable(err.reason, code=err.code) from err
@@ -216,7 +220,7 @@ async def restart_if_diverged(
 
     After the restart the agent reads the records from the other heads, and they replace the member.
     """
-    database, uid, clock = cluster.database, cluster.membership_cache.self_uid, cluster.database.clock
+    database, uid, clock = cluster.database, cluster.registry.self_uid, cluster.database.clock
     assert database.etcd is not None
     url = await check.find_diverged_url(database.etcd.cluster.listed)
     if url is None:
@@ -227,7 +231,7 @@ async def restart_if_diverged(
         async with EtcdStore.open(client, uid, clock) as store:
             with backups.exclusive("back up a member of the database"):
                 directory = live.config.state.directory / "backups"
-                backup = await BackupManager(store, directory, live, clock, cluster.membership_cache.load).write()
+                backup = await BackupManager(store, directory, live, clock, cluster.registry.load).write()
     finally:
         await client.close()
     log.error(
@@ -255,7 +259,7 @@ def build_membership_services(
     cluster: ClusterServices, backups: BackupManager, clock: SystemClock, restart: Callable[[], None]
 ) -> tuple[MembershipManager, JoinServer]:
     """Build the services that let this head join and leave, and that let other heads join."""
-    database, membership_cache = cluster.database, cluster.membership_cache
+    database, registry = cluster.database, cluster.registry
 
     async def check_not_copy(record: Head) -> None:
         await check_not_cloned(database.identity(), record, cluster.detector.run_id, clock, "Then join again")
@@ -265,8 +269,8 @@ def build_membership_services(
         database.membership,
         database.store,
         database,
-        membership_cache,
-        JoinClient(cluster.unverified_peers, clock),
+        registry,
+        JoinClient(cluster.pinned_ca_client, clock),
         backups,
         clock,
         restart,
@@ -275,8 +279,8 @@ def build_membership_services(
     )
     join_server = JoinServer(
         database.store,
-        membership_cache,
-        cluster.unverified_peers,
+        registry,
+        cluster.pinned_ca_client,
         clock,
         database.membership.cluster_id,
         lambda: membership.joining_url,

@@ -19,8 +19,8 @@ from agent.app.certificate import CertificateService
 from agent.base.disk import Disk
 from agent.base.environment import Clock, Dependency
 from agent.base.errors import Unavailable
+from agent.base.formatting import rfc3339
 from agent.base.loops import Loops
-from agent.base.model import Kind, rfc3339
 from agent.cluster import findings as database_findings
 from agent.cluster.database_manager import DatabaseManager
 from agent.cluster.findings import DatabaseFacts
@@ -48,6 +48,7 @@ from agent.heads import findings as head_findings
 from agent.heads.service import HeadService
 from agent.peers.head_status import HeadState
 from agent.records.cluster_records import CLUSTER_RECORD_UID
+from agent.records.record import Kind
 from agent.services.findings import HealthCheckFacts, ServiceFacts, check_health_checks, check_services
 from agent.services.health_checker import HealthChecker
 from agent.services.supervisor import Supervisor

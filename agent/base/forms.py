@@ -25,6 +25,8 @@ SECONDS = {
 }
 """The units of systemd.time(7), and their plurals."""
 BYTES = {"": 1, "K": 2**10, "M": 2**20, "G": 2**30, "T": 2**40}
+UID_PATTERN = "^[a-z0-9]{32}$"
+"""A uid has 32 lower-case letters and digits (the platform's API reference)."""
 YES = ("1", "yes", "y", "true", "t", "on")
 QUOTED = "\"[^\"]*\"|'[^']*'|\u201c[^\u201d]*\u201d|\u2018[^\u2019]*\u2019"
 """A pattern for text in quotes, also in those of a word processor."""

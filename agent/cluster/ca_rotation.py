@@ -18,15 +18,16 @@ from typing_extensions import override
 
 from agent.app.cluster_services import ClusterServices
 from agent.base.errors import AgentError, Conflict, Unavailable
-from agent.base.model import Head, Kind, Record
 from agent.cluster.ca_files import CaFiles
 from agent.cluster.ca_state import CaRotator, CaState, RotationResult
 from agent.cluster.results import Step, StepLog
 from agent.database.backups import BackupManager
 from agent.peers import audit_log
 from agent.peers.head_record import HEADS
+from agent.records.record import Kind, Record
 from agent.records.record_collection import build_put, retry_on_stale_revision
 from agent.tls.ca_certificates import is_rotating, parse_cas
+from agent.tls.cluster_members import Head
 from agent.tls.peer_certificate import fingerprint
 
 log = structlog.get_logger()
@@ -44,8 +45,8 @@ class CaRotation(CaRotator):
     def __init__(self, cluster: ClusterServices, backups: BackupManager, restart: Callable[[], None]) -> None:
         self._cluster = cluster
         self._database = cluster.database
-        self._cache = cluster.membership_cache
-        self._uid = cluster.membership_cache.self_uid
+        self._cache = cluster.registry
+        self._uid = cluster.registry.self_uid
         self._files = CaFiles(cluster.database.config.state.directory, self._uid)
         self._backups = backups
         self._restart = restart
@@ -162,7 +163,7 @@ class CaRotation(CaRotator):
         """Return whether another head signs CAs. Without that, its member would refuse this head's."""
         path = f"/head/peerurl?uid={self._uid}"
         try:
-            answer = await self._cluster.unverified_peers.request(
+            answer = await self._cluster.pinned_ca_client.request(
                 head.url or "", head.ca_pem or "", None, "GET", path, head=uid, timeout=PEER_TIMEOUT
             )
         except AgentError:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from agent.base.model import Progress
+from agent.base.progress import Progress
 from agent.cluster.ca_state import CaRotator, CaState, RotationResult
 from agent.web.request_context import RequestContext, Result
 from agent.web.router import Route, RouteAccess

@@ -14,11 +14,11 @@ import msgspec
 
 from agent.base.durable_files import write_atomically
 from agent.base.errors import AgentError
-from agent.base.model import Head
 from agent.cluster.etcd_certificates import PeerTlsFiles
 from agent.cluster.etcd_unit import run_in_thread
 from agent.heartbeat.service import CONNECT_SPACING
 from agent.peers.messages import UnverifiedPeerClient
+from agent.tls.cluster_members import Head
 
 PEER_TIMEOUT = 3.0
 """Seconds that another head has to answer."""

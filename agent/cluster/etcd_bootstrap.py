@@ -9,7 +9,6 @@ from msgspec.structs import replace
 
 from agent.base.environment import Clock
 from agent.base.errors import AgentError, Conflict, Unavailable
-from agent.base.model import Kind, Record
 from agent.cluster.directories import ETCD, Membership, MembershipDirectory
 from agent.cluster.etcd_certificates import PeerTlsFiles
 from agent.cluster.etcd_settings import make_local_member, render_settings
@@ -19,6 +18,7 @@ from agent.records.etcd.client import EtcdClient
 from agent.records.etcd.generations import replace_all_records
 from agent.records.etcd.key_layout import KeyLayout
 from agent.records.etcd.tls import TlsProvider
+from agent.records.record import Kind, Record
 from agent.records.released_names import find_record_references
 from agent.records.sqlite.archive import ArchivedRecord
 from agent.tls.identity import HeadIdentity

@@ -8,7 +8,7 @@ from functools import partial
 from msgspec import Struct
 from msgspec.structs import replace
 
-from agent.base.model import format_bytes, wanted_voters
+from agent.base.formatting import format_bytes
 from agent.doctor.finding import (
     THIS_HEAD,
     Finding,
@@ -21,6 +21,7 @@ from agent.doctor.finding import (
     warning,
 )
 from agent.heads.etcd_member import EtcdMemberStatus
+from agent.heads.voters import wanted_voters
 
 MAX_COPY_AGE = 180.0
 """Seconds. The agent updates its copy of etcd's records every 10 s, or every minute if the database is large."""

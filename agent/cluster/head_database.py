@@ -6,10 +6,10 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Protocol
 
-from agent.base.model import Record
 from agent.cluster.directories import Membership, MembershipDirectory
 from agent.heads.etcd_member import EtcdMemberStatus
 from agent.heads.eviction import RecordSource
+from agent.records.record import Record
 
 
 class HeadDatabase(Protocol):

@@ -25,10 +25,10 @@ from agent.base.errors import (
     TimedOut,
     Unavailable,
 )
-from agent.base.model import Head
 from agent.cluster.join_protocol import ClusterInfo, HeadEndpoint, JoinRequest, JoinResponse, check_clocks
 from agent.heartbeat.message import PROTOCOL
 from agent.peers.messages import PeerResponse, UnverifiedPeerClient
+from agent.tls.cluster_members import Head
 
 T = TypeVar("T")
 

@@ -12,7 +12,7 @@ from typing import Annotated, Any
 from msgspec import Meta, Struct
 
 from agent.base.errors import Conflict
-from agent.base.model import rfc3339
+from agent.base.formatting import rfc3339
 from agent.heartbeat.message import PROTOCOL
 from agent.web.token_claims import LEEWAY
 

@@ -11,12 +11,13 @@ import msgspec
 from agent import __version__
 from agent.base.environment import Clock
 from agent.base.errors import AgentError, Conflict, Forbidden, NotFound, PreconditionFailed
-from agent.base.model import Kind, Record, rfc3339
+from agent.base.formatting import rfc3339
 from agent.cluster.join_protocol import JoinRequest, JoinResponse, check_clocks, check_protocol
 from agent.peers import audit_log
 from agent.peers.head_record import HEADS
-from agent.peers.membership_cache import MembershipCache
+from agent.peers.head_registry import HeadRegistry
 from agent.peers.messages import UnverifiedPeerClient
+from agent.records.record import Kind, Record
 from agent.records.record_collection import build_put, retry_on_stale_revision
 from agent.records.record_store import ABSENT, Put, RecordStore
 from agent.web.token_claims import ADMIN_PERMISSION, Claims
@@ -33,7 +34,7 @@ class JoinServer:
     def __init__(
         self,
         store: RecordStore,
-        membership_cache: MembershipCache,
+        registry: HeadRegistry,
         client: UnverifiedPeerClient,
         clock: Clock,
         etcd_cluster_id: str,
@@ -46,7 +47,7 @@ class JoinServer:
         `get_joining_url` returns the URL of the cluster that this head itself is joining.
         """
         self._store = store
-        self._membership_cache = membership_cache
+        self._registry = registry
         self._client = client
         self._clock = clock
         self._etcd_cluster_id = etcd_cluster_id
@@ -62,7 +63,7 @@ class JoinServer:
                 "this head is not in a cluster yet. To form one, run on this head: cw-headctl token --join",
                 code="not-a-cluster",
             )
-        members = self._membership_cache.members
+        members = self._registry.members
         if members.self_uid not in members.heads:
             raise Conflict("this head was removed from its cluster: join through another head", code="no-member")
         heads = {uid: msgspec.to_builtins(head) for uid, head in members.heads.items()}
@@ -82,7 +83,7 @@ class JoinServer:
         record = await retry_on_stale_revision(lambda: self._write_record(request, fields, claims))
         if record is not None:
             audit_log.log_registered(record)
-        await self._membership_cache.load()
+        await self._registry.load()
         return msgspec.structs.replace(cluster, heads=self.describe_cluster().heads)
 
     async def _check_url(self, request: JoinRequest) -> None:
@@ -92,7 +93,7 @@ class JoinServer:
                 request.url, request.ca_pem, None, "GET", "/head/peerurl", head=request.uid, timeout=URL_CHECK_TIMEOUT
             )
         except AgentError as err:
-            urls = (request.url, *(head.peer_url for head in self._membership_cache.members.heads.values()))
+            urls = (request.url, *(head.peer_url for head in self._registry.members.heads.values()))
             ports = " and ".join(dict.fromkeys(str(urlsplit(url).port or 443) for url in urls if url))
             raise Conflict(
                 f"the joining head does not answer at its URL: {err.reason}. Allow TCP to {ports} between all "

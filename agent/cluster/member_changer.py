@@ -15,17 +15,18 @@ from msgspec.structs import replace
 
 from agent.base.environment import Clock
 from agent.base.errors import AgentError, Unavailable
-from agent.base.model import Head, Kind
 from agent.cluster.cross_signatures import CrossSignatures
 from agent.heads.etcd_member import EtcdMemberStatus
 from agent.heads.voters import MemberAction, MemberChange, next_member_change
+from agent.peers.head_registry import HeadRegistry
 from agent.peers.head_status import ClusterView, HeadState
-from agent.peers.membership_cache import MembershipCache
 from agent.records.etcd.client import EtcdClient
 from agent.records.etcd.log_flush import DurableVoters, flush_log
 from agent.records.etcd.messages import ListedMember, StatusResponse
 from agent.records.etcd.tls import proxy_url
+from agent.records.record import Kind
 from agent.records.record_store import Delete, RecordStore
+from agent.tls.cluster_members import Head
 
 log = structlog.get_logger()
 
@@ -42,7 +43,7 @@ class MemberChanger:
         client: EtcdClient,
         client_url: Callable[[], str | None],
         signatures: CrossSignatures,
-        membership_cache: MembershipCache,
+        registry: HeadRegistry,
         store: RecordStore,
         cluster_view: Callable[[], ClusterView],
         clock: Clock,
@@ -55,7 +56,7 @@ class MemberChanger:
         self._client = client
         self._client_url = client_url
         self._signatures = signatures
-        self._membership_cache = membership_cache
+        self._registry = registry
         self._store = store
         self._cluster_view = cluster_view
         self._clock = clock
@@ -68,7 +69,7 @@ class MemberChanger:
     def may_have_two_voters(self) -> bool:
         """True unless three or more heads have a vote and keep it. A head gives up its peer URL before its vote."""
         with contextlib.suppress(Unavailable):
-            heads = self._membership_cache.members.heads
+            heads = self._registry.members.heads
             return sum(bool(heads[uid].peer_url) for uid in self.durable_voters.names & heads.keys()) <= 2
         return True
 
@@ -102,7 +103,7 @@ class MemberChanger:
         if status.leader != status.header.member_id:
             # The agent of an evicted head may be stopped or hostile. So any other agent removes such a leader.
             leader = next((one for one in listed if one.id == status.leader), None)
-            if leader is None or leader.name in self._membership_cache.members.heads:
+            if leader is None or leader.name in self._registry.members.heads:
                 return None
             return MemberChange(MemberAction.REMOVE, leader.name, leader.id)
         members = [replace(self._describe(one, None), is_leader=one.id == status.leader) for one in listed]
@@ -116,7 +117,7 @@ class MemberChanger:
         waited = self._time_learner(awaited if not any(one.head_uid in down for one in members) else None)
         if promoted is None:
             return change
-        owners = {member.head_uid for member in members} & set(self._membership_cache.members.heads)
+        owners = {member.head_uid for member in members} & set(self._registry.members.heads)
         if not await self._signatures.are_complete(owners, heads):
             return decide(connected=False)
         return (decide(connected=False) or change) if waited > PROMOTION_TIMEOUT else change
@@ -164,7 +165,7 @@ class MemberChanger:
         return now - self._awaited_since
 
     def _all_heads(self) -> dict[str, Head]:
-        return {**self._membership_cache.members.heads, **self._membership_cache.members.evicted}
+        return {**self._registry.members.heads, **self._registry.members.evicted}
 
     def _describe(self, member: ListedMember, status: StatusResponse | None) -> EtcdMemberStatus:
         peer_url = next(iter(member.peer_urls), "")
@@ -177,5 +178,5 @@ class MemberChanger:
     def _member_url(self, member: ListedMember) -> str | None:
         if member.name == self._self_uid:
             return self._client_url()
-        head = self._membership_cache.members.heads.get(member.name)
+        head = self._registry.members.heads.get(member.name)
         return proxy_url(head.url) if head is not None and head.url else None

@@ -17,7 +17,6 @@ from msgspec.structs import replace
 
 from agent.base.environment import Clock
 from agent.base.errors import Unavailable
-from agent.base.model import Head, wanted_voters
 from agent.cluster.cross_signatures import CrossSignatures
 from agent.cluster.directories import Membership, MembershipDirectory
 from agent.cluster.etcd_certificates import PeerTlsFiles
@@ -29,9 +28,9 @@ from agent.cluster.own_member import OwnMemberStep, next_own_member_step
 from agent.cluster.vote_keeper import VoteKeeper
 from agent.config import Config
 from agent.config.system_files import ETCD_UNIT
-from agent.heads.voters import may_close_connections
+from agent.heads.voters import may_close_connections, wanted_voters
+from agent.peers.head_registry import REMOVED_MESSAGE, HeadRegistry
 from agent.peers.head_status import ClusterView
-from agent.peers.membership_cache import REMOVED_MESSAGE, MembershipCache
 from agent.peers.messages import UnverifiedPeerClient
 from agent.records.etcd.client import EtcdClient
 from agent.records.etcd.endpoints import preferred_urls
@@ -39,6 +38,7 @@ from agent.records.etcd.errors import RetryElsewhere
 from agent.records.etcd.messages import ListedMember, StatusResponse
 from agent.records.record_store import RecordStore
 from agent.tls.client_errors import describe_error
+from agent.tls.cluster_members import Head
 from agent.tls.identity import HeadIdentity, https_url
 
 log = structlog.get_logger()
@@ -73,7 +73,7 @@ class MemberSupervisor:
         unit: EtcdUnit,
         peer_files: PeerTlsFiles,
         identity: Callable[[], HeadIdentity],
-        membership_cache: MembershipCache,
+        registry: HeadRegistry,
         store: RecordStore,
         cluster_view: Callable[[], ClusterView],
         peers: UnverifiedPeerClient,
@@ -93,7 +93,7 @@ class MemberSupervisor:
         self._peer_files = peer_files
         self._signatures = CrossSignatures(self._uid, directory.path / "signatures.json", peer_files, peers)
         self._identity = identity
-        self._membership_cache = membership_cache
+        self._registry = registry
         self._store = store
         self._clock = clock
         self._is_leaving = False
@@ -106,10 +106,10 @@ class MemberSupervisor:
         """Since when this head's member may have connections with a revoked signature."""
         self._next_version_check = self._rest_until = 0.0
         self.cluster = MemberChanger(
-            self._uid, client, lambda: self._client_url, self._signatures, membership_cache, store, cluster_view, clock
+            self._uid, client, lambda: self._client_url, self._signatures, registry, store, cluster_view, clock
         )
-        self.vote = VoteKeeper(self.cluster, membership_cache, store, cluster_view, self.remove_own_member)
-        membership_cache.on_change(lambda _members: self._on_heads_changed())
+        self.vote = VoteKeeper(self.cluster, registry, store, cluster_view, self.remove_own_member)
+        registry.on_change(lambda _members: self._on_heads_changed())
 
     # --- Requests of other heads ---
 
@@ -125,7 +125,7 @@ class MemberSupervisor:
 
     def cross_sign_ca(self, uid: str) -> str | None:
         """Sign the CA of another head. None if the cluster has no such head. Blocks. Raises Unavailable."""
-        head = self._membership_cache.members.heads.get(uid)
+        head = self._registry.members.heads.get(uid)
         return self._peer_files.sign(uid, head.ca_pem) if head is not None and head.ca_pem else None
 
     @contextlib.asynccontextmanager
@@ -147,7 +147,7 @@ class MemberSupervisor:
 
     async def is_listed(self) -> bool:
         """Return whether the other heads still list this head in their cluster."""
-        return await self._signatures.is_listed(self._membership_cache.members.heads)
+        return await self._signatures.is_listed(self._registry.members.heads)
 
     @property
     def data_directory(self) -> Path | None:
@@ -158,10 +158,10 @@ class MemberSupervisor:
         """Give up this head's member, and wait until the others have removed it. Raises Unavailable."""
         self._is_leaving = True
         while True:
-            await self._membership_cache.set_peer_url(None)
+            await self._registry.set_peer_url(None)
             if self._find_own(await self.cluster.read_members()) is None:
                 break
-            if len(self._membership_cache.members.heads) == 1:
+            if len(self._registry.members.heads) == 1:
                 return  # All heads leave. The last one keeps its member until the others are gone.
             self.wake_event.set()
             await asyncio.sleep(QUICK_PASS_INTERVAL)
@@ -180,7 +180,7 @@ class MemberSupervisor:
         """Run one pass. Raises Unavailable."""
         if self._clock.monotonic() < self._rest_until and not self._quick_passes_left and self._store.staleness is None:
             return
-        heads = self._membership_cache.members.heads
+        heads = self._registry.members.heads
         # Two heads without members need no signatures of each other.
         signers = heads.keys() if self._membership.member else {member.name for member in self.cluster.listed}
         has_revoked = await self._signatures.exchange(heads, signers)
@@ -219,7 +219,7 @@ class MemberSupervisor:
 
     def _update_endpoints(self) -> None:
         try:
-            heads = self._membership_cache.members.heads
+            heads = self._registry.members.heads
         except Unavailable:
             heads = {}
         if self._is_removed:  # The others would refuse every request.
@@ -244,7 +244,7 @@ class MemberSupervisor:
     async def _check_removed(self) -> None:
         """If there is no quorum, ask the other heads whether they removed this one. Then raise Unavailable."""
         self._is_removed = self._store.staleness is not None and not await self.is_listed()
-        self._membership_cache.set_evicted_by_peers(is_denied=self._is_removed)
+        self._registry.set_evicted_by_peers(is_denied=self._is_removed)
         if self._is_removed:
             await self._unit.stop()
             self._update_endpoints()
@@ -277,18 +277,18 @@ class MemberSupervisor:
                 await self._save_member_name("")
             case OwnMemberStep.OFFER:
                 if await self._can_run(listed):
-                    await self._membership_cache.set_peer_url(self._local_member("-").peer_url)
+                    await self._registry.set_peer_url(self._local_member("-").peer_url)
             case OwnMemberStep.START_NEW:
                 assert own is not None
                 await self._start_new_member(listed, own)
             case OwnMemberStep.RETIRE:
                 file = str(self._local_member().data_directory)
                 log.warning("Database member lost: it is replaced by a new one", file=file)
-                await self._membership_cache.set_peer_url(None)
+                await self._registry.set_peer_url(None)
             case OwnMemberStep.RUN:
                 member = self._local_member()
                 if head is not None and head.peer_url != member.peer_url:
-                    await self._membership_cache.set_peer_url(member.peer_url)
+                    await self._registry.set_peer_url(member.peer_url)
                 await self._run_member(member, status)
 
     async def _can_run(self, listed: Sequence[ListedMember]) -> bool:

@@ -18,7 +18,7 @@ import structlog
 
 from agent.base.environment import Clock
 from agent.base.errors import AgentError, Conflict, Forbidden, NotFound, PreconditionFailed, TimedOut, Unavailable
-from agent.base.model import Head, Kind, Record, rfc3339
+from agent.base.formatting import rfc3339
 from agent.cluster.directories import ETCD, SQLITE, JoinAttempt, Membership, MembershipDirectories, MembershipDirectory
 from agent.cluster.head_database import HeadDatabase
 from agent.cluster.join_client import JoinClient, JoinParameters, make_join_request
@@ -28,9 +28,11 @@ from agent.cluster.results import JoinResult, LeaveResult, MigrationResult, Reco
 from agent.database.backups import BackupManager
 from agent.heads.eviction import RecordSource
 from agent.heads.split_clusters import standalone_cluster
-from agent.peers.membership_cache import MembershipCache
+from agent.peers.head_registry import HeadRegistry
 from agent.records.cluster_records import CLUSTER_RECORD_UID, read_all_records, select_standalone_records
+from agent.records.record import Kind, Record
 from agent.records.record_store import Delete, RecordStore
+from agent.tls.cluster_members import Head
 from agent.tokens.store import TokenStore
 
 log = structlog.get_logger()
@@ -51,7 +53,7 @@ class MembershipManager:
         current: Membership,
         store: RecordStore,
         database: HeadDatabase,
-        membership_cache: MembershipCache,
+        registry: HeadRegistry,
         client: JoinClient,
         backups: BackupManager,
         clock: Clock,
@@ -68,13 +70,13 @@ class MembershipManager:
         self._current = current
         self._store = store
         self._database = database
-        self._membership_cache = membership_cache
+        self._registry = registry
         self._client = client
         self._backups = backups
         self._clock = clock
         self._restart = restart
         self._check_not_copy = check_not_copy
-        self._checks = MembershipChecks(current, store, database, membership_cache, site_etcd)
+        self._checks = MembershipChecks(current, store, database, registry, site_etcd)
         self._is_decided = False
         """The cluster has done its part of the change, so this head cannot go back."""
         self._task: asyncio.Task[Any] | None = None
@@ -156,7 +158,7 @@ class MembershipManager:
         return True
 
     async def _join(self, parameters: JoinParameters, steps: StepLog) -> JoinResult:
-        uid = self._membership_cache.self_uid
+        uid = self._registry.self_uid
         with steps.record("look at the cluster"):
             info, endpoint = await self._client.fetch_cluster_info(parameters)
             if info.uid == uid:
@@ -170,7 +172,7 @@ class MembershipManager:
             if self._checks.is_member(info, cluster):
                 return JoinResult(info.cluster, uid, info.uid, already=True, steps=steps.all)
             await self._checks.check_join(info, cluster, force=parameters.force)
-            own = self._membership_cache.own_head_with_site_cas
+            own = self._registry.own_head_with_site_cas
             if own is None:
                 raise Unavailable(
                     "cannot join: this head has no certificate. To see why: cw-headctl doctor", code="no-record"
@@ -210,7 +212,7 @@ class MembershipManager:
             await self._complete(directory, Membership(ETCD, cluster.etcd), [cluster_record, *heads])
         log.warning("Joined a cluster", cluster=cluster.cluster, peer=by)
         self._restart()
-        return JoinResult(cluster.cluster, self._membership_cache.self_uid, by, already=False, steps=steps.all)
+        return JoinResult(cluster.cluster, self._registry.self_uid, by, already=False, steps=steps.all)
 
     async def _request_join(self, attempt: JoinAttempt, step: Step) -> tuple[str, JoinResponse]:
         """Ask the heads of the cluster in turn until one answers. Returns that head's uid and its answer."""
@@ -234,7 +236,7 @@ class MembershipManager:
         Raises Conflict (`alone`, `quorum`, `busy`) or Unavailable. Then nothing has changed.
         """
         self._check_idle()
-        is_member = self._membership_cache.problem is None
+        is_member = self._registry.problem is None
         if self._current.engine == SQLITE or (is_member and not self._checks.other_heads()):
             raise Conflict("cannot leave: this head is not in a cluster with other heads", code="alone")
         if is_member:
@@ -249,12 +251,12 @@ class MembershipManager:
 
     async def _finish_leave(self, directory: MembershipDirectory, steps: StepLog) -> LeaveResult:
         """Give up the vote, copy the records, delete this head's record, and switch to the new directory."""
-        uid, others, cluster = self._membership_cache.self_uid, self._checks.other_heads(), uuid4().hex
-        self._membership_cache.is_leaving = True
+        uid, others, cluster = self._registry.self_uid, self._checks.other_heads(), uuid4().hex
+        self._registry.is_leaving = True
         while True:
             try:
-                if self._membership_cache.problem is None and await self._database.is_listed():
-                    await TokenStore(self._store, self._membership_cache, self._clock).revoke_issued_by(uid)
+                if self._registry.problem is None and await self._database.is_listed():
+                    await TokenStore(self._store, self._registry, self._clock).revoke_issued_by(uid)
                     with steps.record("give up this head's part of the database"):
                         await self._database.remove_own_member()
                     await self._copy_records(directory, cluster)
@@ -267,12 +269,12 @@ class MembershipManager:
                 log.warning("Leave waits for the database", reason=err.reason)
                 await asyncio.sleep(RETRY_DELAY)
         await self._complete(directory, Membership())
-        log.warning("Left the cluster", former=self._membership_cache.members.cluster, remaining=others)
+        log.warning("Left the cluster", former=self._registry.members.cluster, remaining=others)
         self._restart()
         return LeaveResult(uid, cluster, tuple(others), steps.all)
 
     async def _delete_own_record(self) -> None:
-        record = await self._store.get(Kind.HEAD, self._membership_cache.self_uid)
+        record = await self._store.get(Kind.HEAD, self._registry.self_uid)
         if record is not None:
             # An earlier attempt may have deleted the record without an answer. Then the other heads refuse this one.
             with contextlib.suppress(NotFound, PreconditionFailed, Forbidden):
@@ -282,7 +284,7 @@ class MembershipManager:
         """Prepare a backup or a copy of the records. Without a quorum, this head's member may have newer ones."""
         origin = await self._database.load_newest_records()
         if origin.source == "member":
-            await self._membership_cache.load()
+            await self._registry.load()
         return origin
 
     async def plan_recovery(self) -> RecoveryPlan:
@@ -369,7 +371,7 @@ class MembershipManager:
     def _end_change(self) -> None:
         """Keep the current membership."""
         self._task = self._steps = self.joining_url = None
-        self._membership_cache.is_leaving = False
+        self._registry.is_leaving = False
         self._database.resume_writes()
 
     def _check_idle(self) -> None:
@@ -378,9 +380,7 @@ class MembershipManager:
 
     async def _copy_records(self, directory: MembershipDirectory, cluster_id: str, lost: Sequence[str] = ()) -> int:
         """Write the records that this head needs alone, for a new cluster. Returns their number."""
-        cluster = standalone_cluster(cluster_id, self._membership_cache.members, self._clock.now(), lost)
-        records = select_standalone_records(
-            await read_all_records(self._store), self._membership_cache.self_uid, cluster
-        )
+        cluster = standalone_cluster(cluster_id, self._registry.members, self._clock.now(), lost)
+        records = select_standalone_records(await read_all_records(self._store), self._registry.self_uid, cluster)
         await self._database.create_sqlite(directory.records_path, records)
         return len(records)

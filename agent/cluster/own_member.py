@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from enum import Enum, auto
 
-from agent.base.model import Head
 from agent.records.etcd.messages import ListedMember
+from agent.tls.cluster_members import Head
 
 
 class OwnMemberStep(Enum):

@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 from enum import Enum, auto
 
-from agent.base.model import Head, wanted_voters
+from agent.heads.voters import wanted_voters
+from agent.tls.cluster_members import Head
 
 
 class ShutdownStep(Enum):

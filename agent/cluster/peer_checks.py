@@ -14,7 +14,6 @@ from agent.app.cluster_services import ClusterServices
 from agent.base.dns import start_lookup
 from agent.base.environment import Clock
 from agent.base.errors import AgentError, Unavailable
-from agent.base.model import Head
 from agent.config import LiveConfig
 from agent.doctor.doctor import DoctorCheckResult
 from agent.doctor.finding import Finding, Level
@@ -25,6 +24,7 @@ from agent.heads.split_clusters import find_split_heads
 from agent.heartbeat.message import PROTOCOL
 from agent.peers.head_status import HeadState, HeadStatus
 from agent.peers.messages import PeerResponse
+from agent.tls.cluster_members import Head
 
 PEER_TIMEOUT = 1.5
 """Seconds. A whole check has 2 s."""
@@ -44,14 +44,14 @@ class PeerChecks(Struct, frozen=True):
             return DoctorCheckResult([], is_complete=False)
         down = [head["uid"] for head in cluster.head_service.list_down()]
         departed, returned = await find_split_heads(
-            cluster.database.store, cluster.unverified_peers, cluster.membership_cache.members, down, self.clock.now()
+            cluster.database.store, cluster.pinned_ca_client, cluster.registry.members, down, self.clock.now()
         )
         return DoctorCheckResult(head_findings.check_split(departed, returned))
 
     async def check_names(self) -> DoctorCheckResult:
         """Check whether the host names in the URLs of the other heads resolve."""
         try:
-            members = self.cluster.membership_cache.members
+            members = self.cluster.registry.members
         except Unavailable:
             return DoctorCheckResult([], is_complete=False)  # The finding about the database has the reason.
         addresses = members.addresses_by_host
@@ -61,7 +61,7 @@ class PeerChecks(Struct, frozen=True):
 
     async def check_heads(self) -> DoctorCheckResult:
         """Check the states, heartbeats, versions, clocks and certificates of the heads."""
-        heads, view = self.cluster.membership_cache.members.heads, self.cluster.head_service.cluster_view()
+        heads, view = self.cluster.registry.members.heads, self.cluster.head_service.cluster_view()
         self_uid, timeout = self.live.config.head.uid, self.live.config.heartbeat.timeout
         states = {uid: status.state for uid, status in view.statuses.items()}
         urls = {
@@ -110,7 +110,7 @@ class PeerChecks(Struct, frozen=True):
 
     async def find_wrong_clock(self) -> Finding | None:
         """Return the finding for the first silent head with a very different clock. Raises Unavailable."""
-        members, detector = self.cluster.membership_cache.members, self.cluster.detector
+        members, detector = self.cluster.registry.members, self.cluster.detector
         for uid, head in members.heads.items():
             if head.url and uid in detector.peers and not detector.is_heard(detector.peers[uid]):
                 offsets, _ = await self._query_heads({uid: head.url}, ())
@@ -158,7 +158,7 @@ class PeerChecks(Struct, frozen=True):
         """Ask a head without certificates, because a very wrong clock makes them invalid."""
         with contextlib.suppress(AgentError, TimeoutError):
             async with asyncio.timeout_at(deadline):
-                response, _ = await self.cluster.unverified_peers.probe(url)
+                response, _ = await self.cluster.pinned_ca_client.probe(url)
             if response.status == 200 and response.data["uid"] == uid:
                 return response
         return None

@@ -5,13 +5,13 @@ from __future__ import annotations
 from msgspec import Struct
 
 from agent.base.errors import Conflict, Unavailable
-from agent.base.model import OBJECT_KINDS
 from agent.cluster.directories import SQLITE, Membership
 from agent.cluster.head_database import HeadDatabase
 from agent.cluster.join_protocol import ClusterInfo, JoinResponse
 from agent.cluster.join_refusals import explain_joined, explain_reinstalled, find_reinstalled_head
 from agent.heads.voters import removal_refusal
-from agent.peers.membership_cache import MembershipCache
+from agent.peers.head_registry import HeadRegistry
+from agent.records.record import OBJECT_KINDS
 from agent.records.record_store import RecordStore
 
 
@@ -21,12 +21,12 @@ class MembershipChecks(Struct, frozen=True):
     current: Membership
     store: RecordStore
     database: HeadDatabase
-    membership_cache: MembershipCache
+    registry: HeadRegistry
     site_etcd: bool
 
     def is_member(self, info: ClusterInfo, cluster: JoinResponse) -> bool:
         """Return whether this head already is a working member of that cluster."""
-        members, own = self.membership_cache.members, self.membership_cache.own_head
+        members, own = self.registry.members, self.registry.own_head
         record = cluster.heads.get(members.self_uid)
         has_same_key = record is not None and own is not None and record.get("key_sha256") == own.key_sha256
         shares_database = self.current.engine != SQLITE and self.store.staleness is None
@@ -34,7 +34,7 @@ class MembershipChecks(Struct, frozen=True):
 
     def has_own_objects(self, info: ClusterInfo) -> bool:
         """Return whether this head belongs to that cluster, but has kept its objects in a database of its own."""
-        return self.current.engine == SQLITE and info.cluster == self.membership_cache.members.cluster
+        return self.current.engine == SQLITE and info.cluster == self.registry.members.cluster
 
     async def check_join(self, info: ClusterInfo, cluster: JoinResponse, *, force: bool) -> None:
         """Raise Conflict if this head must not join."""
@@ -45,7 +45,7 @@ class MembershipChecks(Struct, frozen=True):
                 "heads, and restart the agent",
                 code="other-etcd",
             )
-        members, count = self.membership_cache.members, await self.count_objects()
+        members, count = self.registry.members, await self.count_objects()
         has_quorum = self.store.staleness is None
         reinstalled = find_reinstalled_head(members, info, cluster) if self.current.engine != SQLITE else None
         # Also with `force`, which a playbook may always pass: this head may have the last copy of the records.
@@ -80,7 +80,7 @@ class MembershipChecks(Struct, frozen=True):
                 )
             if self.store.problem:
                 raise Unavailable(f"cannot leave: {self.store.problem}")
-            if why := removal_refusal(await self.database.members(), self.membership_cache.self_uid):
+            if why := removal_refusal(await self.database.members(), self.registry.self_uid):
                 raise Conflict(f"cannot leave: {why}", code="quorum")
         except (Conflict, Unavailable):
             if await self.database.is_listed():
@@ -107,8 +107,8 @@ class MembershipChecks(Struct, frozen=True):
 
     def other_heads(self) -> list[str]:
         """Return the other heads that have an agent. A head that was registered by hand has none."""
-        heads = self.membership_cache.members.heads
-        return sorted(uid for uid, head in heads.items() if uid != self.membership_cache.self_uid and head.version)
+        heads = self.registry.members.heads
+        return sorted(uid for uid, head in heads.items() if uid != self.registry.self_uid and head.version)
 
     async def count_objects(self) -> int:
         """Return the number of images, boot configurations and repositories."""

@@ -11,8 +11,8 @@ import structlog
 from agent.base.errors import AgentError
 from agent.cluster.member_changer import MemberChanger
 from agent.cluster.own_vote import ShutdownStep, is_vote_due, next_shutdown_step
+from agent.peers.head_registry import HeadRegistry
 from agent.peers.head_status import ClusterView, HeadState
-from agent.peers.membership_cache import MembershipCache
 from agent.records.etcd.messages import ListedMember
 from agent.records.record_store import RecordStore
 
@@ -33,14 +33,14 @@ class VoteKeeper:
     def __init__(
         self,
         cluster: MemberChanger,
-        membership_cache: MembershipCache,
+        registry: HeadRegistry,
         store: RecordStore,
         cluster_view: Callable[[], ClusterView],
         remove_own_member: Callable[[], Awaitable[None]],
     ) -> None:
-        self._uid = membership_cache.self_uid
+        self._uid = registry.self_uid
         self._cluster = cluster
-        self._membership_cache = membership_cache
+        self._registry = registry
         self._store = store
         self._cluster_view = cluster_view
         self._remove_own_member = remove_own_member
@@ -70,11 +70,11 @@ class VoteKeeper:
             return ShutdownStep.STOP
         voters = [member.name for member in await self._cluster.read_members() if not member.learner]
         up = self._cluster_view().heads_in_state(HeadState.UP)
-        return next_shutdown_step(self._uid, self._membership_cache.members.heads, voters, up)
+        return next_shutdown_step(self._uid, self._registry.members.heads, voters, up)
 
     def _is_vote_due(self, listed: Sequence[ListedMember]) -> bool:
         if not listed:
             return True
         voters, learners = ([one.name for one in listed if one.learner == learner] for learner in (False, True))
         down = self._cluster_view().heads_in_state(HeadState.DOWN)
-        return is_vote_due(self._uid, self._membership_cache.members.heads, voters, learners, down)
+        return is_vote_due(self._uid, self._registry.members.heads, voters, learners, down)

@@ -12,7 +12,7 @@ from msgspec import Meta, Struct
 from typing_extensions import override
 
 from agent.base.errors import Conflict, InvalidValue
-from agent.base.model import KeptFile
+from agent.files.file_entries import KeptFile
 from agent.files.file_referrers import FileReferrer
 from agent.files.references import References
 from agent.heads.routes import HEADS_BY_UID, WarningsMeta

@@ -13,7 +13,6 @@ from typing import cast
 
 from agent.base.environment import Clock
 from agent.base.errors import AgentError, Conflict, NotFound, PreconditionFailed, Unavailable
-from agent.base.model import Kind, Record
 from agent.cluster.directories import SQLITE, MembershipDirectory
 from agent.compat import old_files, sqlite_cluster
 from agent.compat.ignored_databases import find_ignored_databases, take_over
@@ -24,6 +23,7 @@ from agent.config import Config
 from agent.doctor.doctor import DoctorCheckResult
 from agent.doctor.finding import THIS_HEAD, failed
 from agent.files.file_store import REFERENCES_UNKNOWN
+from agent.records.record import Kind, Record
 from agent.records.record_store import Delete, RecordStore
 from agent.records.released_names import split_into_commits
 from agent.records.sqlite.database_file import remove_database

@@ -15,10 +15,11 @@ from msgspec import Struct
 
 from agent.base.environment import Clock
 from agent.base.errors import AgentError, Conflict, InvalidValue, NotFound, Unavailable
-from agent.base.model import OBJECT_KINDS, rfc3339
+from agent.base.formatting import rfc3339
 from agent.config import LiveConfig
 from agent.database.object_changes import ObjectChange, compare_objects, read_objects
 from agent.records.backup_directory import Backup, BackupDirectory, is_due, select_surplus
+from agent.records.record import OBJECT_KINDS
 from agent.records.record_store import Put, RecordStore
 from agent.records.released_names import build_restore_releases, is_like_filename
 

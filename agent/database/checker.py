@@ -8,8 +8,8 @@ from collections.abc import Iterator, Mapping, Sequence
 from msgspec import Struct
 
 from agent.base.errors import AgentError, InvalidValue
-from agent.base.model import Kind, Record, RecordFinding
 from agent.database.cleaner import MAX_FINDINGS, DatabaseCleaner
+from agent.records.record import Kind, Record, RecordFinding
 from agent.records.record_schema import RecordSchema
 from agent.records.record_store import RecordStore
 

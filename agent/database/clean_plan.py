@@ -10,9 +10,10 @@ from enum import StrEnum
 import msgspec
 from msgspec import Struct
 
-from agent.base.model import CleanAction, Kind, Record, rfc3339
+from agent.base.formatting import rfc3339
 from agent.files.file_store import Leftover
 from agent.records.backup_directory import Backup, backup_name, select_surplus
+from agent.records.record import Kind, Record
 
 
 class CleanKind(StrEnum):
@@ -28,6 +29,16 @@ class CleanKind(StrEnum):
 
 FILE_KINDS = frozenset((CleanKind.UPLOAD, CleanKind.TRASH))
 """Files outside the database. They are removed first, because the new backup may need their space."""
+
+
+class CleanAction(Struct, frozen=True):
+    """One action of a database clean. `bytes` is the space that it probably frees, None if unknown."""
+
+    action: str
+    kind: str
+    target: str
+    reason: str
+    bytes: int | None = None
 
 
 class PlanInput(Struct, frozen=True):

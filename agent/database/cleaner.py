@@ -11,11 +11,12 @@ from msgspec.structs import replace
 
 from agent.base.environment import Clock
 from agent.base.errors import AgentError, Conflict, Unavailable
-from agent.base.model import OBJECT_KINDS, CleanAction, Kind, Progress, RecordFinding
+from agent.base.progress import Progress
 from agent.config import LiveConfig
 from agent.database.backups import BackupManager
 from agent.database.clean_plan import (
     FILE_KINDS,
+    CleanAction,
     CleanKind,
     PlanInput,
     changes_database,
@@ -27,6 +28,7 @@ from agent.files.file_store import FileStoreCleaner, Leftover
 from agent.records.backup_directory import Backup, select_surplus
 from agent.records.maintenance_lock import MaintenanceLock, RenewableLock
 from agent.records.object_links import find_broken_links, to_finding
+from agent.records.record import OBJECT_KINDS, Kind, RecordFinding
 from agent.records.record_store import Delete, RecordStore
 
 log = structlog.get_logger()

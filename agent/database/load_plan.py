@@ -13,8 +13,9 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from agent.base.errors import Conflict, FieldError, InvalidValue
-from agent.base.model import OBJECT_KINDS, Kind, Record, format_bytes
+from agent.base.formatting import format_bytes
 from agent.database.object_changes import ObjectChange, compare_objects
+from agent.records.record import OBJECT_KINDS, Kind, Record
 from agent.records.record_collection import build_put
 from agent.records.record_schema import RecordSchema
 from agent.records.record_store import ABSENT, Put

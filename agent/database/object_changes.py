@@ -7,7 +7,7 @@ from typing import Literal
 
 from msgspec import Struct
 
-from agent.base.model import OBJECT_KINDS, Kind, Record
+from agent.records.record import OBJECT_KINDS, Kind, Record
 from agent.records.record_store import RecordStore
 
 

@@ -10,12 +10,13 @@ from msgspec import Struct
 from agent import __version__
 from agent.base.environment import Clock
 from agent.base.errors import AgentError, Conflict
-from agent.base.model import OBJECT_KINDS, Kind, rfc3339
+from agent.base.formatting import rfc3339
 from agent.database.backups import BackupManager
 from agent.database.load_plan import FORMAT, VERSION, LoadPlan, SavedRecord, SavedRecords, Schemas, plan_load
 from agent.database.object_changes import read_objects
 from agent.records.backup_directory import Backup
 from agent.records.cluster_records import CLUSTER_RECORD_UID
+from agent.records.record import OBJECT_KINDS, Kind
 from agent.records.record_store import Put, RecordStore
 
 log = structlog.get_logger()

@@ -9,7 +9,7 @@ import msgspec
 from msgspec import Struct
 from msgspec.structs import replace
 
-from agent.base.model import Progress
+from agent.base.progress import Progress
 from agent.database.backups import BackupManager, RestorePlan, RestoreResult
 from agent.database.checker import CheckResult, DatabaseChecker
 from agent.database.cleaner import CleanPlan, CleanResult, DatabaseCleaner

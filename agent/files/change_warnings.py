@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Sequence
 from pathlib import Path
 
-from agent.base.model import Record
 from agent.files.file_referrers import FileReferrer, iter_filename_fields
 from agent.records.file_references import has_file
 from agent.records.object_links import NOUNS, Link, iter_links, label, targets_of
+from agent.records.record import Record
 
 _MAX_NAMED = 20
 """The most boot configurations that one warning names."""

@@ -13,9 +13,10 @@ from agent.base.disk_usage import DiskUsage
 from agent.base.environment import Clock
 from agent.base.errors import AgentError, Conflict, Unavailable
 from agent.base.loops import Loops, run_periodically
-from agent.base.model import OBJECT_KINDS, KeptFile, Kind, Progress, StoredFile
+from agent.base.progress import Progress
 from agent.base.shell import shell_quote
 from agent.config import LiveConfig
+from agent.files.file_entries import KeptFile, StoredFile
 from agent.files.file_store import FileStore
 from agent.files.finder import (
     BATCH_SIZE,
@@ -32,6 +33,7 @@ from agent.files.references import References
 from agent.files.trash import FileTotals, TrashService
 from agent.files.unused_rules import safety_refusal
 from agent.records.maintenance_lock import MaintenanceLock, RenewableLock
+from agent.records.record import OBJECT_KINDS, Kind
 
 log = structlog.get_logger()
 

@@ -14,8 +14,10 @@ import structlog
 
 from agent.base.environment import Clock
 from agent.base.errors import Unavailable
-from agent.base.model import FileInspection, FileStat, KeptFile, Progress, StoredFile, rfc3339
+from agent.base.formatting import rfc3339
+from agent.base.progress import Progress
 from agent.config import LiveConfig
+from agent.files.file_entries import FileInspection, FileStat, KeptFile, StoredFile
 from agent.files.file_kinds import BACKING_KINDS
 from agent.files.file_store import FileStore
 from agent.files.paths import escape_non_utf8

@@ -6,9 +6,10 @@ from collections.abc import Mapping, Sequence
 from datetime import datetime
 
 from agent.base.disk_usage import DiskUsage
-from agent.base.model import KeptFile, format_bytes
+from agent.base.formatting import format_bytes
 from agent.base.shell import shell_quote
 from agent.doctor.finding import Finding, FindingAction, failed, format_duration, ok, warning
+from agent.files.file_entries import KeptFile
 from agent.records.object_links import NOUNS
 
 DAY = 86400.0

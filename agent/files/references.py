@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 from agent.base.environment import Clock
 from agent.base.errors import Unavailable
-from agent.base.model import OBJECT_KINDS, Record, rfc3339
+from agent.base.formatting import rfc3339
 from agent.base.persistent_state import PersistentState
 from agent.config import LiveConfig
 from agent.files.file_referrers import FileReferrer, find_referrers, iter_filename_fields
@@ -25,6 +25,7 @@ from agent.files.unused_rules import is_rsync_leftover
 from agent.records import released_names
 from agent.records.file_references import ReferenceMatcher, possible_paths
 from agent.records.object_links import NOUNS, Link, find_broken_links, hold_reason
+from agent.records.record import OBJECT_KINDS, Record
 from agent.records.record_store import RecordStore
 
 _CHECKSUM_SUFFIXES = frozenset(

@@ -9,8 +9,9 @@ from typing import Any, Literal, NotRequired, TypedDict
 from msgspec import Struct
 
 from agent.base.errors import InvalidValue
-from agent.base.model import KeptFile, Progress, StoredFile, TrashedFile
+from agent.base.progress import Progress
 from agent.config import LiveConfig
+from agent.files.file_entries import KeptFile, StoredFile, TrashedFile
 from agent.files.file_referrers import FileReferrer
 from agent.files.file_service import FileService
 from agent.files.finder import format_timestamp

@@ -10,8 +10,8 @@ import structlog
 
 from agent.base.environment import Clock
 from agent.base.errors import Conflict, FieldError, InvalidValue, NotFound
-from agent.base.model import FileStat, KeptFile, TrashedFile
 from agent.config import LiveConfig
+from agent.files.file_entries import FileStat, KeptFile, TrashedFile
 from agent.files.file_store import FileStore
 from agent.files.finder import batches
 from agent.files.paths import escape_non_utf8

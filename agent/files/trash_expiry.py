@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from agent.base.model import TrashedFile
+from agent.files.file_entries import TrashedFile
 
 MIN_TRASH_AGE = 3600.0
 """Seconds for which every removed file can be restored, also on a full disk."""

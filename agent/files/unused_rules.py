@@ -20,8 +20,9 @@ from __future__ import annotations
 import re
 from collections.abc import Sequence
 
-from agent.base.model import FileStat, Kind
+from agent.files.file_entries import FileStat
 from agent.records.object_links import NOUNS, Link, label
+from agent.records.record import Kind
 
 CONTENT_KINDS: dict[str, tuple[str, ...]] = {
     Kind.IMAGE: ("squashfs", "disk image", "qcow2", "tar"),

@@ -10,9 +10,9 @@ from statistics import median
 
 from msgspec import Struct
 
-from agent.base.model import Head
 from agent.base.shell import shell_quote
 from agent.doctor.finding import THIS_HEAD, Finding, failed, format_duration, head_name, ok, warning
+from agent.tls.cluster_members import Head
 
 DAY = 86400.0
 WARN_CLOCK_OFFSET = 5.0

@@ -6,8 +6,8 @@ import asyncio
 
 from agent.base.errors import AgentError
 from agent.heads.service import HeadService
+from agent.peers.head_registry import HeadRegistry
 from agent.peers.head_status import HeadState, HeadStatus
-from agent.peers.membership_cache import MembershipCache
 from agent.peers.messages import MAX_LIST_RESPONSE_BYTES, PeerClient
 
 _TIMEOUT = 10.0
@@ -17,19 +17,19 @@ _TIMEOUT = 10.0
 class PeerStatus:
     """Answers questions about the other heads."""
 
-    def __init__(self, membership_cache: MembershipCache, heads: HeadService, peers: PeerClient) -> None:
-        self._membership_cache = membership_cache
+    def __init__(self, registry: HeadRegistry, heads: HeadService, peers: PeerClient) -> None:
+        self._registry = registry
         self._heads = heads
         self._peers = peers
 
     def is_gone(self, uid: str) -> bool:
         """Return whether a head is down, or no longer in the cluster."""
-        return uid not in self._membership_cache.members.heads or self._state(uid) is HeadState.DOWN
+        return uid not in self._registry.members.heads or self._state(uid) is HeadState.DOWN
 
     async def missing_files(self) -> list[set[str]]:
         """Ask each other head that is up which files are missing there. Heads that do not answer are left out."""
-        heads = self._membership_cache.members.heads.items()
-        others = [uid for uid, head in heads if head.url and uid != self._membership_cache.self_uid]
+        heads = self._registry.members.heads.items()
+        others = [uid for uid, head in heads if head.url and uid != self._registry.self_uid]
         answers = await asyncio.gather(*(self._query(uid) for uid in others if self._state(uid) is HeadState.UP))
         return [answer for answer in answers if answer is not None]
 

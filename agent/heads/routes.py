@@ -8,7 +8,6 @@ from typing import Any, NotRequired, TypedDict
 from msgspec import Struct
 
 from agent.base.errors import Conflict, Forbidden
-from agent.base.model import Record
 from agent.config import LiveConfig
 from agent.config.values import duration
 from agent.heads.eviction import DownHead, KeptHead, RecordSource
@@ -16,6 +15,7 @@ from agent.heads.service import HeadService
 from agent.heads.stop_check import StopCheck
 from agent.peers.head_record import HEADS, HeadNew, check_identity_unchanged
 from agent.peers.head_status import ClusterView, HeadState, QuorumState
+from agent.records.record import Record
 from agent.records.record_schema import Guard, allow_change
 from agent.web.event_streams import EVENT_STREAM_TYPE, snapshot_stream
 from agent.web.request_context import RequestContext, Result, parse_duration

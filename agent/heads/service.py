@@ -9,8 +9,8 @@ from datetime import timedelta
 
 from agent.base.environment import Clock
 from agent.base.errors import Conflict, NotFound, TimedOut, Unavailable
+from agent.base.formatting import rfc3339
 from agent.base.forms import normalize_uid
-from agent.base.model import Kind, Record, rfc3339
 from agent.config import LiveConfig
 from agent.heads.etcd_member import EtcdMemberStatus
 from agent.heads.eviction import (
@@ -26,6 +26,7 @@ from agent.heads.voters import removal_refusal
 from agent.heartbeat.firewall_check import FirewallCheck
 from agent.peers import audit_log
 from agent.peers.head_record import HEADS, record_warnings
+from agent.peers.head_registry import HeadRegistry
 from agent.peers.head_status import (
     ClusterView,
     ClusterViewSource,
@@ -34,7 +35,7 @@ from agent.peers.head_status import (
     maintenance_end,
     with_maintenance,
 )
-from agent.peers.membership_cache import MembershipCache
+from agent.records.record import Kind, Record
 from agent.records.record_collection import RecordCollection, build_put, retry_on_stale_revision
 from agent.records.record_schema import Body, Guard, allow_change, json_roundtrip
 from agent.records.record_store import ABSENT, Change, Delete, RecordStore
@@ -49,12 +50,12 @@ SELF = "self"
 
 
 class HeadService:
-    """The heads' records with their states. After each change the membership cache is up to date."""
+    """The heads' records with their states. After each change the head registry is up to date."""
 
     def __init__(
         self,
         store: RecordStore,
-        membership_cache: MembershipCache,
+        registry: HeadRegistry,
         clock: Clock,
         get_cluster_view: ClusterViewSource,
         live: LiveConfig,
@@ -64,37 +65,37 @@ class HeadService:
     ) -> None:
         """`get_etcd_members` and `has_etcd_member` ask the heads' own etcd. They are None if there is no such etcd."""
         self._store = store
-        self._membership_cache = membership_cache
+        self._registry = registry
         self._clock = clock
         self._get_cluster_view = get_cluster_view
         self._live = live
         self._get_etcd_members = get_etcd_members
         self._has_etcd_member = has_etcd_member
         self._firewall = firewall
-        self._tokens = TokenStore(store, membership_cache, clock)
+        self._tokens = TokenStore(store, registry, clock)
         self._records = RecordCollection(store, HEADS, audit_log.log_changed)
 
     @property
     def self_uid(self) -> str:
         """This head's uid."""
-        return self._membership_cache.self_uid
+        return self._registry.self_uid
 
     @property
     def problem(self) -> str | None:
         """Why this head is not in its cluster any more, and what to do. None if it is a member."""
-        return self._membership_cache.problem
+        return self._registry.problem
 
     def cluster_view(self) -> ClusterView:
         """Return the states as operators see them, with `maintenance`. Raises Unavailable."""
-        return with_maintenance(self.observed_view(), self._membership_cache.members.heads, self._clock.now())
+        return with_maintenance(self.observed_view(), self._registry.members.heads, self._clock.now())
 
     def observed_view(self) -> ClusterView:
         """Return the states that the failure detector reports. Raises Unavailable."""
-        return self._get_cluster_view(self._membership_cache.members, self._clock.now())
+        return self._get_cluster_view(self._registry.members, self._clock.now())
 
     def maintenance_end(self, uid: str) -> str | None:
         """Return when the maintenance of a head ends, RFC 3339 UTC. None if it is not in maintenance."""
-        return maintenance_end(self._membership_cache.members.heads.get(self._resolve_uid(uid)), self._clock.now())
+        return maintenance_end(self._registry.members.heads.get(self._resolve_uid(uid)), self._clock.now())
 
     async def set_maintenance(self, uid: str, seconds: float) -> Record:
         """Start maintenance of a head for this many seconds. 0 ends it. Raises NotFound."""
@@ -111,7 +112,7 @@ class HeadService:
             return Record(Kind.HEAD, uid, revision, body, record.name)
 
         record = await retry_on_stale_revision(attempt)
-        await self._membership_cache.load()
+        await self._registry.load()
         return record
 
     async def check_stop(self, uid: str) -> StopCheck:
@@ -120,7 +121,7 @@ class HeadService:
         if self._store.staleness is None:
             with contextlib.suppress(Unavailable):
                 members = await self._get_etcd_members() if self._get_etcd_members is not None else ()
-        heads = self._membership_cache.members.heads
+        heads = self._registry.members.heads
         if uid not in heads:
             raise NotFound(f"there is no head {uid} in the cluster")
         return check_stop(uid, heads, self.observed_view().heads_in_state(HeadState.UP), members)
@@ -148,32 +149,32 @@ class HeadService:
 
     def warnings(self, record: Record) -> list[str]:
         """Return warnings about a valid record. Raises Unavailable."""
-        others = {uid: head for uid, head in self._membership_cache.members.heads.items() if uid != record.uid}
+        others = {uid: head for uid, head in self._registry.members.heads.items() if uid != record.uid}
         return record_warnings(record.body, others)
 
     async def register(self, body: Body, guard: Guard = allow_change) -> Record:
         """Create the record of a head. Raises InvalidValue, Conflict if the uid exists, and the errors of `guard`."""
         uid, fields = HEADS.read_new(body)
         guard({}, fields)
-        if str(uid) in self._membership_cache.members.evicted:
+        if str(uid) in self._registry.members.evicted:
             raise Conflict(f"head {uid} is being removed: try again in a few seconds", code="busy")
         head = {**fields, "joined": rfc3339(self._clock.now())}
         revision = await self._store.commit(build_put(HEADS, str(uid), head, ABSENT))
         record = Record(Kind.HEAD, str(uid), revision, head)
         audit_log.log_registered(record)
-        await self._membership_cache.load()
+        await self._registry.load()
         return record
 
     async def patch(self, uid: str, body: Body, expect: int | None = None, guard: Guard = allow_change) -> Record:
         """Change some fields. Raises NotFound, InvalidValue, PreconditionFailed, and the errors of `guard`."""
         record = await self._records.patch(self._resolve_uid(uid), body, expect, guard)
-        await self._membership_cache.load()
+        await self._registry.load()
         return record
 
     async def replace(self, uid: str, body: Body, expect: int | None = None, guard: Guard = allow_change) -> Record:
         """Change all fields that a client may set. Raises the same errors as `patch`."""
         record = await self._records.replace(self._resolve_uid(uid), body, expect, guard)
-        await self._membership_cache.load()
+        await self._registry.load()
         return record
 
     async def remove(self, uid: str, expect: int | None = None, *, only_down: bool = False) -> Record:
@@ -205,7 +206,7 @@ class HeadService:
         record, is_gone = await retry_on_stale_revision(attempt, expect)
         audit_log.log_removed(record)
         await self._tokens.revoke_issued_by(uid)  # One commit may not have had room for all.
-        await self._membership_cache.load()
+        await self._registry.load()
         if not is_gone:
             raise TimedOut(
                 f"head {uid} is refused from now on, but still has its etcd member after {EVICTION_TIMEOUT:.0f} s. The "
@@ -242,14 +243,14 @@ class HeadService:
     async def _commit_removal(self, change: Change) -> None:
         """Commit the change together with the revocation of that head's tokens. Raises Conflict."""
         revocations = await self._tokens.build_revocations(change.uid)
-        await self._membership_cache.commit_as_member(f"remove the head {change.uid}", change, *revocations)
+        await self._registry.commit_as_member(f"remove the head {change.uid}", change, *revocations)
 
     async def _has_member(self, uid: str) -> bool:
         return self._has_etcd_member is not None and await self._has_etcd_member(uid)
 
     def list_down(self) -> list[DownHead]:
         """Return the other heads that are down, without witnesses."""
-        heads = self._membership_cache.members.heads
+        heads = self._registry.members.heads
         return [
             {
                 "uid": uid,
@@ -267,7 +268,7 @@ class HeadService:
 
         Raises Unavailable without a quorum, and Conflict (`two-heads`) if the reason is the other one of two heads.
         """
-        if self._store.staleness is not None and len(heads := self._membership_cache.members.heads) == 2:
+        if self._store.staleness is not None and len(heads := self._registry.members.heads) == 2:
             if self.list_down():
                 raise Conflict(TWO_HEADS_MESSAGE, code="two-heads")
             if any(self.maintenance_end(uid) for uid in heads if uid != self.self_uid):
@@ -302,7 +303,7 @@ class HeadService:
     def _reason_to_keep(self, uid: str, view: ClusterView) -> str | None:
         if until := self.maintenance_end(uid):
             return f"it is in maintenance until {until}"
-        if (head := self._membership_cache.members.heads.get(uid)) is not None and head.witness:
+        if (head := self._registry.members.heads.get(uid)) is not None and head.witness:
             return f"it is a witness. If it will not return, run: cw-headctl heads evict {uid}"
         config = self._live.config
         return reason_to_keep(uid, view, evict_after=config.heads.evict_after, suspect=config.heartbeat.suspect)

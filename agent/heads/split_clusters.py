@@ -8,9 +8,10 @@ from datetime import datetime, timedelta
 from typing import Any
 
 from agent.base.errors import AgentError
-from agent.base.model import Kind, rfc3339
+from agent.base.formatting import rfc3339
 from agent.peers.messages import UnverifiedPeerClient
 from agent.records.cluster_records import CLUSTER_RECORD_UID
+from agent.records.record import Kind
 from agent.records.record_store import RecordStore
 from agent.tls.cluster_members import ClusterMembers
 

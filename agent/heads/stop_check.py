@@ -7,9 +7,9 @@ from enum import StrEnum
 
 from msgspec import Struct
 
-from agent.base.model import Head
 from agent.heads.etcd_member import EtcdMemberStatus
 from agent.heads.voters import quorum_size
+from agent.tls.cluster_members import Head
 
 
 class StopObstacle(StrEnum):

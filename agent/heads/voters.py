@@ -7,8 +7,8 @@ from enum import StrEnum
 from itertools import count
 from typing import NamedTuple
 
-from agent.base.model import Head, wanted_voters
 from agent.heads.etcd_member import EtcdMemberStatus
+from agent.tls.cluster_members import Head
 
 REMOVAL_TIMEOUT = 15.0
 """Seconds in which etcd normally removes the vote of an evicted head."""
@@ -34,6 +34,15 @@ class MemberChange(NamedTuple):
     member: int = 0
     temporary_url: str | None = None
     """With CHANGE_URL: the member gets this URL instead of the URL in its head's record."""
+
+
+def wanted_voters(heads: int) -> int:
+    """Return how many of this number of heads vote in etcd.
+
+    Two heads have two votes, so that after a cut at most one side can write. Otherwise the number is odd: one vote more
+    tolerates no more failures. More than five votes would slow down every write.
+    """
+    return 3 if heads == 4 else min(heads, 5)
 
 
 def next_member_change(

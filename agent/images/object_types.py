@@ -9,7 +9,7 @@ from msgspec import Meta, Struct
 
 from agent.base.errors import Conflict, FieldError
 from agent.base.forms import normalize_uid
-from agent.base.model import FileReference, Kind
+from agent.records.record import Kind
 from agent.records.record_collection import RecordCollection, find_record
 from agent.records.record_schema import Body, RecordSchema, invalid_body, is_uid
 from agent.records.record_store import RecordStore
@@ -25,6 +25,17 @@ MAX_LIST_LENGTH = 50_000
 Name = Annotated[str, Meta(min_length=1, max_length=MAX_NAME_LENGTH, description="Unique among its kind")]
 Text = Annotated[str, Meta(max_length=MAX_TEXT_LENGTH)]
 Frozen = Annotated[bool, Meta(description="Guards against change and deletion; only unfreezing is allowed then")]
+
+
+class FileReference(Struct, frozen=True, forbid_unknown_fields=True):
+    """An object's reference to a file. `filename` is relative to the store's root, `size` is in bytes."""
+
+    filename: str
+    chksum: str | None = None
+    size: int | None = None
+    mtime: str | None = None
+
+
 File = FileReference | None
 
 

@@ -8,9 +8,9 @@ from urllib.parse import urlsplit
 from agent.base.addresses import own_addresses
 from agent.base.environment import Clock
 from agent.base.errors import Conflict, Unavailable
-from agent.base.model import Head
 from agent.peers.http import client_session, send_request
 from agent.tls.client_contexts import member_context
+from agent.tls.cluster_members import Head
 from agent.tls.identity import HeadIdentity, https_url
 
 _TIMEOUT = 3.0

@@ -11,10 +11,11 @@ from urllib.parse import urlsplit
 from msgspec import Meta, Struct
 
 from agent.base.errors import Forbidden
-from agent.base.forms import normalize_url
-from agent.base.model import UID_PATTERN, Head, Kind
+from agent.base.forms import UID_PATTERN, normalize_url
 from agent.peers.head_status import HeadStatus
+from agent.records.record import Kind
 from agent.records.record_schema import Body, RecordSchema
+from agent.tls.cluster_members import Head
 from agent.tls.key_checks import check_ca_pem, check_ssh_public
 from agent.tls.peer_authentication import normalize_address
 

@@ -10,8 +10,7 @@ from typing import NamedTuple
 import msgspec
 from msgspec import Struct
 
-from agent.base.model import Head
-from agent.tls.cluster_members import ClusterMembers
+from agent.tls.cluster_members import ClusterMembers, Head
 
 
 class HeadState(StrEnum):

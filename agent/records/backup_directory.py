@@ -17,7 +17,7 @@ from msgspec import Struct
 from agent.base.disk_usage import read_disk_usage
 from agent.base.durable_files import fsync_path, write_atomically
 from agent.base.errors import Unavailable
-from agent.base.model import format_bytes, rfc3339
+from agent.base.formatting import format_bytes, rfc3339
 
 log = structlog.get_logger()
 

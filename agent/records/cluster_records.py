@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any
 
-from agent.base.model import OBJECT_KINDS, Kind, Record
+from agent.records.record import OBJECT_KINDS, Kind, Record
 from agent.records.record_store import RecordStore
 
 CLUSTER_KINDS = (Kind.CLUSTER, Kind.HEAD, Kind.TOKEN)

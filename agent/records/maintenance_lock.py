@@ -17,7 +17,8 @@ from msgspec import Struct
 
 from agent.base.environment import Clock
 from agent.base.errors import AgentError, Conflict, NotFound, PreconditionFailed, Unavailable
-from agent.base.model import Kind, Record, rfc3339
+from agent.base.formatting import rfc3339
+from agent.records.record import Kind, Record
 from agent.records.record_store import ABSENT, Change, Delete, Put, RecordStore
 
 log = structlog.get_logger()

@@ -10,7 +10,7 @@ from uuid import uuid4
 
 from agent.base.errors import Conflict, NotFound, PreconditionFailed
 from agent.base.forms import normalize_uid
-from agent.base.model import Kind, Record
+from agent.records.record import Kind, Record
 from agent.records.record_schema import Body, Guard, RecordSchema, allow_change, is_uid
 from agent.records.record_store import ABSENT, Delete, Put, RecordStore
 from agent.records.released_names import build_change_releases, commit_with_releases, find_record_references

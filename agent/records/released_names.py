@@ -20,10 +20,11 @@ from msgspec import Meta, Struct
 from msgspec.structs import replace
 
 from agent.base.errors import AgentError
-from agent.base.model import OBJECT_KINDS, Kind, Record, rfc3339
+from agent.base.formatting import rfc3339
 from agent.config import FilesConfig
 from agent.records.file_references import DIRECTORY_SUFFIX, extract_names, find_references, iter_texts
 from agent.records.object_links import NOUNS, Link, find_links_without_file
+from agent.records.record import OBJECT_KINDS, Kind, Record
 from agent.records.record_store import Change, Delete, Put, RecordStore
 
 Body = dict[str, Any]

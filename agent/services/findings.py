@@ -8,8 +8,8 @@ from collections.abc import Sequence
 from msgspec import Struct
 from msgspec.structs import replace
 
-from agent.base.model import Service
 from agent.doctor.finding import Finding, failed, format_duration, make_service_action, ok, warning
+from agent.services.unit_status import Service
 
 LONG_START = 300.0
 """Seconds after which a start that has not finished is a finding."""

@@ -10,7 +10,7 @@ from datetime import UTC, datetime
 import structlog
 
 from agent.base.environment import Clock
-from agent.base.model import rfc3339
+from agent.base.formatting import rfc3339
 from agent.config import LiveConfig
 from agent.services.dependency_failures import DependencyFailures
 from agent.services.restart_policy import HOUR, DecisionType, RestartContext, RestartDecision, decide_restart

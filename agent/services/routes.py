@@ -5,11 +5,10 @@ from __future__ import annotations
 import msgspec
 
 from agent.base.errors import DependencyFailed, NotFound, TimedOut
-from agent.base.model import Service
 from agent.config.values import duration
 from agent.services.actions import ActionStatus, ServiceResult
 from agent.services.supervisor import Supervisor
-from agent.services.unit_status import full_name, is_up, to_service
+from agent.services.unit_status import Service, full_name, is_up, to_service
 from agent.systemd.units import Unit
 from agent.web.event_streams import EVENT_STREAM_TYPE, encode_event, event_stream
 from agent.web.request_context import RequestContext, Result, parse_duration

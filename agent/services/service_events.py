@@ -6,8 +6,7 @@ import asyncio
 from enum import StrEnum
 from typing import Any, NamedTuple
 
-from agent.base.model import Service
-from agent.services.unit_status import short_name, to_service
+from agent.services.unit_status import Service, short_name, to_service
 from agent.systemd.units import JobEnded, SystemdDisconnected, Unit, UnitChanged, UnitEvent, UnitRemoved, UnitSnapshot
 
 MAX_PENDING = 1000

@@ -13,8 +13,8 @@ import structlog
 
 from agent.base.environment import Clock
 from agent.base.errors import AgentError, Conflict, FieldError, InvalidValue, Unavailable
+from agent.base.formatting import rfc3339
 from agent.base.loops import Loops, run_forever, run_periodically
-from agent.base.model import rfc3339
 from agent.base.persistent_state import PersistentState
 from agent.config import ConfigError, LiveConfig
 from agent.services.action_requests import ActionRequest, ServiceAction, parse_request, unknown_names

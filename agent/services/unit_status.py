@@ -5,7 +5,8 @@ from __future__ import annotations
 import shlex
 from datetime import UTC, datetime, timedelta
 
-from agent.base.model import Service
+from msgspec import Struct
+
 from agent.systemd.units import Unit
 
 OWN_UNIT = "clusterware-head-agent.service"
@@ -19,6 +20,29 @@ ONE_SHOT = "oneshot"
 
 _SUFFIX = ".service"
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
+
+
+class Service(Struct, frozen=True):
+    """One row of GET /head/services. `since` is RFC 3339 UTC, `pid` is null if no process runs."""
+
+    name: str
+    status: str
+    unit: str
+    description: str
+    load_state: str
+    active_state: str
+    sub_state: str
+    enabled: str
+    since: str | None
+    pid: int | None
+    restarts: int
+    result: str
+    type: str = ""
+    """The unit's Type= (simple, notify, oneshot, ...), empty if the unit is not loaded."""
+    starting: bool = False
+    """systemd has a queued start job."""
+    should_run: bool = False
+    """It is a fault if the service does not run: it is enabled, and is neither a finished one-shot nor waiting."""
 
 
 def full_name(name: str) -> str:

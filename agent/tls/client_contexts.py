@@ -13,7 +13,7 @@ from datetime import datetime
 from typing_extensions import override
 
 from agent.base.errors import Unavailable
-from agent.base.model import Head
+from agent.tls.cluster_members import Head
 from agent.tls.context_cache import trust_cas
 from agent.tls.identity import INTERNAL_DOMAIN, HeadIdentity
 from agent.tls.peer_authentication import NotAuthenticated, authenticate_server

@@ -6,7 +6,30 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from urllib.parse import urlsplit
 
-from agent.base.model import Head
+from msgspec import Struct
+
+
+class Head(Struct, frozen=True, omit_defaults=True):
+    """The body of a head's record."""
+
+    ssh_public: str
+    description: str = ""
+    ca_pem: str | None = None
+    addresses: tuple[str, ...] = ()
+    """Its IP addresses. Other heads use the first one."""
+    key_sha256: str | None = None
+    """SHA-256 (hex) of the public key that the head's certificate must have, as DER SubjectPublicKeyInfo."""
+    url: str | None = None
+    peer_url: str | None = None
+    """The URL of its etcd member for other members. None if the head cannot run a member."""
+    joined: str | None = None
+    version: str | None = None
+    evicted: bool = False
+    """Every head refuses it. Its record is deleted as soon as its etcd member is removed."""
+    witness: bool = False
+    """It only adds a vote: it runs no services, stores no files, and is not in the lists of heads."""
+    maintenance: str | None = None
+    """The end of its maintenance, RFC 3339 UTC."""
 
 
 @dataclass(frozen=True, slots=True)

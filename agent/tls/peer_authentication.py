@@ -15,8 +15,8 @@ from typing import Protocol
 from msgspec import Struct
 
 from agent.base.errors import Forbidden
-from agent.base.model import UID_PATTERN, Head
-from agent.tls.cluster_members import ClusterMembers
+from agent.base.forms import UID_PATTERN
+from agent.tls.cluster_members import ClusterMembers, Head
 
 HEAD_URN = "urn:clusterware:head:"
 """The prefix of the URI in a head's certificate. The head's uid follows."""

@@ -9,7 +9,7 @@ from typing import Annotated, TypedDict
 import structlog
 from msgspec import Meta, Struct
 
-from agent.base.model import rfc3339
+from agent.base.formatting import rfc3339
 from agent.config.values import duration
 from agent.tokens.store import TokenRecord, TokenStore
 from agent.web.request_context import RequestContext, Result, invalid_field, parse_duration

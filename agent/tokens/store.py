@@ -10,8 +10,9 @@ from msgspec import Struct
 
 from agent.base.environment import Clock
 from agent.base.errors import NotFound, PreconditionFailed, Unavailable
-from agent.base.model import Kind, Record, rfc3339
-from agent.peers.membership_cache import MembershipCache
+from agent.base.formatting import rfc3339
+from agent.peers.head_registry import HeadRegistry
+from agent.records.record import Kind, Record
 from agent.records.record_collection import retry_on_stale_revision
 from agent.records.record_store import ABSENT, Delete, Put, RecordStore
 from agent.web.token_claims import Claims
@@ -40,12 +41,12 @@ class TokenStore:
     """Every method raises Unavailable if the database cannot be used."""
 
     def __init__(
-        self, store: RecordStore, membership_cache: MembershipCache, clock: Clock, unlisted_end: datetime | None = None
+        self, store: RecordStore, registry: HeadRegistry, clock: Clock, unlisted_end: datetime | None = None
     ) -> None:
         """Until `unlisted_end`, tokens without a record may be valid."""
         self._unlisted_end = unlisted_end
         self._store = store
-        self._membership_cache = membership_cache
+        self._registry = registry
         self._clock = clock
 
     @property
@@ -56,7 +57,7 @@ class TokenStore:
 
     async def add(self, claims: Claims) -> None:
         """Add the record of a new token, and delete surplus records of expired tokens."""
-        if self._membership_cache.is_leaving:  # Its tokens are already revoked.
+        if self._registry.is_leaving:  # Its tokens are already revoked.
             raise Unavailable("cannot make a token: this head is leaving its cluster. Try again later", code="changing")
         record = TokenRecord(claims.subject, tuple(sorted(claims.permissions)), claims.issuer, rfc3339(claims.expires))
         now = rfc3339(self._clock.now())
@@ -108,11 +109,11 @@ class TokenStore:
                 record = Record(Kind.TOKEN, token_id, ABSENT, msgspec.to_builtins(TokenRecord("", (), "", end)))
             if record is None:
                 raise NotFound(f"no token has the id {token_id[:40]!r}. To list the tokens, run: cw-headctl token ls")
-            await self._membership_cache.commit_as_member("revoke the token", _build_revocation(record))
+            await self._registry.commit_as_member("revoke the token", _build_revocation(record))
             return msgspec.convert({**record.body, "revoked": True}, TokenRecord)
 
         revoked = await retry_on_stale_revision(attempt)
-        await self._membership_cache.load()
+        await self._registry.load()
         return revoked
 
 

@@ -9,7 +9,7 @@ from datetime import UTC, datetime, timedelta
 from typing import Any, Protocol
 
 from agent.base.errors import Forbidden, Unauthorized
-from agent.base.model import UID_PATTERN
+from agent.base.forms import UID_PATTERN
 from agent.tls.cluster_members import ClusterMembers
 
 ADMIN_PERMISSION = "HeadsWrite"

@@ -14,8 +14,8 @@ import structlog
 
 from agent.base.clock import SystemClock
 from agent.base.errors import Unavailable
-from agent.base.model import Kind
 from agent.records.etcd.store import EtcdStore
+from agent.records.record import Kind
 from agent.records.record_store import Put
 from tests.support.etcd import Etcd, EtcdMember, etcd
 

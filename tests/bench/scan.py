@@ -22,11 +22,11 @@ from pathlib import Path
 import structlog
 
 from agent.base.clock import SystemClock
-from agent.base.model import Kind
 from agent.config import Config, FilesConfig, LiveConfig
 from agent.files.disk.local_store import LocalFileStore
 from agent.files.finder import UnusedFileFinder
 from agent.files.references import RecordObjects, References
+from agent.records.record import Kind
 from agent.records.record_store import ABSENT, Put
 from agent.records.sqlite.store import SqliteStore
 from tests.support.memory_state import MemoryState

@@ -13,14 +13,15 @@ from msgspec.structs import replace
 from typing_extensions import override
 
 from agent.base.errors import AgentError, Conflict, Forbidden, InvalidValue, Unavailable
-from agent.base.model import Head, Kind
 from agent.cluster.join_client import JoinClient, JoinParameters, make_join_request
 from agent.cluster.join_protocol import ClusterInfo, JoinRequest, check_clocks, check_protocol
 from agent.cluster.join_server import MAX_HEADS, JoinServer
 from agent.heartbeat.message import PROTOCOL
-from agent.peers.membership_cache import MembershipCache
+from agent.peers.head_registry import HeadRegistry
 from agent.peers.messages import PeerResponse, UnverifiedPeerClient
+from agent.records.record import Kind
 from agent.records.record_store import Delete, Put
+from agent.tls.cluster_members import Head
 from agent.tokens.store import TokenStore
 from agent.web.token_claims import ADMIN_PERMISSION, JOIN_PERMISSION, Claims
 from tests.support.clock import StillClock
@@ -108,15 +109,15 @@ class Cluster:
 
     def __init__(self) -> None:
         self.store, self.clock, self.newcomer = MemoryStore(backend="etcd"), StillClock(), OtherAgent(PEER)
-        self.membership_cache = MembershipCache(self.store, ME, self.clock, shared=True)
+        self.registry = HeadRegistry(self.store, ME, self.clock, shared=True)
         self.join_server = JoinServer(
-            self.store, self.membership_cache, self.newcomer, self.clock, "e7cd", lambda: None, site_etcd=False
+            self.store, self.registry, self.newcomer, self.clock, "e7cd", lambda: None, site_etcd=False
         )
         self.request = make_join_request(OWN, PEER, self.clock.now(), witness=False)
 
     async def start(self) -> Cluster:
         await self.store.commit(Put(Kind.HEAD, ME, {"ssh_public": SOME_KEY}))
-        await self.membership_cache.load()
+        await self.registry.load()
         return self
 
     async def token(self, permission: str = JOIN_PERMISSION) -> Claims:
@@ -128,7 +129,7 @@ class Cluster:
             self.clock.now() + timedelta(hours=1),
             token_id=f"t{self.store.revision}",
         )
-        await TokenStore(self.store, self.membership_cache, self.clock).add(claims)
+        await TokenStore(self.store, self.registry, self.clock).add(claims)
         return claims
 
     async def refusal(self, claims: Claims | None, request: JoinRequest | None = None) -> str:
@@ -145,7 +146,7 @@ async def test_a_repeated_join_request_changes_nothing() -> None:
     claims = await cluster.token()
     added = await cluster.join_server.add_head(cluster.request, claims)
     assert added.heads.keys() == {ME, PEER}
-    assert cluster.membership_cache.members.heads[PEER].url == URL
+    assert cluster.registry.members.heads[PEER].url == URL
     revision = cluster.store.revision
     assert await cluster.join_server.add_head(cluster.request, claims) == added
     assert cluster.store.revision == revision
@@ -169,7 +170,7 @@ async def test_an_administrators_token_adds_any_number_of_heads() -> None:
     for uid in (PEER, OTHER):
         cluster.newcomer.shown = replace(cluster.newcomer.shown, uid=uid)
         await cluster.join_server.add_head(replace(cluster.request, uid=uid, url=f"https://{uid}:52390"), claims)
-    assert cluster.membership_cache.members.heads.keys() == {ME, PEER, OTHER}
+    assert cluster.registry.members.heads.keys() == {ME, PEER, OTHER}
 
 
 async def test_the_cluster_refuses_invalid_join_requests() -> None:
@@ -200,7 +201,7 @@ async def test_the_cluster_refuses_invalid_join_requests() -> None:
 async def test_a_single_head_must_form_a_cluster_first() -> None:
     cluster = await Cluster().start()
     single = JoinServer(
-        cluster.store, cluster.membership_cache, cluster.newcomer, cluster.clock, "", lambda: None, site_etcd=False
+        cluster.store, cluster.registry, cluster.newcomer, cluster.clock, "", lambda: None, site_etcd=False
     )
     with pytest.raises(Conflict, match="cw-headctl token --join"):
         single.describe_cluster()

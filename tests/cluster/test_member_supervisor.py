@@ -14,9 +14,9 @@ from pathlib import Path
 import aiohttp
 import pytest
 
-from agent.base.model import Kind
 from agent.cluster.etcd_certificates import HEAD_CERTIFICATE_FILE, PEER_CERTIFICATE_FILE, RELOAD_FILE
 from agent.config.sections import EtcdConfig
+from agent.records.record import Kind
 from agent.records.record_store import Put
 from tests.support.cluster_heads import LONG, ClusterHead, cluster_heads
 from tests.support.waiting import wait_for

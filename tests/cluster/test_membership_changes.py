@@ -13,13 +13,13 @@ import pytest
 
 from agent.base.clock import SystemClock
 from agent.base.errors import Conflict, Forbidden, Unavailable
-from agent.base.model import Kind
 from agent.cluster.directories import ETCD, SQLITE, JoinAttempt, Membership, MembershipDirectories
 from agent.cluster.join_client import JoinClient, make_join_request
 from agent.cluster.join_protocol import HeadEndpoint
 from agent.cluster.preconditions import MembershipChecks
-from agent.peers.unverified_client import HttpUnverifiedPeerClient
+from agent.peers.pinned_ca_client import PinnedCaClient
 from agent.records.etcd.messages import EtcdResponse
+from agent.records.record import Kind
 from agent.records.record_store import Put
 from tests.support.cluster_heads import ClusterHead, cluster_heads
 from tests.support.logs import log_lines
@@ -55,13 +55,13 @@ async def test_a_refused_join_changes_nothing(heads: list[ClusterHead]) -> None:
     assert other.value.code == "wrong-ca"
     assert ((second.state / "current").readlink(), (second.state / "next").is_symlink()) == (before, False)
     await second.cluster.database.store.commit(IMAGE)
-    assert list(first.cluster.membership_cache.members.heads) == [first.uid]
+    assert list(first.cluster.registry.members.heads) == [first.uid]
 
 
 async def test_a_head_refuses_changes_until_the_join_is_aborted(heads: list[ClusterHead]) -> None:
     """As after a crash: the request was sent, and the cluster does not answer any more."""
     _, second, third = heads
-    memberships, own = MembershipDirectories(second.state), second.cluster.membership_cache.own_head
+    memberships, own = MembershipDirectories(second.state), second.cluster.registry.own_head
     assert own is not None
     request = msgspec.to_builtins(make_join_request(own, second.uid, SystemClock().now(), witness=False))
     invitation = await second.invitation()
@@ -90,9 +90,9 @@ async def test_a_repeated_join_request_gets_the_same_answer(heads: list[ClusterH
     first, second, third = heads
     await first.cluster.database.store.commit(IMAGE)
     await first.form()
-    invitation, own = await first.invitation(), second.cluster.membership_cache.own_head
+    invitation, own = await first.invitation(), second.cluster.registry.own_head
     assert own is not None
-    client, clock = JoinClient(HttpUnverifiedPeerClient(SystemClock()), SystemClock()), SystemClock()
+    client, clock = JoinClient(PinnedCaClient(SystemClock()), SystemClock()), SystemClock()
     _, host = await client.fetch_cluster_info(invitation)
     with log_lines() as lines:
         request = msgspec.to_builtins(make_join_request(own, second.uid, clock.now(), witness=False))
@@ -123,8 +123,8 @@ async def test_a_head_leaves_with_a_copy_of_the_records(heads: list[ClusterHead]
     assert left.remaining == (first.uid,)
     assert (left.steps[-1].step, left.steps[-1].result) == ("leave the list of heads", "done")
     assert (await names(second), second.cluster.database.membership.engine) == (["rocky"], SQLITE)
-    await first.cluster.membership_cache.load()
-    assert list(first.cluster.membership_cache.members.heads) == [first.uid]
+    await first.cluster.registry.load()
+    assert list(first.cluster.registry.members.heads) == [first.uid]
 
 
 async def test_a_head_brings_the_ca_of_its_site_and_leaves_no_valid_tokens(heads: list[ClusterHead]) -> None:
@@ -135,7 +135,7 @@ async def test_a_head_brings_the_ca_of_its_site_and_leaves_no_valid_tokens(heads
     await first.form()
     await second.join(first)
     await first.wait_for_voters(first, second)
-    assert site_ca in (first.cluster.membership_cache.members.heads[second.uid].ca_pem or "")
+    assert site_ca in (first.cluster.registry.members.heads[second.uid].ca_pem or "")
 
     await second.invitation()
     leaving = asyncio.create_task(second.changes.leave())
@@ -143,7 +143,7 @@ async def test_a_head_brings_the_ca_of_its_site_and_leaves_no_valid_tokens(heads
     with pytest.raises(Unavailable, match="is leaving"):
         await second.invitation()
     await leaving
-    await wait_for(lambda: len(first.cluster.membership_cache.members.revoked) == 1)
+    await wait_for(lambda: len(first.cluster.registry.members.revoked) == 1)
 
 
 async def test_a_head_leaves_before_it_knows_of_its_eviction(heads: list[ClusterHead]) -> None:
@@ -153,8 +153,8 @@ async def test_a_head_leaves_before_it_knows_of_its_eviction(heads: list[Cluster
     for head in (second, third):
         await head.join(first)
     await first.wait_for_voters(*heads)
-    database, membership_cache = third.cluster.database, third.cluster.membership_cache
-    checks = MembershipChecks(database.membership, database.store, database, membership_cache, site_etcd=False)
+    database, registry = third.cluster.database, third.cluster.registry
+    checks = MembershipChecks(database.membership, database.store, database, registry, site_etcd=False)
 
     await first.cluster.head_service.remove(third.uid)
 

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from agent.base.model import Head
 from agent.cluster.own_member import OwnMemberStep, next_own_member_step
 from agent.records.etcd.messages import ListedMember
+from agent.tls.cluster_members import Head
 
 WILLING, UNWILLING = Head("key", peer_url="https://192.0.2.1:2380"), Head("key")
 ADDED, STARTED = ListedMember(1), ListedMember(1, "a" * 32)

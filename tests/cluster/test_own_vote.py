@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from agent.base.model import Head
 from agent.cluster.own_vote import ShutdownStep, is_vote_due, next_shutdown_step
+from agent.tls.cluster_members import Head
 
 
 def heads(uids: str) -> dict[str, Head]:

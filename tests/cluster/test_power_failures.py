@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from agent.base.model import Kind
 from agent.cluster.etcd_settings import DATABASE_FILE
+from agent.records.record import Kind
 from agent.records.record_store import Put
 from tests.support.cluster_heads import ClusterHead, cluster_heads
 from tests.support.waiting import wait_for
@@ -110,7 +110,7 @@ async def test_only_voter_hands_over_and_its_successor_survives_a_power_failure(
         await second.join(first)
         assert first.cluster.database.etcd is not None
         assert second.cluster.database.etcd is not None
-        await wait_for(lambda: first.cluster.membership_cache.members.heads[second.uid].peer_url, seconds=30)
+        await wait_for(lambda: first.cluster.registry.members.heads[second.uid].peer_url, seconds=30)
         assert "waits for its vote" in str(await second.cluster.database.etcd.vote.problem())
         assert not (await first.cluster.head_service.check_stop("self")).ok
 

@@ -15,16 +15,16 @@ import pytest
 
 from agent.base.clock import SystemClock
 from agent.base.errors import NotFound, Unavailable
-from agent.base.model import OBJECT_KINDS, Kind, Record
 from agent.cluster.directories import ETCD, Membership, MembershipDirectories
 from agent.compat.object_import import list_objects, plan_additions
 from agent.compat.state_import import import_old_state
 from agent.compat.upgraded_records import UpgradedRecords
 from agent.config import Config, HeadConfig, StateConfig
 from agent.config.compat import RetiredKeys
-from agent.peers.membership_cache import MembershipCache
+from agent.peers.head_registry import HeadRegistry
 from agent.records.etcd.cache import Cache, KeyChange
 from agent.records.etcd.key_layout import RecordKey, encode_record
+from agent.records.record import OBJECT_KINDS, Kind, Record
 from agent.records.record_store import Delete, Put
 from agent.records.sqlite import archive
 from agent.records.sqlite.store import SqliteStore
@@ -73,7 +73,7 @@ class OldHead:
     async def running(self):
         directory, clock = await self.start(), SystemClock()
         async with SqliteStore.open(directory.records_path, self.state / "backups") as store:
-            self.cache = MembershipCache(store, self.old["uid"], clock)
+            self.cache = HeadRegistry(store, self.old["uid"], clock)
             await self.cache.load()
             upgrade = UpgradedRecords(
                 self.config, store, directory, lambda: self.cache.members, lambda: self.identity, clock

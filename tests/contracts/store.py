@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from agent.base.errors import Conflict, InvalidValue, NotFound, PreconditionFailed
-from agent.base.model import OBJECT_KINDS, Kind, Record
+from agent.records.record import OBJECT_KINDS, Kind, Record
 from agent.records.record_store import ABSENT, Delete, Put, RecordStore
 
 A, B, C = "a" * 32, "b" * 32, "c" * 32

@@ -15,9 +15,9 @@ from hypothesis import strategies as st
 from typing_extensions import override
 
 from agent.base.errors import AgentError, Conflict, Unavailable
-from agent.base.model import Kind
 from agent.database.cleaner import MAX_FINDINGS, DatabaseCleaner
 from agent.files.file_store import Leftover
+from agent.records.record import Kind
 from agent.records.record_store import Put
 from tests.support.database_services import DatabaseServices, uid
 from tests.support.maintenance_lock import make_lock

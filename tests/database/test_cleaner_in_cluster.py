@@ -9,9 +9,10 @@ import pytest
 from typing_extensions import override
 
 from agent.base.errors import Conflict, DependencyFailed, Unavailable
-from agent.base.model import Kind, Progress
+from agent.base.progress import Progress
 from agent.database.cleaner import CleanResult
 from agent.records.maintenance_lock import MAINTENANCE_LOCK
+from agent.records.record import Kind
 from agent.records.record_store import Change, Put
 from tests.support.database_services import DatabaseServices, uid
 from tests.support.memory_store import MemoryStore

@@ -10,8 +10,8 @@ import aiohttp
 import pytest
 
 from agent.base.loops import Loops
-from agent.base.model import Kind
 from agent.files.file_store import Leftover
+from agent.records.record import Kind
 from agent.records.record_store import Put
 from tests.support.database_services import DatabaseServices, uid
 from tests.support.http import client, served

@@ -9,12 +9,12 @@ from hypothesis import strategies as st
 
 from agent.base.clock import SystemClock
 from agent.base.errors import Conflict, InvalidValue
-from agent.base.model import Kind
 from agent.config import Config, LiveConfig
 from agent.database.backups import BackupManager
 from agent.database.load_plan import FORMAT, SavedRecord, SavedRecords
 from agent.database.record_transfer import RecordTransfer
 from agent.images.object_types import BOOTCONFIGS, IMAGES, REPOS
+from agent.records.record import Kind
 from agent.records.released_names import list_releases
 from agent.records.sqlite.store import SqliteStore
 from tests.support.database_services import DatabaseServices, uid

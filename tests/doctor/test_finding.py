@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from agent.base.model import format_bytes
+from agent.base.formatting import format_bytes
 from agent.doctor.finding import failed, format_duration, ok, sort_findings, warning
 
 FINE, ODD, BAD = (

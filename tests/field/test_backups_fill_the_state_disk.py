@@ -12,10 +12,10 @@ import pytest
 
 from agent.base.clock import SystemClock
 from agent.base.errors import Unavailable
-from agent.base.model import Kind
 from agent.config import Config, LiveConfig
 from agent.database.backups import BackupManager
 from agent.database.cleaner import DatabaseCleaner
+from agent.records.record import Kind
 from agent.records.record_store import Put
 from agent.records.sqlite.store import SqliteStore
 from tests.support.logs import log_lines

@@ -10,8 +10,10 @@ import pytest
 from typing_extensions import override
 
 from agent.base.errors import Conflict, Unavailable
-from agent.base.model import FileInspection, FileStat, Kind, Progress
+from agent.base.progress import Progress
+from agent.files.file_entries import FileInspection, FileStat
 from agent.files.finder import BATCH_SIZE
+from agent.records.record import Kind
 from tests.support.files import FailLater, FilesSetup, SetReferences
 from tests.support.memory_files import MemoryFiles
 from tests.support.small_store import setup, store

@@ -13,8 +13,8 @@ from pathlib import Path
 import pytest
 
 from agent.base.errors import Unavailable
-from agent.base.model import KeptFile
 from agent.files.disk.local_store import LocalFileStore
+from agent.files.file_entries import KeptFile
 from agent.files.text_files import MAX_FILE_SIZE
 from tests.support.file_trees import present, write
 from tests.support.files import FilesSetup, SetReferences

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from agent.base.model import Kind, Record
+from agent.records.record import Kind, Record
 from tests.support.files import FilesSetup
 from tests.support.memory_files import MemoryFiles
 from tests.support.small_store import setup, store

@@ -13,11 +13,11 @@ import pytest
 from aiohttp import web
 
 from agent.base.errors import Conflict, Unavailable
-from agent.base.model import Kind
 from agent.base.state_file import JsonStateFile
 from agent.config import Config, FilesConfig, LiveConfig, StateConfig
 from agent.files.platform_client import PARALLEL_REQUESTS, PlatformClient
 from agent.files.platform_objects import STATE_FILE, PlatformObjects
+from agent.records.record import Kind
 from tests.support.clock import StillClock
 from tests.support.etcd import server_certificate
 from tests.support.memory_files import MemoryFiles

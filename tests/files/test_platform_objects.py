@@ -10,7 +10,6 @@ from typing import Any
 import pytest
 
 from agent.base.errors import Unavailable
-from agent.base.model import Kind
 from agent.config import Config, FilesConfig, LiveConfig
 from agent.files.platform_objects import (
     ObjectsByKind,
@@ -20,6 +19,7 @@ from agent.files.platform_objects import (
     references_unknown_reason,
     update_state,
 )
+from agent.records.record import Kind
 from tests.support.clock import StillClock
 from tests.support.memory_files import MemoryFiles
 

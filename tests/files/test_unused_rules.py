@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
-from agent.base.model import FileStat, TrashedFile
+from agent.files.file_entries import FileStat, TrashedFile
 from agent.files.finder import format_timestamp
 from agent.files.paths import escape_non_utf8
 from agent.files.trash_expiry import select_expired, select_for_early_removal

@@ -8,12 +8,12 @@ from collections.abc import Awaitable, Callable, Sequence
 import pytest
 
 from agent.base.errors import Conflict, TimedOut, Unavailable
-from agent.base.model import Kind
 from agent.heads.etcd_member import EtcdMemberStatus
 from agent.heads.eviction import check_quorum
 from agent.heads.eviction import reason_to_keep as keep_reason
 from agent.heads.service import EVICTION_TIMEOUT
 from agent.peers.head_status import ClusterView, HeadState, HeadStatus, QuorumState
+from agent.records.record import Kind
 from agent.records.record_store import Delete, Put
 from tests.support.cluster_members import ME, OTHER, PEER, SOME_KEY
 from tests.support.head_records import HeadRecords, body

@@ -8,8 +8,8 @@ from typing import Any
 import pytest
 
 from agent.base.errors import Conflict, InvalidValue, NotFound, PreconditionFailed
-from agent.base.model import Kind
 from agent.peers.head_status import HeadState, HeadStatus, QuorumState
+from agent.records.record import Kind
 from agent.records.record_store import Put
 from agent.tokens.store import TokenStore
 from agent.web.token_claims import JOIN_PERMISSION, Claims

@@ -11,13 +11,12 @@ import aiohttp
 import pytest
 
 from agent.base.clock import SystemClock
-from agent.base.model import Head
 from agent.config import Config, LiveConfig
 from agent.heads.service import HeadService
+from agent.peers.head_registry import HeadRegistry
 from agent.peers.head_status import ClusterView, HeadState, HeadStatus, QuorumState
-from agent.peers.membership_cache import MembershipCache
 from agent.records.sqlite.store import SqliteStore
-from agent.tls.cluster_members import ClusterMembers
+from agent.tls.cluster_members import ClusterMembers, Head
 from tests.support.cluster_members import ME, OTHER, PEER
 from tests.support.head_records import body
 from tests.support.http import client, served
@@ -48,9 +47,9 @@ async def http(tmp_path: Path, dead: set[str]) -> AsyncIterator[aiohttp.ClientSe
         )
 
     async with SqliteStore.open(tmp_path / "agent.db") as store:
-        membership_cache = MembershipCache(store, ME, clock)
-        await membership_cache.publish_own_head(Head(ssh_public=pair("ed25519").public, addresses=("10.0.0.1",)))
-        heads = HeadService(store, membership_cache, clock, watch, LiveConfig(Config()))
+        registry = HeadRegistry(store, ME, clock)
+        await registry.publish_own_head(Head(ssh_public=pair("ed25519").public, addresses=("10.0.0.1",)))
+        heads = HeadService(store, registry, clock, watch, LiveConfig(Config()))
         async with served(tmp_path / "socket", agent_routes(heads=heads)), client(tmp_path / "socket") as session:
             yield session
 

@@ -13,13 +13,12 @@ from aiohttp import web
 from typing_extensions import override
 
 from agent.base.clock import SystemClock
-from agent.base.model import Head
 from agent.config import Config, LiveConfig
 from agent.heads.service import HeadService
+from agent.peers.head_registry import HeadRegistry
 from agent.peers.head_status import ClusterView, QuorumState
-from agent.peers.membership_cache import MembershipCache
 from agent.tls.certificate_authority import make_ca
-from agent.tls.cluster_members import ClusterMembers
+from agent.tls.cluster_members import ClusterMembers, Head
 from agent.web.request_context import Caller
 from tests.support.http import AllowAll, client, served
 from tests.support.memory_store import MemoryStore
@@ -55,9 +54,9 @@ async def http(tmp_path: Path, authorizer: FixedCaller) -> AsyncIterator[aiohttp
         return ClusterView(QuorumState.ALONE, "local", {})
 
     store, clock = MemoryStore(), SystemClock()
-    membership_cache = MembershipCache(store, ME, clock)
-    await membership_cache.publish_own_head(Head(ssh_public=pair("ed25519").public, ca_pem=CA, addresses=("10.0.0.1",)))
-    heads = HeadService(store, membership_cache, clock, watch, LiveConfig(Config()))
+    registry = HeadRegistry(store, ME, clock)
+    await registry.publish_own_head(Head(ssh_public=pair("ed25519").public, ca_pem=CA, addresses=("10.0.0.1",)))
+    heads = HeadService(store, registry, clock, watch, LiveConfig(Config()))
     path = tmp_path / "socket"
     async with served(path, agent_routes(heads=heads), authorizer=authorizer), client(path) as session:
         yield session

@@ -10,13 +10,12 @@ from typing import Any
 import aiohttp
 import pytest
 
-from agent.base.model import Head
 from agent.config import Config, LiveConfig
 from agent.heads.service import HeadService
+from agent.peers.head_registry import HeadRegistry
 from agent.peers.head_status import ClusterView, HeadState, HeadStatus, QuorumState
-from agent.peers.membership_cache import MembershipCache
 from agent.tls.certificate_authority import make_ca
-from agent.tls.cluster_members import ClusterMembers
+from agent.tls.cluster_members import ClusterMembers, Head
 from tests.support.clock import StillClock
 from tests.support.http import client, served
 from tests.support.memory_store import MemoryStore
@@ -40,9 +39,9 @@ async def http(tmp_path: Path, clock: StillClock) -> AsyncIterator[aiohttp.Clien
         return ClusterView(QuorumState.MAJORITY, "local", conditions)
 
     store = MemoryStore()
-    membership_cache = MembershipCache(store, ME, clock)
-    await membership_cache.publish_own_head(Head(ssh_public=pair("ed25519").public, ca_pem=make_ca(ME).certificate_pem))
-    heads = HeadService(store, membership_cache, clock, watch, LiveConfig(Config()))
+    registry = HeadRegistry(store, ME, clock)
+    await registry.publish_own_head(Head(ssh_public=pair("ed25519").public, ca_pem=make_ca(ME).certificate_pem))
+    heads = HeadService(store, registry, clock, watch, LiveConfig(Config()))
     await heads.register({"uid": PEER, "ssh_public": pair("ed25519", 1).public})
     path = tmp_path / "socket"
     async with served(path, agent_routes(heads=heads)), client(path) as session:

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from agent.base.model import Head
 from agent.heads.etcd_member import EtcdMemberStatus
 from agent.heads.stop_check import StopObstacle, check_stop
+from agent.tls.cluster_members import Head
 
 
 @pytest.mark.parametrize(

@@ -10,7 +10,6 @@ from hypothesis import given
 from hypothesis import strategies as st
 from msgspec.structs import replace
 
-from agent.base.model import Head
 from agent.heads.etcd_member import EtcdMemberStatus
 from agent.heads.voters import (
     REMOVAL_TIMEOUT,
@@ -21,6 +20,7 @@ from agent.heads.voters import (
     quorum_size,
     removal_refusal,
 )
+from agent.tls.cluster_members import Head
 
 A, B, C, D = "a", "b", "c", "d"
 WANTED = {1: 1, 2: 2, 3: 3, 4: 3, 5: 5, 6: 5, 7: 5}

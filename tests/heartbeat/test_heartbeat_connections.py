@@ -14,9 +14,9 @@ from typing import Any, NamedTuple
 import pytest
 
 from agent.base.errors import Unavailable
-from agent.base.model import Kind
 from agent.heartbeat.cipher import KEY_HEADER, HeartbeatCipher
 from agent.heartbeat.message import HeartbeatMessage, encode
+from agent.records.record import Kind
 from agent.records.record_store import Delete
 from tests.support.connected_heads import INTERVAL, SUSPECT, ConnectedHead, ConnectedHeads, connected_heads, uid
 from tests.support.logs import log_lines
@@ -72,7 +72,7 @@ def beats_of(here: ConnectedHead, other: ConnectedHead) -> int:
 async def remove(here: ConnectedHead, gone: ConnectedHead) -> None:
     """Remove the record of a head."""
     await here.store.commit(Delete(Kind.HEAD, gone.uid))
-    await here.membership_cache.load()
+    await here.registry.load()
 
 
 class ManualConnection(NamedTuple):

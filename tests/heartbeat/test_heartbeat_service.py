@@ -13,15 +13,16 @@ from typing_extensions import override
 
 from agent.base.errors import Unavailable
 from agent.base.loops import Loops
-from agent.base.model import Head, Kind
 from agent.config import Config, LiveConfig
 from agent.config.sections import HeartbeatConfig as HeartbeatSection
 from agent.heartbeat.failure_detector import FailureDetector
 from agent.heartbeat.message import HeartbeatMessage, decode
 from agent.heartbeat.service import HeartbeatService
-from agent.peers.membership_cache import MembershipCache
+from agent.peers.head_registry import HeadRegistry
 from agent.peers.messages import CREDENTIALS_CHANGED
+from agent.records.record import Kind
 from agent.records.record_store import Delete, Put
+from agent.tls.cluster_members import Head
 from tests.support.clock import StillClock
 from tests.support.cluster_members import ME, OTHER, PEER, SOME_KEY
 from tests.support.logs import log_lines
@@ -60,21 +61,21 @@ class Room:
         self.loops = Loops()
         self.store, self.peers, self.clock = MemoryStore(), CountingPeers(), StillClock()
         clock = self.clock
-        self.membership_cache = MembershipCache(self.store, ME, clock)
-        self.detector = FailureDetector(lambda: self.membership_cache.members, ME, live, clock)
-        self.heartbeat = HeartbeatService(live, self.membership_cache, self.peers, self.detector, self.loops, clock)
+        self.registry = HeadRegistry(self.store, ME, clock)
+        self.detector = FailureDetector(lambda: self.registry.members, ME, live, clock)
+        self.heartbeat = HeartbeatService(live, self.registry, self.peers, self.detector, self.loops, clock)
 
     async def know(self, *uids: str) -> None:
         """Add members."""
         for uid in uids:
             self.peers.heads.setdefault(uid, answers())
             await self.store.commit(Put(Kind.HEAD, uid, {"ssh_public": SOME_KEY}))
-        await self.membership_cache.load()
+        await self.registry.load()
 
     async def forget(self, uid: str) -> None:
         """Remove a member."""
         await self.store.commit(Delete(Kind.HEAD, uid))
-        await self.membership_cache.load()
+        await self.registry.load()
 
     def beats(self, uid: str) -> list[HeartbeatMessage]:
         """The heartbeats that a head received."""
@@ -84,7 +85,7 @@ class Room:
 @pytest.fixture
 async def room() -> AsyncIterator[Room]:
     made = Room()
-    await made.membership_cache.publish_own_head(Head(SOME_KEY))
+    await made.registry.publish_own_head(Head(SOME_KEY))
     task = asyncio.get_running_loop().create_task(made.heartbeat.run())
     yield made
     task.cancel()
@@ -211,7 +212,7 @@ async def test_changed_credentials_cause_a_new_connection(room: Room) -> None:
 
 async def test_a_connection_task_that_ends_by_itself_ends_the_agent() -> None:
     room = Room()
-    await room.membership_cache.publish_own_head(Head(SOME_KEY))
+    await room.registry.publish_own_head(Head(SOME_KEY))
     room.peers.stray = True
     await room.know(PEER)
     with pytest.raises(ExceptionGroup, match="unhandled errors") as caught:

@@ -7,12 +7,12 @@ from dataclasses import replace
 import pytest
 
 from agent.base.errors import Unavailable
-from agent.base.model import Kind, Record
 from agent.config import Config, LiveConfig
 from agent.heartbeat.failure_detector import FailureDetector
 from agent.heartbeat.monitored_peer import MonitoredPeer
 from agent.heartbeat.verdicts import DownRecord, SharedFailureDetector, is_disproved
 from agent.peers.head_status import ClusterView, HeadState, QuorumState
+from agent.records.record import Kind, Record
 from agent.records.record_store import ABSENT, Delete, Put
 from tests.support.clock import StillClock
 from tests.support.cluster_members import ME, OTHER, PEER, UNKNOWN_UID, head, members

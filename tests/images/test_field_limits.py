@@ -7,10 +7,10 @@ import asyncio
 import pytest
 
 from agent.base.errors import InvalidValue
-from agent.base.model import Kind
 from agent.database.checker import _check_records
 from agent.images.object_types import BOOTCONFIGS, IMAGES, MAX_LIST_LENGTH, REPOS, object_records
 from agent.peers.head_record import HEADS
+from agent.records.record import Kind
 from agent.records.record_schema import MAX_ERRORS
 from agent.records.record_store import Put
 from agent.records.sqlite.store import SqliteStore

@@ -8,8 +8,8 @@ from typing import Any
 import pytest
 
 from agent.base.errors import Conflict, InvalidValue, NotFound
-from agent.base.model import OBJECT_KINDS, Kind
 from agent.images.object_types import object_records
+from agent.records.record import OBJECT_KINDS, Kind
 from agent.records.record_collection import RecordCollection
 from tests.support.memory_store import MemoryStore
 

@@ -7,11 +7,11 @@ from pathlib import Path
 import pytest
 
 from agent.base.errors import ContentTooLarge
-from agent.base.model import Kind
 from agent.records.change_checks import MAX_OBJECTS_SIZE
 from agent.records.etcd.cache import Cache, KeyChange
 from agent.records.etcd.key_layout import KeyLayout, RecordKey, encode_record
 from agent.records.etcd.transaction import build_transaction
+from agent.records.record import Kind
 from agent.records.record_store import Delete, Put
 from agent.records.sqlite.store import SqliteStore
 

@@ -13,10 +13,10 @@ import pytest
 
 from agent.base.clock import SystemClock
 from agent.base.errors import NotFound, Unavailable
-from agent.base.model import Head
 from agent.config import Config, LiveConfig
 from agent.peers.client import HttpPeerClient
 from agent.peers.messages import MAX_LIST_RESPONSE_BYTES, MAX_RESPONSE_BYTES
+from agent.tls.cluster_members import Head
 from agent.tls.identity import HeadIdentity
 from agent.tls.identity_files import HeadAddresses, IdentityFiles
 from tests.support.cluster_members import ME, OTHER, PEER, SOME_KEY, Roster, members

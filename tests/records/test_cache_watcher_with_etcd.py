@@ -9,13 +9,13 @@ import msgspec
 import pytest
 
 from agent.base.errors import Unavailable
-from agent.base.model import Kind, Record
 from agent.records.etcd.cache_watcher import MAX_MESSAGE_BYTES
 from agent.records.etcd.client import EtcdClient
 from agent.records.etcd.generations import replace_all_records
 from agent.records.etcd.key_layout import KeyLayout
 from agent.records.etcd.messages import EtcdResponse, delete_op, put_op
 from agent.records.etcd.quorum_check import MAX_WATCH_LAG
+from agent.records.record import Kind, Record
 from agent.records.record_store import Delete, Put
 from agent.records.sqlite.archive import ArchivedRecord
 from tests.support.etcd import Etcd, client, etcd, one_etcd, open_store, root

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from agent.base.model import Kind, Record
 from agent.records.cluster_records import CLUSTER_RECORD_UID, select_standalone_records
+from agent.records.record import Kind, Record
 
 ME, OTHER, IMAGE = "a" * 32, "b" * 32, "c" * 32
 

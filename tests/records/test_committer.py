@@ -9,9 +9,9 @@ import pytest
 
 from agent.base.clock import SystemClock
 from agent.base.errors import Conflict, PreconditionFailed, Unavailable
-from agent.base.model import Kind
 from agent.records.etcd.store import EtcdStore
 from agent.records.maintenance_lock import MaintenanceLock
+from agent.records.record import Kind
 from agent.records.record_store import ABSENT, Delete, Put
 from tests.support.etcd import Etcd, one_etcd, open_store, root
 from tests.support.etcd_relay import Relay, relaying

@@ -12,7 +12,6 @@ import pytest
 from typing_extensions import override
 
 from agent.base.clock import SystemClock
-from agent.base.model import Kind, Record
 from agent.records.etcd.cache import Cache
 from agent.records.etcd.cache_watcher import CacheWatcher
 from agent.records.etcd.client import CALL_TIMEOUT, EtcdClient
@@ -20,6 +19,7 @@ from agent.records.etcd.disk_copy import DiskCopy
 from agent.records.etcd.key_layout import KeyLayout, RecordKey
 from agent.records.etcd.quorum_check import QuorumCheck
 from agent.records.etcd.store import EtcdStore
+from agent.records.record import Kind, Record
 from agent.records.sqlite import archive
 from agent.records.sqlite.archive import ArchivedRecord
 from tests.support.etcd import etcd

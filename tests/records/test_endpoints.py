@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections import Counter
 
-from agent.base.model import Head
 from agent.records.etcd.endpoints import RETRY_AFTER, Endpoints, preferred_urls
 from agent.records.etcd.messages import ListedMember
 from agent.records.etcd.tls import proxy_url
+from agent.tls.cluster_members import Head
 from tests.support.clock import StillClock
 
 ONE, TWO, THREE = "http://10.0.0.1:1", "http://10.0.0.2:1", "http://10.0.0.3:1"

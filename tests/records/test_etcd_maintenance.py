@@ -9,11 +9,11 @@ import pytest
 
 from agent.base.clock import SystemClock
 from agent.base.errors import Unavailable
-from agent.base.model import Kind
 from agent.config import Config, LiveConfig
 from agent.database.backups import BackupManager
 from agent.database.cleaner import DatabaseCleaner
 from agent.records.etcd.store import EtcdStore
+from agent.records.record import Kind
 from agent.records.record_store import Put
 from tests.support.etcd import Etcd, etcd
 from tests.support.maintenance_lock import make_lock

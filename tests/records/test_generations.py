@@ -13,13 +13,13 @@ from typing_extensions import override
 
 from agent.base.clock import SystemClock
 from agent.base.errors import Conflict
-from agent.base.model import OBJECT_KINDS, Kind, Record
 from agent.records.etcd.client import EtcdClient
 from agent.records.etcd.endpoints import Endpoints
 from agent.records.etcd.errors import NoSpace
 from agent.records.etcd.generations import replace_all_records
 from agent.records.etcd.key_layout import KeyLayout, RecordKey
 from agent.records.etcd.messages import EtcdResponse
+from agent.records.record import OBJECT_KINDS, Kind, Record
 from agent.records.record_store import Delete, Put
 from agent.records.sqlite import archive
 from agent.records.sqlite.archive import ArchivedRecord

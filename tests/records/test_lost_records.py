@@ -13,7 +13,6 @@ import pytest
 from agent.base.clock import SystemClock
 from agent.base.environment import Clock
 from agent.base.errors import Unavailable
-from agent.base.model import Kind
 from agent.records.backup_directory import BackupDirectory
 from agent.records.etcd.cache import Cache, KeyChange
 from agent.records.etcd.cache_watcher import CacheWatcher
@@ -22,6 +21,7 @@ from agent.records.etcd.key_layout import GenerationInfo, KeyLayout, RecordKey, 
 from agent.records.etcd.messages import EtcdResponse
 from agent.records.etcd.quorum_check import QuorumCheck
 from agent.records.etcd.store import EtcdStore
+from agent.records.record import Kind
 from agent.records.record_store import Delete, Put
 from agent.records.sqlite import archive
 from tests.support.clock import StillClock

@@ -14,7 +14,6 @@ from hypothesis.stateful import RuleBasedStateMachine, invariant, rule
 from typing_extensions import override
 
 from agent.base.errors import Conflict, PreconditionFailed, Unavailable
-from agent.base.model import Kind, Record
 from agent.records.maintenance_lock import (
     LOCK_TTL,
     MAINTENANCE_LOCK,
@@ -23,6 +22,7 @@ from agent.records.maintenance_lock import (
     RenewableLock,
     takeover_reason,
 )
+from agent.records.record import Kind, Record
 from agent.records.record_store import ABSENT, Put
 from tests.support.clock import StillClock
 from tests.support.memory_store import MemoryStore

@@ -10,7 +10,7 @@ from msgspec import Meta, Struct
 from typing_extensions import override
 
 from agent.base.errors import AgentError, Conflict, InvalidValue, NotFound, PreconditionFailed, Unavailable
-from agent.base.model import Kind, Record
+from agent.records.record import Kind, Record
 from agent.records.record_collection import RecordCollection
 from agent.records.record_schema import RecordSchema
 from agent.records.record_store import ABSENT, Change, Put

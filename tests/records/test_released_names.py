@@ -10,10 +10,10 @@ from typing import Any
 import msgspec
 import pytest
 
-from agent.base.model import Kind, Record
 from agent.config import FilesConfig
 from agent.files.references import RecordObjects
 from agent.images.object_types import object_records
+from agent.records.record import Kind, Record
 from agent.records.record_collection import RecordCollection
 from agent.records.record_store import Delete, Put
 from agent.records.released_names import (

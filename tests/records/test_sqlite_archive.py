@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from agent.base.errors import InvalidValue, Unavailable
-from agent.base.model import Kind, Record
+from agent.records.record import Kind, Record
 from agent.records.record_store import Put
 from agent.records.sqlite import archive
 from agent.records.sqlite.archive import Archive, ArchivedRecord

@@ -6,7 +6,7 @@ import asyncio
 import contextlib
 from pathlib import Path
 
-from agent.base.model import Kind
+from agent.records.record import Kind
 from agent.records.record_store import Put
 from agent.records.sqlite.store import SqliteStore
 from tests.support.sqlite_files import UID

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from agent.base.errors import Unavailable
-from agent.base.model import OBJECT_KINDS, Kind
+from agent.records.record import OBJECT_KINDS, Kind
 from agent.records.record_store import Delete, Put
 from agent.records.sqlite.store import SqliteStore
 from tests.support.logs import log_lines

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from agent.base.errors import InvalidValue, Unavailable
-from agent.base.model import Kind, Record
+from agent.records.record import Kind, Record
 from agent.records.record_store import Put
 from agent.records.sqlite import archive
 from agent.records.sqlite import database_file as sqlite_file

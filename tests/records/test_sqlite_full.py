@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from agent.base.errors import Unavailable
-from agent.base.model import Kind
+from agent.records.record import Kind
 from agent.records.record_store import Put
 from agent.records.sqlite.store import SqliteStore
 from tests.support.small_disk import SmallDisk, small_disk

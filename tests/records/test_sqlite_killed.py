@@ -7,7 +7,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-from agent.base.model import Kind
+from agent.records.record import Kind
 from agent.records.sqlite.store import SqliteStore
 from tests.support import killed_commits
 

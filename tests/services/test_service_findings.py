@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import Any
 
-from agent.base.model import Service
 from agent.doctor.finding import Level
 from agent.services.findings import HealthCheckFacts, ServiceFacts, check_health_checks
+from agent.services.unit_status import Service
 
 
 def seen(name: str = "x", row: dict[str, Any] | None = None, **more: Any) -> ServiceFacts:

@@ -13,10 +13,10 @@ import msgspec
 import pytest
 
 from agent.base.loops import Loops
-from agent.base.model import Service
 from agent.config import Config, ConfigError, LiveConfig, ServicesConfig
 from agent.services import routes as services
 from agent.services.supervisor import DISCONNECT_GRACE, Supervisor
+from agent.services.unit_status import Service
 from agent.systemd.unit_manager import SystemdUnitManager
 from tests.support.clock import StillClock
 from tests.support.fake_systemd import FakeSystemd

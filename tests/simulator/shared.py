@@ -8,7 +8,7 @@ from typing import Any, TypeVar
 from typing_extensions import override
 
 from agent.base.errors import Unavailable
-from agent.base.model import Kind
+from agent.records.record import Kind
 from agent.records.record_store import Change
 from tests.simulator.world import World
 from tests.support.memory_store import MemoryStore

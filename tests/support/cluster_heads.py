@@ -100,12 +100,12 @@ class ClusterHead:
         live, clock, loops = self.live, SystemClock(), Loops()
         async with AsyncExitStack() as stack, asyncio.TaskGroup() as group:
             cluster = await open_cluster_services(live, stack, self.etcd, clock, loops, self.key, lambda: self._place)
-            store, membership_cache, etcd = cluster.database.store, cluster.membership_cache, cluster.database.etcd
+            store, registry, etcd = cluster.database.store, cluster.registry, cluster.database.etcd
             verdicts = cluster.verdicts
-            backups = BackupManager(store, self.state / "backups", live, clock, membership_cache.load)
+            backups = BackupManager(store, self.state / "backups", live, clock, registry.load)
             self.cluster = cluster
             self.changes, self.join_server = build_membership_services(cluster, backups, clock, self.restart)
-            members = lambda: membership_cache.members  # noqa: E731
+            members = lambda: registry.members  # noqa: E731
             routes = agent_routes(
                 live=live,
                 store=store,
@@ -130,8 +130,8 @@ class ClusterHead:
                 partial(
                     run_periodically,
                     loops.add("members", 5.0),
-                    membership_cache.reconcile,
-                    wake=membership_cache.changed,
+                    registry.reconcile,
+                    wake=registry.changed,
                 ),
                 partial(run_periodically, loops.add("verdicts", 5.0), verdicts.reconcile, wake=verdicts.changed),
             )
@@ -161,10 +161,10 @@ class ClusterHead:
 
     async def invitation(self) -> JoinParameters:
         """Return the parameters with which one head can join this head's cluster."""
-        membership_cache, clock = self.cluster.membership_cache, SystemClock()
-        maker = JwtMaker(self.key, lambda: membership_cache.members, clock)
+        registry, clock = self.cluster.registry, SystemClock()
+        maker = JwtMaker(self.key, lambda: registry.members, clock)
         issued = await maker.make("alice", ["HeadsJoin"], timedelta(hours=1))
-        await TokenStore(self.cluster.database.store, membership_cache, clock).add(issued.claims)
+        await TokenStore(self.cluster.database.store, registry, clock).add(issued.claims)
         return JoinParameters(self.url, issued.token, self._ca_sha256())
 
     def _ca_sha256(self) -> str:

@@ -4,8 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping
 
-from agent.base.model import Head
-from agent.tls.cluster_members import ClusterMembers
+from agent.tls.cluster_members import ClusterMembers, Head
 
 CLUSTER = "c" * 32
 ME, PEER, OTHER, UNKNOWN_UID = (
@@ -35,7 +34,7 @@ def members(
 
 
 class Roster:
-    """A fake of `MembershipCache.members`: returns `now`, or raises it if it is an exception."""
+    """A fake of `HeadRegistry.members`: returns `now`, or raises it if it is an exception."""
 
     def __init__(self, now: ClusterMembers | Exception) -> None:
         self.now = now

@@ -15,7 +15,6 @@ from msgspec.structs import replace
 
 from agent.base.clock import SystemClock
 from agent.base.loops import Loops
-from agent.base.model import Head, Kind
 from agent.config import Config, LiveConfig
 from agent.config.sections import HeadConfig as HeadSection
 from agent.config.sections import HeartbeatConfig as HeartbeatSection
@@ -25,11 +24,12 @@ from agent.heartbeat.message import HeartbeatMessage
 from agent.heartbeat.receiver import HeartbeatConnections
 from agent.heartbeat.service import HeartbeatService
 from agent.peers.client import HttpPeerClient
-from agent.peers.membership_cache import MembershipCache
+from agent.peers.head_registry import HeadRegistry
+from agent.records.record import Kind
 from agent.records.record_schema import json_roundtrip
 from agent.records.record_store import Put
 from agent.services.service_events import ServiceEvents
-from agent.tls.cluster_members import ClusterMembers
+from agent.tls.cluster_members import ClusterMembers, Head
 from agent.tls.identity import HeadIdentity
 from agent.tls.identity_files import HeadAddresses, IdentityFiles
 from agent.tls.peer_certificate import PeerCertificate
@@ -74,7 +74,7 @@ class ConnectedHead:
     directory: Path
     live: LiveConfig
     store: MemoryStore
-    membership_cache: MembershipCache
+    registry: HeadRegistry
     files: IdentityFiles
     place: list[HeadAddresses]
     identities: list[HeadIdentity]
@@ -113,7 +113,7 @@ class ConnectedHead:
     @property
     def members(self) -> ClusterMembers:
         """Return the members that it knows."""
-        return self.membership_cache.members
+        return self.registry.members
 
     def record(self) -> Head:
         """Return its own record."""
@@ -134,7 +134,7 @@ class ConnectedHead:
         for other in others:
             body = {**json_roundtrip(other.record()), **changes}
             await self.store.commit(Put(Kind.HEAD, other.uid, body))
-        await self.membership_cache.reconcile()
+        await self.registry.reconcile()
 
     def reissue(self) -> None:
         """Issue another certificate for the same key, as after a change of the addresses."""
@@ -169,15 +169,15 @@ class ConnectedHeads:
         live = LiveConfig(Config(head=HeadSection(uid=uid(number)), heartbeat=self._heartbeat))
         clock, loops, store = SystemClock(), Loops(), MemoryStore()
         await store.commit(Put(Kind.CLUSTER, "cluster", {"id": CLUSTER}))
-        membership_cache = MembershipCache(store, uid(number), clock)
+        registry = HeadRegistry(store, uid(number), clock)
         place = [HeadAddresses((), (f"127.0.0.{number}",), ())]
         files = IdentityFiles(directory / "state", uid(number), lambda: place[0])
         identities = [files.load_or_issue(clock.now())]
         ends = contextlib.AsyncExitStack()
-        peers = HttpPeerClient(live, lambda: membership_cache.members, lambda: identities[-1], clock)
-        detector = FailureDetector(lambda: membership_cache.members, uid(number), live, clock)
-        heads = HeadService(store, membership_cache, clock, detector.cluster_view, live)
-        heartbeat = HeartbeatService(live, membership_cache, peers, detector, loops, clock)
+        peers = HttpPeerClient(live, lambda: registry.members, lambda: identities[-1], clock)
+        detector = FailureDetector(lambda: registry.members, uid(number), live, clock)
+        heads = HeadService(store, registry, clock, detector.cluster_view, live)
+        heartbeat = HeartbeatService(live, registry, peers, detector, loops, clock)
         beats: list[HeartbeatMessage] = []
 
         def heard(beat: HeartbeatMessage) -> None:
@@ -185,16 +185,16 @@ class ConnectedHeads:
             heartbeat.receive(beat)
 
         links = HeartbeatConnections(live, heard)
-        membership_cache.on_change(links.recheck)
+        registry.on_change(links.recheck)
         streams = EventStreams()
-        membership_cache.on_change(streams.recheck)
+        registry.on_change(streams.recheck)
         listener = listener or socket.create_server((f"127.0.0.{number}", 0))
         made = ConnectedHead(
             number,
             directory,
             live,
             store,
-            membership_cache,
+            registry,
             files,
             place,
             identities,
@@ -210,12 +210,12 @@ class ConnectedHeads:
             ends=ends,
         )
         self.heads.append(made)
-        await membership_cache.publish_own_head(made.record())
+        await registry.publish_own_head(made.record())
         return made
 
     @contextlib.asynccontextmanager
     async def running(self, head: ConnectedHead) -> AsyncIterator[ConnectedHead]:
-        """Run a head: its server, its heartbeats, and its membership cache. The test stops it in order, if needed."""
+        """Run a head: its server, its heartbeats, and its head registry. The test stops it in order, if needed."""
         routes = agent_routes(
             live=head.live,
             store=head.store,
@@ -243,7 +243,7 @@ class ConnectedHeads:
         with head.listener, unix_listener(head.socket) as unix:
             async with (
                 head.ends,
-                _background(head.heartbeat.run(), _following(head.membership_cache)),
+                _background(head.heartbeat.run(), _following(head.registry)),
                 run_server(api, [head.listener, unix], tls.listener_context, lambda: 0.0),
             ):
                 yield head
@@ -263,11 +263,11 @@ async def connected_heads(directory: Path, count: int, timeout: float = TIMEOUT)
         yield heads
 
 
-async def _following(membership_cache: MembershipCache) -> None:
+async def _following(registry: HeadRegistry) -> None:
     while True:
-        await membership_cache.changed.wait()
-        membership_cache.changed.clear()
-        await membership_cache.reconcile()
+        await registry.changed.wait()
+        registry.changed.clear()
+        await registry.reconcile()
 
 
 @contextlib.asynccontextmanager

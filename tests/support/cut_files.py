@@ -7,8 +7,8 @@ from typing import Any
 
 from typing_extensions import override
 
-from agent.base.model import FileStat, TrashedFile
 from agent.files.disk.local_store import LocalFileStore
+from agent.files.file_entries import FileStat, TrashedFile
 
 
 class Cut(BaseException):

@@ -8,11 +8,13 @@ from pathlib import Path
 
 import msgspec
 
-from agent.base.model import Head, Kind, rfc3339
+from agent.base.formatting import rfc3339
 from agent.config import Config, LiveConfig
 from agent.database.backups import BackupManager
 from agent.database.cleaner import DatabaseCleaner
+from agent.records.record import Kind
 from agent.records.record_store import Put, RecordStore
+from agent.tls.cluster_members import Head
 from agent.tokens.store import TokenRecord
 from tests.support.clock import StillClock
 from tests.support.maintenance_lock import make_lock

@@ -10,7 +10,6 @@ from typing_extensions import override
 
 from agent.base.errors import Unavailable
 from agent.base.loops import Loops
-from agent.base.model import Kind, Record
 from agent.config import Config, FilesConfig, LiveConfig
 from agent.files.file_service import FileService
 from agent.files.file_store import FileStore
@@ -18,6 +17,7 @@ from agent.files.leftovers import LeftoverCleaner
 from agent.files.references import References
 from agent.records.file_references import extract_names
 from agent.records.maintenance_lock import MaintenanceLock
+from agent.records.record import Kind, Record
 from tests.support.clock import StillClock
 from tests.support.memory_files import MemoryFiles
 from tests.support.memory_state import MemoryState

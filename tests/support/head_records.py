@@ -7,13 +7,12 @@ from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Any
 
-from agent.base.model import Head
 from agent.config import Config, LiveConfig
 from agent.heads.etcd_member import EtcdMemberStatus
 from agent.heads.service import HeadService
+from agent.peers.head_registry import HeadRegistry
 from agent.peers.head_status import ClusterView, HeadStatus, QuorumState
-from agent.peers.membership_cache import MembershipCache
-from agent.tls.cluster_members import ClusterMembers
+from agent.tls.cluster_members import ClusterMembers, Head
 from tests.support.clock import StillClock
 from tests.support.cluster_members import ME
 from tests.support.memory_store import MemoryStore
@@ -39,7 +38,7 @@ class HeadRecords:
 
     def __post_init__(self) -> None:
         self._view_without_detector = view_without_detector(self.clock.now())
-        self.membership = MembershipCache(self.store, ME, self.clock)
+        self.membership = HeadRegistry(self.store, ME, self.clock)
         self.service = HeadService(self.store, self.membership, self.clock, self._watch, self.live, self.members)
 
     def see(

@@ -7,7 +7,7 @@ import sys
 from itertools import count
 from pathlib import Path
 
-from agent.base.model import Kind
+from agent.records.record import Kind
 from agent.records.record_store import Put
 from agent.records.sqlite.store import SqliteStore
 

@@ -6,9 +6,9 @@ from collections.abc import Iterable, Sequence
 from pathlib import Path
 
 from agent.base.errors import Conflict, NotFound, Unavailable
-from agent.base.model import RecordFinding
 from agent.files.file_referrers import iter_filename_fields
 from agent.files.file_store import Leftover, StoredObject
+from agent.records.record import RecordFinding
 
 
 class MemoryFileCleaner:

@@ -10,7 +10,7 @@ from itertools import count
 
 from agent.base.disk_usage import DiskUsage
 from agent.base.errors import Unavailable
-from agent.base.model import FileInspection, FileStat, KeptFile, TrashedFile
+from agent.files.file_entries import FileInspection, FileStat, KeptFile, TrashedFile
 from agent.files.file_kinds import detect_kind
 from agent.files.file_store import PathStatus, ScanResult
 from agent.files.unused_rules import is_temporary

@@ -10,8 +10,8 @@ from typing import Any
 import msgspec
 
 from agent.base.errors import InvalidValue, NotFound, Unavailable
-from agent.base.model import Kind, Record
 from agent.records.change_checks import check_objects_size, check_revision, name_conflict, object_size
+from agent.records.record import Kind, Record
 from agent.records.record_store import Change, Delete, ReleaseBuilder
 
 Key = tuple[Kind, str]
@@ -39,6 +39,10 @@ class MemoryStore:
     revision: int = 0
     _rows: dict[Key, _Row] = field(default_factory=dict)
     _callbacks: list[Callable[[frozenset[Kind]], None]] = field(default_factory=list)
+
+    @property
+    def has_quorum(self) -> bool:
+        return self.staleness is None
 
     async def get(self, kind: Kind, uid: str) -> Record | None:
         """Return a record, or None."""

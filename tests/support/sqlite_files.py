@@ -6,7 +6,7 @@ import sqlite3
 from contextlib import closing
 from pathlib import Path
 
-from agent.base.model import Kind
+from agent.records.record import Kind
 from agent.records.record_store import Put
 from agent.records.sqlite.schema import APPLICATION_ID, MIGRATIONS
 from agent.records.sqlite.store import SqliteStore

@@ -14,7 +14,7 @@ import aiohttp
 
 from agent.base.clock import SystemClock
 from agent.config import Config, LiveConfig
-from agent.peers.membership_cache import MembershipCache
+from agent.peers.head_registry import HeadRegistry
 from agent.tls.identity import HeadIdentity
 from agent.tls.identity_files import HeadAddresses, IdentityFiles
 from agent.tls.peer_certificate import PeerCertificate
@@ -117,7 +117,7 @@ async def running_head(directory: Path) -> AsyncIterator[Head]:
     routes = agent_routes(
         store=SimpleNamespace(backend="sqlite", staleness=None),
         run_id="a run",
-        token_store=TokenStore(store, MembershipCache(store, ME, clock), clock),
+        token_store=TokenStore(store, HeadRegistry(store, ME, clock), clock),
         live=running.live,
         members=roster,
         identity=lambda: running.identity,

@@ -10,8 +10,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from agent.base.errors import Forbidden
-from agent.base.model import Head
-from agent.tls.cluster_members import ClusterMembers
+from agent.tls.cluster_members import ClusterMembers, Head
 from agent.tls.peer_authentication import AuthenticatedPeer, TlsPeer, authenticate_head, normalize_address
 from tests.support.cluster_members import ME, OTHER, PEER, head, members
 

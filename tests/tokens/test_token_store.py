@@ -7,7 +7,7 @@ from datetime import timedelta
 import pytest
 
 from agent.base.errors import NotFound
-from agent.peers.membership_cache import MembershipCache
+from agent.peers.head_registry import HeadRegistry
 from agent.tokens.store import KEPT_RECORDS, TokenRecord, TokenStore
 from agent.web.token_claims import Claims
 from tests.support.clock import StillClock
@@ -20,8 +20,8 @@ class Room:
 
     def __init__(self) -> None:
         self.clock, store = StillClock(), MemoryStore()
-        self.membership_cache = MembershipCache(store, ME, self.clock)
-        self.tokens = TokenStore(store, self.membership_cache, self.clock)
+        self.registry = HeadRegistry(store, ME, self.clock)
+        self.tokens = TokenStore(store, self.registry, self.clock)
 
     async def add(self, token_id: str, minutes: float) -> None:
         """Note a token that is valid for so long."""
@@ -56,7 +56,7 @@ async def test_a_revoked_token_stays_in_the_list() -> None:
     room = Room()
     await room.add("lost", 60)
     assert (await room.tokens.revoke("lost")).revoked
-    assert room.membership_cache.members.revoked == {"lost"}
+    assert room.registry.members.revoked == {"lost"}
     assert (await room.tokens.all())["lost"].revoked
     with pytest.raises(NotFound, match="token ls"):
         await room.tokens.revoke("unknown")

@@ -7,8 +7,8 @@ from collections.abc import Sequence
 from msgspec.structs import replace
 from typing_extensions import override
 
-from agent.base.model import FileStat
 from agent.files.disk.local_store import LocalFileStore
+from agent.files.file_entries import FileStat
 
 
 class TrustingFileStore(LocalFileStore):

@@ -13,11 +13,11 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from types import TracebackType
 
-from agent.base.model import FileStat
 from agent.base.shell import shell_quote
 from agent.files.disk.permission_problems import attribute_problem, read_problem
 from agent.files.disk.store_root import FILE_FLAGS, REMOVED_ERRORS, StoreRoot
 from agent.files.disk.syscalls import BTRFS, EXT4, TMPFS, XFS, read_attributes
+from agent.files.file_entries import FileStat
 
 TRUSTED_FILESYSTEMS = frozenset((EXT4, XFS, BTRFS, TMPFS))
 """The file systems on which a lease shows every user of a file (tests/files/test_files_in_use.py)."""

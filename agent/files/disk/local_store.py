@@ -16,7 +16,6 @@ from msgspec.structs import replace
 
 from agent.base.disk_usage import DiskUsage, read_disk_usage
 from agent.base.errors import Unavailable
-from agent.base.model import FileInspection, FileStat, TrashedFile
 from agent.base.shell import shell_quote
 from agent.files.disk.leases import (
     CHANGED,
@@ -34,6 +33,7 @@ from agent.files.disk.store_root import REMOVED_ERRORS, StoreRoot
 from agent.files.disk.syscalls import BTRFS, shared_bytes, sync_filesystem
 from agent.files.disk.text_reader import read_text
 from agent.files.disk.trash_directory import DISK_FULL_ERRORS, TRASH_NAME, TrashDirectory, path_in_trash
+from agent.files.file_entries import FileInspection, FileStat, TrashedFile
 from agent.files.file_kinds import OTHER_KIND, detect_kind
 from agent.files.file_store import PathStatus, ScanResult
 

@@ -14,10 +14,10 @@ from collections.abc import Sequence, Set
 from contextlib import suppress
 from pathlib import Path
 
-from agent.base.model import KeptFile, TrashedFile
 from agent.files.disk.permission_problems import read_problem
 from agent.files.disk.store_root import REMOVED_ERRORS, StoreRoot
 from agent.files.disk.trash_directory import TRASH_NAME, path_in_trash
+from agent.files.file_entries import KeptFile, TrashedFile
 from agent.files.file_kinds import backing_file
 from agent.files.file_store import ScanResult
 from agent.files.unused_rules import is_temporary

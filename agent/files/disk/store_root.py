@@ -11,9 +11,9 @@ from pathlib import Path
 from types import TracebackType
 from typing import Self
 
-from agent.base.model import FileStat
 from agent.files.disk.permission_problems import MoveRights, store_group
 from agent.files.disk.syscalls import BTRFS, XFS, filesystem_type, read_attributes
+from agent.files.file_entries import FileStat
 from agent.files.file_store import PathStatus
 
 DIRECTORY_FLAGS = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC

@@ -17,10 +17,10 @@ from collections.abc import Iterator
 from contextlib import suppress
 from functools import cached_property
 
-from agent.base.model import TrashedFile
 from agent.base.shell import shell_quote
 from agent.files.disk.store_root import DIRECTORY_FLAGS, FILE_FLAGS, OpenDirectory, StoreRoot, check_path
 from agent.files.disk.syscalls import rename_noreplace, shared_bytes
+from agent.files.file_entries import TrashedFile
 
 TRASH_NAME = ".trash"
 SPARE_SLOTS = 3

@@ -10,12 +10,12 @@ from typing import Any, NamedTuple, cast
 import msgspec
 
 from agent.base.errors import Unavailable
-from agent.base.model import OBJECT_KINDS, Kind, Record
 from agent.records.change_checks import object_size
 from agent.records.cluster_records import CLUSTER_KINDS
 from agent.records.etcd.compat import complete_references
 from agent.records.etcd.key_layout import GenerationInfo, Key, NameKey, RecordKey, StoredRecord, encode_record
 from agent.records.file_references import NameSet
+from agent.records.record import OBJECT_KINDS, Kind, Record
 from agent.records.sqlite.archive import Archive, ArchivedRecord
 
 _decode_stored = msgspec.json.Decoder(StoredRecord).decode

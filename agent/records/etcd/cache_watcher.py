@@ -13,13 +13,13 @@ import msgspec
 import structlog
 
 from agent.base.errors import AgentError
-from agent.base.model import Kind
 from agent.records.etcd.cache import ALL_KINDS, Cache, KeyChange
 from agent.records.etcd.client import RETRY_DELAY, EtcdClient
 from agent.records.etcd.errors import Compacted, NoQuorum, RetryElsewhere
 from agent.records.etcd.generations import read_generation_info
 from agent.records.etcd.key_layout import GenerationInfo, KeyLayout
 from agent.records.etcd.messages import RequestBody, WatchLine, WatchResponse, range_request
+from agent.records.record import Kind
 
 log = structlog.get_logger()
 

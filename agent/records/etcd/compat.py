@@ -6,8 +6,8 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from agent.base.model import OBJECT_KINDS
 from agent.records.etcd.key_layout import StoredRecord
+from agent.records.record import OBJECT_KINDS
 from agent.records.released_names import find_record_references
 
 

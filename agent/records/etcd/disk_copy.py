@@ -15,10 +15,10 @@ import structlog
 from agent.base.durable_files import fsync_path
 from agent.base.environment import Clock
 from agent.base.errors import AgentError
-from agent.base.model import Kind, Record
 from agent.records.backup_directory import BackupDirectory, backup_name
 from agent.records.etcd.cache import Cache
 from agent.records.etcd.quorum_check import QuorumCheck
+from agent.records.record import Kind, Record
 from agent.records.released_names import find_record_references
 from agent.records.sqlite import archive
 from agent.records.sqlite.archive import ArchivedRecord

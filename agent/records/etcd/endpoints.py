@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 
 from agent.base.environment import Clock
-from agent.base.model import Head
 from agent.records.etcd.messages import ListedMember
 from agent.records.etcd.tls import proxy_url
+from agent.tls.cluster_members import Head
 
 RETRY_AFTER = 5.0
 """Seconds after which a member that failed is tried again."""

@@ -10,13 +10,13 @@ import structlog
 from agent.base.environment import Clock
 from agent.base.errors import AgentError, Unavailable
 from agent.base.loops import Loops, seconds_until_next
-from agent.base.model import Kind
 from agent.records.etcd.cache import ALL_KINDS, Cache
 from agent.records.etcd.cache_watcher import CacheWatcher
 from agent.records.etcd.client import EtcdClient
 from agent.records.etcd.key_layout import KeyLayout
 from agent.records.etcd.messages import Alarm, RangeResponse, range_request
 from agent.records.etcd.tls import PROXY_PATH
+from agent.records.record import Kind
 
 log = structlog.get_logger()
 

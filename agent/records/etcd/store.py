@@ -14,7 +14,6 @@ import structlog
 from agent.base.environment import Clock
 from agent.base.errors import AgentError, Conflict, Unavailable
 from agent.base.loops import Loops, run_forever
-from agent.base.model import Kind, Record
 from agent.records.commit_gate import CommitGate
 from agent.records.etcd.cache import Cache
 from agent.records.etcd.cache_watcher import CacheWatcher
@@ -28,6 +27,7 @@ from agent.records.etcd.log_flush import flush_log
 from agent.records.etcd.maintenance import EtcdMaintenance, describe_alarm
 from agent.records.etcd.messages import compare_range_unchanged
 from agent.records.etcd.quorum_check import QuorumCheck
+from agent.records.record import Kind, Record
 from agent.records.record_store import Change, Delete, ReleaseBuilder
 from agent.records.sqlite import archive
 from agent.records.sqlite import database_file as sqlite_file
@@ -119,6 +119,11 @@ class EtcdStore:
             async with asyncio.timeout(seconds):
                 await self._quorum_check.first_confirmation.wait()
                 await self._disk_copy.write()
+
+    @property
+    def has_quorum(self) -> bool:
+        """Whether a quorum confirms the records."""
+        return self.staleness is None
 
     @property
     def staleness(self) -> float | None:

@@ -10,9 +10,8 @@ from pathlib import Path
 from typing import TypedDict
 
 from agent.base.errors import Unavailable
-from agent.base.model import Head
 from agent.tls.client_contexts import member_context, own_etcd_context, server_name
-from agent.tls.cluster_members import ClusterMembers
+from agent.tls.cluster_members import ClusterMembers, Head
 from agent.tls.identity import HeadIdentity
 
 PROXY_PATH = "/api/v1/database/etcd"

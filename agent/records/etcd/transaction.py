@@ -6,11 +6,11 @@ from collections.abc import Sequence
 
 import msgspec
 
-from agent.base.model import OBJECT_KINDS
 from agent.records.change_checks import check_objects_size, check_revision, name_conflict, object_size
 from agent.records.etcd.cache import Cache
 from agent.records.etcd.key_layout import Key, KeyLayout, NameKey, RecordKey, encode_record
 from agent.records.etcd.messages import RequestBody, compare_mod_revision, delete_op, put_op
+from agent.records.record import OBJECT_KINDS
 from agent.records.record_store import Change, Put
 
 _NEW_REVISION = -1

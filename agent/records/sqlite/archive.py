@@ -15,7 +15,7 @@ import msgspec
 
 from agent.base.durable_files import fsync_path
 from agent.base.errors import InvalidValue, Unavailable
-from agent.base.model import Kind, Record
+from agent.records.record import Kind, Record
 from agent.records.record_store import Put, ReleaseBuilder
 from agent.records.sqlite.database_file import companion_path, connect, create_private_file, remove_database
 from agent.records.sqlite.schema import check_database, migrate

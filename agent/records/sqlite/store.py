@@ -13,10 +13,10 @@ import msgspec
 import structlog
 
 from agent.base.errors import InvalidValue, NotFound, Unavailable
-from agent.base.model import OBJECT_KINDS, Kind, Record
 from agent.records.change_checks import OBJECT_OVERHEAD, check_objects_size, check_revision, name_conflict, object_size
 from agent.records.commit_gate import CommitGate
 from agent.records.file_references import NameSet
+from agent.records.record import OBJECT_KINDS, Kind, Record
 from agent.records.record_store import Change, Put, ReleaseBuilder
 from agent.records.sqlite import archive
 from agent.records.sqlite import database_file as sqlite_file
@@ -93,6 +93,11 @@ class SqliteStore:
         """Why the database cannot be read or written, or None."""
         failure = self._connections.failure or self._connections.write_failure
         return failure.reason if failure else None
+
+    @property
+    def has_quorum(self) -> bool:
+        """One head needs no quorum."""
+        return True
 
     @property
     def staleness(self) -> None:

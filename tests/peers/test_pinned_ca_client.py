@@ -11,7 +11,7 @@ import pytest
 from agent.base.clock import SystemClock
 from agent.base.errors import Unavailable
 from agent.peers.messages import PeerResponse
-from agent.peers.unverified_client import HttpUnverifiedPeerClient
+from agent.peers.pinned_ca_client import PinnedCaClient
 from tests.support.cluster_members import CLUSTER, PEER
 from tests.support.connected_heads import connected_heads
 from tests.support.fake_server import fake_server, http_answer
@@ -23,29 +23,27 @@ TOLD = http_answer(
 
 
 @pytest.fixture
-def unverified_peers() -> HttpUnverifiedPeerClient:
-    return HttpUnverifiedPeerClient(SystemClock())
+def pinned_ca_client() -> PinnedCaClient:
+    return PinnedCaClient(SystemClock())
 
 
 async def test_a_probe_returns_the_answer_and_the_servers_time(
-    unverified_peers: HttpUnverifiedPeerClient, tmp_path: Path
+    pinned_ca_client: PinnedCaClient, tmp_path: Path
 ) -> None:
     async with fake_server(certificate(authority(), PEER), tmp_path, TOLD) as there:
-        answer, clock = await unverified_peers.probe(there.url)
+        answer, clock = await pinned_ca_client.probe(there.url)
     assert answer.data == {"uid": "u", "cluster": "c", "ca_pem": "p"}
     assert clock == datetime(2030, 5, 1, 12, tzinfo=UTC)
     assert there.received.startswith(b"GET /api/v1/head/peerurl HTTP/1.1\r\n")
 
 
-async def test_requests_after_a_probe_trust_the_servers_ca(
-    unverified_peers: HttpUnverifiedPeerClient, tmp_path: Path
-) -> None:
+async def test_requests_after_a_probe_trust_the_servers_ca(pinned_ca_client: PinnedCaClient, tmp_path: Path) -> None:
     async with connected_heads(tmp_path, 1) as (head,):
-        answer, clock = await unverified_peers.probe(head.url)
+        answer, clock = await pinned_ca_client.probe(head.url)
         assert clock is not None
         assert abs(clock - datetime.now(UTC)) < timedelta(seconds=5)
         assert (answer.data["uid"], answer.data["cluster"]) == (head.uid, CLUSTER)
-        refused = await unverified_peers.request(
+        refused = await pinned_ca_client.request(
             head.url, answer.data["ca_pem"], "no.such.token", "GET", "/heads", None
         )
         assert (refused.status, refused.envelope["success"]) == (401, False)
@@ -61,30 +59,28 @@ async def test_requests_after_a_probe_trust_the_servers_ca(
     ],
 )
 async def test_another_server_is_not_taken_for_an_agent(
-    unverified_peers: HttpUnverifiedPeerClient, tmp_path: Path, answer: bytes, reason: str
+    pinned_ca_client: PinnedCaClient, tmp_path: Path, answer: bytes, reason: str
 ) -> None:
     async with fake_server(certificate(authority()), tmp_path, answer) as there:
         with pytest.raises(Unavailable, match=reason):
-            await unverified_peers.probe(there.url)
+            await pinned_ca_client.probe(there.url)
 
 
-async def test_each_network_error_has_its_own_message(
-    unverified_peers: HttpUnverifiedPeerClient, tmp_path: Path
-) -> None:
+async def test_each_network_error_has_its_own_message(pinned_ca_client: PinnedCaClient, tmp_path: Path) -> None:
     async with fake_server(None, tmp_path) as plain:
         with pytest.raises(Unavailable, match="does not speak TLS"):
-            await unverified_peers.probe(plain.url)
+            await pinned_ca_client.probe(plain.url)
     with pytest.raises(Unavailable, match=r"the name no\.such\.invalid does not resolve"):
-        await unverified_peers.probe("https://no.such.invalid:52390")
+        await pinned_ca_client.probe("https://no.such.invalid:52390")
     with pytest.raises(Unavailable, match="https://"):
-        await unverified_peers.probe("head1:52390")
+        await pinned_ca_client.probe("head1:52390")
     with socket.create_server(("127.0.0.1", 0)) as taken:
         port = taken.getsockname()[1]
     with pytest.raises(Unavailable, match="nothing listens there"):
-        await unverified_peers.probe(f"https://127.0.0.1:{port}")
+        await pinned_ca_client.probe(f"https://127.0.0.1:{port}")
 
 
-async def test_a_timeout_mentions_a_firewall(unverified_peers: HttpUnverifiedPeerClient) -> None:
+async def test_a_timeout_mentions_a_firewall(pinned_ca_client: PinnedCaClient) -> None:
     with socket.socket() as full:  # a backlog that is full swallows the attempts to connect, as a firewall does
         full.bind(("127.0.0.1", 0))
         full.listen(0)
@@ -93,12 +89,12 @@ async def test_a_timeout_mentions_a_firewall(unverified_peers: HttpUnverifiedPee
             socket.create_connection(("127.0.0.1", port)),
             pytest.raises(Unavailable, match="a firewall is in between"),
         ):
-            await unverified_peers.probe(f"https://127.0.0.1:{port}")
+            await pinned_ca_client.probe(f"https://127.0.0.1:{port}")
 
 
 @pytest.mark.parametrize("name", ["another CA", "below the CA", "expired"])
 async def test_the_token_is_sent_only_to_a_verified_server(
-    unverified_peers: HttpUnverifiedPeerClient, tmp_path: Path, name: str
+    pinned_ca_client: PinnedCaClient, tmp_path: Path, name: str
 ) -> None:
     ca = authority()
     match name:
@@ -111,10 +107,10 @@ async def test_the_token_is_sent_only_to_a_verified_server(
             shown, reason = certificate(ca, PEER, valid=past), "compare the clocks"
     async with fake_server(shown, tmp_path) as there:
         with pytest.raises(Unavailable, match=reason):
-            await unverified_peers.request(there.url, ca.pem, "hush", "POST", "/heads/join", {})
+            await pinned_ca_client.request(there.url, ca.pem, "hush", "POST", "/heads/join", {})
         assert not there.received
     async with fake_server(certificate(ca, PEER), tmp_path) as right:
-        assert (await unverified_peers.request(right.url, ca.pem, "hush", "POST", "/heads/join", {})).data == "hello"
+        assert (await pinned_ca_client.request(right.url, ca.pem, "hush", "POST", "/heads/join", {})).data == "hello"
         assert b"Authorization: Bearer hush\r\n" in right.received
 
 

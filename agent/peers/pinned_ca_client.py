@@ -22,7 +22,7 @@ _MAX_UNVERIFIED_BYTES = 2**20
 """The maximum size of a response that is not verified."""
 
 
-class HttpUnverifiedPeerClient(UnverifiedPeerClient):
+class PinnedCaClient(UnverifiedPeerClient):
     """Opens a new connection for each request."""
 
     def __init__(self, clock: Clock) -> None:

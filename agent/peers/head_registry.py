@@ -1,4 +1,4 @@
-"""The membership cache: the list of members that access rules use, and this head's own record."""
+"""The registry of heads: the list of members that access rules use, and this head's own record."""
 
 from __future__ import annotations
 
@@ -11,14 +11,15 @@ import structlog
 
 from agent.base.environment import Clock
 from agent.base.errors import Conflict, NotFound, PreconditionFailed, Unavailable
-from agent.base.model import Head, Kind, Record, rfc3339
+from agent.base.formatting import rfc3339
 from agent.peers import audit_log
 from agent.peers.head_record import HEADS
 from agent.records.cluster_records import CLUSTER_RECORD_UID
+from agent.records.record import Kind, Record
 from agent.records.record_collection import build_put, retry_on_stale_revision
 from agent.records.record_schema import Body, json_roundtrip
 from agent.records.record_store import ABSENT, Change, Put, RecordStore
-from agent.tls.cluster_members import ClusterMembers
+from agent.tls.cluster_members import ClusterMembers, Head
 
 log = structlog.get_logger()
 
@@ -31,7 +32,7 @@ _OWN_FIELDS = ("ssh_public", "ca_pem", "addresses", "key_sha256", "url", "versio
 """The fields of its record that a head writes itself."""
 
 
-class MembershipCache:
+class HeadRegistry:
     """The members as of the last `load`. A loop calls `reconcile` when `changed` is set."""
 
     def __init__(self, store: RecordStore, self_uid: str, clock: Clock, *, shared: bool = False) -> None:

@@ -1,0 +1,13 @@
+"""The progress of long work, as the API streams it."""
+
+from __future__ import annotations
+
+from msgspec import Struct
+
+
+class Progress(Struct, frozen=True):
+    """The progress of long work: `done` of `total` items in this `step`. `total` is 0 if unknown."""
+
+    done: int
+    total: int
+    step: str = ""

@@ -1,0 +1,63 @@
+"""What is known about one file of the store. Some of these types are also types of the API."""
+
+from __future__ import annotations
+
+from msgspec import Struct
+
+
+class FileStat(Struct, frozen=True):
+    """The status of one file of the store. Times are nanoseconds by the file system's clock."""
+
+    filename: str
+    device: int
+    inode: int
+    size: int
+    mtime: int
+    ctime: int
+    link_count: int
+    is_regular: bool
+    on_other_filesystem: bool = False
+    """True if something is mounted over the file, or it is on another device than the store's directory."""
+    allocated: int = 0
+    """Bytes that the file occupies on the disk. For a sparse file these are fewer than `size`."""
+    blocked_reason: str | None = None
+    """Why the agent cannot move the file out of its directory, and the command that changes this."""
+
+
+class FileInspection(Struct, frozen=True):
+    """The result of opening a file. `busy_reason` is why it counts as in use, or None."""
+
+    busy_reason: str | None
+    kind: str
+    shared_bytes: int = 0
+    """Bytes of the file that other files share (reflinks). They stay on the disk when the file is removed."""
+
+
+class TrashedFile(Struct, frozen=True):
+    """A file in the trash. `deleted_at` is nanoseconds by the file system's clock."""
+
+    filename: str
+    slot: str
+    size: int
+    """Bytes that the disk gets back when the file is deleted. 0 for further names of the same file."""
+    deleted_at: int
+    inode: int
+
+
+class StoredFile(Struct, frozen=True):
+    """An unused file. `size` is the bytes that the disk gets back, `modified` is RFC 3339 UTC."""
+
+    filename: str
+    kind: str
+    size: int
+    modified: str
+    reason: str
+
+
+class KeptFile(Struct, frozen=True):
+    """A file or directory that was kept, and the reason."""
+
+    filename: str
+    reason: str
+    size: int | None = None
+    """Bytes that it occupies on the disk, or null if unknown."""
