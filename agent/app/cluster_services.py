@@ -20,7 +20,6 @@ from agent.base.errors import Conflict, Unavailable
 from agent.base.loops import Loops
 from agent.cluster.ca_files import CaFiles
 from agent.cluster.database_manager import DatabaseManager, open_database
-from agent.cluster.directories import ETCD
 from agent.cluster.divergence_check import DivergenceCheck
 from agent.cluster.join_client import JoinClient
 from agent.cluster.join_server import JoinServer
@@ -43,6 +42,7 @@ from agent.peers.head_registry import HeadRegistry
 from agent.peers.pinned_ca_client import PinnedCaClient
 from agent.records.etcd.client import EtcdClient
 from agent.records.etcd.store import EtcdStore
+from agent.records.record_store import ETCD
 from agent.records.sqlite.sqlite_errors import DatabaseDamaged
 from agent.systemd.units import UnitManager
 from agent.tls.ca_certificates import select_trusted_cas

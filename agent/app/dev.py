@@ -15,13 +15,13 @@ from pathlib import Path
 from agent.app import dev_directory
 from agent.base.distribution import local_bindings_command
 from agent.base.errors import AgentError
-from agent.cluster.etcd_certificates import CLIENT_CA_FILE
 from agent.config import Config, ConfigError, LiveConfig
 from agent.config.mode import DEV_CONFIG, DEV_LOG, DEV_MARKER, NO_CLUSTER, USER_UNIT_COMMANDS, Mode, SystemdAccess
 from agent.config.system_files import AGENT_UNIT
 from agent.systemd.bus import IMPORT_ERROR
 from agent.systemd.dev_managers import NO_SYSTEMD, READ_ONLY
 from agent.systemd.unit_manager import SYSTEM_BUS
+from agent.tls.key_files import CLIENT_CA_FILE
 
 _INHERITED_VARIABLES = ("CREDENTIALS_DIRECTORY", "LISTEN_FDS")
 """With these, the agent would use the base.ini, the SSH key or the sockets of a unit that has started it."""

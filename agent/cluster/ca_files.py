@@ -11,9 +11,8 @@ from pathlib import Path
 
 from agent.base.durable_files import fsync_path, write_atomically
 from agent.base.errors import Unavailable
-from agent.cluster.etcd_certificates import CA_KEY_FILE
 from agent.tls.certificate_authority import make_ca
-from agent.tls.key_files import read_key_file
+from agent.tls.key_files import CA_KEY_FILE, read_key_file
 
 
 class CaFiles:

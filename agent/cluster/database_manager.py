@@ -13,7 +13,7 @@ from typing_extensions import override
 from agent.base.clock import SystemClock
 from agent.base.errors import AgentError, Unavailable
 from agent.base.loops import Loops
-from agent.cluster.directories import ETCD, Membership, MembershipDirectories, MembershipDirectory
+from agent.cluster.directories import Membership, MembershipDirectories, MembershipDirectory
 from agent.cluster.etcd_bootstrap import bootstrap_etcd
 from agent.cluster.etcd_certificates import PeerTlsFiles
 from agent.cluster.etcd_unit import EtcdUnit
@@ -28,6 +28,7 @@ from agent.records.etcd.disk_copy import write_records
 from agent.records.etcd.store import EtcdStore
 from agent.records.etcd.tls import HeadsTlsProvider, SiteTlsProvider, TlsOptions, TlsProvider
 from agent.records.record import Record
+from agent.records.record_store import ETCD
 from agent.records.sqlite.store import SqliteStore
 from agent.systemd.units import UnitManager
 from agent.tls.cluster_members import ClusterMembers

@@ -18,7 +18,7 @@ import shutil
 from collections.abc import Callable
 from functools import wraps
 from pathlib import Path
-from typing import Any, Final, Literal, ParamSpec, TypeVar
+from typing import Any, Literal, ParamSpec, TypeVar
 
 import msgspec
 import structlog
@@ -31,14 +31,13 @@ from agent.base.errors import Unavailable
 from agent.base.shell import shell_quote
 from agent.cluster.join_protocol import HeadEndpoint
 from agent.cluster.unknown_state import check_no_unknown_state
+from agent.records.record_store import SQLITE
 
 log = structlog.get_logger()
 
 P = ParamSpec("P")
 T = TypeVar("T")
 
-SQLITE: Final = "sqlite"
-ETCD: Final = "etcd"
 CURRENT, NEXT, FORMER = "current", "next", "former"
 DIRECTORIES = "memberships"
 MAX_USED_PERCENT = 90.0

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from agent.base.environment import Clock
 from agent.base.errors import AgentError, Conflict, Unavailable
-from agent.cluster.directories import ETCD, Membership, MembershipDirectory
+from agent.cluster.directories import Membership, MembershipDirectory
 from agent.cluster.etcd_certificates import PeerTlsFiles
 from agent.cluster.etcd_settings import make_local_member, render_settings
 from agent.cluster.etcd_unit import EtcdUnit, run_in_thread
@@ -19,6 +19,7 @@ from agent.records.etcd.generations import replace_all_records
 from agent.records.etcd.key_layout import KeyLayout
 from agent.records.etcd.tls import TlsProvider
 from agent.records.record import Kind, Record
+from agent.records.record_store import ETCD
 from agent.records.released_names import find_record_references
 from agent.records.sqlite.archive import ArchivedRecord
 from agent.tls.identity import HeadIdentity

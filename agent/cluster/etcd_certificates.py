@@ -18,19 +18,18 @@ from agent.base import durable_files
 from agent.base.errors import Unavailable
 from agent.tls.ca_certificates import parse_cas
 from agent.tls.certificate_authority import CertificateAndKey, make_crl, sign_ca
-from agent.tls.key_files import read_key_file
+from agent.tls.key_files import (
+    CA_KEY_FILE,
+    HEAD_CERTIFICATE_FILE,
+    SIGNATURES_DIRECTORY,
+    read_key_file,
+)
 from agent.tls.peer_certificate import is_issued_by
 
-CA_KEY_FILE, CA_FILE, HEAD_CERTIFICATE_FILE = "ca.key", "ca.pem", "head.pem"
-"""In the state directory: this head's CA with its key, the CA's certificate alone, and the head's certificate with its
-key."""
 PEER_CERTIFICATE_FILE, CRL_FILE = "peer.pem", "peer.crl"
 """This head's certificate with the signatures by other heads, and the list of signatures that this head has revoked."""
-CLIENT_CA_FILE = "client-ca.pem"
-"""This head's CA with path length 0, for etcd's client port. No signature of another head's CA leads to it."""
 RELOAD_FILE = "etcd.needs-reload"
 """Exists from a revocation until the connections that etcd accepted before it are closed."""
-SIGNATURES_DIRECTORY = "issued"
 
 
 class PeerTlsFiles:

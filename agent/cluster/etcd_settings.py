@@ -13,15 +13,10 @@ import msgspec
 from msgspec import Struct
 
 from agent.base.errors import Unavailable
-from agent.cluster.etcd_certificates import (
-    CA_FILE,
-    CLIENT_CA_FILE,
-    CRL_FILE,
-    HEAD_CERTIFICATE_FILE,
-    PEER_CERTIFICATE_FILE,
-)
+from agent.cluster.etcd_certificates import CRL_FILE, PEER_CERTIFICATE_FILE
 from agent.config import Config
 from agent.tls.identity import HeadIdentity, https_url
+from agent.tls.key_files import CA_FILE, CLIENT_CA_FILE, HEAD_CERTIFICATE_FILE
 
 SETTINGS_FILE = "etcd.yaml"
 """The configuration file in the agent's state directory. The unit does not start without it."""

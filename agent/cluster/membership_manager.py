@@ -19,7 +19,7 @@ import structlog
 from agent.base.environment import Clock
 from agent.base.errors import AgentError, Conflict, Forbidden, NotFound, PreconditionFailed, TimedOut, Unavailable
 from agent.base.formatting import rfc3339
-from agent.cluster.directories import ETCD, SQLITE, JoinAttempt, Membership, MembershipDirectories, MembershipDirectory
+from agent.cluster.directories import JoinAttempt, Membership, MembershipDirectories, MembershipDirectory
 from agent.cluster.head_database import HeadDatabase
 from agent.cluster.join_client import JoinClient, JoinParameters, make_join_request
 from agent.cluster.join_protocol import JoinResponse
@@ -31,7 +31,7 @@ from agent.heads.split_clusters import standalone_cluster
 from agent.peers.head_registry import HeadRegistry
 from agent.records.cluster_records import CLUSTER_RECORD_UID, read_all_records, select_standalone_records
 from agent.records.record import Kind, Record
-from agent.records.record_store import Delete, RecordStore
+from agent.records.record_store import ETCD, SQLITE, Delete, RecordStore
 from agent.tls.cluster_members import Head
 from agent.tokens.store import TokenStore
 

@@ -5,14 +5,14 @@ from __future__ import annotations
 from msgspec import Struct
 
 from agent.base.errors import Conflict, Unavailable
-from agent.cluster.directories import SQLITE, Membership
+from agent.cluster.directories import Membership
 from agent.cluster.head_database import HeadDatabase
 from agent.cluster.join_protocol import ClusterInfo, JoinResponse
 from agent.cluster.join_refusals import explain_joined, explain_reinstalled, find_reinstalled_head
 from agent.heads.voters import removal_refusal
 from agent.peers.head_registry import HeadRegistry
 from agent.records.record import OBJECT_KINDS
-from agent.records.record_store import RecordStore
+from agent.records.record_store import SQLITE, RecordStore
 
 
 class MembershipChecks(Struct, frozen=True):

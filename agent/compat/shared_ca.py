@@ -8,12 +8,11 @@ from datetime import datetime, timedelta
 from pathlib import Path
 
 from agent.base.durable_files import write_atomically
-from agent.cluster.etcd_certificates import CA_FILE, CA_KEY_FILE, CLIENT_CA_FILE
 from agent.compat import old_files
 from agent.doctor.finding import THIS_HEAD, Finding, warning
 from agent.tls.ca_certificates import parse_cas
 from agent.tls.cluster_members import ClusterMembers
-from agent.tls.key_files import read_key_file
+from agent.tls.key_files import CA_FILE, CA_KEY_FILE, CLIENT_CA_FILE, read_key_file
 
 _NAME = re.compile(r"CN=clusterware [0-9a-f]{32} [0-9a-f]{8}")
 """It has the id of the cluster. A head's own CA is named `clusterware head UID ...`."""

@@ -6,11 +6,10 @@ cluster's record lists them. A head leaves that list when it has joined and adde
 
 from __future__ import annotations
 
-from agent.cluster.directories import SQLITE
 from agent.compat.shared_ca import is_shared_ca
 from agent.records.cluster_records import CLUSTER_RECORD_UID
 from agent.records.record import Kind
-from agent.records.record_store import Put, RecordStore
+from agent.records.record_store import SQLITE, Put, RecordStore
 from agent.tls.cluster_members import ClusterMembers
 
 STEPS = (

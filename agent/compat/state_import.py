@@ -17,14 +17,16 @@ import structlog
 
 from agent.base.durable_files import fsync_path, write_atomically
 from agent.base.errors import Unavailable
-from agent.cluster.directories import DIRECTORIES, ETCD, SQLITE, Membership, MembershipDirectories, MembershipDirectory
-from agent.cluster.etcd_certificates import HEAD_CERTIFICATE_FILE, PeerTlsFiles
+from agent.cluster.directories import DIRECTORIES, Membership, MembershipDirectories, MembershipDirectory
+from agent.cluster.etcd_certificates import PeerTlsFiles
 from agent.cluster.etcd_unit import EtcdUnit
 from agent.cluster.unknown_state import check_no_unknown_state
 from agent.compat import old_files
 from agent.compat.shared_ca import has_old_ca_file, import_ca
 from agent.config import Config, StateConfig
+from agent.records.record_store import ETCD, SQLITE
 from agent.systemd.units import UnitManager
+from agent.tls.key_files import HEAD_CERTIFICATE_FILE
 
 log = structlog.get_logger()
 

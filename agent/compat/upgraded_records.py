@@ -13,7 +13,7 @@ from typing import cast
 
 from agent.base.environment import Clock
 from agent.base.errors import AgentError, Conflict, NotFound, PreconditionFailed, Unavailable
-from agent.cluster.directories import SQLITE, MembershipDirectory
+from agent.cluster.directories import MembershipDirectory
 from agent.compat import old_files, sqlite_cluster
 from agent.compat.ignored_databases import find_ignored_databases, take_over
 from agent.compat.object_import import add_objects, read_objects
@@ -24,7 +24,7 @@ from agent.doctor.doctor import DoctorCheckResult
 from agent.doctor.finding import THIS_HEAD, failed
 from agent.files.file_store import REFERENCES_UNKNOWN
 from agent.records.record import Kind, Record
-from agent.records.record_store import Delete, RecordStore
+from agent.records.record_store import SQLITE, Delete, RecordStore
 from agent.records.released_names import split_into_commits
 from agent.records.sqlite.database_file import remove_database
 from agent.tls.cluster_members import ClusterMembers

@@ -26,6 +26,8 @@ _REMOVED_TIMEOUT = 5.0
 _RESTART_TIMEOUT = 90.0
 """Seconds for a restart of the agent."""
 
+DOCTOR_TIMEOUT = 15.0
+"""Seconds for the agent's checks. They end within two."""
 DOCTOR_HINT = ". To see why: cw-headctl doctor"
 _TOKEN_HINT = (
     "this needs a token. Log in there, or run here as root: cw-headctl token --lifespan 5min --permissions HeadsRead "
@@ -209,3 +211,8 @@ def wait_for_restart(agent: AgentEndpoint, run: str | None, doing: str) -> None:
         "Run: journalctl -u clusterware-head-agent",
         ExitStatus.UNREACHABLE,
     )
+
+
+def get_doctor_report(agent: AgentEndpoint, doing: str) -> dict[str, Any]:
+    """Return the agent's report on its head. Raises CliError."""
+    return dict(request(agent, "GET", "/head/doctor", doing=doing, timeout=DOCTOR_TIMEOUT).data)

@@ -4,17 +4,18 @@ from __future__ import annotations
 
 import threading
 from argparse import Namespace
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from typing import Any
 
 from agent.ctl.agent_client import AgentEndpoint, request
-from agent.ctl.dispatch import run_on_head
 from agent.ctl.head_lookup import head_label
 from agent.ctl.output import confirm, eprint, format_count
 from agent.ctl.result import CliError, CommandResult, ExitStatus, degraded_if
 
 
-def run_on_all_heads(arguments: Namespace, agent: AgentEndpoint) -> CommandResult:
+def run_on_all_heads(
+    arguments: Namespace, agent: AgentEndpoint, run_on_head: Callable[[AgentEndpoint], CommandResult | None]
+) -> CommandResult:
     """Run a command on all heads: at the same time if it only reads, otherwise one after the other. Raises CliError."""
     reply = request(agent, "GET", "/heads", doing="list the heads")
     labels = {uid: head_label(uid, reply.data) for uid in sorted(reply.data)}
@@ -26,7 +27,7 @@ def run_on_all_heads(arguments: Namespace, agent: AgentEndpoint) -> CommandResul
 
     def run(uid: str) -> None:
         try:
-            result = run_on_head(arguments, agent.on(None if uid == reply.meta["self"] else uid))
+            result = run_on_head(agent.on(None if uid == reply.meta["self"] else uid))
             results[uid] = result or CommandResult(None)
         except CliError as err:
             results[uid] = err

@@ -33,7 +33,7 @@ def run_command(arguments: Namespace) -> ExitStatus:
             return run_on_head(arguments, agent)
         from agent.ctl.all_heads import run_on_all_heads
 
-        return run_on_all_heads(arguments, agent)
+        return run_on_all_heads(arguments, agent, lambda head: run_on_head(arguments, head))
 
     if arguments.watch is not None:
         from agent.ctl.watch import check_watchable, watch

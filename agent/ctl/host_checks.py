@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import argparse
 import grp
 import os
 import shlex
@@ -15,8 +14,7 @@ from agent import __version__
 from agent.base.installation import IS_PIP
 from agent.config import Config, ConfigError, check_readable, load
 from agent.config.system_files import AGENT_USER, SERVICE_UNIT, is_booted
-from agent.ctl import host_findings, pip_files, pip_setup
-from agent.ctl.commands import config as config_command
+from agent.ctl import applied_config, host_findings, pip_files, pip_setup, storage_directories
 from agent.ctl.findings import Finding, make_finding
 from agent.ctl.result import CliError
 
@@ -87,10 +85,10 @@ def _load_config(path: str) -> tuple[Config | None, str | None]:
 
 def _pending_config_changes(path: str) -> list[str]:
     try:
-        todo = config_command.check(argparse.Namespace(config=path)).data["todo"]
+        config = applied_config.load_config(Path(path))
+        return [*applied_config.describe_differences(config), *storage_directories.find_problems(config)]
     except (CliError, OSError) as err:
         return [str(err)]
-    return [line for line in todo if "`cw-headctl config apply`" not in line]
 
 
 def _read_journal_errors(unit: str) -> list[str]:

@@ -10,8 +10,8 @@ from urllib.parse import unquote
 
 from msgspec import Struct
 
-from agent.files.file_store import StoredObject
 from agent.records.file_references import ReferenceMatcher, extract_names, iter_texts
+from agent.records.object_links import StoredObject
 
 
 class FileReferrer(Struct, frozen=True, omit_defaults=True):

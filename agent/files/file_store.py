@@ -4,35 +4,16 @@ from __future__ import annotations
 
 from collections.abc import Sequence, Set
 from dataclasses import dataclass, field
-from typing import Any, Protocol
+from typing import Protocol
 
 from msgspec import Struct
 
 from agent.base.disk_usage import DiskUsage
 from agent.base.model import FileInspection, FileStat, KeptFile, RecordFinding, TrashedFile
+from agent.records.object_links import StoredObject
 
 REFERENCES_UNKNOWN = "references-unknown"
 """The error code if the agent cannot know which files are referenced."""
-
-
-class StoredObject(Protocol):
-    """An object that can refer to files: a `Record`, or an object of the platform, which has more kinds."""
-
-    @property
-    def kind(self) -> str:
-        """A kind in the singular, such as `image`."""
-
-    @property
-    def uid(self) -> str:
-        """The uid."""
-
-    @property
-    def name(self) -> str | None:
-        """The name, if it has one."""
-
-    @property
-    def body(self) -> dict[str, Any]:
-        """The fields."""
 
 
 class ObjectSource(Protocol):

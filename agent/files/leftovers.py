@@ -7,10 +7,11 @@ from collections.abc import Sequence
 from agent.base.errors import Conflict, NotFound
 from agent.files.file_entries import TrashedFile
 from agent.files.file_service import FileService, RemovalResult
-from agent.files.file_store import Leftover, StoredObject
+from agent.files.file_store import Leftover
 from agent.files.finder import SearchResult
 from agent.files.paths import escape_non_utf8
 from agent.files.unused_rules import is_partial_upload
+from agent.records.object_links import StoredObject
 from agent.records.record import RecordFinding
 
 UPLOAD = "upload"

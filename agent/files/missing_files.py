@@ -12,11 +12,11 @@ from msgspec.structs import asdict
 
 from agent.base.errors import Unavailable
 from agent.files.file_referrers import FileReferrer, iter_filename_fields
-from agent.files.file_store import FileStore, PathStatus, StoredObject
+from agent.files.file_store import FileStore, PathStatus
 from agent.files.finder import batches
 from agent.files.references import References
 from agent.records.file_references import possible_paths
-from agent.records.object_links import find_broken_links, label
+from agent.records.object_links import StoredObject, find_broken_links, label
 
 RECHECK_TIMEOUT = 1.5
 """Seconds. The doctor gives a check two."""

@@ -8,10 +8,10 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from agent.files.file_referrers import FileReferrer
-from agent.files.file_store import StoredObject
 from agent.files.paths import Links, add_aliases, escape_non_utf8
 from agent.files.text_files import TextNames
 from agent.records.file_references import ReferenceMatcher, extract_names, iter_texts
+from agent.records.object_links import StoredObject
 
 
 class _Source(NamedTuple):

@@ -14,7 +14,7 @@ from agent.base.formatting import rfc3339
 from agent.base.persistent_state import PersistentState
 from agent.config import LiveConfig
 from agent.files.file_referrers import FileReferrer, find_referrers, iter_filename_fields
-from agent.files.file_store import REFERENCES_UNKNOWN, FileStore, ObjectSource, ScanResult, StoredObject
+from agent.files.file_store import REFERENCES_UNKNOWN, FileStore, ObjectSource, ScanResult
 from agent.files.keep_patterns import KeepPatterns, compile_keep
 from agent.files.paths import Links, add_aliases
 from agent.files.reference_chains import ReferenceChains
@@ -24,7 +24,7 @@ from agent.files.typed_names import store_paths
 from agent.files.unused_rules import is_rsync_leftover
 from agent.records import released_names
 from agent.records.file_references import ReferenceMatcher, possible_paths
-from agent.records.object_links import NOUNS, Link, find_broken_links, hold_reason
+from agent.records.object_links import NOUNS, Link, StoredObject, find_broken_links, hold_reason
 from agent.records.record import OBJECT_KINDS, Record
 from agent.records.record_store import RecordStore
 

@@ -13,13 +13,12 @@ from msgspec import Struct
 
 from agent.base.environment import Clock
 from agent.base.errors import Conflict, NotFound, PreconditionFailed, Unavailable
-from agent.cluster.directories import ETCD
 from agent.heartbeat.failure_detector import FailureDetector
 from agent.heartbeat.monitored_peer import MonitoredPeer
 from agent.peers.head_status import ClusterView, HeadState, HeadStatus, QuorumState
 from agent.records.record import Kind, Record
 from agent.records.record_schema import json_roundtrip
-from agent.records.record_store import ABSENT, Change, Delete, Put, RecordStore
+from agent.records.record_store import ABSENT, ETCD, Change, Delete, Put, RecordStore
 from agent.tls.cluster_members import ClusterMembers
 
 log = structlog.get_logger()

@@ -4,11 +4,10 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Iterator, Sequence
-from typing import NamedTuple
+from typing import Any, NamedTuple, Protocol
 from urllib.parse import unquote
 
 from agent.base.model import Kind, RecordFinding
-from agent.files.file_store import StoredObject
 from agent.records.file_references import has_file
 
 NOUNS: dict[str, str] = {Kind.IMAGE: "image", Kind.REPO: "repository"}
@@ -20,6 +19,26 @@ _API_PATH = re.compile(rf"/api/v1/(image|repo)/({_KEY})(?![^\s/?#\"',;])")
 
 Target = tuple[str, str]
 """A kind, and the uid or the name of an object."""
+
+
+class StoredObject(Protocol):
+    """An object that can refer to files: a `Record`, or an object of the platform, which has more kinds."""
+
+    @property
+    def kind(self) -> str:
+        """A kind in the singular, such as `image`."""
+
+    @property
+    def uid(self) -> str:
+        """The uid."""
+
+    @property
+    def name(self) -> str | None:
+        """The name, if it has one."""
+
+    @property
+    def body(self) -> dict[str, Any]:
+        """The fields."""
 
 
 class Link(NamedTuple):

@@ -4,12 +4,15 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Sequence, Set
 from pathlib import Path
-from typing import Any, Protocol
+from typing import Any, Final, Protocol
 
 from msgspec import Struct
 
 from agent.base.model import Kind, Record
 
+SQLITE: Final = "sqlite"
+ETCD: Final = "etcd"
+"""The names of the engines."""
 ABSENT = 0
 """As an expected revision: the record must not exist yet."""
 

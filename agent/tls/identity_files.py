@@ -17,13 +17,6 @@ from msgspec import Struct
 
 from agent.base.durable_files import write_atomically
 from agent.base.errors import Unavailable
-from agent.cluster.etcd_certificates import (
-    CA_FILE,
-    CA_KEY_FILE,
-    CLIENT_CA_FILE,
-    HEAD_CERTIFICATE_FILE,
-    SIGNATURES_DIRECTORY,
-)
 from agent.config.loader import UID_FILE, saved_uid
 from agent.tls.certificate_authority import (
     CertificateAndKey,
@@ -34,7 +27,15 @@ from agent.tls.certificate_authority import (
     sign_ca,
 )
 from agent.tls.identity import INTERNAL_DOMAIN, HeadIdentity, agent_url, select_address
-from agent.tls.key_files import damaged_file_error, read_key_file
+from agent.tls.key_files import (
+    CA_FILE,
+    CA_KEY_FILE,
+    CLIENT_CA_FILE,
+    HEAD_CERTIFICATE_FILE,
+    SIGNATURES_DIRECTORY,
+    damaged_file_error,
+    read_key_file,
+)
 from agent.tls.peer_authentication import HEAD_URN
 from agent.tls.peer_certificate import alternative_names, can_issue, fingerprint, is_issued_by, key_sha256
 

@@ -1,4 +1,4 @@
-"""Reads a private key and its certificate from one file."""
+"""The names of this head's key files. Reads a private key and its certificate from one file."""
 
 from __future__ import annotations
 
@@ -12,6 +12,13 @@ from cryptography.hazmat.primitives.serialization import load_pem_private_key
 from agent.base.errors import Unavailable
 from agent.tls.ca_certificates import CERTIFICATE_ERRORS
 from agent.tls.certificate_authority import CertificateAndKey
+
+CA_KEY_FILE, CA_FILE, HEAD_CERTIFICATE_FILE = "ca.key", "ca.pem", "head.pem"
+"""In the state directory: this head's CA with its key, the CA's certificate alone, and the head's certificate with its
+key."""
+CLIENT_CA_FILE = "client-ca.pem"
+"""This head's CA with path length 0, for etcd's client port. No signature of another head's CA leads to it."""
+SIGNATURES_DIRECTORY = "issued"
 
 log = structlog.get_logger()
 

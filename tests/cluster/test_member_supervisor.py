@@ -14,10 +14,11 @@ from pathlib import Path
 import aiohttp
 import pytest
 
-from agent.cluster.etcd_certificates import HEAD_CERTIFICATE_FILE, PEER_CERTIFICATE_FILE, RELOAD_FILE
+from agent.cluster.etcd_certificates import PEER_CERTIFICATE_FILE, RELOAD_FILE
 from agent.config.sections import EtcdConfig
 from agent.records.record import Kind
 from agent.records.record_store import Put
+from agent.tls.key_files import HEAD_CERTIFICATE_FILE
 from tests.support.cluster_heads import LONG, ClusterHead, cluster_heads
 from tests.support.waiting import wait_for
 

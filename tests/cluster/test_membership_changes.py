@@ -13,14 +13,14 @@ import pytest
 
 from agent.base.clock import SystemClock
 from agent.base.errors import Conflict, Forbidden, Unavailable
-from agent.cluster.directories import ETCD, SQLITE, JoinAttempt, Membership, MembershipDirectories
+from agent.cluster.directories import JoinAttempt, Membership, MembershipDirectories
 from agent.cluster.join_client import JoinClient, make_join_request
 from agent.cluster.join_protocol import HeadEndpoint
 from agent.cluster.preconditions import MembershipChecks
 from agent.peers.pinned_ca_client import PinnedCaClient
 from agent.records.etcd.messages import EtcdResponse
 from agent.records.record import Kind
-from agent.records.record_store import Put
+from agent.records.record_store import ETCD, SQLITE, Put
 from tests.support.cluster_heads import ClusterHead, cluster_heads
 from tests.support.logs import log_lines
 from tests.support.pki import authority

@@ -9,7 +9,8 @@ from pathlib import Path
 import pytest
 
 from agent.base.errors import Unavailable
-from agent.cluster.directories import ETCD, SQLITE, Membership, MembershipDirectories
+from agent.cluster.directories import Membership, MembershipDirectories
+from agent.records.record_store import ETCD, SQLITE
 from tests.support.crashes import Crasher
 
 

@@ -15,7 +15,7 @@ import pytest
 
 from agent.base.clock import SystemClock
 from agent.base.errors import NotFound, Unavailable
-from agent.cluster.directories import ETCD, Membership, MembershipDirectories
+from agent.cluster.directories import Membership, MembershipDirectories
 from agent.compat.object_import import list_objects, plan_additions
 from agent.compat.state_import import import_old_state
 from agent.compat.upgraded_records import UpgradedRecords
@@ -25,7 +25,7 @@ from agent.peers.head_registry import HeadRegistry
 from agent.records.etcd.cache import Cache, KeyChange
 from agent.records.etcd.key_layout import RecordKey, encode_record
 from agent.records.record import OBJECT_KINDS, Kind, Record
-from agent.records.record_store import Delete, Put
+from agent.records.record_store import ETCD, Delete, Put
 from agent.records.sqlite import archive
 from agent.records.sqlite.store import SqliteStore
 from agent.tls.identity_files import HeadAddresses, IdentityFiles

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import errno
 import os
 import subprocess
 from argparse import ArgumentParser, Namespace
@@ -14,14 +13,14 @@ from agent import __version__
 from agent.base.durable_files import write_atomically
 from agent.base.errors import Unavailable
 from agent.base.installation import IS_PIP
-from agent.config import Config, ConfigError, check_readable, load, system_files
+from agent.config import ConfigError, load, system_files
 from agent.config.description import Setting, describe
 from agent.ctl import pip_setup, storage_directories
-from agent.ctl.agent_client import AgentEndpoint, request
+from agent.ctl.agent_client import AgentEndpoint, get_doctor_report, request
+from agent.ctl.applied_config import describe_differences, find_differences, load_config, primary_unit_names
 from agent.ctl.command_journal import CommandJournal
-from agent.ctl.commands.doctor import get_doctor_report
 from agent.ctl.parser import DEFAULT_CONFIG, add_command, add_config_option, add_subcommands, set_command
-from agent.ctl.result import CliError, CommandResult, ExitStatus, degraded_if
+from agent.ctl.result import CliError, CommandResult, degraded_if
 
 log = CommandJournal()
 
@@ -55,7 +54,7 @@ def show(arguments: Namespace) -> CommandResult:
             lines = _describe_pending(path, settings)
         except CliError as err:
             lines = [f"These are the values of {path}. A running agent may use others: {err}"]
-    shown = settings or describe(_load_config(path))
+    shown = settings or describe(load_config(path))
     rows = [(f"[{one['section']}] {one['key']}", one["value"], one["origin"]) for one in shown]
     return CommandResult({"in_force": settings is not None, "settings": shown}, ("key", "value", "from"), rows, lines)
 
@@ -78,8 +77,8 @@ def _describe_pending(path: Path, in_force: Sequence[Setting]) -> list[str]:
 
 def check(arguments: Namespace) -> CommandResult:
     """Check the configuration. Degraded if it is not applied."""
-    config = _load_config(Path(arguments.config))
-    todo = [f"{path} {'differs' if present else 'is missing'}" for path, present in _find_differences(config).items()]
+    config = load_config(Path(arguments.config))
+    todo = describe_differences(config)
     if todo:
         todo.append("`cw-headctl config apply` writes what is missing or differs")
     todo += storage_directories.find_problems(config)
@@ -91,14 +90,14 @@ def check(arguments: Namespace) -> CommandResult:
 
 def apply(arguments: Namespace) -> CommandResult:
     """Write the files that depend on the configuration. Degraded if something is left to do."""
-    config = _load_config(Path(arguments.config))
+    config = load_config(Path(arguments.config))
     os.umask(0o022)  # With a stricter one, the agent could not read new directories.
     done: list[str] = []
     try:
         done += storage_directories.create_directories(config)
-        changed = _find_differences(config)
+        changed = find_differences(config)
         group = system_files.store_group_id(config.files.root)
-        files = system_files.render(config, group, _primary_unit_names(config))
+        files = system_files.render(config, group, primary_unit_names(config))
         for path in changed:
             replace_file(path, files[path])
             done.append(f"Wrote {path}")
@@ -120,35 +119,6 @@ def apply(arguments: Namespace) -> CommandResult:
     todo = [*_restart_commands(arguments.agent, units, has_new_code=bool(taken_over)), *problems]
     lines = [*(done or ["Nothing to write: the configuration is applied."]), *(f"To do: {line}" for line in todo)]
     return CommandResult({"done": done, "todo": todo}, lines=lines, exit_status=degraded_if(problems))
-
-
-def _load_config(path: Path) -> Config:
-    try:
-        config = load(path, {})
-        check_readable(path, system_files.AGENT_USER)
-    except ConfigError as err:
-        if os.geteuid() != 0 and os.strerror(errno.EACCES) in str(err):
-            raise CliError(f"{err}: use sudo", ExitStatus.DENIED) from None
-        raise CliError(str(err)) from None
-    if problem := system_files.find_unusable_value(config):
-        raise CliError(f"{path}: {problem}")
-    return config
-
-
-def _find_differences(config: Config) -> dict[Path, str | None]:
-    group = system_files.store_group_id(config.files.root)
-    return system_files.find_differences(config, Path.read_text, group, _primary_unit_names(config))
-
-
-def _primary_unit_names(config: Config) -> list[str]:
-    """Return the primary names of units that the configuration names by an alias. Empty if systemd does not run."""
-    names = [name if name.endswith(".service") else f"{name}.service" for name in config.services.patterns]
-    names = [name for name in names if not set(name) & set("*?[")]
-    if not names or not system_files.is_booted():
-        return []
-    command = ["systemctl", "--no-ask-password", "show", "--property=Id", "--value", "--", *names]
-    units = subprocess.run(command, capture_output=True, text=True, check=False).stdout.split()
-    return sorted({unit for unit in units if unit.endswith(".service")} - set(names))
 
 
 def replace_file(path: Path, text: str) -> None:

@@ -7,14 +7,12 @@ from collections.abc import Sequence
 from functools import partial
 from typing import Any
 
-from agent.ctl.agent_client import DOCTOR_HINT, AgentEndpoint, request
+from agent.ctl.agent_client import DOCTOR_HINT, AgentEndpoint, get_doctor_report, request
 from agent.ctl.findings import Finding, format_findings, make_finding, sort_findings
 from agent.ctl.output import format_count
 from agent.ctl.parser import add_config_option, set_command
 from agent.ctl.result import CliError, CommandResult, ExitStatus
 
-DOCTOR_TIMEOUT = 15.0
-"""Seconds for the agent's checks. They end within two."""
 _SCAN_TIMEOUT = 3.0
 """Seconds. The result of a longer scan is in the next report."""
 
@@ -76,11 +74,6 @@ def _scan_store(agent: AgentEndpoint) -> bool:
     except CliError as err:
         return bool(err.http_status)
     return True
-
-
-def get_doctor_report(agent: AgentEndpoint, doing: str) -> dict[str, Any]:
-    """Return the agent's report on its head. Raises CliError."""
-    return dict(request(agent, "GET", "/head/doctor", doing=doing, timeout=DOCTOR_TIMEOUT).data)
 
 
 def _is_checked_on_host(finding: Finding) -> bool:

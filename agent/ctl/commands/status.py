@@ -8,8 +8,7 @@ from argparse import ArgumentParser, Namespace
 from typing import Any
 from urllib.parse import quote
 
-from agent.ctl.agent_client import request
-from agent.ctl.commands.doctor import DOCTOR_TIMEOUT, get_doctor_report
+from agent.ctl.agent_client import DOCTOR_TIMEOUT, get_doctor_report, request
 from agent.ctl.findings import Finding, format_findings, sort_findings
 from agent.ctl.output import format_bytes, format_count
 from agent.ctl.parser import set_command

@@ -1,0 +1,47 @@
+"""Loads the configuration, and compares it with the files that `cw-headctl config apply` writes."""
+
+from __future__ import annotations
+
+import errno
+import os
+import subprocess
+from pathlib import Path
+
+from agent.config import Config, ConfigError, check_readable, load, system_files
+from agent.ctl.result import CliError, ExitStatus
+
+
+def load_config(path: Path) -> Config:
+    """Return the configuration if the agent can read and use it. Raises CliError."""
+    try:
+        config = load(path, {})
+        check_readable(path, system_files.AGENT_USER)
+    except ConfigError as err:
+        if os.geteuid() != 0 and os.strerror(errno.EACCES) in str(err):
+            raise CliError(f"{err}: use sudo", ExitStatus.DENIED) from None
+        raise CliError(str(err)) from None
+    if problem := system_files.find_unusable_value(config):
+        raise CliError(f"{path}: {problem}")
+    return config
+
+
+def find_differences(config: Config) -> dict[Path, str | None]:
+    """Return the files that do not match the configuration, with their present text."""
+    group = system_files.store_group_id(config.files.root)
+    return system_files.find_differences(config, Path.read_text, group, primary_unit_names(config))
+
+
+def primary_unit_names(config: Config) -> list[str]:
+    """Return the primary names of units that the configuration names by an alias. Empty if systemd does not run."""
+    names = [name if name.endswith(".service") else f"{name}.service" for name in config.services.patterns]
+    names = [name for name in names if not set(name) & set("*?[")]
+    if not names or not system_files.is_booted():
+        return []
+    command = ["systemctl", "--no-ask-password", "show", "--property=Id", "--value", "--", *names]
+    units = subprocess.run(command, capture_output=True, text=True, check=False).stdout.split()
+    return sorted({unit for unit in units if unit.endswith(".service")} - set(names))
+
+
+def describe_differences(config: Config) -> list[str]:
+    """Return a line for each file that does not match the configuration."""
+    return [f"{path} {'differs' if present else 'is missing'}" for path, present in find_differences(config).items()]
