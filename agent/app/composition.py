@@ -19,8 +19,8 @@ from agent.app.cluster_services import (
     restart_if_cloned,
     restart_if_diverged,
 )
-from agent.app.doctor_checks import DoctorChecks
-from agent.app.metric_sources import MetricSources
+from agent.app.findings import agent_checks, dependency_checks
+from agent.app.metrics import agent_metrics
 from agent.app.mode_checks import adapt_checks
 from agent.base.addresses import own_addresses
 from agent.base.clock import SystemClock
@@ -28,64 +28,77 @@ from agent.base.disk import Disk
 from agent.base.environment import Dependency
 from agent.base.errors import Unavailable
 from agent.base.loops import BackgroundTasks, Loops
-from agent.base.model import Kind
 from agent.base.state_file import JsonStateFile
 from agent.cluster import ca_routes, peer_routes
 from agent.cluster import routes as cluster_routes
 from agent.cluster.ca_rotation import CaRotation
 from agent.cluster.clock_check import ClockCheck
 from agent.cluster.divergence_check import DivergenceCheck
+from agent.cluster.findings import cluster_checks
+from agent.cluster.lost_quorum import merge_quorum_findings
 from agent.cluster.member_supervisor import MemberSupervisor
-from agent.cluster.peer_checks import PeerChecks
+from agent.cluster.metrics import member_metrics
 from agent.compat.routes import with_old_names
 from agent.config import LiveConfig, load
-from agent.config.system_files import read_drop_ins
 from agent.database import routes as database_routes
 from agent.database.backups import BackupManager
 from agent.database.checker import DatabaseChecker
 from agent.database.cleaner import DatabaseCleaner
+from agent.database.findings import database_checks
+from agent.database.metrics import database_metrics
 from agent.database.record_transfer import RecordTransfer
 from agent.doctor import routes as doctor_routes
-from agent.doctor.doctor import Doctor
+from agent.doctor.doctor import Doctor, DoctorCheck
 from agent.doctor.ignored import IgnoredFindings
 from agent.files import routes as files_routes
 from agent.files import text_files
 from agent.files.disk.dev_store import TrustingFileStore
 from agent.files.disk.local_store import LocalFileStore
 from agent.files.file_service import FileService
+from agent.files.findings import file_checks
 from agent.files.leftovers import LeftoverCleaner
+from agent.files.metrics import file_metrics
 from agent.files.platform_client import PlatformClient
 from agent.files.platform_objects import STATE_FILE, PlatformObjects, references_unknown_reason
 from agent.files.references import RecordObjects, References
 from agent.heads import routes as heads_routes
+from agent.heads.certificate_findings import certificate_checks
+from agent.heads.clock_findings import PeerClocks
+from agent.heads.findings import HeadChecks, describe_head, name_checks
+from agent.heads.metrics import head_metrics
 from agent.heads.peer_status import PeerStatus
 from agent.heads.service import HeadService
 from agent.heartbeat import routes as heartbeat_routes
+from agent.heartbeat.metrics import heartbeat_metrics
 from agent.heartbeat.service import HeartbeatService
 from agent.images import routes as images_routes
 from agent.images.object_types import object_records
 from agent.peers.head_record import HEADS
 from agent.peers.membership_cache import MembershipCache
 from agent.records.maintenance_lock import MaintenanceLock
+from agent.records.record import Kind
 from agent.records.sqlite.store import SqliteStore
 from agent.services import routes as services_routes
+from agent.services.findings import service_checks
 from agent.services.health_checker import HealthChecker
 from agent.services.health_probe import HealthProbe
+from agent.services.metrics import service_metrics
 from agent.services.supervisor import Supervisor
 from agent.systemd.dev_managers import UNIT_MANAGERS
 from agent.systemd.unit_manager import SystemdUnitManager
 from agent.tls.peer_certificate import PeerCertificate
 from agent.tls.server_tls import ServerTls
 from agent.tokens import routes as tokens_routes
+from agent.tokens.findings import token_checks
 from agent.tokens.jwt import JwtMaker, JwtVerifier
 from agent.tokens.ssh_keys import signing_key_path
 from agent.tokens.store import TokenStore
 from agent.web.application import ApiApplication, ClusterAccess
 from agent.web.authorization import Authorizer
 from agent.web.http_metrics import HttpMetrics
+from agent.web.metrics import request_metrics
 from agent.web.openapi import with_document
 from agent.web.request_log import RequestLogger
-from agent.web.server import systemd_socket_addresses
 
 MEMBERS_INTERVAL = 3600.0
 """Seconds. A change of the members runs the loop at once."""
@@ -199,65 +212,60 @@ async def build_agent(
         Dependency("cluster", _as_async(lambda: membership_cache.problem)),
     )
     dependencies = tuple(one for one in all_dependencies if one.name not in mode.absent_parts)
-    peer_checks = PeerChecks(live, clock, cluster)
-    clock_check = ClockCheck(store, peer_checks.find_wrong_clock)
-    checks = DoctorChecks(
+    members = lambda: membership_cache.members  # noqa: E731
+    peer_clocks = PeerClocks(members, cluster.detector, peers, cluster.pinned_ca_client, clock)
+    clock_check = ClockCheck(store, peer_clocks.find_wrong_clock)
+    head_checks = HeadChecks(
+        heads=heads,
+        members=members,
+        store=store,
+        detector=cluster.detector,
+        firewall=cluster.firewall,
+        peers=peers,
+        pinned_ca_client=cluster.pinned_ca_client,
+        peer_clocks=peer_clocks,
         live=live,
-        config_path=config_path,
-        sockets=systemd_socket_addresses(),
-        drop_ins=read_drop_ins(),
         clock=clock,
-        loops=loops,
-        dependencies=dependencies,
-        certificate=certificate,
-        database=database,
-        members=lambda: membership_cache.members,
-        head_service=heads,
-        peer_checks=peer_checks,
-        supervisor=supervisor,
-        health_checker=health_checker,
-        files=files,
-        platform=platform_client,
-        backups=backups,
-        state_disk=state_disk,
-        upgrade=cluster.upgrade,
-        lost_log_lines=lost_log_lines,
     )
+    checks = [  # In the order of the report.
+        *name_checks(members),
+        *dependency_checks(dependencies),
+        *service_checks(supervisor, health_checker, live, clock),
+        *head_checks.all(),
+        *cluster_checks(database, heads, members, state_disk, clock),
+        *certificate_checks(certificate.identity, certificate.site_certificate, store, heads, members, clock),
+        DoctorCheck("upgrade", cluster.upgrade.check),
+        *token_checks(live),
+        *file_checks(files, platform_client, partial(_is_witness, membership_cache), live, clock),
+        *database_checks(backups, state_disk, clock),
+        *agent_checks(loops, lambda: [files.totals.failure, heads.problem], lost_log_lines, config_path, live, clock),
+    ]
     doctor = Doctor(
-        adapt_checks(checks.all(), mode),
-        checks.head_info,
+        adapt_checks(checks, mode),
+        partial(describe_head, config.head.uid, members),
         clock,
         IgnoredFindings(JsonStateFile(state / "ignored-findings.json")),
+        merge=merge_quorum_findings,
     )
 
     # The API.
     objects = object_records(store)
     schemas = {Kind.HEAD: HEADS, **{kind: records.schema for kind, records in objects.items()}}
-    members, http_metrics = lambda: membership_cache.members, HttpMetrics()
+    http_metrics = HttpMetrics()
     if etcd is not None:  # The doctor has its own finding about a head without a vote.
         dependencies = (*dependencies, Dependency("database vote", etcd.vote.problem))
-    metric_sources = MetricSources(
-        live,
-        loops,
-        http_metrics,
-        cluster.event_streams,
-        dependencies,
-        supervisor,
-        heads,
-        files,
-        backups,
-        store,
-        members,
-        certificate.identity,
-        cluster.heartbeat_connections,
-        cluster.heartbeat,
-        health_checker,
-        database.members,
-        peers.round_trips,
-        store.gate.durations,
-        lambda: store.gate.failures,
-        lost_log_lines,
-    )
+    metric_sources = [
+        partial(head_metrics, heads, members),
+        partial(heartbeat_metrics, cluster.heartbeat, cluster.heartbeat_connections, peers.round_trips),
+        partial(service_metrics, supervisor, health_checker),
+        partial(file_metrics, files, live, clock),
+        partial(database_metrics, store, store.gate, backups),
+        partial(member_metrics, database.members),
+        partial(request_metrics, http_metrics, cluster.event_streams),
+        partial(
+            agent_metrics, config.head.uid, members, certificate.identity, dependencies, loops, lost_log_lines, clock
+        ),
+    ]
 
     async def refresh_records() -> None:
         if store.staleness is not None:

@@ -1,14 +1,21 @@
-"""Findings about the agent itself: dependencies, loops, log lines, configuration, and the SSH key."""
+"""Findings about the agent itself: dependencies, loops, log lines, and the configuration."""
 
 from __future__ import annotations
 
-from collections.abc import Collection, Sequence
+import asyncio
+from collections.abc import Callable, Collection, Mapping, Sequence
+from functools import partial
+from pathlib import Path
 
-from agent.base.installation import DOCUMENTS
-from agent.base.loops import Loop
+from agent.base.environment import Clock, Dependency
+from agent.base.loops import Loop, Loops
+from agent.config import ConfigError, LiveConfig, changed_keys, load, system_files
 from agent.config.system_files import AGENT_UNIT, ETCD_UNIT, SERVICE_UNIT, restart_command
+from agent.doctor.doctor import DoctorCheck, DoctorCheckResult
 from agent.doctor.finding import THIS_HEAD, Finding, failed, ok, warning
+from agent.web.server import are_sockets_configured, systemd_socket_addresses
 
+_CONFIG_TODO = "fix this, then `systemctl reload clusterware-head-agent`"
 _NEXT_STEPS = {
     "systemd": "see `systemctl status dbus`; the agent connects again by itself",
     "database": "run `cw-headctl database check`; if the disk is full, free space; if the database is damaged, "
@@ -17,6 +24,63 @@ _NEXT_STEPS = {
     "files": "run `cw-headctl config check` there: it says what the directory of the file store needs",
     "cluster": "to rejoin, run `cw-headctl token --join` on another head; to continue alone, run `cw-headctl leave`",
 }
+
+
+def dependency_checks(dependencies: Sequence[Dependency]) -> list[DoctorCheck]:
+    """Return the doctor's check for each dependency."""
+    return [DoctorCheck(dependency.name, partial(_examine_dependency, dependency)) for dependency in dependencies]
+
+
+def agent_checks(
+    loops: Loops,
+    reported: Callable[[], Collection[str | None]],
+    lost_log_lines: Callable[[], int],
+    config_path: Path,
+    live: LiveConfig,
+    clock: Clock,
+) -> list[DoctorCheck]:
+    """Return the doctor's checks of the agent. `reported` returns the failures of loops that other findings report.
+
+    Call this at the start: later changes of the sockets and drop-ins are compared with those of this moment.
+    """
+    read_configuration = partial(
+        _read_configuration, config_path, live, systemd_socket_addresses(), system_files.read_drop_ins()
+    )
+    return [
+        DoctorCheck("static files", partial(asyncio.to_thread, read_configuration)),
+        DoctorCheck("loops", partial(_examine_loops, loops, reported, lost_log_lines, clock)),
+    ]
+
+
+async def _examine_dependency(dependency: Dependency) -> DoctorCheckResult:
+    return DoctorCheckResult([check_dependency(dependency.name, await dependency.problem(), dependency.todo)])
+
+
+def _read_configuration(
+    path: Path, live: LiveConfig, sockets: Collection[str], first_drop_ins: Mapping[str, str | None]
+) -> DoctorCheckResult:
+    try:
+        config = load(path)
+    except ConfigError as err:
+        detail = f"the agent cannot start again: {err}"
+        return DoctorCheckResult([failed("configuration", THIS_HEAD, detail, _CONFIG_TODO)])
+    changed, later = changed_keys(live.config, config)
+    drop_ins = system_files.read_drop_ins()
+    units = [unit for unit, text in first_drop_ins.items() if drop_ins[unit] != text]
+    if not are_sockets_configured(config, sockets):
+        units.append(system_files.SOCKET_UNIT)
+    group = system_files.store_group_id(config.files.root)
+    differing = system_files.find_differences(config, lambda file: file.read_text("utf-8"), group)
+    names = [f"{file.parent.name}/{file.name}" for file in differing]
+    return DoctorCheckResult([check_static_files(names), check_configuration(changed, later, units)])
+
+
+async def _examine_loops(
+    loops: Loops, reported: Callable[[], Collection[str | None]], lost_log_lines: Callable[[], int], clock: Clock
+) -> DoctorCheckResult:
+    return DoctorCheckResult(
+        [*check_loops(loops.all, clock.monotonic(), reported()), check_lost_lines(lost_log_lines())]
+    )
 
 
 def check_dependency(name: str, problem: str | None, todo: str | None = None) -> Finding:
@@ -72,15 +136,3 @@ def check_static_files(differing: Sequence[str]) -> Finding:
         return ok("static files", THIS_HEAD, "the polkit rule and the drop-ins match the configuration")
     todo = "run `cw-headctl config apply` there as root, and the command that it prints"
     return warning("static files", THIS_HEAD, f"do not match the configuration: {', '.join(differing)}", todo)
-
-
-def check_signing_key(path: str, *, has_changed: bool) -> list[Finding]:
-    """Check the SSH key that signs tokens. Returns a finding only if the next restart would use another key."""
-    if not has_changed:
-        return []
-    detail = "the file has changed since the agent started. At the next restart, all tokens of this head become invalid"
-    todo = (
-        f"`systemctl restart {AGENT_UNIT}`, then make new tokens. To keep the old ones, see "
-        f'"New SSH host keys" in {DOCUMENTS}/operations.md'
-    )
-    return [warning("SSH key", path, detail, todo)]

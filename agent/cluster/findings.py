@@ -2,33 +2,34 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Sequence
+import contextlib
+from collections.abc import Callable, Collection, Iterable, Sequence
+from datetime import timedelta
 from functools import partial
 
 from msgspec import Struct
 from msgspec.structs import replace
 
-from agent.base.formatting import format_bytes
-from agent.doctor.finding import (
-    THIS_HEAD,
-    Finding,
-    FindingAction,
-    Level,
-    failed,
-    format_duration,
-    head_name,
-    ok,
-    warning,
-)
+from agent.base.disk import Disk
+from agent.base.environment import Clock
+from agent.base.errors import Unavailable
+from agent.base.formatting import format_bytes, rfc3339
+from agent.cluster.database_manager import DatabaseManager
+from agent.doctor.doctor import DoctorCheck, DoctorCheckResult
+from agent.doctor.finding import THIS_HEAD, Finding, FindingAction, failed, format_duration, head_name, ok, warning
+from agent.doctor.report import DatabaseLine, DatabaseMember, MembersLine
 from agent.heads.etcd_member import EtcdMemberStatus
+from agent.heads.service import HeadService
 from agent.heads.voters import wanted_voters
+from agent.peers.head_status import HeadState
+from agent.records.cluster_records import CLUSTER_RECORD_UID
+from agent.records.record import Kind
+from agent.tls.cluster_members import ClusterMembers
 
 MAX_COPY_AGE = 180.0
 """Seconds. The agent updates its copy of etcd's records every 10 s, or every minute if the database is large."""
 MAX_START_TIME = 180.0
 """Seconds after its join or its start within which a head gets its member, even if it must wait for other heads."""
-MAX_BACKUP_AGE = 30 * 86400.0
-"""Seconds. A daily backup that fails is reported much earlier, by the check of the loops."""
 _MEMBERS = "database members"
 _QUOTA = 2 * 2**30
 """Bytes at which the agent's etcd refuses writes."""
@@ -43,14 +44,6 @@ _HEAD_WAS_REMOVED = (
     f"wait: the agents remove the member of a removed head within a minute; if not, see {_AGENT_JOURNAL}"
 )
 _LAST_RESORT = ". The heads are up, so use `cw-headctl database recover` only if their data are lost"
-_FIX_FIRST = {
-    "names": "make the names of the other heads resolve",
-    "clock": "correct the clock",
-    "certificates": "fix the certificate of this head",
-}
-"""What to do first if one of these checks fails. The fault can cut this head off from heads that run."""
-_PERIODIC_CHECKS = ("loops", "unused files", "heads")
-"""Checks that repeat the last result of periodic work."""
 
 
 class DatabaseFacts(Struct, frozen=True):
@@ -64,6 +57,74 @@ class DatabaseFacts(Struct, frozen=True):
     uses_site_etcd: bool = False
     copy_age: float | None = None
     """Seconds since the copy of etcd's records on this head's disk was written. None if there is no copy."""
+
+
+def cluster_checks(
+    database: DatabaseManager, heads: HeadService, members: Callable[[], ClusterMembers], state_disk: Disk, clock: Clock
+) -> list[DoctorCheck]:
+    """Return the doctor's checks of the database and its members."""
+    return [
+        DoctorCheck("database", partial(_examine_database, database, heads, state_disk, clock)),
+        DoctorCheck(_MEMBERS, partial(_examine_members, database, heads, members, clock)),
+    ]
+
+
+async def _examine_database(
+    database: DatabaseManager, heads: HeadService, state_disk: Disk, clock: Clock
+) -> DoctorCheckResult:
+    store = database.store
+    await store.get(Kind.CLUSTER, CLUSTER_RECORD_UID)
+    copy_age = None
+    if store.backend != "sqlite":
+        with contextlib.suppress(Unavailable):  # The check of that disk reports this.
+            records_path = database.membership_directory.records_path
+            copy_age = await state_disk.file_age(records_path, clock.now())
+    uses_site_etcd = store.backend != "sqlite" and database.uses_site_etcd
+    facts = DatabaseFacts(store.backend, await store.size(), store.staleness, uses_site_etcd, copy_age)
+    findings = [] if heads.problem else check_database(facts)
+    line = DatabaseLine(facts.kind, facts.size, facts.staleness, facts.uses_site_etcd)
+    return DoctorCheckResult(findings, {"database": line})
+
+
+async def _examine_members(
+    database: DatabaseManager, heads: HeadService, read_members: Callable[[], ClusterMembers], clock: Clock
+) -> DoctorCheckResult:
+    if database.etcd is None or heads.problem:
+        return DoctorCheckResult([])
+    members = await database.members()
+    voters = [member for member in members if member.is_voter]
+    line = MembersLine(
+        len(voters),
+        sum(bool(member.healthy) for member in voters),
+        tuple(
+            DatabaseMember(member.head_uid, member.is_voter, member.is_leader, bool(member.healthy))
+            for member in members
+        ),
+    )
+    with_agent = {uid: head for uid, head in read_members().heads.items() if head.url}
+    statuses = heads.cluster_view().statuses
+    maintenance = [uid for uid, status in statuses.items() if status.state is HeadState.MAINTENANCE]
+    up = [uid for uid, status in statuses.items() if status.state is HeadState.UP]
+    down = [uid for uid, status in statuses.items() if status.state is HeadState.DOWN]
+    recently = rfc3339(clock.now() - timedelta(seconds=MAX_START_TIME))
+    starting = [uid for uid, head in with_agent.items() if (head.joined or "") > recently]
+    starting += [uid for uid in up if (statuses[uid].since or "") > recently]
+    self_uid, can_write = heads.self_uid, database.store.staleness is None
+    findings = check_members(
+        members,
+        with_agent,
+        self_uid,
+        maintenance=maintenance,
+        up=up,
+        down=down,
+        starting=starting,
+        can_write=can_write,
+    )
+    try:
+        await database.check_etcd_installed()  # A running member survives the removal of the package.
+    except Unavailable as err:
+        findings.append(warning("etcd", THIS_HEAD, err.reason, "install etcd before this head restarts"))
+    return DoctorCheckResult(findings, {"members": line})
 
 
 def check_database(facts: DatabaseFacts) -> list[Finding]:
@@ -84,16 +145,6 @@ def check_database(facts: DatabaseFacts) -> list[Finding]:
         todo = f"check whether the disk of the state directory is full or hangs; see {_AGENT_JOURNAL}"
         found.append(warning("database", "copy on this head's disk", detail, todo))
     return found
-
-
-def check_backups(count: int, age: float | None) -> list[Finding]:
-    """Check the age of the newest backup, in seconds. None if there is no backup."""
-    if age is None:
-        return [ok("backups", "database", "none yet")]
-    detail = f"{count} kept, the newest is {format_duration(max(0.0, age))} old"
-    if age > MAX_BACKUP_AGE:
-        return [warning("backups", "database", detail, "make one now with `cw-headctl database backup`")]
-    return [ok("backups", "database", detail)]
 
 
 def check_members(
@@ -182,33 +233,3 @@ def _quorum_finding(voters: int, unhealthy: Sequence[str]) -> Finding:
         todo = "add a third head: `cw-headctl token --join` prints the command"
         return warning(_MEMBERS, names, f"{count}; if one fails, the database is down", todo)
     return ok(_MEMBERS, names, f"{count}; {may_fail or 'none'} may fail")
-
-
-def merge_quorum_findings(findings: Sequence[Finding]) -> list[Finding]:
-    """Report a lost quorum once, with the members that do not answer. Omit the findings that it causes."""
-    caused = [finding for finding in findings if _is_caused_by_lost_quorum(finding)]
-    database = [finding for finding in caused if finding.check == "database"]
-    if not database:
-        if not any(finding.check == "database" and finding.level is Level.OK for finding in findings):
-            return list(findings)
-        # The database has a quorum again. Periodic work that failed without it will be repeated soon.
-        return [
-            finding for finding in findings if finding.check not in _PERIODIC_CHECKS or "quorum" not in finding.detail
-        ]
-    lost = next((finding for finding in database if finding.subject != THIS_HEAD), database[0])
-    merged = lost
-    for finding in caused:
-        if finding.check == _MEMBERS and finding.level is Level.FAILED:
-            merged = replace(lost, detail=f"{lost.detail}; no answer from {finding.subject}", todo=finding.todo)
-    cut_off = {THIS_HEAD, *(finding.subject for finding in findings if finding.check in ("heads", "links"))}
-    for finding in findings:
-        if finding.check in _FIX_FIRST and finding.level is Level.FAILED and finding.subject in cut_off:
-            merged = replace(merged, todo=f"first {_FIX_FIRST[finding.check]}, because the other heads may still run")
-    return [merged if finding is lost else finding for finding in findings if finding is lost or finding not in caused]
-
-
-def _is_caused_by_lost_quorum(finding: Finding) -> bool:
-    if finding.check == _MEMBERS:
-        return finding.level is Level.FAILED or (finding.level is Level.WARNING and finding.subject == THIS_HEAD)
-    is_own = finding.check == "database" or finding.subject == THIS_HEAD
-    return is_own and finding.level is not Level.OK and "quorum" in finding.detail

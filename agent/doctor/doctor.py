@@ -11,7 +11,6 @@ from msgspec.structs import replace
 
 from agent.base.environment import Clock
 from agent.base.errors import AgentError, NotFound, TimedOut
-from agent.cluster.findings import merge_quorum_findings
 from agent.doctor.finding import Finding, Level, failed, redact_paths, sort_findings, warning, worst_level
 from agent.doctor.ignored import IgnoredFinding, IgnoredFindings, compute_id
 from agent.doctor.report import Report, ReportFields
@@ -44,7 +43,10 @@ class DoctorCheck:
 
 
 class Doctor:
-    """Makes the report about this head. `head_info` returns its fields that need no check."""
+    """Makes the report about this head.
+
+    `head_info` returns its fields that need no check. `merge` replaces findings that have one cause by one finding.
+    """
 
     def __init__(
         self,
@@ -53,12 +55,14 @@ class Doctor:
         clock: Clock,
         ignored: IgnoredFindings,
         check_timeout: float = CHECK_TIMEOUT,
+        merge: Callable[[Sequence[Finding]], Sequence[Finding]] = list,
     ) -> None:
         self._checks = checks
         self._head_info = head_info
         self._clock = clock
         self._ignored = ignored
         self._check_timeout = check_timeout
+        self._merge = merge
         self._sources: dict[str | None, str] = {}
         """The name of the check that made each finding of the last run, by the ID of the finding."""
         self._lock = asyncio.Lock()
@@ -132,9 +136,7 @@ class Doctor:
             if not result.is_complete:
                 incomplete.add(check.name)
         ignored = await self._ignored.update(found, incomplete)
-        findings = [
-            replace(finding, ignored=finding.id in ignored) for finding in sort_findings(merge_quorum_findings(found))
-        ]
+        findings = [replace(finding, ignored=finding.id in ignored) for finding in sort_findings(self._merge(found))]
         return Report(
             level=worst_level(finding for finding in findings if not finding.ignored),
             took=round(self._clock.monotonic() - started, 3),

@@ -2,14 +2,24 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+import asyncio
+import contextlib
+from collections.abc import Callable, Mapping, Sequence
 from datetime import datetime
+from functools import partial
 
 from agent.base.disk_usage import DiskUsage
+from agent.base.environment import Clock
+from agent.base.errors import Unavailable
 from agent.base.formatting import format_bytes
 from agent.base.shell import shell_quote
+from agent.config import LiveConfig
+from agent.doctor.doctor import CHECK_TIMEOUT, DoctorCheck, DoctorCheckResult
 from agent.doctor.finding import Finding, FindingAction, failed, format_duration, ok, warning
+from agent.doctor.report import ScanLine, StoreLine
 from agent.files.file_entries import KeptFile
+from agent.files.file_service import FileService
+from agent.files.platform_client import PlatformClient
 from agent.records.object_links import NOUNS
 
 DAY = 86400.0
@@ -19,9 +29,83 @@ WARN_BEFORE_EXPIRY = 7 * DAY
 """Seconds before the platform's token expires."""
 _STORE = "file store"
 _MAX_SHOWN = 3
+_STORE_DISK_TODO = (
+    "`cw-headctl files rm` moves unused files into the trash, `cw-headctl files empty-trash` deletes them permanently"
+)
 # The last scan, and the platform's last answer, can be ten minutes old.
 _RESCAN = FindingAction("Rescan", "GET", "/head/files/unused")
 _RESCAN_MISSING = FindingAction("Rescan", "GET", "/head/files/missing")
+
+
+def file_checks(
+    files: FileService, platform: PlatformClient, is_witness: Callable[[], bool], live: LiveConfig, clock: Clock
+) -> list[DoctorCheck]:
+    """Return the doctor's checks of the file store."""
+    return [
+        DoctorCheck(_STORE, partial(_examine_files, files, is_witness)),
+        DoctorCheck("files to keep", partial(_examine_keep_patterns, files, live)),
+        DoctorCheck("platform", partial(_examine_platform, platform, live, clock)),
+        DoctorCheck("disk", partial(_examine_disk, files, live, clock)),
+    ]
+
+
+async def _examine_files(files: FileService, is_witness: Callable[[], bool]) -> DoctorCheckResult:
+    totals, missing = files.totals, files.missing
+    if is_witness():  # No node boots from it.
+        return DoctorCheckResult(check_scan(totals.failure, totals.skipped))
+    await missing.recheck()
+    return DoctorCheckResult(
+        [
+            *check_scan(totals.failure, totals.skipped),
+            check_missing_files(missing.referenced_count, sorted(missing.on_this_head), sorted(missing.on_all_heads)),
+            *check_incomplete_files(missing.incomplete),
+            *check_missing_objects([(one.name, one.kind, one.target) for one in missing.objects]),
+        ]
+    )
+
+
+async def _examine_keep_patterns(files: FileService, live: LiveConfig) -> DoctorCheckResult:
+    """Report from the last search of the store. If `files.keep` has changed since then, try a new search."""
+    keep, totals = live.config.files.keep, files.totals
+    if keep and totals.keep != keep and totals.failure is None:
+        with contextlib.suppress(Unavailable, TimeoutError):  # The next periodic search has the time for a large store.
+            async with asyncio.timeout(CHECK_TIMEOUT / 2):
+                await files.find_unused()
+    if totals.keep != keep:
+        return DoctorCheckResult([], is_complete=not keep)
+    return DoctorCheckResult(check_keep_patterns(totals.unmatched_keep))
+
+
+async def _examine_platform(platform: PlatformClient, live: LiveConfig, clock: Clock) -> DoctorCheckResult:
+    settings = live.config.files
+    if not settings.platform_url:
+        return DoctorCheckResult([])
+    try:
+        expires = await platform.read_token_expiry()
+    except Unavailable:
+        return DoctorCheckResult([], is_complete=False)  # The finding about unused files has the reason.
+    finding = check_platform_token(str(settings.platform_token), expires, clock.now())
+    return DoctorCheckResult([finding])
+
+
+async def _examine_disk(files: FileService, live: LiveConfig, clock: Clock) -> DoctorCheckResult:
+    settings, trash = live.config.files, files.trash
+    try:
+        usage, trashed = await files.disk_usage(), await trash.list_files()
+    except Unavailable:
+        return DoctorCheckResult([], is_complete=False)  # The finding about the file store has the reason.
+    size = sum(file.size for file in trashed)
+    oldest = clock.now().timestamp() - trashed[0].deleted_at / 1e9 if trashed else 0.0
+    findings = [
+        check_disk("file store", usage, _STORE_DISK_TODO, settings.trash_watermark),
+        check_trash(len(trashed), size, oldest, settings.trash_ttl, trash.expiry_blocked_reason),
+    ]
+    totals, scan = files.totals, None
+    if totals.last_success is not None:
+        ago = round(clock.monotonic() - totals.last_success, 1)
+        scan = ScanLine(totals.scanned, totals.unused, totals.unused_bytes, ago)
+    line = StoreLine(round(usage.used_percent, 1), usage.free, len(trashed), size, scan)
+    return DoctorCheckResult(findings, {"store": line})
 
 
 def check_scan(failure: str | None, skipped: Sequence[KeptFile]) -> list[Finding]:
@@ -82,6 +166,12 @@ def _join(texts: Sequence[str]) -> str:
 
 def _format_names(filenames: Sequence[str]) -> str:
     return f"{_join(filenames)} {'is' if len(filenames) == 1 else 'are'}"
+
+
+def check_keep_patterns(unmatched: Sequence[str]) -> list[Finding]:
+    """Return a finding for each part of `files.keep` that matches no file."""
+    todo = "correct or remove it in [files] keep, then run `systemctl reload clusterware-head-agent`"
+    return [warning("files to keep", part, "matches no file, so it protects nothing", todo) for part in unmatched]
 
 
 def check_platform_token(path: str, expires: datetime | None, now: datetime) -> Finding:

@@ -1,26 +1,39 @@
-"""Findings about the heads of the cluster: states, heartbeats, versions, clocks, and certificates."""
+"""Findings about the heads of the cluster: names, states, heartbeats, and versions."""
 
 from __future__ import annotations
 
+import asyncio
+import contextlib
 import re
 from collections import Counter
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from datetime import datetime
-from statistics import median
 
 from msgspec import Struct
+from msgspec.structs import replace
 
+from agent import __version__
+from agent.base.dns import start_lookup
+from agent.base.environment import Clock
+from agent.base.errors import Unavailable
 from agent.base.shell import shell_quote
-from agent.doctor.finding import THIS_HEAD, Finding, failed, format_duration, head_name, ok, warning
-from agent.tls.cluster_members import Head
+from agent.config import LiveConfig
+from agent.doctor.doctor import DoctorCheck, DoctorCheckResult
+from agent.doctor.finding import THIS_HEAD, Finding, Level, failed, head_name, ok, warning
+from agent.doctor.report import HeadLine, ReportFields
+from agent.heads.certificate_findings import check_certificate
+from agent.heads.clock_findings import PEER_TIMEOUT, PeerClocks, check_clocks
+from agent.heads.service import HeadService
+from agent.heads.split_clusters import find_split_heads
+from agent.heartbeat.failure_detector import FailureDetector
+from agent.heartbeat.firewall_check import FirewallCheck
+from agent.heartbeat.message import PROTOCOL
+from agent.peers.client import HttpPeerClient
+from agent.peers.head_status import HeadState, HeadStatus
+from agent.peers.pinned_ca_client import PinnedCaClient
+from agent.records.record_store import RecordStore
+from agent.tls.cluster_members import ClusterMembers, Head
 
-DAY = 86400.0
-WARN_CLOCK_OFFSET = 5.0
-"""Seconds. The offset is read from the HTTP header Date, which has whole seconds."""
-FAIL_CLOCK_OFFSET = 60.0
-"""Seconds from which a head refuses the tokens of another head."""
-WARN_BEFORE_EXPIRY, FAIL_BEFORE_EXPIRY = 25 * DAY, 7 * DAY
-"""Seconds. The agent renews a certificate 30 days before it expires, so a warning means that the renewal failed."""
 _VERSION = re.compile(r"(\d+)\.(\d+)")
 _LOOK = "run `systemctl status clusterware-head-agent` there"
 _UPGRADE = "finish the upgrade: install the same version on all heads, one after the other"
@@ -46,6 +59,129 @@ class HeadFacts(Struct, frozen=True):
     """None before the first verdict."""
     answers: bool = False
     """True if its agent answered a request just now."""
+
+
+class HeadChecks(Struct, frozen=True, kw_only=True):
+    """The doctor's checks that ask the other heads."""
+
+    heads: HeadService
+    members: Callable[[], ClusterMembers]
+    store: RecordStore
+    detector: FailureDetector
+    firewall: FirewallCheck
+    peers: HttpPeerClient
+    pinned_ca_client: PinnedCaClient
+    peer_clocks: PeerClocks
+    live: LiveConfig
+    clock: Clock
+
+    def all(self) -> list[DoctorCheck]:
+        """Return the checks."""
+        return [DoctorCheck("heads", self._examine_heads), DoctorCheck("cluster", self._examine_split)]
+
+    async def _examine_heads(self) -> DoctorCheckResult:
+        """Check the states, heartbeats, versions, clocks and certificates of the heads."""
+        heads, view = self.members().heads, self.heads.cluster_view()
+        self_uid, timeout = self.live.config.head.uid, self.live.config.heartbeat.timeout
+        states = {uid: status.state for uid, status in view.statuses.items()}
+        urls = {
+            uid: head.url
+            for uid, head in heads.items()
+            if head.url and uid != self_uid and states.get(uid) is not HeadState.MAINTENANCE
+        }
+        asked = [uid for uid in urls if states.get(uid) is not HeadState.DOWN]
+        clock_offsets, errors = await self.peer_clocks.query(urls, asked)
+        facts = [
+            replace(
+                self._head_facts(uid, head, view.statuses.get(uid, HeadStatus(HeadState.UNKNOWN))),
+                request_error=errors.get(uid),
+                answers=uid in clock_offsets,
+            )
+            for uid, head in heads.items()
+        ]
+        lines = tuple(
+            HeadLine(
+                head.uid,
+                head.description,
+                head.state,
+                sum(age < timeout for age in head.heard_by.values()),
+                len(heads) - 1,
+                head.version,
+            )
+            for head in facts
+        )
+        fields = {"heads": lines, "standing": view.quorum_state, "verdict": view.source}
+        if self.heads.problem:  # This head was removed. Another finding says so.
+            return DoctorCheckResult([], fields)
+        certificates = [
+            check_certificate(uid, expires, self.clock.now())
+            for uid, expires in self.peers.certificate_ends().items()
+            if uid in asked and uid not in errors  # Other certificates may have been renewed since.
+        ]
+        findings = [
+            *check_head_states(self_uid, facts, view.quorum_state, self.firewall.todo),
+            *check_heartbeats(self_uid, facts, timeout, PROTOCOL),
+            *check_versions(self_uid, facts, PROTOCOL),
+            *check_signing_keys(self_uid, {uid: head.ssh_public for uid, head in heads.items()}),
+            *check_clocks(self_uid, clock_offsets),
+            *(finding for finding in certificates if finding.level is not Level.OK),
+        ]
+        return DoctorCheckResult(findings, fields)
+
+    async def _examine_split(self) -> DoctorCheckResult:
+        """Check whether the cluster has split after a recovery."""
+        if self.heads.problem or self.store.problem:  # Other findings have the reason.
+            return DoctorCheckResult([], is_complete=False)
+        down = [head["uid"] for head in self.heads.list_down()]
+        departed, returned = await find_split_heads(
+            self.store, self.pinned_ca_client, self.members(), down, self.clock.now()
+        )
+        return DoctorCheckResult(check_split(departed, returned))
+
+    def _head_facts(self, uid: str, head: Head, status: HeadStatus) -> HeadFacts:
+        heartbeat, since = self.detector.last_heartbeat(uid), status.since
+        return HeadFacts(
+            uid,
+            head.description,
+            status.state,
+            status.heard_by,
+            version=(heartbeat.version if heartbeat else None) or head.version,
+            protocol=heartbeat.protocol if heartbeat else None,
+            has_agent=bool(head.url),
+            seconds_in_state=(self.clock.now() - datetime.fromisoformat(since)).total_seconds() if since else None,
+        )
+
+
+def name_checks(members: Callable[[], ClusterMembers]) -> list[DoctorCheck]:
+    """Return the doctor's check whether the host names in the URLs of the other heads resolve."""
+
+    async def examine() -> DoctorCheckResult:
+        try:
+            addresses = members().addresses_by_host
+        except Unavailable:
+            return DoctorCheckResult([], is_complete=False)  # The finding about the database has the reason.
+        results = await asyncio.gather(*map(_resolves, addresses))
+        unresolved = {name: addresses[name] for name, resolves in zip(addresses, results, strict=True) if not resolves}
+        return DoctorCheckResult(check_names(unresolved))
+
+    return [DoctorCheck("names", examine)]
+
+
+async def _resolves(host: str) -> bool:
+    with contextlib.suppress(OSError, UnicodeError):  # TimeoutError is an OSError.
+        async with asyncio.timeout(PEER_TIMEOUT):
+            return bool(await asyncio.wrap_future(start_lookup(host, None)))
+    return False
+
+
+def describe_head(uid: str, read_members: Callable[[], ClusterMembers]) -> ReportFields:
+    """Return the fields of the doctor's report that need no check."""
+    fields: ReportFields = {"uid": uid, "description": "", "version": __version__}
+    with contextlib.suppress(Unavailable):
+        members = read_members()
+        own = members.heads.get(uid)
+        fields |= {"cluster": members.cluster, "description": own.description if own else ""}
+    return fields
 
 
 def check_head_states(
@@ -174,87 +310,3 @@ def _are_compatible(version: str, other: str) -> bool:
         return False
     (major, minor), (other_major, other_minor) = (map(int, match.groups()) for match in matches if match)
     return major == other_major and abs(minor - other_minor) <= 1
-
-
-def clock_offset(date: float, sent: float, received: float) -> float:
-    """Return by how many seconds a clock is ahead, given its HTTP Date between two moments of this head's clock."""
-    return date + 0.5 - (sent + received) / 2
-
-
-def check_clocks(self_uid: str, offsets: Mapping[str, float]) -> list[Finding]:
-    """Find clocks that are wrong. `offsets` are the seconds by which the clocks of other heads are ahead.
-
-    The median of all clocks counts as right. With two heads, nothing shows which clock is wrong.
-    """
-    if not offsets:
-        return [ok("clock", THIS_HEAD, "there is no other clock to compare it with")]
-    if len(offsets) == 1:
-        ((uid, offset),) = offsets.items()
-        if abs(offset) < WARN_CLOCK_OFFSET:
-            return [ok("clock", "all heads", "the clocks of both heads agree")]
-        detail = f"its clock is {_format_offset(offset)} that of this head; either clock may be wrong"
-        return [_clock_finding(uid, detail, offset, "there or here")]
-    clocks = {self_uid: 0.0, **offsets}
-    middle = median(clocks.values())
-    found = []
-    for uid, offset in sorted(clocks.items()):
-        if abs(offset - middle) >= WARN_CLOCK_OFFSET:
-            detail = f"its clock is {_format_offset(offset - middle)} the other heads'"
-            where = "here" if uid == self_uid else "there"
-            found.append(_clock_finding(head_name(uid, self_uid), detail, offset - middle, where))
-    return found or [ok("clock", "all heads", f"the clocks of all {len(clocks)} heads agree")]
-
-
-def _clock_finding(subject: str, detail: str, offset: float, where: str) -> Finding:
-    todo = f"correct the clock {where}: `timedatectl`, `chronyc tracking`"
-    if abs(offset) >= FAIL_CLOCK_OFFSET:
-        return failed("clock", subject, f"{detail}: tokens and certificates may be refused", todo)
-    return warning("clock", subject, detail, todo)
-
-
-def _format_offset(offset: float) -> str:
-    seconds = abs(offset)
-    if seconds >= FAIL_CLOCK_OFFSET:
-        seconds = round(seconds / 60) * 60  # 23:59:59 is shown as 1 day.
-    return f"{format_duration(seconds)} {'ahead of' if offset > 0 else 'behind'}"
-
-
-def check_certificate(owner: str, expires: datetime, now: datetime) -> Finding:
-    """Check when the certificate of a head expires. `owner` is `this head` or a uid."""
-    subject, left = f"certificate of {owner}", (expires - now).total_seconds()
-    todo = "`journalctl -u clusterware-head-agent -p warning` there shows why it was not renewed"
-    if left <= 0:
-        detail = f"it expired {format_duration(-left)} ago: the other heads refuse this head"
-        return failed("certificates", subject, detail, todo)
-    detail = f"it expires in {format_duration(left)}"
-    if left < FAIL_BEFORE_EXPIRY:
-        return failed("certificates", subject, f"{detail}; then the other heads refuse this head", todo)
-    if left < WARN_BEFORE_EXPIRY:
-        return warning("certificates", subject, detail, todo)
-    return ok("certificates", subject, f"valid for {format_duration(left)}")
-
-
-def check_own_keys(uid: str, ca_pem: str, key_sha256: str, record: Head | None) -> list[Finding]:
-    """Report that this head has other keys than its record. Without a quorum it cannot correct the record."""
-    if record is None or (ca_pem in (record.ca_pem or "") and key_sha256 == record.key_sha256):
-        return []
-    todo = (
-        "restore ca.key and head.pem in the state directory, and restart the agent. Or run on another head "
-        f"`cw-headctl heads evict {uid}` and `cw-headctl token --join`, and here the printed command with --force"
-    )
-    return [failed("certificates", THIS_HEAD, "it has a new key, and the other heads only know the old one", todo)]
-
-
-def check_site_certificate(problem: str | None, expires: datetime | None, now: datetime) -> list[Finding]:
-    """Check the certificate of `[api] certificate`. Returns nothing if none is configured."""
-    subject = "certificate for clients"
-    todo = "renew the file of [api] certificate, readable for group clusterware-agent; no restart is needed"
-    if problem is not None:
-        return [failed("certificates", subject, f"clients get the head's own certificate: {problem}", todo)]
-    if expires is None:
-        return []
-    left = (expires - now).total_seconds()
-    if left < FAIL_BEFORE_EXPIRY:
-        detail = f"it expires in {format_duration(left)}; then clients get the head's own"
-        return [warning("certificates", subject, detail, todo)]
-    return [ok("certificates", subject, f"valid for {format_duration(left)}")]

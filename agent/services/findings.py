@@ -3,13 +3,23 @@
 from __future__ import annotations
 
 import shlex
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
+from fnmatch import fnmatchcase
+from functools import partial
 
 from msgspec import Struct
 from msgspec.structs import replace
 
+from agent.base.environment import Clock
+from agent.config import CheckConfig, LiveConfig, ServicesConfig
+from agent.config.system_files import SERVICE_UNIT
+from agent.doctor.doctor import DoctorCheck, DoctorCheckResult
 from agent.doctor.finding import Finding, failed, format_duration, make_service_action, ok, warning
-from agent.services.unit_status import Service
+from agent.doctor.report import ServicesLine
+from agent.services.health_checker import HealthChecker
+from agent.services.supervisor import Supervisor
+from agent.services.unit_status import Service, full_name, to_service
+from agent.systemd.units import Unit
 
 LONG_START = 300.0
 """Seconds after which a start that has not finished is a finding."""
@@ -53,6 +63,83 @@ class HealthCheckFacts(Struct, frozen=True, kw_only=True):
     restart_may_help: bool = True
     restart_error: str | None = None
     """Why the agent's last attempt to restart the service failed."""
+
+
+def service_checks(
+    supervisor: Supervisor, health_checker: HealthChecker, live: LiveConfig, clock: Clock
+) -> list[DoctorCheck]:
+    """Return the doctor's checks of the services."""
+    return [
+        DoctorCheck("services", partial(_examine_services, supervisor, clock)),
+        DoctorCheck("service patterns", partial(_examine_patterns, supervisor, live)),
+        DoctorCheck(_HEALTH_CHECKS, partial(_examine_health, supervisor, health_checker, live)),
+    ]
+
+
+async def _examine_services(supervisor: Supervisor, clock: Clock) -> DoctorCheckResult:
+    if supervisor.problem is not None:
+        return DoctorCheckResult([], is_complete=False)  # The finding about systemd has the reason.
+    services = [_service_facts(unit, supervisor, clock) for unit in supervisor.units]
+    up = sum(facts.service.status == "up" for facts in services)
+    line = ServicesLine(up, len(services), supervisor.paused_until)
+    return DoctorCheckResult(check_services(services), {"services": line})
+
+
+def _service_facts(unit: Unit, supervisor: Supervisor, clock: Clock) -> ServiceFacts:
+    restarter = supervisor.restarter
+    decision = restarter.decisions.get(unit.name)
+    is_starting = unit.active_state == "activating" and unit.since > 0
+    return ServiceFacts(
+        to_service(unit),
+        no_restart_reason=decision.reason if decision else "",
+        next_restart=restarter.next_restart(unit.name),
+        reached_limit=restarter.reached_limit(unit.name),
+        # The agent restarts itself, for example after joining a cluster. While it answers, it does not crash.
+        crash_loop=unit.name != SERVICE_UNIT and supervisor.crash_loops.is_crash_looping(unit),
+        starting_for=clock.now().timestamp() - unit.since / 1e6 if is_starting else 0.0,
+        pause_reason=restarter.pause_reason(unit.name),
+        start_error=supervisor.start_errors.get(unit.name, ""),
+    )
+
+
+async def _examine_patterns(supervisor: Supervisor, live: LiveConfig) -> DoctorCheckResult:
+    """Check the patterns that the operator has set. The default ones name services that few heads have all of."""
+    patterns = live.config.services.patterns
+    if patterns == ServicesConfig().patterns:
+        return DoctorCheckResult([])
+    await supervisor.wait_until_current()
+    if supervisor.problem is not None:  # The finding about systemd has the reason.
+        return DoctorCheckResult([], is_complete=False)
+    names = [name for unit in supervisor.units for name in (unit.name, *unit.aliases)]
+    return DoctorCheckResult(check_service_patterns(patterns, names))
+
+
+async def _examine_health(supervisor: Supervisor, health_checker: HealthChecker, live: LiveConfig) -> DoctorCheckResult:
+    if supervisor.problem is not None:
+        return DoctorCheckResult([], is_complete=False)
+    checks = [
+        _health_check_facts(name, check, supervisor, health_checker) for name, check in live.config.checks.items()
+    ]
+    return DoctorCheckResult(check_health_checks(checks), is_complete=all(facts.is_conclusive for facts in checks))
+
+
+def _health_check_facts(
+    name: str, check: CheckConfig, supervisor: Supervisor, health_checker: HealthChecker
+) -> HealthCheckFacts:
+    target = check.http or check.tcp
+    unit = supervisor.unit(full_name(name))
+    if unit is None:
+        return HealthCheckFacts(name=name, target=target, installed=False)
+    state = health_checker.state(unit)
+    if state is None or state.last_result is None or not state.failed:
+        return HealthCheckFacts(name=name, target=target, is_conclusive=health_checker.is_conclusive(unit))
+    return HealthCheckFacts(
+        name=name,
+        target=target,
+        error=state.last_result.error,
+        restart_may_help=state.last_result.restart_may_help,
+        restart_error=supervisor.start_errors.get(unit.name),
+    )
 
 
 def check_services(services: Sequence[ServiceFacts]) -> list[Finding]:
@@ -110,6 +197,17 @@ def _down_finding(facts: ServiceFacts, look: str, start: str) -> Finding | None:
         todo = f"run {look}, then `systemctl reset-failed {shlex.quote(service.unit)}`"
         return warning("services", service.name, f"it failed ({service.result}), and is not enabled", todo)
     return None
+
+
+def check_service_patterns(patterns: Sequence[str], units: Collection[str]) -> list[Finding]:
+    """Return a finding for each pattern that matches none of the names and aliases of the units."""
+    todo = "install the service, or correct [services] patterns and run `cw-headctl setup`"
+    return [
+        warning("service patterns", pattern, "matches no service, so it supervises nothing", todo)
+        for pattern in patterns
+        if (whole := f"{pattern.removesuffix('.service')}.service") != "*.service"
+        and not any(fnmatchcase(unit, whole) for unit in units)
+    ]
 
 
 def check_health_checks(checks: Sequence[HealthCheckFacts]) -> list[Finding]:

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+import asyncio
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping, Sequence
 from itertools import accumulate
-from typing import Any
+from typing import Any, TypeVar
 
 import prometheus_client
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, HistogramMetricFamily
@@ -13,12 +14,45 @@ from prometheus_client.metrics_core import Metric
 from prometheus_client.registry import Collector
 from typing_extensions import override
 
+from agent.base.errors import AgentError
 from agent.base.histogram import Histogram
 
-PREFIX = "clusterware_head_"
+T = TypeVar("T")
 
+PREFIX = "clusterware_head_"
+READ_TIMEOUT = 1.0
+"""Seconds to wait for a disk or another process. After that, its metrics are missing from the answer."""
+
+MetricSource = Callable[[], AsyncIterator[Metric]]
+"""Yields the metrics of one feature. Label values never contain a secret or a client's input."""
 Values = float | Mapping[Any, float] | None
 """One value, or a value for each label value (for several labels: for each tuple). None: the value is unknown."""
+
+
+async def collect_metrics(sources: Sequence[MetricSource]) -> list[Metric]:
+    """Read all sources at the same time."""
+
+    async def read(source: MetricSource) -> list[Metric]:
+        return [metric async for metric in source()]
+
+    return [metric for metrics in await asyncio.gather(*map(read, sources)) for metric in metrics]
+
+
+async def await_or_none(work: Awaitable[T]) -> T | None:
+    """Return the result, or None if the work fails or takes longer than READ_TIMEOUT."""
+    try:
+        async with asyncio.timeout(READ_TIMEOUT):
+            return await work
+    except (AgentError, TimeoutError):
+        return None
+
+
+def call_or_none(read: Callable[[], T]) -> T | None:
+    """Return the result, or None if it cannot be read."""
+    try:
+        return read()
+    except AgentError:
+        return None
 
 
 def encode_metrics(metrics: Sequence[Metric], accept: str) -> tuple[bytes, str]:

@@ -7,21 +7,18 @@ import contextlib
 import re
 
 import pytest
-from msgspec.structs import replace
 
-from agent.app.metrics import collect
-from agent.app.metrics_route import MetricsSnapshot
 from agent.base.errors import AgentError, Conflict, Unavailable
 from agent.base.loops import Loops, run_periodically
 from agent.ctl.parser import parse_arguments
 from agent.records.commit_gate import CommitGate
-from agent.web.exposition import encode_metrics
+from agent.web.exposition import collect_metrics, encode_metrics
 from tests.support.clock import StillClock
 from tests.support.daemon import ROOT
 from tests.support.exposition import Scraped, rules
 from tests.support.files import FilesSetup, SetReferences
 from tests.support.memory_files import MemoryFiles
-from tests.support.metrics_snapshot import HEADS, UNITS, full_snapshot
+from tests.support.metrics_snapshot import HEADS, UNITS, all_sources
 from tests.support.metrics_table import DOCUMENT, MetricRow, metrics, update_tables
 from tests.support.routes import ROUTES
 
@@ -133,10 +130,8 @@ def test_journal_searches_in_alerts_match_log_texts() -> None:
     assert [words for words in searched if f'"{words}' not in source] == []
 
 
-def test_metrics_that_cannot_be_read_have_no_series() -> None:
-    full = full_snapshot()
-    partial = replace(full, members=None, cluster_view=None, database_size=None, backups=None, ready={})
-    before, after = scrape(full), scrape(partial)
+async def test_metrics_that_cannot_be_read_have_no_series() -> None:
+    before, after = await scrape(all_sources()), await scrape(all_sources(readable=False))
     assert before.families == after.families
     for name in ("heads", "heartbeat_age_seconds", "record_info", "ready", "database_size_bytes", "database_backups"):
         assert any(found == f"clusterware_head_{name}" for found, _ in before.series), name
@@ -144,10 +139,10 @@ def test_metrics_that_cannot_be_read_have_no_series() -> None:
     assert after.total("clusterware_head_unit_up") == before.total("clusterware_head_unit_up") == UNITS
 
 
-def test_a_scrape_has_few_series_for_each_head_service_and_route() -> None:
-    series = [name for name, _ in scrape(full_snapshot()).series if name.startswith("clusterware_head_")]
+async def test_a_scrape_has_few_series_for_each_head_service_and_route() -> None:
+    series = [name for name, _ in (await scrape(all_sources())).series if name.startswith("clusterware_head_")]
     assert len(series) < 300 + 12 * HEADS + 8 * UNITS + 14 * len(ROUTES)
 
 
-def scrape(snapshot: MetricsSnapshot) -> Scraped:
-    return Scraped.of(encode_metrics(list(collect(snapshot)), "")[0].decode())
+async def scrape(sources) -> Scraped:
+    return Scraped.of(encode_metrics(await collect_metrics(sources), "")[0].decode())

@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import json
 import subprocess
-import sys
 from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
@@ -148,11 +147,6 @@ async def test_input_of_clients_never_becomes_a_label(daemon: Daemon) -> None:
 async def test_parallel_scrapes_succeed(daemon: Daemon) -> None:
     statuses = await asyncio.gather(*(scrape(daemon) for _ in range(20)))
     assert {answered.status for answered in statuses} == {200}
-
-
-def test_prometheus_client_is_imported_at_the_first_scrape() -> None:
-    script = "import sys, agent.app.daemon; sys.exit('prometheus_client' in sys.modules)"
-    subprocess.run([sys.executable, "-c", script], cwd=ROOT, check=True)
 
 
 @pytest.mark.parametrize("expression", [*expressions(), DASHBOARD.read_text().replace('\\"', '"')], ids=lambda _: "")

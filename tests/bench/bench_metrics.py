@@ -5,15 +5,15 @@ The baseline is prometheus-client writing as many series that it has been handed
 
 from __future__ import annotations
 
+import asyncio
 import statistics
 import time
 from collections.abc import Callable
 
 from prometheus_client import CollectorRegistry, Gauge, generate_latest
 
-from agent.app.metrics import collect
-from agent.web.exposition import encode_metrics
-from tests.support.metrics_snapshot import HEADS, UNITS, full_snapshot
+from agent.web.exposition import collect_metrics, encode_metrics
+from tests.support.metrics_snapshot import HEADS, UNITS, all_sources
 from tests.support.routes import ROUTES
 
 ROUNDS = 200
@@ -31,20 +31,24 @@ def timed(work: Callable[[], object]) -> float:
 
 def main() -> None:
     """Print the figures and their ratio."""
-    snapshot = full_snapshot()
-    text, _ = encode_metrics(list(collect(snapshot)), "")
+    sources, loop = all_sources(), asyncio.new_event_loop()
+
+    def collect():
+        return loop.run_until_complete(collect_metrics(sources))
+
+    text, _ = encode_metrics(collect(), "")
     series = sum(not line.startswith(b"#") for line in text.splitlines())
     registry = CollectorRegistry()
     gauge = Gauge("baseline", "Baseline.", ["one", "other"], registry=registry)
     for number in range(series):
         gauge.labels("clusterware", str(number)).set(1.0)
     plain = timed(lambda: generate_latest(registry))
-    ours = timed(lambda: encode_metrics(list(collect(snapshot)), ""))
+    ours = timed(lambda: encode_metrics(collect(), ""))
     print(
         f"GET /metrics with {HEADS} heads, {UNITS} services, {len(ROUTES)} routes: {series} series, {len(text)} bytes"
     )
     print(f"  prometheus-client alone {plain:.1f} ms, agent {ours:.1f} ms, ratio {ours / plain:.2f}")
-    print(f"  on the event loop {timed(lambda: list(collect(snapshot))):.2f} ms (goal: a few)")
+    print(f"  on the event loop {timed(collect):.2f} ms (goal: a few)")
 
 
 if __name__ == "__main__":

@@ -6,10 +6,14 @@ from collections.abc import Sequence
 
 import pytest
 
-from agent.cluster.findings import DatabaseFacts, check_backups, check_database, check_members, merge_quorum_findings
+from agent.cluster.findings import DatabaseFacts, check_database, check_members
+from agent.cluster.lost_quorum import merge_quorum_findings
+from agent.database.findings import check_backups
 from agent.doctor.finding import Level
+from agent.heads.certificate_findings import DAY
+from agent.heads.clock_findings import check_clocks
 from agent.heads.etcd_member import EtcdMemberStatus
-from agent.heads.findings import DAY, HeadFacts, check_clocks, check_head_states, check_names
+from agent.heads.findings import HeadFacts, check_head_states, check_names
 
 HEADS = ("a", "b", "c", "d", "e")
 NO_QUORUM = DatabaseFacts("etcd", 0, staleness=20.0)

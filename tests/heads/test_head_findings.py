@@ -8,17 +8,9 @@ from typing import Any
 import pytest
 
 from agent.doctor.finding import Level
-from agent.heads.findings import (
-    FAIL_CLOCK_OFFSET,
-    WARN_CLOCK_OFFSET,
-    HeadFacts,
-    check_certificate,
-    check_clocks,
-    check_head_states,
-    check_heartbeats,
-    check_versions,
-    clock_offset,
-)
+from agent.heads.certificate_findings import check_certificate
+from agent.heads.clock_findings import FAIL_CLOCK_OFFSET, WARN_CLOCK_OFFSET, check_clocks, clock_offset
+from agent.heads.findings import HeadFacts, check_head_states, check_heartbeats, check_versions
 
 ME, A, B, C = "me", "a", "b", "c"
 TIMEOUT = 5.0

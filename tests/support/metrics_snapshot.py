@@ -1,32 +1,42 @@
-"""A metrics snapshot of a head with fourteen peers, sixty services, and requests on every route."""
+"""The sources of metrics of a head with fourteen peers, sixty services, and requests on every route."""
 
 from __future__ import annotations
 
 from datetime import UTC, datetime
+from functools import partial
+from itertools import product
 from types import SimpleNamespace
 from typing import cast
 
 from aiohttp import web
 
-from agent.app.metric_sources import MetricSources
-from agent.app.metrics_route import MetricsSnapshot
+from agent.app.metrics import agent_metrics
+from agent.base.environment import Dependency
+from agent.base.errors import Unavailable
 from agent.base.histogram import Histogram
 from agent.base.loops import Loops
-from agent.base.model import Head
+from agent.cluster.metrics import member_metrics
 from agent.config import Config, LiveConfig
+from agent.database.metrics import database_metrics
 from agent.files.finder import SearchTotals
+from agent.files.metrics import file_metrics
 from agent.files.trash import FileTotals
 from agent.heads.etcd_member import EtcdMemberStatus
+from agent.heads.metrics import head_metrics
+from agent.heartbeat.metrics import heartbeat_metrics
 from agent.peers.head_status import ClusterView, HeadState, HeadStatus, QuorumState
 from agent.records.backup_directory import Backup
+from agent.records.commit_gate import CommitGate
 from agent.services.action_requests import ServiceAction
 from agent.services.actions import ActionStatus
 from agent.services.check_state import CheckState
+from agent.services.metrics import service_metrics
 from agent.systemd.units import Unit
 from agent.tls.certificate_authority import make_ca
-from agent.tls.cluster_members import ClusterMembers
-from agent.tls.identity import HeadIdentity
+from agent.tls.cluster_members import ClusterMembers, Head
+from agent.web.exposition import MetricSource
 from agent.web.http_metrics import HttpMetrics
+from agent.web.metrics import request_metrics
 from tests.support.routes import ROUTES
 
 HEADS, UNITS = 15, 60
@@ -45,50 +55,57 @@ def http_metrics() -> HttpMetrics:
     return counted
 
 
-def full_snapshot() -> MetricsSnapshot:
-    """A snapshot with at least one sample of each metric."""
-    loops = Loops()
+def metric_sources(*, readable=True) -> dict[str, list[MetricSource]]:
+    """The sources by section of the manual, with a sample of each metric. If not `readable`, the database is away."""
+
+    def read(value):
+        if not readable:
+            raise Unavailable("the database is away")
+        return value
+
+    async def fetch(value):
+        return read(value)
+
+    loops, clock = Loops(), SimpleNamespace(monotonic=lambda: 1.0)
     for number in range(12):
         loops.add(f"loop {number}", 5.0).record_run(0.0)
-    restarter = SimpleNamespace(restart_counts={}, reached_limit=lambda _: False, pause_reason=lambda _: "")
-    ended = {(action, result): 1 for action in ServiceAction for result in ActionStatus}
-    units = [Unit(f"clusterware-{n}.service", active_state="active", file_state="enabled") for n in range(UNITS)]
-    totals = SearchTotals(succeeded=1, last_success=0.0)
-    context = SimpleNamespace(
-        live=LiveConfig(Config()),
-        loops=loops,
-        http_metrics=http_metrics(),
-        event_streams=(),
-        heads=SimpleNamespace(self_uid=UIDS[0]),
-        heartbeat_connections=UIDS[1:],
-        supervisor=SimpleNamespace(
-            units=units, restarter=restarter, action_runner=SimpleNamespace(result_counts=ended)
-        ),
-        files=SimpleNamespace(
-            totals=totals,
-            removed=FileTotals(),
-            missing=SimpleNamespace(on_this_head=("a",), on_all_heads=()),
-            trash=SimpleNamespace(disk_usage=50.0, content=FileTotals(), restored=FileTotals(), purged=FileTotals()),
-        ),
-        store=SimpleNamespace(backend="etcd", problem=None, revision=1, staleness=None),
-        heartbeat=SimpleNamespace(connection_count=HEADS - 1, tick_lag=Histogram((0.1, 1.0))),
-        health_checker=SimpleNamespace(state=lambda _: CheckState(since=0, started_at=0.0)),
-        round_trips=lambda: dict.fromkeys(UIDS[1:], 0.0003),
-        commit_durations=Histogram((0.1, 1.0)),
-        failed_commits=lambda: 0,
-        lost_log_lines=lambda: 0,
+    supervisor = SimpleNamespace(
+        units=[Unit(f"clusterware-{n}.service", active_state="active", file_state="enabled") for n in range(UNITS)],
+        restarter=SimpleNamespace(restart_counts={}, reached_limit=lambda _: False, pause_reason=lambda _: ""),
+        action_runner=SimpleNamespace(result_counts=dict.fromkeys(product(ServiceAction, ActionStatus), 1)),
     )
-    heads = {uid: Head(ssh_public="", description="a head", version="0.2.0") for uid in UIDS}
-    members = ClusterMembers("c" * 32, UIDS[0], heads, {}, 1)
-    heard = dict.fromkeys(UIDS, 0.5)
-    outlook = ClusterView(
-        QuorumState.MAJORITY, "agreed", {uid: HeadStatus(HeadState.UP, heard_by=heard) for uid in UIDS}
+    checker = SimpleNamespace(state=lambda _: CheckState(since=0, started_at=0.0))
+    files = SimpleNamespace(
+        totals=SearchTotals(succeeded=1, last_success=0.0),
+        removed=FileTotals(),
+        missing=SimpleNamespace(on_this_head=("a",), on_all_heads=()),
+        trash=SimpleNamespace(disk_usage=50.0, content=FileTotals(), restored=FileTotals(), purged=FileTotals()),
     )
-    ready = dict.fromkeys(("systemd", "database", "database member", "files", "certificate", "cluster"), True)
-    etcd = [EtcdMemberStatus(uid, "", healthy=True) for uid in UIDS[:5]]
-    ca_pem = make_ca("a" * 32).certificate_pem
-    identity = cast("HeadIdentity", SimpleNamespace(ca_pem=ca_pem, expires_at=datetime(2030, 1, 1, tzinfo=UTC)))
-    backups = [Backup("daily", 1000, "2026-01-31T12:00:00.000Z", "")]
-    return MetricsSnapshot(
-        cast("MetricSources", context), 1.0, members, outlook, identity, ready, 10_000_000, backups, etcd
-    )
+    records = {uid: Head(ssh_public="", description="a head", version="0.2.0") for uid in UIDS}
+    members = partial(read, ClusterMembers("c" * 32, UIDS[0], records, {}, 1))
+    statuses = dict.fromkeys(UIDS, HeadStatus(HeadState.UP, heard_by=dict.fromkeys(UIDS, 0.5)))
+    view = ClusterView(QuorumState.MAJORITY, "agreed", statuses)
+    heads = SimpleNamespace(self_uid=UIDS[0], cluster_view=partial(read, view))
+    heartbeat = SimpleNamespace(connection_count=HEADS - 1, tick_lag=Histogram((0.1, 1.0)))
+    store = SimpleNamespace(backend="etcd", problem=None, revision=1, staleness=None, size=partial(fetch, 10_000_000))
+    backups = SimpleNamespace(list_backups=partial(fetch, [Backup("daily", 1000, "2026-01-31T12:00:00.000Z", "")]))
+    etcd = partial(fetch, [EtcdMemberStatus(uid, "", healthy=True) for uid in UIDS[:5]])
+    own = SimpleNamespace(ca_pem=make_ca("a" * 32).certificate_pem, expires_at=datetime(2030, 1, 1, tzinfo=UTC))
+    names = ("systemd", "database", "database member", "files", "certificate", "cluster") if readable else ()
+    dependencies = [Dependency(name, partial(fetch, None)) for name in names]
+    return {
+        "Heads": [
+            partial(head_metrics, heads, members),
+            partial(heartbeat_metrics, heartbeat, UIDS[1:], lambda: dict.fromkeys(UIDS[1:], 0.0003)),
+        ],
+        "Services": [partial(service_metrics, supervisor, checker)],
+        "Files": [partial(file_metrics, files, LiveConfig(Config()), clock)],
+        "Database": [partial(database_metrics, store, CommitGate(), backups), partial(member_metrics, etcd)],
+        "HTTP": [partial(request_metrics, http_metrics(), ())],
+        "The agent": [partial(agent_metrics, UIDS[0], members, partial(read, own), dependencies, loops, int, clock)],
+    }
+
+
+def all_sources(*, readable=True) -> list[MetricSource]:
+    """The sources of all sections."""
+    return [source for sources in metric_sources(readable=readable).values() for source in sources]

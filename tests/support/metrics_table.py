@@ -2,24 +2,16 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Iterator
 from dataclasses import dataclass
 
-from agent.app import metrics as collector
-from agent.app.metrics_route import MetricsSnapshot
+from agent.web.exposition import MetricSource, collect_metrics
 from tests.support.daemon import ROOT
 from tests.support.exposition import RULES, rules
-from tests.support.metrics_snapshot import full_snapshot
+from tests.support.metrics_snapshot import metric_sources
 
 DOCUMENT = ROOT / "docs" / "metrics.md"
-_SECTIONS = {
-    "Heads": collector.head_metrics,
-    "Services": collector.service_metrics,
-    "Files": collector.file_metrics,
-    "Database": collector.database_metrics,
-    "HTTP": collector.http_metrics,
-    "The agent": collector.agent_metrics,
-}
 
 
 @dataclass(frozen=True)
@@ -34,12 +26,11 @@ class MetricRow:
 
 def metrics() -> dict[str, list[MetricRow]]:
     """The agent's metrics by section."""
-    snapshot = full_snapshot()
-    return {title: list(_rows(title, snapshot)) for title in _SECTIONS}
+    return {title: list(_rows(sources)) for title, sources in metric_sources().items()}
 
 
-def _rows(title: str, snapshot: MetricsSnapshot) -> Iterator[MetricRow]:
-    for family in _SECTIONS[title](snapshot):
+def _rows(sources: list[MetricSource]) -> Iterator[MetricRow]:
+    for family in asyncio.run(collect_metrics(sources)):
         name = family.name + ("_total" if family.type == "counter" else "")
         labels = tuple(label for label in family.samples[0].labels if label != "le")
         yield MetricRow(name, family.type, labels, family.documentation)

@@ -17,7 +17,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
 from agent.config import ApiConfig, Config, LiveConfig
-from agent.heads.findings import check_site_certificate
+from agent.heads.certificate_findings import check_site_certificate
 from agent.tls.certificate_authority import CERTIFICATE_LIFETIME, CertificateSubject, issue_certificate, make_ca
 from agent.tls.client_contexts import pinned_ca_context
 from agent.tls.cluster_members import ClusterMembers

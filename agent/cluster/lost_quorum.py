@@ -1,0 +1,49 @@
+"""A lost quorum makes many checks fail. The report has one finding for it."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from msgspec.structs import replace
+
+from agent.doctor.finding import THIS_HEAD, Finding, Level
+
+_MEMBERS = "database members"
+_FIX_FIRST = {
+    "names": "make the names of the other heads resolve",
+    "clock": "correct the clock",
+    "certificates": "fix the certificate of this head",
+}
+"""What to do first if one of these checks fails. The fault can cut this head off from heads that run."""
+_PERIODIC_CHECKS = ("loops", "unused files", "heads")
+"""Checks that repeat the last result of periodic work."""
+
+
+def merge_quorum_findings(findings: Sequence[Finding]) -> list[Finding]:
+    """Report a lost quorum once, with the members that do not answer. Omit the findings that it causes."""
+    caused = [finding for finding in findings if _is_caused_by_lost_quorum(finding)]
+    database = [finding for finding in caused if finding.check == "database"]
+    if not database:
+        if not any(finding.check == "database" and finding.level is Level.OK for finding in findings):
+            return list(findings)
+        # The database has a quorum again. Periodic work that failed without it will be repeated soon.
+        return [
+            finding for finding in findings if finding.check not in _PERIODIC_CHECKS or "quorum" not in finding.detail
+        ]
+    lost = next((finding for finding in database if finding.subject != THIS_HEAD), database[0])
+    merged = lost
+    for finding in caused:
+        if finding.check == _MEMBERS and finding.level is Level.FAILED:
+            merged = replace(lost, detail=f"{lost.detail}; no answer from {finding.subject}", todo=finding.todo)
+    cut_off = {THIS_HEAD, *(finding.subject for finding in findings if finding.check in ("heads", "links"))}
+    for finding in findings:
+        if finding.check in _FIX_FIRST and finding.level is Level.FAILED and finding.subject in cut_off:
+            merged = replace(merged, todo=f"first {_FIX_FIRST[finding.check]}, because the other heads may still run")
+    return [merged if finding is lost else finding for finding in findings if finding is lost or finding not in caused]
+
+
+def _is_caused_by_lost_quorum(finding: Finding) -> bool:
+    if finding.check == _MEMBERS:
+        return finding.level is Level.FAILED or (finding.level is Level.WARNING and finding.subject == THIS_HEAD)
+    is_own = finding.check == "database" or finding.subject == THIS_HEAD
+    return is_own and finding.level is not Level.OK and "quorum" in finding.detail

@@ -1,0 +1,33 @@
+"""Metrics of the members of etcd."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+
+from prometheus_client.metrics_core import Metric
+
+from agent.heads.etcd_member import EtcdMemberStatus
+from agent.web.exposition import await_or_none, gauge
+
+
+async def member_metrics(list_members: Callable[[], Awaitable[Sequence[EtcdMemberStatus]]]) -> AsyncIterator[Metric]:
+    """Ask the members of etcd for their status, and yield it."""
+    members = {member.head_uid: member for member in await await_or_none(list_members()) or ()}
+    yield gauge(
+        "database_member_healthy",
+        "1 if the etcd member on a head answers. Without a quorum there are no series.",
+        {uid: bool(member.healthy) for uid, member in members.items()},
+        "head",
+    )
+    yield gauge(
+        "database_member_leader",
+        "1 if the etcd member on a head is the leader.",
+        {uid: member.is_leader for uid, member in members.items()},
+        "head",
+    )
+    yield gauge(
+        "database_member_voter",
+        "1 if the etcd member on a head is a voter.",
+        {uid: member.is_voter for uid, member in members.items()},
+        "head",
+    )

@@ -1,0 +1,52 @@
+"""Findings about the backups, and about the disk that has them and the database."""
+
+from __future__ import annotations
+
+from datetime import datetime
+from functools import partial
+
+from agent.base.disk import Disk
+from agent.base.environment import Clock
+from agent.database.backups import BackupManager
+from agent.doctor.doctor import DoctorCheck, DoctorCheckResult
+from agent.doctor.finding import Finding, failed, format_duration, ok, warning
+from agent.doctor.report import BackupLine
+from agent.files.findings import check_disk
+
+MAX_BACKUP_AGE = 30 * 86400.0
+"""Seconds. A daily backup that fails is reported much earlier, by the check of the loops."""
+_STATE_DISK_TODO = "free space on the disk of the state directory: it has the database and the backups"
+_READ_ONLY_TODO = "`journalctl -k -p err` shows why; repair the file system, then reboot this head"
+
+
+def database_checks(backups: BackupManager, state_disk: Disk, clock: Clock) -> list[DoctorCheck]:
+    """Return the doctor's checks of the state directory's disk and of the backups."""
+    return [
+        DoctorCheck("disk", partial(_examine_disk, state_disk)),
+        DoctorCheck("backups", partial(_examine_backups, backups, clock)),
+    ]
+
+
+async def _examine_disk(state_disk: Disk) -> DoctorCheckResult:
+    if await state_disk.is_read_only():
+        return DoctorCheckResult([failed("disk", "state directory", "the disk is read-only", _READ_ONLY_TODO)])
+    usage = await state_disk.read_usage()
+    return DoctorCheckResult([check_disk("state directory", usage, _STATE_DISK_TODO)])
+
+
+async def _examine_backups(manager: BackupManager, clock: Clock) -> DoctorCheckResult:
+    backups = await manager.list_backups()
+    newest = backups[0] if backups else None
+    line = BackupLine(newest.name, newest.path, newest.made, newest.bytes) if newest else None
+    age = (clock.now() - datetime.fromisoformat(newest.made)).total_seconds() if newest else None
+    return DoctorCheckResult(check_backups(len(backups), age), {"backup": line})
+
+
+def check_backups(count: int, age: float | None) -> list[Finding]:
+    """Check the age of the newest backup, in seconds. None if there is no backup."""
+    if age is None:
+        return [ok("backups", "database", "none yet")]
+    detail = f"{count} kept, the newest is {format_duration(max(0.0, age))} old"
+    if age > MAX_BACKUP_AGE:
+        return [warning("backups", "database", detail, "make one now with `cw-headctl database backup`")]
+    return [ok("backups", "database", detail)]

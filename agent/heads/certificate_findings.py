@@ -1,0 +1,89 @@
+"""Findings about the certificates of the heads."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Callable
+from datetime import datetime
+
+from agent.base.environment import Clock
+from agent.base.errors import Unavailable
+from agent.base.formatting import rfc3339
+from agent.doctor.doctor import DoctorCheck, DoctorCheckResult
+from agent.doctor.finding import THIS_HEAD, Finding, failed, format_duration, ok, warning
+from agent.doctor.report import CertificateLine
+from agent.heads.service import HeadService
+from agent.records.record_store import RecordStore
+from agent.tls.cluster_members import ClusterMembers, Head
+from agent.tls.identity import HeadIdentity
+from agent.tls.site_certificate import SiteCertificate
+
+DAY = 86400.0
+WARN_BEFORE_EXPIRY, FAIL_BEFORE_EXPIRY = 25 * DAY, 7 * DAY
+"""Seconds. The agent renews a certificate 30 days before it expires, so a warning means that the renewal failed."""
+
+
+def certificate_checks(
+    identity: Callable[[], HeadIdentity],
+    site: SiteCertificate,
+    store: RecordStore,
+    heads: HeadService,
+    members: Callable[[], ClusterMembers],
+    clock: Clock,
+) -> list[DoctorCheck]:
+    """Return the doctor's check of this head's certificates."""
+
+    async def examine() -> DoctorCheckResult:
+        now, own = clock.now(), identity()
+        findings = [
+            check_certificate(THIS_HEAD, own.expires_at, now),
+            *check_site_certificate(site.problem, site.expires_at, now),
+        ]
+        if store.staleness is not None and not heads.problem:
+            with contextlib.suppress(Unavailable):  # The finding about the database has the reason.
+                findings += check_own_keys(own.uid, own.ca_pem, own.key_sha256, members().heads.get(own.uid))
+        line = CertificateLine(rfc3339(own.expires_at), (own.expires_at - now).days)
+        return DoctorCheckResult(findings, {"certificate": line})
+
+    return [DoctorCheck("certificates", examine)]
+
+
+def check_certificate(owner: str, expires: datetime, now: datetime) -> Finding:
+    """Check when the certificate of a head expires. `owner` is `this head` or a uid."""
+    subject, left = f"certificate of {owner}", (expires - now).total_seconds()
+    todo = "`journalctl -u clusterware-head-agent -p warning` there shows why it was not renewed"
+    if left <= 0:
+        detail = f"it expired {format_duration(-left)} ago: the other heads refuse this head"
+        return failed("certificates", subject, detail, todo)
+    detail = f"it expires in {format_duration(left)}"
+    if left < FAIL_BEFORE_EXPIRY:
+        return failed("certificates", subject, f"{detail}; then the other heads refuse this head", todo)
+    if left < WARN_BEFORE_EXPIRY:
+        return warning("certificates", subject, detail, todo)
+    return ok("certificates", subject, f"valid for {format_duration(left)}")
+
+
+def check_own_keys(uid: str, ca_pem: str, key_sha256: str, record: Head | None) -> list[Finding]:
+    """Report that this head has other keys than its record. Without a quorum it cannot correct the record."""
+    if record is None or (ca_pem in (record.ca_pem or "") and key_sha256 == record.key_sha256):
+        return []
+    todo = (
+        "restore ca.key and head.pem in the state directory, and restart the agent. Or run on another head "
+        f"`cw-headctl heads evict {uid}` and `cw-headctl token --join`, and here the printed command with --force"
+    )
+    return [failed("certificates", THIS_HEAD, "it has a new key, and the other heads only know the old one", todo)]
+
+
+def check_site_certificate(problem: str | None, expires: datetime | None, now: datetime) -> list[Finding]:
+    """Check the certificate of `[api] certificate`. Returns nothing if none is configured."""
+    subject = "certificate for clients"
+    todo = "renew the file of [api] certificate, readable for group clusterware-agent; no restart is needed"
+    if problem is not None:
+        return [failed("certificates", subject, f"clients get the head's own certificate: {problem}", todo)]
+    if expires is None:
+        return []
+    left = (expires - now).total_seconds()
+    if left < FAIL_BEFORE_EXPIRY:
+        detail = f"it expires in {format_duration(left)}; then clients get the head's own"
+        return [warning("certificates", subject, detail, todo)]
+    return [ok("certificates", subject, f"valid for {format_duration(left)}")]

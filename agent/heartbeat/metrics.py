@@ -1,0 +1,33 @@
+"""Metrics of the heartbeats."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Callable, Mapping, Sized
+
+from prometheus_client.metrics_core import Metric
+
+from agent.heartbeat.service import HeartbeatService
+from agent.web.exposition import gauge, histogram
+
+
+async def heartbeat_metrics(
+    heartbeat: HeartbeatService, heartbeat_connections: Sized, round_trips: Callable[[], Mapping[str, float]]
+) -> AsyncIterator[Metric]:
+    """Yield the connections for heartbeats, and the delay of the timer that sends them."""
+    yield gauge(
+        "heartbeat_round_trip_seconds",
+        "Smoothed TCP round-trip time of the heartbeat connection to another head.",
+        round_trips(),
+        "head",
+    )
+    yield gauge(
+        "heartbeat_links",
+        "Open heartbeat connections. `out`: from this head to others. `in`: from others to this head.",
+        {"out": heartbeat.connection_count, "in": len(heartbeat_connections)},
+        "direction",
+    )
+    yield histogram(
+        "event_loop_lag_seconds",
+        "Delay of timers in the event loop.",
+        {(): heartbeat.tick_lag},
+    )

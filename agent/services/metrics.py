@@ -1,0 +1,78 @@
+"""Metrics of the services."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+
+from prometheus_client.metrics_core import Metric
+
+from agent.services.health_checker import HealthChecker
+from agent.services.restarter import RestartCount
+from agent.services.supervisor import Supervisor
+from agent.services.unit_status import ENABLED_STATES, is_up, short_name, should_run
+from agent.web.exposition import counter, gauge
+
+
+async def service_metrics(supervisor: Supervisor, checker: HealthChecker) -> AsyncIterator[Metric]:
+    """Yield the states of this head's services, and the counters of the restart policy."""
+    restarter = supervisor.restarter
+    units = {short_name(unit.name): unit for unit in supervisor.units}
+    restarts = {name: restarter.restart_counts.get(unit.name, RestartCount()) for name, unit in units.items()}
+    checks = {name: checker.state(unit) for name, unit in units.items()}
+    yield gauge("unit_up", "1 if the service is up.", {name: is_up(unit) for name, unit in units.items()}, "unit")
+    yield gauge(
+        "unit_state",
+        "1 for the current ActiveState of the service. Other states have no series.",
+        {(name, unit.active_state): 1 for name, unit in units.items()},
+        "unit",
+        "state",
+    )
+    yield gauge(
+        "unit_enabled",
+        "1 if the service is enabled.",
+        {name: unit.file_state in ENABLED_STATES for name, unit in units.items()},
+        "unit",
+    )
+    yield gauge(
+        "unit_should_run",
+        "1 if the service should be up: it is enabled, not paused, not waiting, and not a finished one-shot.",
+        {name: should_run(unit) and not restarter.pause_reason(unit.name) for name, unit in units.items()},
+        "unit",
+    )
+    yield counter(
+        "unit_restarts_total",
+        "Restarts of the service by systemd. A manual start resets it to 0.",
+        {name: unit.restarts for name, unit in units.items()},
+        "unit",
+    )
+    yield gauge(
+        "unit_healing_paused",
+        "1 if the service keeps failing and the agent has stopped restarting it for now.",
+        {name: restarter.reached_limit(unit.name) for name, unit in units.items()},
+        "unit",
+    )
+    yield counter(
+        "unit_healing_starts_total",
+        "Restarts of the service by the agent.",
+        {name: count.starts for name, count in restarts.items()},
+        "unit",
+    )
+    yield counter(
+        "unit_healing_pauses_total",
+        "How often the service reached the hourly limit of restarts by the agent.",
+        {name: count.limits_reached for name, count in restarts.items()},
+        "unit",
+    )
+    yield gauge(
+        "unit_check_failed",
+        "1 if the service is up and fails its health check. Services without a health check have no series.",
+        {name: state.failed for name, state in checks.items() if state is not None},
+        "unit",
+    )
+    yield counter(
+        "unit_actions_total",
+        "Actions on services by result, including restarts by the agent.",
+        supervisor.action_runner.result_counts,
+        "action",
+        "result",
+    )

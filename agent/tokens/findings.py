@@ -1,0 +1,37 @@
+"""The finding about the SSH key that signs this head's tokens."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+from functools import partial
+
+from agent.base.installation import DOCUMENTS
+from agent.config import LiveConfig
+from agent.config.system_files import AGENT_UNIT
+from agent.doctor.doctor import DoctorCheck, DoctorCheckResult
+from agent.doctor.finding import Finding, warning
+from agent.tokens.ssh_keys import has_ssh_key_changed
+
+
+def token_checks(live: LiveConfig) -> list[DoctorCheck]:
+    """Return the doctor's check of the SSH key."""
+    return [DoctorCheck("SSH key", partial(_examine_key, live))]
+
+
+async def _examine_key(live: LiveConfig) -> DoctorCheckResult:
+    auth = live.config.auth
+    has_changed = await asyncio.to_thread(has_ssh_key_changed, auth, os.environ)
+    return DoctorCheckResult(check_signing_key(str(auth.ssh_key), has_changed=has_changed))
+
+
+def check_signing_key(path: str, *, has_changed: bool) -> list[Finding]:
+    """Check the SSH key that signs tokens. Returns a finding only if the next restart would use another key."""
+    if not has_changed:
+        return []
+    detail = "the file has changed since the agent started. At the next restart, all tokens of this head become invalid"
+    todo = (
+        f"`systemctl restart {AGENT_UNIT}`, then make new tokens. To keep the old ones, see "
+        f'"New SSH host keys" in {DOCUMENTS}/operations.md'
+    )
+    return [warning("SSH key", path, detail, todo)]
