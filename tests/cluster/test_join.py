@@ -95,7 +95,7 @@ async def test_only_the_ca_with_the_given_hash_is_trusted(written: Any) -> None:
     assert agent.asked == [(CA.pem, None)]
 
 
-@pytest.mark.parametrize(("wanted", "code"), [(_hash(CA.pem), "wrong-ca"), ("abc", "hash")])
+@pytest.mark.parametrize(("wanted", "code"), [(_hash(CA.pem), "wrong-ca"), ("abc", "hash")], ids=["other", "none"])
 async def test_the_token_is_not_sent_to_an_impostor(wanted: str, code: str) -> None:
     agent = OtherAgent(OTHER, IMPOSTOR.pem)
     with pytest.raises(AgentError) as refused:

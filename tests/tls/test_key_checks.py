@@ -41,6 +41,7 @@ def test_keys_that_can_verify_tokens_are_accepted(kind: str, spelled: str) -> No
         ("-----BEGIN OPENSSH PRIVATE KEY-----", "OpenSSH public key"),
         (pair("rsa1024").public, "1024 bits"),
     ],
+    ids=lambda text: text[:24],  # The rest of a key is new in each process.
 )
 def test_other_keys_are_refused_with_the_reason(line: str, reason: str) -> None:
     with pytest.raises(ValueError, match=reason):
