@@ -25,6 +25,7 @@ from agent.cluster.join_client import JoinClient
 from agent.cluster.join_server import JoinServer
 from agent.cluster.member_supervisor import MemberSupervisor
 from agent.cluster.membership_manager import MembershipManager
+from agent.compat.heartbeats import accept_old_head, connect_to_old_head
 from agent.compat.state_import import import_old_state
 from agent.compat.upgraded_records import UpgradedRecords
 from agent.config import Config, LiveConfig
@@ -33,6 +34,7 @@ from agent.heads.service import HeadService
 from agent.heartbeat.failure_detector import FailureDetector
 from agent.heartbeat.firewall_check import FirewallCheck
 from agent.heartbeat.receiver import HeartbeatConnections
+from agent.heartbeat.sender import open_heartbeat
 from agent.heartbeat.service import HeartbeatService
 from agent.heartbeat.verdicts import SharedFailureDetector
 from agent.peers.client import HttpPeerClient
@@ -151,8 +153,11 @@ async def open_cluster_services(
         database.etcd.cluster.has_member if database.etcd is not None else None,
         firewall,
     )
-    heartbeat = HeartbeatService(live, registry, peers, detector, loops, clock)
-    heartbeat_connections, event_streams = HeartbeatConnections(live, heartbeat.receive), EventStreams()
+    heartbeat = HeartbeatService(
+        live, registry, partial(open_heartbeat, peers, connect_to_old_head), detector, loops, clock
+    )
+    heartbeat_connections = HeartbeatConnections(live, heartbeat.receive, accept_old_head)
+    event_streams = EventStreams()
     registry.on_change(heartbeat_connections.recheck)
     registry.on_change(event_streams.recheck)
     registry.on_change(write_ca_file)

@@ -98,7 +98,6 @@ from agent.web.authorization import Authorizer
 from agent.web.http_metrics import HttpMetrics
 from agent.web.metrics import request_metrics
 from agent.web.openapi import with_document
-from agent.web.request_log import RequestLogger
 
 MEMBERS_INTERVAL = 3600.0
 """Seconds. A change of the members runs the loop at once."""
@@ -256,7 +255,7 @@ async def build_agent(
         dependencies = (*dependencies, Dependency("database vote", etcd.vote.problem))
     metric_sources = [
         partial(head_metrics, heads, members),
-        partial(heartbeat_metrics, cluster.heartbeat, cluster.heartbeat_connections, peers.round_trips),
+        partial(heartbeat_metrics, cluster.heartbeat, cluster.heartbeat_connections),
         partial(service_metrics, supervisor, health_checker),
         partial(file_metrics, files, live, clock),
         partial(database_metrics, store, store.gate, backups),
@@ -298,7 +297,6 @@ async def build_agent(
         ClusterAccess(peers, heads.all, lambda: store.staleness, lambda: heads.problem, lambda: clock_check.problem),
         http_metrics,
         cluster.event_streams,
-        RequestLogger(lambda: config.head.uid, cluster.heartbeat_connections),
         on_stop=cluster.heartbeat_connections.close,
     )
 

@@ -9,7 +9,6 @@ import structlog
 from agent.base.errors import AgentError
 from agent.heartbeat.failure_detector import FailureDetector
 from agent.heartbeat.monitored_peer import MonitoredPeer
-from agent.peers.audit_log import log_state_change
 from agent.peers.head_status import HeadState
 from agent.peers.messages import PeerClient
 
@@ -57,3 +56,22 @@ class FirewallCheck:
             self._unlogged.put_nowait((peer, before))
         else:
             log_state_change(peer, before)
+
+
+def log_state_change(peer: MonitoredPeer, before: HeadState) -> None:
+    """Log the new state of a head. If an operator has to act, this is a warning."""
+    fields = {"head_uid": peer.uid, "before": str(before), "last_seen": peer.last_seen}
+    match peer.state:
+        case HeadState.DOWN if peer.stopped_at is not None:
+            log.info("Head has stopped", **fields)
+        case HeadState.DOWN:
+            todo = f"start its agent or, if it will not return, run: cw-headctl heads evict {peer.uid}"
+            log.warning("Head is down", **fields, todo=todo)
+        case HeadState.SUSPECT:
+            log.info("Head is suspect", **fields)
+        case HeadState.UNKNOWN:
+            log.info("Head is unknown", **fields)
+        case HeadState.UP:
+            log.info("Head is up", **fields)
+        case HeadState.MAINTENANCE:  # The failure detector never reports it.
+            pass

@@ -13,10 +13,6 @@ from agent.base.errors import BadRequest
 PROTOCOL = 1
 """Increase this if heads of the previous version can decode only the core fields of a heartbeat."""
 
-HEARTBEAT_PATH = "/head/heartbeat"
-UPGRADE_HEADERS = {"Connection": "Upgrade", "Upgrade": "tcp"}
-"""After this HTTP upgrade, the client sends heartbeats (`HeartbeatCipher`), and the server sends nothing."""
-
 MAX_AGE = 1e9
 """Seconds. A heartbeat with a higher age is invalid."""
 Age = Annotated[float, Meta(ge=0, le=MAX_AGE)]

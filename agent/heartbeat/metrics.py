@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Callable, Mapping, Sized
+from collections.abc import AsyncIterator, Sized
 
 from prometheus_client.metrics_core import Metric
 
@@ -10,14 +10,12 @@ from agent.heartbeat.service import HeartbeatService
 from agent.web.exposition import gauge, histogram
 
 
-async def heartbeat_metrics(
-    heartbeat: HeartbeatService, heartbeat_connections: Sized, round_trips: Callable[[], Mapping[str, float]]
-) -> AsyncIterator[Metric]:
+async def heartbeat_metrics(heartbeat: HeartbeatService, heartbeat_connections: Sized) -> AsyncIterator[Metric]:
     """Yield the connections for heartbeats, and the delay of the timer that sends them."""
     yield gauge(
         "heartbeat_round_trip_seconds",
         "Smoothed TCP round-trip time of the heartbeat connection to another head.",
-        round_trips(),
+        heartbeat.round_trips(),
         "head",
     )
     yield gauge(

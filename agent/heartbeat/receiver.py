@@ -4,35 +4,30 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Callable
-from http import HTTPStatus
-from time import monotonic
+import socket
+from collections.abc import Awaitable, Callable
+from functools import partial
 
 import structlog
-from aiohttp import web
+from aiohttp import WebSocketError, WSMsgType, web
 
 from agent.base.errors import AgentError, BadRequest, Forbidden, InvalidValue, TimedOut, Unavailable
 from agent.config import LiveConfig
-from agent.heartbeat.cipher import KEY_HEADER, HeartbeatCipher, generate_key
-from agent.heartbeat.message import PROTOCOL, UPGRADE_HEADERS, HeartbeatMessage, decode
-from agent.log.outage import Outage
+from agent.heartbeat.channel import MAX_MESSAGE_BYTES, NO_UPGRADE, AcceptFallback, Channel
+from agent.heartbeat.message import PROTOCOL, HeartbeatMessage, decode
+from agent.log.outage import RepeatedRefusals
 from agent.log.setup import run_outside_request
 from agent.tls.cluster_members import ClusterMembers
 from agent.tls.peer_authentication import normalize_address
-from agent.tls.transport import TlsTransport
 
 log = structlog.get_logger()
 
 IDLE_TIMEOUTS = 3
-"""A connection without heartbeats is closed after this many heartbeat timeouts, at most twice as many."""
-_CHUNK_SIZE = 16 * 1024
-"""Bytes that are read at a time. This limits for how long one head can block the event loop."""
-_RETRY_WINDOW = 10.0
-"""Seconds within which a refused head connects again."""
+"""A connection without heartbeats is closed after this many heartbeat timeouts."""
+_CLOSE_TIMEOUT = 0.2
+"""Seconds that the other head has to confirm the end of the WebSocket."""
 _INVALID_HEARTBEATS = "invalid heartbeats"
 _COPY_TODO = "one is a copy of the other. Run on the copy: systemctl mask --now clusterware-head-agent"
-_MAX_REFUSALS = 256
-"""The number of addresses whose refusals are remembered."""
 
 AuthorizeHead = Callable[[], str | None]
 """Authorizes the other head again and returns its uid. Raises Forbidden, Unavailable."""
@@ -44,51 +39,47 @@ class _Receiver:
     def __init__(
         self,
         head_uid: str,
-        upgraded: TlsTransport,
-        cipher: HeartbeatCipher,
+        request: web.BaseRequest,
+        channel: Channel,
         authorize: AuthorizeHead,
-        idle_timeout: float,
-        on_heartbeat: Callable[[HeartbeatMessage], None],
         on_closed: Callable[[_Receiver, AgentError | None], None],
     ) -> None:
-        """Take over the socket of `upgraded`. Raises ConnectionError."""
         self.head_uid = head_uid
-        self.local_address = normalize_address(upgraded.get_extra_info("sockname")[0])
-        self.remote_address = normalize_address(upgraded.get_extra_info("peername")[0]) or ""
+        self.local_address = normalize_address(request.get_extra_info("sockname", ("",))[0])
+        self.remote_address = normalize_address(request.remote or "") or ""
+        self._channel = channel
+        self._socket: socket.socket | None = channel.get_extra_info("socket")
         self._authorize = authorize
-        self._idle_timeout = idle_timeout
-        self._on_heartbeat = on_heartbeat
         self._on_closed = on_closed
-        self._cipher = cipher
-        self._socket = upgraded.detach()
-        self._is_idle = True
-        self._idle_timer = asyncio.get_running_loop().call_later(idle_timeout, self._check_idle)
-        asyncio.get_running_loop().add_reader(self._socket, self._on_readable)
+        self._is_closed = False
 
-    def _on_readable(self) -> None:
+    async def run(self, idle_timeout: float, on_heartbeat: Callable[[HeartbeatMessage], None]) -> None:
+        """Receive heartbeats until the connection ends."""
         try:
-            data = self._socket.recv(_CHUNK_SIZE)
-        except BlockingIOError:
-            return
-        except OSError:
-            data = b""
-        if not data:
-            self.close()
-            return
-        try:
-            for heartbeat in map(decode, self._cipher.decrypt(data)):
-                if heartbeat.head != self.head_uid:
-                    raise BadRequest(
-                        f"it sent a heartbeat of head {heartbeat.head[:32] if heartbeat.head.isalnum() else '?'}"
-                    )
+            while (heartbeat := await self._read(idle_timeout)) is not None:
                 self.recheck()
-                self._is_idle = False
-                self._on_heartbeat(heartbeat)
+                on_heartbeat(heartbeat)
         except AgentError as err:
             self.close(err)
-        except Exception:
+        finally:
             self.close()
-            raise  # The event loop logs it.
+            await self._channel.close()
+
+    async def _read(self, idle_timeout: float) -> HeartbeatMessage | None:
+        """Return the next heartbeat, or None at the end. Raises BadRequest, TimedOut."""
+        try:
+            async with asyncio.timeout(idle_timeout):
+                message = await self._channel.receive()
+        except TimeoutError:
+            raise TimedOut("no heartbeat arrived") from None
+        if message.type is WSMsgType.ERROR and isinstance(message.data, WebSocketError):
+            raise BadRequest(f"invalid heartbeat: {message.data}")
+        if self._is_closed or message.type not in (WSMsgType.BINARY, WSMsgType.TEXT):
+            return None
+        heartbeat = decode(message.data)
+        if heartbeat.head != self.head_uid:
+            raise BadRequest(f"it sent a heartbeat of head {heartbeat.head[:32] if heartbeat.head.isalnum() else '?'}")
+        return heartbeat
 
     def recheck(self) -> None:
         """Raise Forbidden if the head was removed. While the database is unavailable, the connection stays."""
@@ -97,31 +88,27 @@ class _Receiver:
                 raise Forbidden("the connection belongs to another head now")
 
     def close(self, error: AgentError | None = None) -> None:
-        """Close the connection at once."""
-        if self._socket.fileno() < 0:
+        """Close the connection at once. `run` then ends."""
+        if self._is_closed:
             return
-        self._idle_timer.cancel()
-        asyncio.get_running_loop().remove_reader(self._socket)
-        self._socket.close()
+        self._is_closed = True
+        if self._socket is not None:
+            with contextlib.suppress(OSError):
+                self._socket.shutdown(socket.SHUT_RDWR)
         self._on_closed(self, error)
-
-    def _check_idle(self) -> None:
-        if self._is_idle:
-            self.close(TimedOut("no heartbeat arrived"))
-        else:
-            self._is_idle = True
-            self._idle_timer = asyncio.get_running_loop().call_later(self._idle_timeout, self._check_idle)
 
 
 class HeartbeatConnections:
     """One connection for each head, the newest. Heads are authorized again at each heartbeat."""
 
-    def __init__(self, live: LiveConfig, on_heartbeat: Callable[[HeartbeatMessage], None]) -> None:
+    def __init__(
+        self, live: LiveConfig, on_heartbeat: Callable[[HeartbeatMessage], None], fallback: AcceptFallback
+    ) -> None:
         self._live = live
+        self._fallback = fallback
         self._on_heartbeat = on_heartbeat
         self._connections: dict[str, _Receiver] = {}
-        self._refusals: dict[str, tuple[Outage, float]] = {}
-        """The refusals of each address, and the time of the latest. The latest is at the end."""
+        self._refusals = RepeatedRefusals()
         self._newer_protocol_runs: dict[str, str] = {}
         """Heads with a newer protocol, and the run ids of their agents."""
         self._closed = False
@@ -133,34 +120,40 @@ class HeartbeatConnections:
         """Return whether another head sends its heartbeats to this address of this head."""
         return any(connection.local_address == address for connection in self._connections.values())
 
-    async def accept(self, request: web.BaseRequest, authorize: AuthorizeHead) -> web.StreamResponse:
-        """Upgrade the connection, and take it from aiohttp. Raises InvalidValue, BadRequest, Unavailable."""
+    async def accept(
+        self, request: web.BaseRequest, authorize: AuthorizeHead
+    ) -> tuple[web.StreamResponse, Callable[[], Awaitable[None]]]:
+        """Upgrade the connection. Returns the response, and the function that reads the heartbeats after it.
+
+        Raises InvalidValue, BadRequest, Unavailable.
+        """
         if self._closed:
             raise Unavailable("this agent is stopping", code="stopping")
         head_uid = authorize()
         if head_uid is None:
             raise InvalidValue("only another head with its certificate can send heartbeats")
-        transport, upgrade = request.transport, UPGRADE_HEADERS["Upgrade"]
-        if not isinstance(transport, TlsTransport) or request.headers.get("Upgrade") != upgrade:
-            raise BadRequest(f"this path needs the header Upgrade: {upgrade}", code="no-upgrade")
-        key = generate_key()
-        headers = {**UPGRADE_HEADERS, KEY_HEADER: key.hex()}
-        response = web.StreamResponse(status=HTTPStatus.SWITCHING_PROTOCOLS, headers=headers)
-        idle_timeout = IDLE_TIMEOUTS * self._live.config.heartbeat.timeout
         try:
-            await response.prepare(request)
-            connection = _Receiver(
-                head_uid, transport, HeartbeatCipher(key), authorize, idle_timeout, self._receive, self._on_closed
-            )
-        except ConnectionError as err:
+            response, channel = await self._upgrade(request)
+        except OSError as err:
             raise Unavailable("the other head disconnected") from err
+        connection = _Receiver(head_uid, request, channel, authorize, self._on_closed)
         if (previous := self._connections.get(head_uid)) is not None:
             previous.close()
             addresses = sorted({previous.remote_address, connection.remote_address})
-            if len(addresses) > 1 and self.should_log_refusal(head_uid, " ".join(addresses)):
+            if len(addresses) > 1 and self._should_log(head_uid, " ".join(addresses)):
                 log.error("Two machines run as one head", head_uid=head_uid, addresses=addresses, todo=_COPY_TODO)
         self._connections[head_uid] = connection
-        return response
+        idle_timeout = IDLE_TIMEOUTS * self._live.config.heartbeat.timeout
+        return response, partial(connection.run, idle_timeout, self._receive)
+
+    async def _upgrade(self, request: web.BaseRequest) -> tuple[web.StreamResponse, Channel]:
+        websocket = web.WebSocketResponse(timeout=_CLOSE_TIMEOUT, compress=False, max_msg_size=MAX_MESSAGE_BYTES)
+        if websocket.can_prepare(request):
+            await websocket.prepare(request)
+            return websocket, websocket
+        if (upgraded := await self._fallback(request)) is None:
+            raise BadRequest("this path needs the header Upgrade: websocket", code=NO_UPGRADE)
+        return upgraded
 
     def recheck(self, _members: ClusterMembers) -> None:
         """Close the connections of removed heads. Called when the members have changed."""
@@ -170,31 +163,20 @@ class HeartbeatConnections:
             except Forbidden as err:
                 connection.close(err)
 
-    def should_log_refusal(self, address: str | None, reason: str) -> bool:
-        """Return whether a refusal deserves a warning. Heads that join or restart are refused for a short time.
-
-        `address` is the address or the uid of the refused head.
-        """
-        now = monotonic()
-        outage, last = self._refusals.pop(address or "", (Outage(now), now))
-        if now - last > _RETRY_WINDOW:
-            outage = Outage(now)
-        self._refusals[address or ""] = outage, now
-        if len(self._refusals) > _MAX_REFUSALS:
-            del self._refusals[next(iter(self._refusals))]
-        return outage.should_log(reason, now, self._live.config.heartbeat.timeout)
-
     def close(self) -> None:
         """Close all connections, and refuse new ones."""
         self._closed = True
         for connection in list(self._connections.values()):
             connection.close()
 
+    def _should_log(self, uid: str, reason: str) -> bool:
+        return self._refusals.should_log(uid, reason, self._live.config.heartbeat.timeout)
+
     def _on_closed(self, connection: _Receiver, error: AgentError | None) -> None:
         uid = connection.head_uid
         if self._connections.get(uid) is connection:
             del self._connections[uid]
-        if isinstance(error, BadRequest) and self.should_log_refusal(uid, _INVALID_HEARTBEATS):
+        if isinstance(error, BadRequest) and self._should_log(uid, _INVALID_HEARTBEATS):
             log.warning(
                 "Head sends invalid heartbeats", peer=uid, address=connection.remote_address, reason=error.reason
             )

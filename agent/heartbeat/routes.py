@@ -2,15 +2,17 @@
 
 from __future__ import annotations
 
+from agent.heartbeat.channel import HEARTBEAT_PATH
 from agent.heartbeat.receiver import HeartbeatConnections
 from agent.web.request_context import RequestContext, Result
 from agent.web.router import Route, RouteAccess
 
 
-@Route("GET", "/head/heartbeat", RouteAccess.OTHER_HEAD, status=101)
+@Route("GET", HEARTBEAT_PATH, RouteAccess.OTHER_HEAD, status=101, has_transient_refusals=True)
 async def receive_heartbeats(request: RequestContext, connections: HeartbeatConnections) -> Result:
     """Receive another head's heartbeats, after an HTTP upgrade."""
-    return Result(sent_response=await connections.accept(request.http, lambda: request.authorize().head_uid))
+    response, read = await connections.accept(request.http, lambda: request.authorize().head_uid)
+    return Result(sent_response=response, after_response=read)
 
 
 def routes(connections: HeartbeatConnections) -> list[Route]:

@@ -7,20 +7,20 @@ import contextlib
 import socket
 import ssl
 import sys
-from collections.abc import Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable
 from http import HTTPStatus
 from typing import TypeVar
 
 import aiohttp
 from typing_extensions import override
 
-from agent.base.errors import Forbidden, Unavailable
-from agent.heartbeat.cipher import KEY_HEADER, HeartbeatCipher
-from agent.heartbeat.message import HEARTBEAT_PATH, UPGRADE_HEADERS
+from agent.base.errors import BadRequest, Forbidden, Unavailable
+from agent.heartbeat.channel import HEARTBEAT_PATH, MAX_MESSAGE_BYTES, NO_UPGRADE, Channel, ConnectFallback
+from agent.heartbeat.service import HeartbeatConnection
+from agent.peers.client import HttpPeerClient
 from agent.peers.http import CONNECT_TIMEOUT, api_url, client_session, read_response
-from agent.peers.messages import CREDENTIALS_CHANGED, HeartbeatConnection, PeerResponse
+from agent.peers.messages import CREDENTIALS_CHANGED, PeerResponse
 from agent.tls.client_errors import CLIENT_ERRORS, describe_error
-from agent.tls.transport import TlsTransport
 
 T = TypeVar("T")
 
@@ -29,6 +29,8 @@ SYN_TIMEOUT = 0.2
 
 So a new connection is faster. The simulator in `tests/simulator` shows this.
 """
+_MAX_UNSENT = 8
+"""Heartbeats that may wait for the connection."""
 _RTT_OFFSET, _RTT_END = 68, 72
 """The position of the smoothed round-trip time in tcp_info (tcp.h): 32 bits, microseconds."""
 _SYN_SENT = 2
@@ -38,66 +40,63 @@ _SYN_SENT = 2
 class HeartbeatSender(HeartbeatConnection):
     """An open connection to another head."""
 
-    def __init__(
-        self, uid: str, sock: socket.socket, cipher: HeartbeatCipher, are_credentials_current: Callable[[], bool]
-    ) -> None:
-        """Take over a connected socket that does not block."""
+    def __init__(self, uid: str, channel: Channel, are_credentials_current: Callable[[], bool]) -> None:
         self._uid = uid
-        self._socket = sock
-        self._cipher = cipher
+        self._channel = channel
+        self._socket: socket.socket | None = channel.get_extra_info("socket")
         self._are_credentials_current = are_credentials_current
+        self._unsent: asyncio.Queue[bytes] = asyncio.Queue(_MAX_UNSENT)
         self._closed: asyncio.Future[Unavailable] = asyncio.get_running_loop().create_future()
-        asyncio.get_running_loop().add_reader(sock, self._on_readable)
 
     @override
     def send(self, frame: bytes) -> None:
-        """Send a frame. If the kernel has no room for it, end the connection, because old heartbeats are useless."""
+        """Queue a frame. If many are waiting, end the connection, because old heartbeats are useless."""
         if not self._are_credentials_current():
             self._end(f"the credentials for the link to head {self._uid} changed", CREDENTIALS_CHANGED)
-            return
-        try:
-            self._socket.sendall(self._cipher.encrypt(frame))
-        except BlockingIOError:
+        elif self._unsent.full():
             self._end(f"head {self._uid} does not read the heartbeats")
-        except OSError as err:
-            self._fail(err)
+        else:
+            self._unsent.put_nowait(frame)
 
     @override
-    async def wait_closed(self) -> Unavailable:
-        """Wait until the connection breaks, and return the reason."""
-        return await self._closed
+    async def run(self) -> Unavailable:
+        """Send the queued frames until the connection breaks, and return the reason."""
+        async with asyncio.TaskGroup() as group:
+            tasks = group.create_task(self._write()), group.create_task(self._read())
+            error = await self._closed
+            for task in tasks:
+                task.cancel()
+        return error
 
-    def close(self) -> None:
-        """Close the connection. The kernel still sends the last heartbeat."""
-        if self._socket.fileno() >= 0:
-            asyncio.get_running_loop().remove_reader(self._socket)
-            self._socket.close()
-
-    def _on_readable(self) -> None:
-        """End the connection, because the other head must send nothing."""
+    async def _write(self) -> None:
         try:
-            data = self._socket.recv(1)
-        except BlockingIOError:
-            return
-        except OSError as err:
+            while True:
+                await self._channel.send_bytes(await self._unsent.get())
+        except CLIENT_ERRORS as err:
             self._fail(err)
-            return
-        if data:
-            self._end(f"head {self._uid} answers heartbeats with data")
-        else:
-            self._fail(ConnectionResetError())
 
-    def _fail(self, error: OSError) -> None:
+    async def _read(self) -> None:
+        """End the connection at the first message, because the other head must send nothing."""
+        with contextlib.suppress(BadRequest):
+            message = await self._channel.receive()
+            if message.type not in (aiohttp.WSMsgType.BINARY, aiohttp.WSMsgType.TEXT):
+                self._fail(message.data if message.type is aiohttp.WSMsgType.ERROR else ConnectionResetError())
+                return
+        self._end(f"head {self._uid} answers heartbeats with data")
+
+    def _fail(self, error: BaseException) -> None:
         self._end(f"the link to head {self._uid} broke: {describe_error(error)}")
 
     def _end(self, reason: str, code: str = "unreachable") -> None:
         if not self._closed.done():
             self._closed.set_result(Unavailable(reason, code=code))
-        self.close()
 
     @property
+    @override
     def round_trip(self) -> float | None:
         """The kernel's smoothed round-trip time in seconds. None if the connection broke."""
+        if self._socket is None:
+            return None
         try:
             tcp_info = self._socket.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _RTT_END)
         except OSError:
@@ -105,40 +104,57 @@ class HeartbeatSender(HeartbeatConnection):
         return int.from_bytes(tcp_info[_RTT_OFFSET:_RTT_END], sys.byteorder) / 1e6 or None
 
 
-async def connect_sender(
-    context: ssl.SSLContext,
-    uid: str,
-    url: str,
-    ack_timeout: float,
-    are_credentials_current: Callable[[], bool] = lambda: True,
-) -> HeartbeatSender:
-    """Connect to another head. Raises Unavailable, and Forbidden if that head refuses.
+class _WebSocketRefused(Unavailable):
+    """The other head knows only another protocol."""
+
+
+@contextlib.asynccontextmanager
+async def open_heartbeat(peers: HttpPeerClient, fallback: ConnectFallback, uid: str) -> AsyncIterator[HeartbeatSender]:
+    """Connect to another head. Raises Unavailable, NotFound, and Forbidden if that head refuses."""
+    target = peers.target(uid)
+    async with open_channel(target.context, uid, target.url, peers.ack_timeout, fallback) as channel:
+        yield HeartbeatSender(uid, channel, lambda: peers.is_current(target))
+
+
+@contextlib.asynccontextmanager
+async def open_channel(
+    context: ssl.SSLContext, uid: str, url: str, ack_timeout: float, fallback: ConnectFallback
+) -> AsyncIterator[Channel]:
+    """Connect to the head at `url`. Raises Unavailable, and Forbidden if that head refuses.
 
     The connection breaks if the other kernel acknowledges nothing for `ack_timeout` seconds.
     """
+
+    async def raise_refusal(request: aiohttp.ClientRequest, send: aiohttp.ClientHandlerType) -> aiohttp.ClientResponse:
+        """Read the reason of a refusal. aiohttp would drop it, and would follow a redirection."""
+        response = await send(request)
+        if response.status == HTTPStatus.SWITCHING_PROTOCOLS:
+            return response
+        async with response:
+            raise _refusal_error(uid, await read_response(response, url))
+
     retry = _ConnectRetry()
-    with contextlib.ExitStack() as unless_returned:
+    # The session ends first, and aborts the connection. So nothing waits for the answer of a head that hangs.
+    async with (
+        contextlib.AsyncExitStack() as after_session,
+        client_session(context, ack_timeout, uid, retry.watch_socket, [raise_refusal]) as client,
+    ):
         try:
-            async with (
-                asyncio.timeout(3 * CONNECT_TIMEOUT),
-                client_session(context, ack_timeout, uid, retry.watch_socket) as client,
-                await retry.connect(
-                    lambda: client.get(api_url(url, HEARTBEAT_PATH), headers=UPGRADE_HEADERS, allow_redirects=False)
-                ) as response,
-            ):
-                if response.status != HTTPStatus.SWITCHING_PROTOCOLS:
-                    raise _refusal_error(uid, await read_response(response, url))
-                if response.connection is None or not isinstance(response.connection.transport, TlsTransport):
-                    raise ConnectionResetError
-                cipher = HeartbeatCipher(bytes.fromhex(response.headers.get(KEY_HEADER, "")))
-                sender = HeartbeatSender(uid, response.connection.transport.detach(), cipher, are_credentials_current)
-                unless_returned.callback(sender.close)
+            async with asyncio.timeout(3 * CONNECT_TIMEOUT):
+                channel = await retry.connect(lambda: _upgrade(client, api_url(url, HEARTBEAT_PATH), fallback))
+                after_session.push_async_callback(channel.close)
         except CLIENT_ERRORS as err:
             raise Unavailable(
                 f"head {uid} cannot be reached at {url}: {describe_error(err)}", code="unreachable"
             ) from err
-        unless_returned.pop_all()
-    return sender
+        yield channel
+
+
+async def _upgrade(client: aiohttp.ClientSession, url: str, fallback: ConnectFallback) -> Channel:
+    """Ask for the WebSocket first, for each connection: the other head may have been upgraded or downgraded."""
+    with contextlib.suppress(_WebSocketRefused):
+        return await client.ws_connect(url, max_msg_size=MAX_MESSAGE_BYTES)
+    return await fallback(client, url)
 
 
 class _ConnectRetry:
@@ -182,7 +198,7 @@ def _awaits_answer(sock: socket.socket) -> bool:
     try:
         return sock.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, 1)[0] == _SYN_SENT
     except OSError:
-        return False  # The attempt has failed, or TLS has taken over the socket.
+        return False  # The attempt has failed.
 
 
 def _refusal_error(uid: str, answer: PeerResponse) -> Forbidden | Unavailable:
@@ -190,4 +206,5 @@ def _refusal_error(uid: str, answer: PeerResponse) -> Forbidden | Unavailable:
         return Forbidden(
             f"head {uid} refuses this head: {answer.reason}", code=answer.code or "unreachable", data=answer.data
         )
-    return Unavailable(f"head {uid} refuses heartbeats: {answer.reason}", code="unreachable")
+    kind = _WebSocketRefused if answer.code == NO_UPGRADE else Unavailable
+    return kind(f"head {uid} refuses heartbeats: {answer.reason}", code="unreachable")

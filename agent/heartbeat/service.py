@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import asyncio
 import random
-from typing import NoReturn
+from collections.abc import Callable
+from contextlib import AbstractAsyncContextManager
+from typing import NoReturn, Protocol
 
 import structlog
 
@@ -17,7 +19,7 @@ from agent.heartbeat.failure_detector import FailureDetector
 from agent.heartbeat.message import HeartbeatMessage, encode
 from agent.log.outage import Outage
 from agent.peers.membership_cache import MembershipCache
-from agent.peers.messages import CREDENTIALS_CHANGED, HeartbeatConnection, PeerClient
+from agent.peers.messages import CREDENTIALS_CHANGED
 from agent.tls.cluster_members import ClusterMembers
 
 log = structlog.get_logger()
@@ -36,6 +38,30 @@ LAG_BUCKETS = (0.001, 0.005, 0.02, 0.1, 0.25, 1.0, 3.0)
 """Seconds."""
 
 
+class HeartbeatConnection(Protocol):
+    """An open connection to another head."""
+
+    @property
+    def round_trip(self) -> float | None:
+        """The round-trip time in seconds. None if the connection broke."""
+        ...
+
+    def send(self, frame: bytes) -> None:
+        """Queue a frame. It does not arrive if the connection has broken."""
+        ...
+
+    async def run(self) -> Unavailable:
+        """Send the frames until the connection breaks, and return the reason.
+
+        Its code is `CREDENTIALS_CHANGED` if the record of that head or the certificate of this one has changed.
+        """
+        ...
+
+
+OpenConnection = Callable[[str], AbstractAsyncContextManager[HeartbeatConnection]]
+"""Connects to the head with this uid. Raises Unavailable, NotFound, and Forbidden if that head refuses."""
+
+
 class HeartbeatService:
     """Sends heartbeats over one connection to each other head, and passes received ones to the failure detector."""
 
@@ -43,14 +69,14 @@ class HeartbeatService:
         self,
         live: LiveConfig,
         membership_cache: MembershipCache,
-        peers: PeerClient,
+        open_connection: OpenConnection,
         detector: FailureDetector,
         loops: Loops,
         clock: Clock,
     ) -> None:
         self._live = live
         self._membership_cache = membership_cache
-        self._peers = peers
+        self._open_connection = open_connection
         self._detector = detector
         self._clock = clock
         self._loop = loops.add("heartbeat", live.config.heartbeat.interval)
@@ -65,6 +91,11 @@ class HeartbeatService:
     def connection_count(self) -> int:
         """The number of open connections to other heads."""
         return len(self._connections)
+
+    def round_trips(self) -> dict[str, float]:
+        """Return the round-trip time to each connected head, in seconds."""
+        round_trips = {uid: connection.round_trip for uid, connection in self._connections.items()}
+        return {uid: seconds for uid, seconds in round_trips.items() if seconds is not None}
 
     async def run(self) -> None:
         """Connect, send heartbeats, and run the failure detector, until cancelled."""
@@ -156,7 +187,7 @@ class HeartbeatService:
         """Connect, and send heartbeats until the connection breaks. Returns the error, and how long it was open."""
         opened_at = None
         try:
-            async with self._peers.open_heartbeat(uid) as connection:
+            async with self._open_connection(uid) as connection:
                 opened_at = self._clock.monotonic()
                 error = await self._send_until_closed(uid, connection, outage)
         except AgentError as err:
@@ -173,7 +204,7 @@ class HeartbeatService:
         try:
             if not self._stopped:
                 connection.send(encode(self._detector.next_heartbeat()))
-            return await connection.wait_closed()
+            return await connection.run()
         finally:
             if self._connections.get(uid) is connection:
                 del self._connections[uid]

@@ -2,7 +2,13 @@
 
 from __future__ import annotations
 
+from time import monotonic
+
 MAX_LOGGED_REASONS = 5
+_RETRY_WINDOW = 10.0
+"""Seconds within which a refused client tries again."""
+_MAX_CLIENTS = 256
+"""The number of clients whose refusals are remembered."""
 
 
 class Outage:
@@ -29,3 +35,22 @@ class Outage:
         """Return whether to log the end of the outage: once, if a failure was logged."""
         was_logged, self._logged_reasons = bool(self._logged_reasons), set()
         return was_logged
+
+
+class RepeatedRefusals:
+    """The outages of clients that repeat what is refused, such as heads that join or restart."""
+
+    def __init__(self) -> None:
+        self._outages: dict[str, tuple[Outage, float]] = {}
+        """The outage of each client, and the time of its latest refusal. The latest is at the end."""
+
+    def should_log(self, client: str, reason: str, delay: float) -> bool:
+        """Return whether to log this refusal. Nothing is logged in the first `delay` seconds of an outage."""
+        now = monotonic()
+        outage, last = self._outages.pop(client, (Outage(now), now))
+        if now - last > _RETRY_WINDOW:
+            outage = Outage(now)
+        self._outages[client] = outage, now
+        if len(self._outages) > _MAX_CLIENTS:
+            del self._outages[next(iter(self._outages))]
+        return outage.should_log(reason, now, delay)

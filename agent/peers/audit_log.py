@@ -1,4 +1,4 @@
-"""Journal messages about heads: they join, change, leave, fail and return."""
+"""Journal messages about heads: they join, change and leave."""
 
 from __future__ import annotations
 
@@ -7,9 +7,7 @@ from collections.abc import Mapping
 import structlog
 
 from agent.base.model import Head, Record
-from agent.heartbeat.monitored_peer import MonitoredPeer
 from agent.peers.head_record import KEY_FIELDS
-from agent.peers.head_status import HeadState
 from agent.tls.key_checks import ssh_fingerprint
 
 log = structlog.get_logger()
@@ -46,22 +44,3 @@ def log_changed_keys(before: Mapping[str, Head], after: Mapping[str, Head]) -> N
 def log_removed(record: Record) -> None:
     """Log that a head was removed from the cluster."""
     log.warning("Head removed", head_uid=record.uid, description=record.body.get("description", ""))
-
-
-def log_state_change(peer: MonitoredPeer, before: HeadState) -> None:
-    """Log the new state of a head. If an operator has to act, this is a warning."""
-    fields = {"head_uid": peer.uid, "before": str(before), "last_seen": peer.last_seen}
-    match peer.state:
-        case HeadState.DOWN if peer.stopped_at is not None:
-            log.info("Head has stopped", **fields)
-        case HeadState.DOWN:
-            todo = f"start its agent or, if it will not return, run: cw-headctl heads evict {peer.uid}"
-            log.warning("Head is down", **fields, todo=todo)
-        case HeadState.SUSPECT:
-            log.info("Head is suspect", **fields)
-        case HeadState.UNKNOWN:
-            log.info("Head is unknown", **fields)
-        case HeadState.UP:
-            log.info("Head is up", **fields)
-        case HeadState.MAINTENANCE:  # The failure detector never reports it.
-            pass

@@ -15,7 +15,6 @@ from agent.base.environment import Clock
 from agent.base.errors import NotFound, Unavailable
 from agent.base.model import Head
 from agent.config import LiveConfig
-from agent.heartbeat.sender import HeartbeatSender, connect_sender
 from agent.peers.http import client_session, open_stream, send_request
 from agent.peers.messages import CREDENTIALS_CHANGED, MAX_RESPONSE_BYTES, PeerClient, PeerResponse
 from agent.tls.ca_certificates import parse_cas
@@ -32,7 +31,7 @@ A new connection is then faster than TCP's next retransmission. The simulator in
 """
 
 
-class _Target(NamedTuple):
+class Target(NamedTuple):
     """Another head, with the credentials at the time of the connection."""
 
     uid: str
@@ -57,7 +56,6 @@ class HttpPeerClient(PeerClient):
         self._get_identity = get_identity
         self._clock = clock
         self._context = lru_cache(maxsize=1)(partial(cluster_context, check=self._check_certificate))
-        self._senders: dict[str, HeartbeatSender] = {}
         self._certificate_ends: dict[str, datetime] = {}
 
     @override
@@ -73,8 +71,8 @@ class HttpPeerClient(PeerClient):
         largest: int = MAX_RESPONSE_BYTES,
     ) -> PeerResponse:
         """Send a request to another head. Raises Unavailable (`unreachable`) or NotFound."""
-        target = self._target(uid)
-        async with client_session(target.context, self._ack_timeout, uid) as client:
+        target = self.target(uid)
+        async with client_session(target.context, self.ack_timeout, uid) as client:
             return await send_request(
                 client,
                 f"head {uid}",
@@ -93,49 +91,30 @@ class HttpPeerClient(PeerClient):
         self, uid: str, path: str, headers: Mapping[str, str]
     ) -> AsyncIterator[PeerResponse | AsyncIterator[bytes]]:
         """Open a stream of another head. Raises Unavailable or NotFound."""
-        target = self._target(uid)
+        target = self.target(uid)
 
         async def check_credentials(chunks: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
             async for chunk in chunks:
-                if not self._is_current(target):
+                if not self.is_current(target):
                     raise Unavailable(f"the credentials for the stream of head {uid} changed", code=CREDENTIALS_CHANGED)
                 yield chunk
 
         async with (
-            client_session(target.context, self._ack_timeout, uid) as client,
+            client_session(target.context, self.ack_timeout, uid) as client,
             open_stream(client, f"head {uid}", target.url, path, headers) as answer,
         ):
             yield answer if isinstance(answer, PeerResponse) else check_credentials(answer)
-
-    @override
-    @asynccontextmanager
-    async def open_heartbeat(self, uid: str) -> AsyncIterator[HeartbeatSender]:
-        """Open a heartbeat connection. Raises Unavailable, NotFound, and Forbidden if the other head refuses."""
-        target = self._target(uid)
-        sender = self._senders[uid] = await connect_sender(
-            target.context, uid, target.url, self._ack_timeout, lambda: self._is_current(target)
-        )
-        try:
-            yield sender
-        finally:
-            sender.close()
-            if self._senders.get(uid) is sender:
-                del self._senders[uid]
-
-    def round_trips(self) -> dict[str, float]:
-        """Return the round-trip time to each connected head, in seconds."""
-        round_trips = {uid: sender.round_trip for uid, sender in self._senders.items()}
-        return {uid: seconds for uid, seconds in round_trips.items() if seconds is not None}
 
     def certificate_ends(self) -> dict[str, datetime]:
         """Return when the certificates of the other heads expire, as of their last connections."""
         return dict(self._certificate_ends)
 
     @property
-    def _ack_timeout(self) -> float:
+    def ack_timeout(self) -> float:
+        """Seconds without an acknowledgement after which a connection breaks."""
         return max(1.0, ACK_TIMEOUT_INTERVALS * self._live.config.heartbeat.interval)
 
-    def _is_current(self, target: _Target) -> bool:
+    def is_current(self, target: Target) -> bool:
         """Return whether the credentials are still the same. If they cannot be read, they have not changed."""
         try:
             record = self._get_members().heads.get(target.uid)
@@ -143,7 +122,7 @@ class HttpPeerClient(PeerClient):
         except Unavailable:
             return True
 
-    def _target(self, uid: str) -> _Target:
+    def target(self, uid: str) -> Target:
         """Return what a connection to another head needs. Raises NotFound or Unavailable."""
         members = self._get_members()
         record = members.heads.get(uid)
@@ -158,7 +137,7 @@ class HttpPeerClient(PeerClient):
                 code="unreachable",
             )
         identity = self._get_identity()
-        return _Target(uid, record.url, record, identity, self._context(identity))
+        return Target(uid, record.url, record, identity, self._context(identity))
 
     def _check_certificate(self, certificate: PeerCertificate | None, uid: str) -> None:
         """Raise NotAuthenticated unless the certificate is that of this head."""

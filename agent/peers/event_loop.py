@@ -1,4 +1,4 @@
-"""The agent's event loop. aiohttp's client gets its transports and addresses from the loop."""
+"""The agent's event loop. aiohttp's client gets its addresses from the loop."""
 
 from __future__ import annotations
 
@@ -11,15 +11,13 @@ from typing import Any
 from typing_extensions import override
 
 from agent.base.dns import start_lookup
-from agent.tls.client_contexts import VerifyingContext
-from agent.tls.transport import TlsTransport
 
 DNS_TIMEOUT = 0.25
 """Seconds that DNS has for the name of a head. A request to the database has one second."""
 
 
 class EventLoop(asyncio.SelectorEventLoop):
-    """Uses `TlsTransport` for connections within the cluster, and asyncio's transports for all others."""
+    """Reaches a head at the address in its record while DNS is down."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -40,14 +38,3 @@ class EventLoop(asyncio.SelectorEventLoop):
             if not lookup.done():  # The next connection uses its result, because the head may have a new address.
                 self._late_lookups[key] = lookup
         return await asyncio.wrap_future(start_lookup(address or host, port, **options))
-
-    @override
-    async def create_connection(self, protocol_factory: Any, *args: Any, **options: Any) -> Any:
-        """Return the transport and the protocol. A `VerifyingContext` needs a connected `sock`, as aiohttp passes."""
-        context = options.get("ssl")
-        if not isinstance(context, VerifyingContext):
-            return await super().create_connection(protocol_factory, *args, **options)
-        protocol = protocol_factory()
-        transport = TlsTransport(options["sock"], context, protocol, options["server_hostname"].encode())
-        await transport.handshake()
-        return transport, protocol

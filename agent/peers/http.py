@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import socket
 import ssl
-from collections.abc import AsyncIterator, Callable, Mapping
+from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from contextlib import asynccontextmanager
 from typing import Any
 
@@ -39,6 +39,7 @@ def client_session(
     ack_timeout: float,
     uid: str = "any",
     on_socket: Callable[[socket.socket], None] = lambda _sock: None,
+    middlewares: Sequence[aiohttp.ClientMiddlewareType] = (),
 ) -> aiohttp.ClientSession:
     """Return a client for the agent of head `uid`. `on_socket` is called with each socket before it connects.
 
@@ -58,7 +59,7 @@ def client_session(
         return await send(request)
 
     return aiohttp.ClientSession(
-        middlewares=(name_server,),
+        middlewares=(name_server, *middlewares),
         connector=aiohttp.TCPConnector(
             ssl=context, limit=0, socket_factory=make_socket, happy_eyeballs_delay=HAPPY_EYEBALLS_DELAY
         ),

@@ -9,8 +9,6 @@ from datetime import datetime
 from email.utils import parsedate_to_datetime
 from typing import Any, Protocol
 
-from agent.base.errors import Unavailable
-
 MAX_RESPONSE_BYTES, MAX_LIST_RESPONSE_BYTES = 4 * 2**20, 64 * 2**20
 """The most bytes that are read of a response: the default, and the value for lists of files."""
 CREDENTIALS_CHANGED = "changed"
@@ -57,21 +55,6 @@ def _printable(value: object, length: int) -> str:
     return "".join(letter if letter.isprintable() else "?" for letter in text)
 
 
-class HeartbeatConnection(Protocol):
-    """An open connection for heartbeats."""
-
-    def send(self, frame: bytes) -> None:
-        """Send a frame. It does not arrive if the connection has broken."""
-        ...
-
-    async def wait_closed(self) -> Unavailable:
-        """Wait until the connection breaks, and return the reason.
-
-        Its code is `CREDENTIALS_CHANGED` if the record of that head or the certificate of this one has changed.
-        """
-        ...
-
-
 class PeerClient(Protocol):
     """Connects to the other heads of the cluster. Each must prove with its certificate that it is the head.
 
@@ -94,10 +77,6 @@ class PeerClient(Protocol):
 
         `path` has no prefix, and may have a query. A response of more than `largest` bytes raises Unavailable.
         """
-        ...
-
-    def open_heartbeat(self, uid: str) -> AbstractAsyncContextManager[HeartbeatConnection]:
-        """Connect to another head. Raises Unavailable, NotFound, and Forbidden if that head refuses."""
         ...
 
     def stream(

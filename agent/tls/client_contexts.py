@@ -16,6 +16,7 @@ from agent.base.errors import Unavailable
 from agent.tls.cluster_members import Head
 from agent.tls.context_cache import trust_cas
 from agent.tls.identity import INTERNAL_DOMAIN, HeadIdentity
+from agent.tls.limits import LimitedContext, LimitedSslObject
 from agent.tls.peer_authentication import NotAuthenticated, authenticate_server
 from agent.tls.peer_certificate import PeerCertificate
 
@@ -31,7 +32,7 @@ class WrongCertificate(ssl.SSLCertVerificationError):
         self.explanation = why
 
 
-class VerifyingContext(ssl.SSLContext):
+class VerifyingContext(LimitedContext):
     """A context whose handshakes fail if `check_certificate` refuses the certificate of the server."""
 
     check_certificate: CertificateCheck
@@ -52,7 +53,7 @@ class VerifyingContext(ssl.SSLContext):
         return super().wrap_bio(incoming, outgoing, server_side, name, session)
 
 
-class _VerifyingSslObject(ssl.SSLObject):
+class _VerifyingSslObject(LimitedSslObject):
     @override
     def do_handshake(self) -> None:
         """Raise SSLError, or WrongCertificate before any request is sent."""

@@ -20,6 +20,7 @@ from agent.tls.ca_certificates import select_trusted_cas
 from agent.tls.cluster_members import ClusterMembers
 from agent.tls.context_cache import ContextCache, trust_cas
 from agent.tls.identity import INTERNAL_DOMAIN, HeadIdentity
+from agent.tls.limits import HandshakeTooLarge, LimitedContext, LimitedSslObject
 from agent.tls.site_certificate import SiteCertificate, SiteCertificateFiles, load_site_certificate
 
 log = structlog.get_logger()
@@ -106,23 +107,34 @@ class ServerTls:
 
 
 def _reporting_class(on_refused: Callable[[str], None]) -> type[ssl.SSLObject]:
-    """Return a class of connections that report why a client's certificate was refused."""
+    """Return a class of connections that tell both ends why their handshake failed."""
 
-    class ReportingSslObject(ssl.SSLObject):
+    class ReportingSslObject(LimitedSslObject):
+        _has_failed = False
+
         @override
         def do_handshake(self) -> None:
-            try:
-                super().do_handshake()
-            except ssl.SSLCertVerificationError as err:
-                on_refused(err.verify_message)
-                raise
+            if not self._has_failed:
+                try:
+                    return super().do_handshake()
+                except ssl.SSLWantReadError:
+                    raise
+                except ssl.SSLError as err:
+                    if isinstance(err, ssl.SSLCertVerificationError):
+                        on_refused(err.verify_message)
+                    if isinstance(err, HandshakeTooLarge) or not self.outgoing.pending:
+                        raise
+                    self._has_failed = True
+            # After any other error asyncio would close without sending the alert. Now the client closes.
+            self.incoming.read()
+            raise ssl.SSLWantReadError
 
     return ReportingSslObject
 
 
 def _server_context(certificate: HeadIdentity | SiteCertificateFiles) -> ssl.SSLContext:
     """Build a context with this head's certificate, or with the site's. Raises Unavailable if it cannot be loaded."""
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context = LimitedContext(ssl.PROTOCOL_TLS_SERVER)
     context.minimum_version = ssl.TLSVersion.TLSv1_2
     context.verify_mode = ssl.CERT_OPTIONAL
     context.options |= ssl.OP_NO_RENEGOTIATION | _NO_CERTIFICATE_COMPRESSION

@@ -6,6 +6,7 @@ import asyncio
 import re
 import secrets
 from collections.abc import Callable, Sequence
+from http import HTTPStatus
 from itertools import count
 
 import structlog
@@ -61,7 +62,6 @@ class ApiApplication:
         cluster: ClusterAccess,
         http_metrics: HttpMetrics,
         streams: EventStreams,
-        request_logger: RequestLogger,
         on_stop: Callable[[], None],
     ) -> None:
         self._live = live
@@ -72,7 +72,7 @@ class ApiApplication:
         self.app = web.Application(middlewares=[self.handle_request])
         self.app.on_response_prepare.append(self._prepare_response)
         self._routes = add_routes(self.app.router, routes, _unreachable_handler)
-        self._request_logger = request_logger
+        self._request_logger = RequestLogger(live)
         self._request_numbers = count(1)
         self._request_id_prefix = secrets.token_hex(4)
         self.http_metrics = http_metrics
@@ -124,7 +124,10 @@ class ApiApplication:
             response.force_close()
         if after_response is not None:
             await response.prepare(request)
-            await response.write_eof()
+            if response.status == HTTPStatus.SWITCHING_PROTOCOLS and isinstance(request.protocol, HttpConnection):
+                request.protocol.end_http()
+            else:
+                await response.write_eof()
             await after_response()
         return response
 

@@ -128,7 +128,8 @@ class Authorizer:
             is_owner = uid == self._live.mode.owner
             return _ConnectionIdentity(Caller(local=True, address="local", uid=uid, is_owner=is_owner))
         address = transport.get_extra_info("peername")[0]
-        der = transport.get_extra_info("peer_certificate")
+        tls = transport.get_extra_info("ssl_object")
+        der = tls.getpeercert(binary_form=True) if tls is not None else None
         certificate = self._read_certificate(der) if der is not None else None
         peer = TlsPeer(
             address=address,

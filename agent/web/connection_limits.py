@@ -126,10 +126,26 @@ class ConnectionLimits:
         self.local = ConnectionLimiter()
         """Connections on the Unix socket. Clients on the network cannot block operators."""
         self.large_handshakes = ConnectionLimiter(MAX_LARGE_HANDSHAKES, MAX_LARGE_HANDSHAKES)
+        self._large_in_memory: set[LimitedConnection] = set()
         self.large_authenticated = ConnectionLimiter(MAX_LARGE_HANDSHAKES, MAX_LARGE_HANDSHAKES)
         """Takes the place of `authenticated` after a large handshake, because OpenSSL keeps that memory."""
         self.slow_unauthenticated = ConnectionLimiter(MAX_SLOW_CONNECTIONS, MAX_SLOW_CONNECTIONS)
         self.slow_authenticated = ConnectionLimiter(MAX_SLOW_CONNECTIONS, MAX_SLOW_CONNECTIONS)
+
+    def acquire_large_handshake(self, connection: LimitedConnection, origin: str) -> bool:
+        """Count a connection in `large_handshakes`. Returns False if there is no room.
+
+        A connection that is closed to make room keeps its memory for some steps of the event loop.
+        """
+        if len(self._large_in_memory) >= 2 * MAX_LARGE_HANDSHAKES:
+            return False
+        self._large_in_memory.add(connection)
+        return self.large_handshakes.acquire(connection, origin)
+
+    def release_large_handshake(self, connection: LimitedConnection) -> None:
+        """Stop counting a connection in `large_handshakes`, because it is lost or authenticated."""
+        self._large_in_memory.discard(connection)
+        self.large_handshakes.release(connection)
 
     def count(self) -> dict[str, int]:
         """Return the number of open connections, by the labels of the metric."""

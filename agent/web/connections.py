@@ -6,11 +6,13 @@ import asyncio
 import contextlib
 import socket
 from collections.abc import Callable
+from typing import Any
 
 from aiohttp import StreamReader, web
 from typing_extensions import override
 
 from agent.base.errors import Unavailable
+from agent.tls.limits import BUFFER_BYTES
 from agent.web.connection_limits import ConnectionLimiter, ConnectionLimits
 
 KEEPALIVE_TIMEOUT = 75.0
@@ -36,6 +38,7 @@ class HttpConnection(web.RequestHandler):
         "_body",
         "_bytes_ahead",
         "_handle_protocol_error",
+        "_is_upgraded",
         "_limiter",
         "_limits",
         "_lingering_timer",
@@ -45,7 +48,6 @@ class HttpConnection(web.RequestHandler):
         "is_answering",
         "on_lost",
         "origin",
-        "tls_transport",
     )
 
     def __init__(
@@ -70,15 +72,14 @@ class HttpConnection(web.RequestHandler):
         self._body: StreamReader | None = None
         """The body of the latest request."""
         self._lingering_timer: asyncio.TimerHandle | None = None
+        self._is_upgraded = False
         self.is_answering = False
         self.idle_since = 0.0
         """The event loop's time of the last response, or of the connection's start."""
         self.origin = ""
         """The address, IPv6 network or user that the connection counts for."""
         self.accepted_socket: socket.socket | None = None
-        """For an abort before there is a transport."""
-        self.tls_transport: asyncio.Transport | None = None
-        """Unlike `transport`, this is also set during the handshake, and while the connection closes."""
+        """For `abort`. There is no transport during the handshake, and while the connection closes."""
         self.on_lost: Callable[[], None] | None = None
         """Called when the client disconnects during a stream."""
 
@@ -94,10 +95,9 @@ class HttpConnection(web.RequestHandler):
         self._slow_limiter = None if local else self._limits.slow_unauthenticated
         return self._limiter.acquire(self, origin)
 
-    def count_large_handshake(self) -> None:
-        """Count the connection among the few that may need much memory. Close it if there is no room."""
-        if not self._limits.large_handshakes.acquire(self, self.origin):
-            self.abort()
+    def count_large_handshake(self) -> bool:
+        """Count the connection among the few that may need much memory. Returns False if there is no room."""
+        return self._limits.acquire_large_handshake(self, self.origin)
 
     def mark_authenticated(self, *, head: bool) -> None:
         """Count the connection as authenticated. Raises Unavailable if there is no room."""
@@ -114,14 +114,15 @@ class HttpConnection(web.RequestHandler):
 
     def release(self) -> None:
         """Stop counting the connection."""
-        for limiter in (self._limiter, self._slow_limiter, self._limits.large_handshakes):
+        self._limits.release_large_handshake(self)
+        for limiter in (self._limiter, self._slow_limiter):
             if limiter is not None:
                 limiter.release(self)
 
     def abort(self) -> None:
         """Close the connection at once."""
-        if (transport := self.tls_transport or self.transport) is not None:
-            transport.abort()
+        if self.transport is not None and not self.transport.is_closing():
+            self.transport.abort()
         elif self.accepted_socket is not None:
             with contextlib.suppress(OSError):
                 self.accepted_socket.shutdown(socket.SHUT_RDWR)
@@ -144,16 +145,26 @@ class HttpConnection(web.RequestHandler):
         if self._body is not None and not self.is_answering and not self._body.is_eof():
             self._lingering_timer = asyncio.get_running_loop().call_later(LINGERING_TIMEOUT, self.force_close)
 
+    def end_http(self) -> None:
+        """Stop counting the connection and its bytes, after an upgrade. Its new owner limits both."""
+        self.release()
+        self._is_upgraded, self._slow_limiter = True, None
+
     @override
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         """Begin to wait for a request."""
         super().connection_made(transport)
+        if transport.get_extra_info("ssl_object") is not None:
+            # By default TLS queues 256 KiB of input and 512 KiB of output, and keeps that memory afterwards.
+            tls: Any = transport
+            tls.set_read_buffer_limits(BUFFER_BYTES)
+            tls.set_write_buffer_limits(BUFFER_BYTES)
         self.idle_since = asyncio.get_running_loop().time()
 
     @override
     def data_received(self, data: bytes) -> None:
         """Parse the data. More than `MAX_BYTES_AHEAD` bytes ahead of a request end the connection."""
-        is_ahead = self._body is None or self._body.is_eof()
+        is_ahead = not self._is_upgraded and (self._body is None or self._body.is_eof())
         super().data_received(data)
         self._restart_lingering_timer()
         if is_ahead:

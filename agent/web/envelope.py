@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+import asyncio
+from collections.abc import AsyncIterator
 from typing import Any
 
 import msgspec
 from aiohttp import web
 
 from agent.base import errors
+from agent.tls.limits import BUFFER_BYTES
 from agent.web.request_context import Result
 
 HTTP_STATUS: dict[type[errors.AgentError], int] = {
@@ -39,7 +42,7 @@ def success_response(result: Result) -> web.StreamResponse:
     headers = {"Content-Type": _JSON, **result.headers}
     if result.revision is not None:
         headers["ETag"] = f'"{result.revision}"'
-    return web.Response(body=body, status=result.status, headers=headers)
+    return _response(body, result.status, headers)
 
 
 def error_response(err: errors.AgentError) -> web.Response:
@@ -49,16 +52,32 @@ def error_response(err: errors.AgentError) -> web.Response:
         body["data"] = err.data
     if err.field_errors:
         body["errors"] = [{"field": f.field, "reason": f.reason} for f in err.field_errors]
-    headers: dict[str, str] = {}
+    headers = {"Content-Type": _JSON}
     if isinstance(err, errors.MethodNotAllowed):
         headers["Allow"] = ", ".join(err.allowed)
     if isinstance(err, errors.Unauthorized):
         headers["WWW-Authenticate"] = 'Bearer realm="clusterware"'
     status = next((HTTP_STATUS[kind] for kind in type(err).__mro__ if kind in HTTP_STATUS), 500)
-    return web.Response(body=msgspec.json.encode(body), status=status, content_type=_JSON, headers=headers)
+    return _response(msgspec.json.encode(body), status, headers)
 
 
 def internal_error_response() -> web.Response:
     """Return the response for a bug. Only the journal has the traceback."""
     body = {"success": False, "reason": "internal error. The agent's journal has the details", "code": "internal"}
     return web.Response(body=msgspec.json.encode(body), status=500, content_type=_JSON)
+
+
+def _response(body: bytes, status: int, headers: dict[str, str]) -> web.Response:
+    """Return a response that sends a large body in pieces.
+
+    A TLS connection keeps the memory of its largest write. And only a further write shows that a client does not read.
+    """
+    if len(body) <= BUFFER_BYTES:
+        return web.Response(body=body, status=status, headers=headers)
+    return web.Response(body=_pieces(body), status=status, headers={**headers, "Content-Length": str(len(body))})
+
+
+async def _pieces(body: bytes) -> AsyncIterator[bytes]:
+    for start in range(0, len(body), BUFFER_BYTES):
+        yield body[start : start + BUFFER_BYTES]
+        await asyncio.sleep(0)  # TLS learns of a broken connection only in the next step of the event loop.

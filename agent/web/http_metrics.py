@@ -75,8 +75,8 @@ class HttpMetrics:
         self.received_bytes += request.content.total_bytes
         if isinstance(response, web.Response):
             metrics.durations.observe(seconds)
-            if method != "HEAD" and isinstance(response.body, bytes):
-                self.sent_bytes += len(response.body)
+            if method != "HEAD":
+                self.sent_bytes += response.content_length or 0
         if isinstance(error, (Forbidden, Unauthorized)):
             is_known = error.code in self.denials or len(self.denials) < _MAX_DENIAL_CODES
             self.denials[error.code if is_known else _OTHER] += 1

@@ -11,7 +11,7 @@ from collections.abc import Callable
 
 import structlog
 
-from agent.tls.transport import TlsTransport
+from agent.tls.limits import ADMIT_LARGE_HANDSHAKE, HANDSHAKE_TIMEOUT
 from agent.web.connections import HttpConnection
 
 log = structlog.get_logger()
@@ -20,6 +20,8 @@ ACCEPT_BATCH = 16
 """Connections that are accepted in one step of the event loop, so that a flood does not delay responses."""
 ACCEPT_PAUSE = 1.0
 """Seconds without accepting after the system has no file descriptor or memory left."""
+TLS_CLOSE_TIMEOUT = 60.0
+"""Seconds that a client has to read the rest after the agent has closed the connection."""
 
 _UCRED = struct.Struct("iII")
 """struct ucred of SO_PEERCRED: pid, uid, gid (unix(7))."""
@@ -88,13 +90,19 @@ class Listener:
             if self._tls is None:
                 await self._loop.connect_accepted_socket(lambda: connection, sock)
             else:
-                connection.tls_transport = TlsTransport(
-                    sock, self._tls, connection, None, connection.count_large_handshake
+                ADMIT_LARGE_HANDSHAKE.set(connection.count_large_handshake)
+                await self._loop.connect_accepted_socket(
+                    lambda: connection,
+                    sock,
+                    ssl=self._tls,
+                    ssl_handshake_timeout=HANDSHAKE_TIMEOUT,
+                    ssl_shutdown_timeout=TLS_CLOSE_TIMEOUT,
                 )
-                await connection.tls_transport.handshake()
         except OSError as err:
             log.debug("Handshake failed", reason=str(err))
             connection.connection_lost(None)
+            # A cycle of references would keep the memory of the handshake until the next garbage collection.
+            err.__traceback__ = err.__context__ = None
 
 
 def _connection_origin(sock: socket.socket, address: object) -> str:

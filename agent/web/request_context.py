@@ -146,7 +146,7 @@ class Result:
     sent_response: web.StreamResponse | None = None
     """A stream that has ended, or the response to an upgrade."""
     after_response: Callable[[], Awaitable[object]] | None = None
-    """Called when the response is sent, for example to restart this agent."""
+    """Called when the response is sent, for example to restart this agent, or to read after an upgrade."""
 
 
 async def read_body(request: web.Request, limit: int, limit_name: str = "api.max_body") -> bytes:

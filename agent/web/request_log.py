@@ -15,8 +15,8 @@ from aiohttp import web
 
 from agent.base.errors import AgentError
 from agent.base.forms import YES
-from agent.heartbeat.message import HEARTBEAT_PATH
-from agent.heartbeat.receiver import HeartbeatConnections
+from agent.config import LiveConfig
+from agent.log.outage import RepeatedRefusals
 from agent.log.setup import CALLER
 from agent.tls.peer_authentication import normalize_address
 from agent.web.forwarding import OPERATOR_HEADER, parse_operator
@@ -71,9 +71,9 @@ class RequestLog:
 class RequestLogger:
     """Logs who requested what, from where, and with which result."""
 
-    def __init__(self, own_uid: Callable[[], str], heartbeat_connections: HeartbeatConnections) -> None:
-        self._own_uid = own_uid
-        self._heartbeat_connections = heartbeat_connections
+    def __init__(self, live: LiveConfig) -> None:
+        self._live = live
+        self._refusals = RepeatedRefusals()
         self._user_names = UserNames()
 
     def start(self, request: web.BaseRequest) -> RequestLog:
@@ -97,7 +97,8 @@ class RequestLogger:
 
     def log_response(self, entry: RequestLog, status: int, error: AgentError | None) -> None:
         """Log changes, errors, and requests between heads. Log successful reads at debug level."""
-        is_forwarded = entry.is_on_behalf_of_operator or entry.target_head not in (None, "self", self._own_uid())
+        own_uid = self._live.config.head.uid
+        is_forwarded = entry.is_on_behalf_of_operator or entry.target_head not in (None, "self", own_uid)
         if status < 400 and not entry.is_write and not is_forwarded:
             log.debug("Request answered", method=entry.request.method, path=entry.request.path[:200], status=status)
             return
@@ -152,13 +153,14 @@ class RequestLogger:
         return fields
 
     def _resolve_self(self, uid: str) -> str:
-        return self._own_uid() if uid == "self" else uid[:200]
+        return self._live.config.head.uid if uid == "self" else uid[:200]
 
     def _is_transient(self, entry: RequestLog, error: AgentError) -> bool:
-        """Return whether this is a heartbeat connection that will probably succeed when the other head repeats it."""
-        return entry.request.path.endswith(HEARTBEAT_PATH) and not self._heartbeat_connections.should_log_refusal(
-            entry.request.remote, error.reason
-        )
+        """Return whether the request will probably succeed when the other head repeats it."""
+        if entry.route is None or not entry.route.has_transient_refusals:
+            return False
+        delay = self._live.config.heartbeat.timeout
+        return not self._refusals.should_log(entry.request.remote or "", error.reason, delay)
 
 
 def _look_up_user_name(uid: int) -> str | None:

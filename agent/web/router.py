@@ -77,6 +77,8 @@ class Route:
     """The media types of a response without the envelope, the default first."""
     read_only: bool = False
     """The route changes nothing, although its method is not GET."""
+    has_transient_refusals: bool = False
+    """Heads repeat the request, and are refused while they join or restart. Only lasting refusals are logged."""
     handler: Handler = _no_handler
 
     def __call__(self, handler: Callable[Concatenate[RequestContext, P], Awaitable[Result]]) -> UnboundRoute[P]:

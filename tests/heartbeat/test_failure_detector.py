@@ -12,10 +12,10 @@ import pytest
 from agent.base.errors import Unavailable
 from agent.config import Config, LiveConfig
 from agent.heartbeat.failure_detector import JOIN_GRACE, FailureDetector
+from agent.heartbeat.firewall_check import log_state_change
 from agent.heartbeat.message import MAX_AGE, HeartbeatMessage, decode, encode
 from agent.heartbeat.monitored_peer import MonitoredPeer
 from agent.log.setup import CALLER, REQUEST_ID
-from agent.peers.audit_log import log_state_change
 from agent.peers.head_status import ClusterView, HeadState, HeadStatus, QuorumState
 from agent.tls.cluster_members import ClusterMembers
 from tests.support.clock import StillClock

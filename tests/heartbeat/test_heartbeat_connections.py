@@ -4,20 +4,21 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import http.client
 import socket
-import ssl
 from collections.abc import AsyncIterator, Callable, MutableMapping
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import Any
 
+import aiohttp
 import pytest
 
 from agent.base.errors import Unavailable
-from agent.heartbeat.cipher import KEY_HEADER, HeartbeatCipher
+from agent.compat.heartbeats import connect_to_old_head
 from agent.heartbeat.message import HeartbeatMessage, encode
+from agent.heartbeat.sender import open_heartbeat
 from agent.records.record import Kind
 from agent.records.record_store import Delete
+from agent.web.connections import MAX_BYTES_AHEAD
 from tests.support.connected_heads import INTERVAL, SUSPECT, ConnectedHead, ConnectedHeads, connected_heads, uid
 from tests.support.logs import log_lines
 from tests.support.waiting import wait_for
@@ -75,45 +76,27 @@ async def remove(here: ConnectedHead, gone: ConnectedHead) -> None:
     await here.registry.load()
 
 
-class ManualConnection(NamedTuple):
-    """A connection for heartbeats that the test has opened itself."""
-
-    writer: asyncio.StreamWriter
-    reader: asyncio.StreamReader
-    cipher: HeartbeatCipher
-
-    def write(self, frame: bytes) -> None:
-        self.writer.write(self.cipher.encrypt(frame))
-
-
 @contextlib.asynccontextmanager
 async def by_hand(
     at: ConnectedHead, shown: ConnectedHead, source: str = "127.0.0.1"
-) -> AsyncIterator[ManualConnection]:
+) -> AsyncIterator[aiohttp.ClientWebSocketResponse]:
     """Connect to a head with another head's certificate."""
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
-    context.load_cert_chain(shown.identity.certificate_path)
-
-    def upgrade() -> tuple[socket.socket, bytes]:
-        with context.wrap_socket(socket.create_connection(at.listener.getsockname(), 30, (source, 0))) as tls:
-            tls.sendall(
-                b"GET /api/v1/head/heartbeat HTTP/1.1\r\nHost: x\r\nConnection: Upgrade\r\nUpgrade: tcp\r\n\r\n"
-            )
-            with http.client.HTTPResponse(tls) as response:
-                response.begin()
-            assert response.status == 101
-            return socket.socket(fileno=tls.detach()), bytes.fromhex(response.headers[KEY_HEADER])
-
-    sock, key = await asyncio.to_thread(upgrade)
-    reader, writer = await asyncio.open_connection(sock=sock)
-    with contextlib.closing(writer):
-        yield ManualConnection(writer, reader, HeartbeatCipher(key))
+    connector = aiohttp.TCPConnector(ssl=shown.client_context(), local_addr=(source, 0))
+    async with (
+        aiohttp.ClientSession(connector=connector) as client,
+        client.ws_connect(f"{at.url}/api/v1/head/heartbeat") as websocket,
+    ):
+        yield websocket
 
 
-async def ended(link: ManualConnection) -> None:
+async def ended(link: aiohttp.ClientWebSocketResponse) -> None:
     """Wait until the other end has closed it."""
-    await wait_for(lambda: link.reader.at_eof() or link.writer.is_closing(), seconds=30)
+    assert (await link.receive(30)).type in (aiohttp.WSMsgType.CLOSE, aiohttp.WSMsgType.CLOSED)
+
+
+def connect(sender: ConnectedHead, to: ConnectedHead):
+    """Open a connection as the agent of a head does."""
+    return open_heartbeat(sender.peers, connect_to_old_head, to.uid)
 
 
 async def test_a_head_that_announces_its_stop_is_down_at_once(heads: list[ConnectedHead]) -> None:
@@ -130,7 +113,7 @@ async def test_the_connection_of_a_removed_head_is_closed(visited: tuple[Connect
     first, third = visited
     with log_lines() as lines:
         async with by_hand(first, third) as link:
-            link.write(encode(HeartbeatMessage(third.uid, "boot", 1)))
+            await link.send_bytes(encode(HeartbeatMessage(third.uid, "boot", 1)))
             await remove(first, third)
             assert [line["peer"] for line in lines if line["event"] == "Heartbeat link closed"] == [third.uid]
             await ended(link)
@@ -143,7 +126,7 @@ async def test_invalid_heartbeats_are_logged_once(visited: tuple[ConnectedHead, 
     async def send_no_beat() -> None:
         nonlocal sent
         async with by_hand(first, second) as link:
-            link.write(b"{no beat %d" % sent)
+            await link.send_bytes(b"{no beat %d" % sent)
             sent += 1
             await ended(link)
 
@@ -167,7 +150,7 @@ async def test_a_head_with_a_newer_protocol_is_up(visited: tuple[ConnectedHead, 
         async with by_hand(first, newer) as link:
             while first.state_of(newer) != "up" or beats_of(first, newer) < 10:
                 count = beats_of(first, newer)
-                link.write((frame % (newer.uid, count)).encode())
+                await link.send_bytes((frame % (newer.uid, count)).encode())
                 await wait_for(lambda: beats_of(first, newer) > count)  # noqa: B023  it ends before that changes
     output = [line for line in lines if line["event"] == "Head has a newer protocol"]
     assert [(line["head_uid"], line["version"], line["protocol"]) for line in output] == [(newer.uid, "9.0", 2)]
@@ -177,73 +160,86 @@ async def test_a_heartbeat_in_another_heads_name_is_refused(visited: tuple[Conne
     first, second = visited
     with log_lines() as lines:
         async with by_hand(first, second) as link:
-            link.write(encode(HeartbeatMessage(uid(4), "forged", 10**6)))
+            await link.send_bytes(encode(HeartbeatMessage(uid(4), "forged", 10**6)))
             await ended(link)
     assert not [beat for beat in first.beats if beat.boot == "forged"]
     assert f"it sent a heartbeat of head {uid(4)}" in [line.get("reason") for line in lines]
 
 
-@pytest.mark.parametrize("frame", [b"\xff", b'{"head":"\xff"}', b"{}", b'{"head":7}', b"[" * 5000, b"x" * 65_000])
+@pytest.mark.parametrize(
+    "frame",
+    [b"\xff", b'{"head":"\xff"}', b"{}", b'{"head":7}', b"[" * 5000, b"x" * 65_000, b" " * 70_000],
+    ids=lambda frame: f"{frame[:12]}",
+)
 async def test_invalid_frames_close_only_their_connection(heads: list[ConnectedHead], frame: bytes) -> None:
     first, second, third = heads
     async with by_hand(first, third) as link:
-        link.write(frame)
+        await link.send_bytes(frame)
         await ended(link)
     count = beats_of(first, third)
     await wait_for(lambda: beats_of(first, third) > count)  # its own agent has linked again
     assert first.state_of(second) == "up"
 
 
-@pytest.mark.parametrize("attack", ["plain text", "repeated", "of another connection"])
-async def test_heartbeats_from_the_network_are_refused(
-    visited: tuple[ConnectedHead, ConnectedHead], attack: str
-) -> None:
-    """An attacker between two heads can write into their TCP connection."""
-    first, other = visited
-    frame = encode(HeartbeatMessage(other.uid, "boot", 1))
-    async with by_hand(first, other) as former:
-        former.cipher.encrypt(frame)
-        recorded = former.cipher.encrypt(frame)
-    with log_lines() as lines:
-        async with by_hand(first, other) as link:
-            genuine = link.cipher.encrypt(frame)
-            forged = {"plain text": frame, "repeated": genuine, "of another connection": recorded}[attack]
-            link.writer.write(genuine + forged)
-            await ended(link)
-    assert beats_of(first, other) == 1
-    assert [line for line in lines if "invalid heartbeat" in str(line.get("reason"))]
-
-
 async def test_a_bug_in_the_receiver_closes_the_connection(visited: tuple[ConnectedHead, ConnectedHead]) -> None:
     """Otherwise the unread records would fill the memory."""
     first, other = visited
-    errors: list[BaseException] = []
-    asyncio.get_running_loop().set_exception_handler(lambda _loop, context: errors.append(context["exception"]))
 
     def fail(*_args: object) -> None:
         raise ZeroDivisionError
 
+    with log_lines() as lines:
+        async with by_hand(first, other) as link:
+            first.detector.on_change(fail)
+            await link.send_bytes(encode(HeartbeatMessage(other.uid, "boot", 1, stopping=True)))
+            await wait_for(lambda: "Connection raised an exception" in warnings(lines))
+            assert not first.links
+            await ended(link)
+
+
+async def test_heartbeats_do_not_count_as_bytes_ahead_of_a_request(visited) -> None:
+    first, other = visited
     async with by_hand(first, other) as link:
-        first.detector.on_change(fail)
-        link.write(encode(HeartbeatMessage(other.uid, "boot", 1, stopping=True)))
-        await wait_for(lambda: errors)
-        assert not first.links
+        for number in range(1, 11):
+            await link.send_bytes(encode(HeartbeatMessage(other.uid, "boot", number)) + b" " * (MAX_BYTES_AHEAD // 4))
+            await wait_for(lambda number=number: beats_of(first, other) == number)
+
+
+async def test_the_last_heartbeat_arrives_although_the_sender_ends_at_once(visited) -> None:
+    first, other = visited
+    await other.know(first)
+    sending = asyncio.create_task(other.heartbeat.run())
+    await wait_for(lambda: first.beats)
+    other.heartbeat.announce_stop(restarting=True)
+    sending.cancel()
+    await asyncio.wait([sending])
+    await wait_for(lambda: not first.links)
+    assert first.beats[-1].restarting
+
+
+async def test_a_heartbeat_of_the_first_release_is_understood(visited) -> None:
+    """Its WebSocket has the same path. Its heartbeats have a digest of the list of heads."""
+    first, old = visited
+    frame = b'{"head":"%s","boot":"b","seq":1,"heard":{},"roster":"0f3a","version":"0.2.0"}' % old.uid.encode()
+    async with by_hand(first, old) as link:
+        await link.send_bytes(frame)
+        await wait_for(lambda: first.beats == [HeartbeatMessage(old.uid, "b", 1, version="0.2.0")])
 
 
 async def test_a_head_that_reads_nothing_loses_its_connection(visited: tuple[ConnectedHead, ConnectedHead]) -> None:
     first, other = visited
     await other.know(first)
-    async with other.peers.open_heartbeat(first.uid) as connection:
+    async with connect(other, first) as connection:
         for _ in range(1000):  # The receiver cannot run meanwhile.
             connection.send(bytes(60_000))
-        assert "does not read the heartbeats" in (await connection.wait_closed()).reason
+        assert "does not read the heartbeats" in (await connection.run()).reason
 
 
 async def test_a_new_connection_replaces_the_old_one(visited: tuple[ConnectedHead, ConnectedHead]) -> None:
     first, third = visited
     async with by_hand(first, third) as older, by_hand(first, third) as newer:
         await ended(older)
-        newer.write(encode(HeartbeatMessage(third.uid, "newer", 1)))
+        await newer.send_bytes(encode(HeartbeatMessage(third.uid, "newer", 1)))
         await wait_for(lambda: any(beat.boot == "newer" for beat in first.beats))
 
 
@@ -263,7 +259,7 @@ async def test_an_idle_connection_is_closed(visited: tuple[ConnectedHead, Connec
     first, silent = visited
     with log_lines() as lines:
         async with by_hand(first, silent) as link:
-            link.write(encode(HeartbeatMessage(silent.uid, "boot", 1)))
+            await link.send_bytes(encode(HeartbeatMessage(silent.uid, "boot", 1)))
             await ended(link)
     assert "no heartbeat arrived" in [line.get("reason") for line in lines]
 
@@ -282,7 +278,7 @@ async def test_a_stopping_agent_accepts_no_connections(heads: list[ConnectedHead
         first.links.close()
         await ended(link)
     with pytest.raises(Unavailable, match="is stopping"):
-        async with second.peers.open_heartbeat(first.uid):
+        async with connect(second, first):
             raise AssertionError("a stopping agent took a link")
 
 
@@ -312,9 +308,9 @@ async def test_a_hung_head_does_not_delay_the_others(tmp_path: Path) -> None:
 
 async def test_a_closed_connection_is_opened_again(heads: list[ConnectedHead]) -> None:
     first, _, third = heads
-    async with third.peers.open_heartbeat(first.uid) as connection, asyncio.timeout(5):
+    async with connect(third, first) as connection, asyncio.timeout(5):
         first.links._connections[third.uid].close()
-        assert "the connection was interrupted" in (await connection.wait_closed()).reason
+        assert "the connection was interrupted" in (await connection.run()).reason
         connection.send(b"late")
     count = beats_of(first, third)
     await wait_for(lambda: beats_of(first, third) > count)

@@ -12,7 +12,8 @@ import pytest
 
 from agent.base.clock import SystemClock
 from agent.base.errors import Unavailable
-from agent.heartbeat.sender import SYN_TIMEOUT, connect_sender
+from agent.compat.heartbeats import connect_to_old_head
+from agent.heartbeat.sender import SYN_TIMEOUT, open_channel
 from agent.tls.client_contexts import pinned_ca_context, unverified_context
 from tests.support.connected_heads import TIMEOUT
 from tests.support.pki import authority
@@ -22,6 +23,11 @@ TCP_AGAIN = 1.0
 """Seconds after which TCP sends a first packet again that was not answered, from the same port (RFC 6298, 2.1)."""
 SYN_SENT = 2
 """TCP_SYN_SENT of tcp_states.h."""
+
+
+async def connect_sender(context, uid, url, ack_timeout):
+    async with open_channel(context, uid, url, ack_timeout, connect_to_old_head):
+        pass
 
 
 async def test_a_lost_first_packet_causes_a_new_attempt() -> None:

@@ -63,7 +63,9 @@ class Room:
         clock = self.clock
         self.registry = HeadRegistry(self.store, ME, clock)
         self.detector = FailureDetector(lambda: self.registry.members, ME, live, clock)
-        self.heartbeat = HeartbeatService(live, self.registry, self.peers, self.detector, self.loops, clock)
+        self.heartbeat = HeartbeatService(
+            live, self.registry, self.peers.open_heartbeat, self.detector, self.loops, clock
+        )
 
     async def know(self, *uids: str) -> None:
         """Add members."""

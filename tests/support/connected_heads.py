@@ -5,8 +5,10 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import socket
+import ssl
 from collections.abc import AsyncIterator, Mapping
 from dataclasses import dataclass, field
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -15,6 +17,7 @@ from msgspec.structs import replace
 
 from agent.base.clock import SystemClock
 from agent.base.loops import Loops
+from agent.compat.heartbeats import accept_old_head, connect_to_old_head
 from agent.config import Config, LiveConfig
 from agent.config.sections import HeadConfig as HeadSection
 from agent.config.sections import HeartbeatConfig as HeartbeatSection
@@ -22,6 +25,7 @@ from agent.heads.service import HeadService
 from agent.heartbeat.failure_detector import FailureDetector
 from agent.heartbeat.message import HeartbeatMessage
 from agent.heartbeat.receiver import HeartbeatConnections
+from agent.heartbeat.sender import open_heartbeat
 from agent.heartbeat.service import HeartbeatService
 from agent.peers.client import HttpPeerClient
 from agent.peers.head_registry import HeadRegistry
@@ -29,6 +33,7 @@ from agent.records.record import Kind
 from agent.records.record_schema import json_roundtrip
 from agent.records.record_store import Put
 from agent.services.service_events import ServiceEvents
+from agent.tls.client_contexts import unverified_context
 from agent.tls.cluster_members import ClusterMembers, Head
 from agent.tls.identity import HeadIdentity
 from agent.tls.identity_files import HeadAddresses, IdentityFiles
@@ -124,6 +129,12 @@ class ConnectedHead:
             url=self.url,
         )
 
+    def client_context(self) -> ssl.SSLContext:
+        """Return a context that presents its certificate, and accepts any server."""
+        context = unverified_context()
+        context.load_cert_chain(self.identity.certificate_path)
+        return context
+
     def state_of(self, other: ConnectedHead) -> str:
         """Return its verdict about another head."""
         condition = self.heads.cluster_view().statuses.get(other.uid)
@@ -177,14 +188,16 @@ class ConnectedHeads:
         peers = HttpPeerClient(live, lambda: registry.members, lambda: identities[-1], clock)
         detector = FailureDetector(lambda: registry.members, uid(number), live, clock)
         heads = HeadService(store, registry, clock, detector.cluster_view, live)
-        heartbeat = HeartbeatService(live, registry, peers, detector, loops, clock)
+        heartbeat = HeartbeatService(
+            live, registry, partial(open_heartbeat, peers, connect_to_old_head), detector, loops, clock
+        )
         beats: list[HeartbeatMessage] = []
 
         def heard(beat: HeartbeatMessage) -> None:
             beats.append(beat)
             heartbeat.receive(beat)
 
-        links = HeartbeatConnections(live, heard)
+        links = HeartbeatConnections(live, heard, accept_old_head)
         registry.on_change(links.recheck)
         streams = EventStreams()
         registry.on_change(streams.recheck)

@@ -21,7 +21,6 @@ from agent.web.authorization import Authorizer
 from agent.web.event_streams import EventStreams
 from agent.web.http_metrics import HttpMetrics
 from agent.web.request_context import Caller
-from agent.web.request_log import RequestLogger
 from agent.web.router import Route
 from agent.web.server import REQUEST_TIMEOUT_AT_STOP, run_server
 from tests.support.openapi_check import checking
@@ -57,10 +56,9 @@ def application(
 ) -> ApiApplication:
     """Return the application of these routes. Only X-Head and `?scope=cluster` need `peers` and `list_heads`."""
     streams = EventStreams() if streams is None else streams
-    connections = HeartbeatConnections(live, lambda _: None) if connections is None else connections
     cluster = ClusterAccess(peers, list_heads, staleness, removal=lambda: None, clock_problem=lambda: None)
-    request_logger = RequestLogger(lambda: live.config.head.uid, connections)
-    return ApiApplication(routes, authorizer, live, cluster, HttpMetrics(), streams, request_logger, connections.close)
+    on_stop = (lambda: None) if connections is None else connections.close
+    return ApiApplication(routes, authorizer, live, cluster, HttpMetrics(), streams, on_stop)
 
 
 def unix_listener(path: Path) -> socket.socket:

@@ -86,7 +86,9 @@ def metric_sources(*, readable=True) -> dict[str, list[MetricSource]]:
     statuses = dict.fromkeys(UIDS, HeadStatus(HeadState.UP, heard_by=dict.fromkeys(UIDS, 0.5)))
     view = ClusterView(QuorumState.MAJORITY, "agreed", statuses)
     heads = SimpleNamespace(self_uid=UIDS[0], cluster_view=partial(read, view))
-    heartbeat = SimpleNamespace(connection_count=HEADS - 1, tick_lag=Histogram((0.1, 1.0)))
+    heartbeat = SimpleNamespace(
+        connection_count=HEADS - 1, round_trips=lambda: dict.fromkeys(UIDS[1:], 0.0003), tick_lag=Histogram((0.1, 1.0))
+    )
     store = SimpleNamespace(backend="etcd", problem=None, revision=1, staleness=None, size=partial(fetch, 10_000_000))
     backups = SimpleNamespace(list_backups=partial(fetch, [Backup("daily", 1000, "2026-01-31T12:00:00.000Z", "")]))
     etcd = partial(fetch, [EtcdMemberStatus(uid, "", healthy=True) for uid in UIDS[:5]])
@@ -96,7 +98,7 @@ def metric_sources(*, readable=True) -> dict[str, list[MetricSource]]:
     return {
         "Heads": [
             partial(head_metrics, heads, members),
-            partial(heartbeat_metrics, heartbeat, UIDS[1:], lambda: dict.fromkeys(UIDS[1:], 0.0003)),
+            partial(heartbeat_metrics, heartbeat, UIDS[1:]),
         ],
         "Services": [partial(service_metrics, supervisor, checker)],
         "Files": [partial(file_metrics, files, LiveConfig(Config()), clock)],

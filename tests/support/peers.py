@@ -82,6 +82,8 @@ class MemoryPeers:
 class MemoryConnection:
     """A connection that keeps the frames in `MemoryPeers.frames`."""
 
+    round_trip = None
+
     def __init__(self, peers: MemoryPeers, uid: str) -> None:
         self._peers = peers
         self._uid = uid
@@ -94,7 +96,7 @@ class MemoryConnection:
         elif not self.closed.done():
             self.closed.set_result(Unavailable(self._peers.away[self._uid], code="unreachable"))
 
-    async def wait_closed(self) -> Unavailable:
+    async def run(self) -> Unavailable:
         """Wait until the connection breaks."""
         return await self.closed
 

@@ -62,9 +62,7 @@ class Site:
         """The DNS names of the certificate that a client gets."""
         sock = socket.create_connection(("127.0.0.1", self.port))
         _, writer = await asyncio.open_connection(sock=sock, ssl=context, server_hostname=name)
-        der = writer.get_extra_info("peer_certificate") or writer.get_extra_info("ssl_object").getpeercert(
-            binary_form=True
-        )
+        der = writer.get_extra_info("ssl_object").getpeercert(binary_form=True)
         writer.close()
         names = x509.load_der_x509_certificate(der).extensions.get_extension_for_class(x509.SubjectAlternativeName)
         return names.value.get_values_for_type(x509.DNSName)

@@ -1,7 +1,4 @@
-"""Encrypts the heartbeats of one connection, after TLS has authenticated both heads and carried the key.
-
-docs/adr/0021 says why heartbeats do not stay in TLS.
-"""
+"""Encrypts the heartbeats of a connection with a head of version 0.2, after TLS has carried the key."""
 
 from __future__ import annotations
 
@@ -13,8 +10,6 @@ from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
 from agent.base.errors import BadRequest
 
-KEY_HEADER = "X-Heartbeat-Key"
-"""The header of the upgrade response that has the key, in hex."""
 _KEY_BYTES, _NONCE_BYTES, _TAG_BYTES, _LENGTH_BYTES = 32, 12, 16, 2
 _RECORD_TYPE = b"\x17\x03\x03"
 """TLS records begin with these bytes (RFC 8446, section 5.2). A firewall may check that a TLS connection has them."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from agent.base.errors import BadRequest
-from agent.heartbeat.cipher import HeartbeatCipher, generate_key
+from agent.compat.heartbeat_cipher import HeartbeatCipher, generate_key
 
 KEY = bytes(range(32))
 FRAMES = [b"first", b"", b"third" * 100]

@@ -1,0 +1,57 @@
+"""What the agent adds to asyncio's TLS: a small buffer, and limits and checks within the handshake."""
+
+from __future__ import annotations
+
+import asyncio
+import socket
+import ssl
+import sys
+from datetime import UTC, datetime
+
+import pytest
+
+from agent.tls.client_contexts import WrongCertificate, member_context
+from agent.tls.identity_files import HeadAddresses, IdentityFiles
+from agent.tls.limits import BUFFER_BYTES, HandshakeTooLarge
+from tests.support import tls_buffer
+from tests.support.cluster_members import ME, PEER, head
+
+
+@pytest.fixture
+def identity(tmp_path):
+    return IdentityFiles(tmp_path, ME, lambda: HeadAddresses((), (), ())).load_or_issue(datetime.now(UTC))
+
+
+def connect(listener, identity):
+    """Connect as this head does to PEER."""
+    context = member_context(identity, {PEER: head()}, lambda: datetime.now(UTC))
+    sock = socket.create_connection(listener.getsockname())
+    return asyncio.open_connection(sock=sock, ssl=context, server_hostname=PEER)
+
+
+async def test_a_connection_has_a_small_buffer():
+    """Fails if Python renames or ignores SSLProtocol.max_size. All connections would then need 875 MiB."""
+    assert BUFFER_BYTES <= await tls_buffer.largest_allocation() < 2 * BUFFER_BYTES, sys.version
+
+
+async def test_an_endless_handshake_is_ended(identity):
+    """OpenSSL skips any number of HelloRequest messages."""
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        connecting = connect(listener, identity)
+        with listener.accept()[0] as server:
+            server.sendall(bytes.fromhex("160303000400000000") * 3000)
+            with pytest.raises(HandshakeTooLarge):
+                await connecting
+
+
+async def test_the_wrong_server_does_not_get_the_certificate_of_this_head(identity):
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(identity.certificate_path)
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        connecting = connect(listener, identity)
+        accepting = asyncio.get_running_loop().connect_accepted_socket(
+            asyncio.Protocol, listener.accept()[0], ssl=context
+        )
+        results = await asyncio.gather(connecting, accepting, return_exceptions=True)
+    assert isinstance(results[0], WrongCertificate)
+    assert isinstance(results[1], ConnectionError)
