@@ -15,6 +15,9 @@ from agent.config.ini import clean_value, split_lines
 _NO_SECTION = "(no section)"
 _APP = re.compile(r"(?:app|application|composite?|pipeline|filter-app)(?::\s*(.*?)\s*)?")
 _NOT_THE_APP = ("filter:", "server:")
+_LINKS = ("use", "next", "pipeline", "/")
+"""The keys with which a section names the application that it is built from."""
+_PLAIN_PATH = re.compile(r"/[^$%{\"'#;,\s\\\ud800-\udfff]*")
 
 
 class _CleanValues(configparser.BasicInterpolation):
@@ -50,6 +53,11 @@ class BaseIni:
         """Return the value that the platform's application gets, or an empty text. Raises FormError."""
         return self._get(self._parser, key, self._parser.sections())
 
+    def in_any_line(self, key: str) -> list[str]:
+        """Return the value of each line that begins with the key, whatever its section and its indentation."""
+        pairs = (re.split("[=:]", line, maxsplit=1) for line in self._lines)
+        return [clean_value(pair[-1].strip()) for pair in pairs if pair[0].strip().lower() == key.lower()]
+
     def store(self, key: str) -> str:
         """Return the directory of the platform's file store, or an empty text. Raises FormError."""
         sections = [name for name in self._parser.sections() if not name.startswith(_NOT_THE_APP)]
@@ -68,16 +76,18 @@ class BaseIni:
             paths = [self._value(self._parser, name, key) for name in sections]
         except FormError as err:
             raise FormError(f"{key} {str(err).partition(';')[0]}") from None
-        pairs = (re.split("[=:]", line, maxsplit=1) for line in self._lines)
-        paths += [clean_value(pair[-1].strip()) for pair in pairs if pair[0].strip().lower() == key.lower()]
+        paths += self.in_any_line(key)
         if self._invalid_line:
             raise FormError(f"line {self._invalid_line} is not `key = value`")
-        if store and not re.fullmatch(r"/[^$%{\"'#;\ud800-\udfff]*", store):
+        if store and not (
+            _PLAIN_PATH.fullmatch(store) or (store[0] == "/" and store.isprintable() and os.path.isdir(store))
+        ):
             raise FormError(f"{key} is not a plain absolute path")
-        if not store:  # Another version of the platform may have another name for the key, or it is in another file.
-            values = list(self._all_values())
-            if any(value.startswith("config:") for value in values):
-                raise FormError(f"it has no {key}, and takes settings from another file")
+        values = list(self._all_values())
+        is_set_here = store and any(_has(self._parser, name, key) for name in self._main_sections())
+        if not is_set_here and any(value.startswith("config:") for value in values):
+            raise FormError(f"its application has no {key}, and takes settings from another file")
+        if not store:  # Another version of the platform may have another name for the key.
             paths += [str(default), *(value for value in values if value.strip("/"))]
         return [Path(path) for path in (store, *paths) if path.startswith("/") and path.isprintable()]
 
@@ -88,8 +98,9 @@ class BaseIni:
                     yield self._value(self._parser, section, key)
 
     def _get(self, parser: configparser.ConfigParser, key: str, sections: list[str]) -> str:
-        apps = [name for name in sections if _APP.fullmatch(name)]
-        for group in (*([name] for name in self._main_sections()), [_NO_SECTION], ["DEFAULT"], apps, sections):
+        apps, main = [name for name in sections if _APP.fullmatch(name)], self._main_sections()
+        groups = [*([name] for name in main), [_NO_SECTION], ["DEFAULT"]] if main else []
+        for group in (*groups, apps, sections):
             values = {name: self._value(parser, name, key) for name in group if _has(parser, name, key)}
             if len(set(values.values())) > 1:
                 raise FormError(f"differs in [{'] and ['.join(values)}]; must be in [app:main], or only once")
@@ -100,10 +111,14 @@ class BaseIni:
     def _main_sections(self) -> list[str]:
         """Return the section of the application `main`, and then those that it is built from."""
         apps = {found[1] or "main": name for name in self._parser.sections() if (found := _APP.fullmatch(name))}
+        if "main" not in apps:  # The only section that can be an application is it.
+            others = set(self._parser.sections()) - {"DEFAULT", _NO_SECTION}
+            sections = [name for name in others if not name.startswith(_NOT_THE_APP)]
+            return sections if len(sections) == 1 else []
         chain, name = [], "main"
         while name in apps:
             chain.append(section := apps.pop(name))
-            links = (self._parser.get(section, key, raw=True, fallback="") for key in ("use", "next", "pipeline"))
+            links = (self._parser.get(section, key, raw=True, fallback="") for key in _LINKS)
             name = ["", *" ".join(links).split()][-1]
         return chain
 

@@ -10,7 +10,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any, TypeVar
 
-from agent.base.forms import FormError, decode_text
+from agent.base.forms import FormError, decode_text, normalize_uid
 from agent.config import ini
 from agent.config.base_ini import BaseIni
 from agent.config.compat import RETIRED_KEYS, RetiredKeys
@@ -63,7 +63,7 @@ def load(path: Path, environ: Mapping[str, str] | None = None, text: str | None 
     base, exists, origin = _read_base_ini(config, env)
     stores, doubt = _platform_stores(base, head.base_ini_storage_key, origin) if exists else ([], "")
     if not head.uid:
-        uid = _base_value(base.get, head.base_ini_uid_key, UID, origin) if base else None
+        uid = _base_uid(base, config, origin) if base else None
         origins["head.uid"] = f"{origin}: {head.base_ini_uid_key}"
         if not uid and text is None and not path.exists():
             uid, stores = saved_uid(config.state.directory), [files.root]  # The default store is the platform's.
@@ -73,8 +73,10 @@ def load(path: Path, environ: Mapping[str, str] | None = None, text: str | None 
                 f"{path}: [head] uid: is not set, and {origin} has no {head.base_ini_uid_key}. Run: cw-headctl setup"
             )
         head = replace(head, uid=uid)
-    needs_root = "files.root" not in origins
-    if base and needs_root and (root := _base_value(base.store, head.base_ini_storage_key, PATH, origin)):
+    root, root_doubt = None, ""
+    if base and "files.root" not in origins:
+        root, root_doubt = _base_root(base, head.base_ini_storage_key, origin)
+    if root:
         files, origins["files.root"] = replace(files, root=root), f"{origin}: {head.base_ini_storage_key}"
     config = replace(
         config,
@@ -84,6 +86,7 @@ def load(path: Path, environ: Mapping[str, str] | None = None, text: str | None 
         peer_url=_peer_url(base),
         store_from_platform=bool(doubt) or any(_overlap(files.root, store) for store in stores),
         store_doubt=doubt,
+        root_doubt=root_doubt,
     )
     _check_state_outside_store(config, path)
     _check_heartbeat(config, path)
@@ -96,6 +99,31 @@ def _platform_stores(base: BaseIni | None, key: str, origin: str) -> tuple[list[
         return (base.possible_stores(key, FilesConfig().root), "") if base else ([], origin)
     except FormError as err:
         return [], f"{origin} ({err})"
+
+
+def _base_uid(base: BaseIni, config: Config, origin: str) -> str | None:
+    """Return the uid in base.ini. If PasteDeploy finds none: the only one, or that with which this head ran."""
+    key = config.head.base_ini_uid_key
+    written = {uid for uid in map(normalize_uid, base.in_any_line(key)) if re.fullmatch("[a-z0-9]{32}", uid)}
+    if len(written) > 1:
+        written &= {saved_uid(config.state.directory)}
+    other = next(iter(written), None)
+    try:
+        return _base_value(base.get, key, UID, origin) or other
+    except ConfigError:
+        if other:
+            return other
+        raise
+
+
+def _base_root(base: BaseIni, key: str, origin: str) -> tuple[Path | None, str]:
+    """Return the store in base.ini. If that is ambiguous: the last path, with which version 0.2.0 ran, and why."""
+    try:
+        return _base_value(base.store, key, PATH, origin), ""
+    except ConfigError as err:
+        with contextlib.suppress(IndexError, ValueError):
+            return PATH.parse(base.in_any_line(key)[-1]), str(err)
+        raise
 
 
 def _base_value(read: Callable[[str], str], key: str, kind: ValueType[T], origin: str) -> T | None:
@@ -150,7 +178,8 @@ def reload(live: LiveConfig, path: Path, environ: Mapping[str, str] | None = Non
         fresh = replace(fresh, **{section: replace(getattr(fresh, section), **kept)})
     used = live.config
     fresh = replace(fresh, store_from_platform=used.store_from_platform, store_doubt=used.store_doubt)
-    live.config = replace(fresh, origins=origins, peer_url=used.peer_url)
+    root_doubt = used.root_doubt if "files.root" in later else fresh.root_doubt
+    live.config = replace(fresh, origins=origins, peer_url=used.peer_url, root_doubt=root_doubt)
     return changed, later
 
 

@@ -340,6 +340,8 @@ class Config:
     """True if there is a base.ini, unless it is certain that `files.root` is not the file store of the platform."""
     store_doubt: str = ""
     """If base.ini does not tell which directory that store is: its path, with the reason."""
+    root_doubt: str = ""
+    """If `files.root` is only one of several readings of base.ini: the reason. Then no file is unused."""
     origins: Mapping[str, str] = field(default_factory=dict, compare=False)
     """Where each value that is not a default comes from, by `section.key`."""
 

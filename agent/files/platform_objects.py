@@ -79,7 +79,12 @@ class PlatformState(Struct, frozen=True):
 
 
 def references_unknown_reason(config: Config) -> str | None:
-    """Return why the configured sources do not know all references, and the two ways out. None if they do."""
+    """Return why the configured sources do not know all references, and the ways out. None if they do."""
+    if config.root_doubt:
+        return (
+            f"cannot tell whether {config.files.root} is the file store: {config.root_doubt}. Correct that, or set "
+            "[files] root in /etc/clusterware-head-agent/head-agent.ini. Then run: cw-headctl setup"
+        )
     if not config.needs_platform_url:
         return None
     store = "is the platform's file store"

@@ -8,7 +8,7 @@ from hypothesis import given, seed, settings
 from hypothesis import strategies as st
 
 from agent.base.forms import FormError
-from agent.config import ConfigError, load
+from agent.config import ConfigError, LiveConfig, load, reload
 from agent.config.base_ini import BaseIni
 from agent.config.editor import set_key
 from agent.config.sections import SECTIONS, keys
@@ -116,6 +116,10 @@ def with_base(tmp_path, base, own=""):
         f"[clusterware]\nhead.uid = {UID}  # head1\nstorage.path = /srv/store",
         f"[pipeline:main]\npipeline = log cw\n{APP.replace('main', 'cw')}storage.path = /srv/store\n"
         "[app:x]\nstorage.path = /x",
+        f"[DEFAULT]\nstorage.path = /srv/old\n{APP.replace('main', 'cw')}storage.path = /srv/store",
+        f"[clusterware]\nhead.uid = {UID}\nstorage.path = /srv/store\n[DEFAULT]\nstorage.path = /srv/old",
+        f"[composite:main]\nuse = egg:Paste#urlmap\n/ = cw\n{APP.replace('main', 'cw')}storage.path = /srv/store\n"
+        "[app:x]\nstorage.path = /x\n[DEFAULT]\nstorage.path = /srv/old",
     ],
 )
 def test_base_ini_is_read_as_the_platform_reads_it(tmp_path, base):
@@ -138,6 +142,10 @@ def test_base_ini_is_read_as_the_platform_reads_it(tmp_path, base):
         "storage.dir = /srv/store",
         "[app:base]\nuse = config:site.ini",
         "storage.path = /srv/store\nstorage.path = /srv/new",
+        "use = config:site.ini\n[DEFAULT]\nstorage.path = /srv/old",
+        "storage.path = /srv/store // images",
+        "storage.path = /srv/store, /srv/more",
+        "storage.path = /srv/store\\",
     ],
 )
 def test_in_doubt_the_store_is_the_platforms(tmp_path, line):
@@ -154,16 +162,46 @@ def test_a_base_ini_that_cannot_be_read_makes_the_store_the_platforms(tmp_path):
     assert load(Path("/head-agent.ini"), {}, text).store_from_platform
 
 
+def test_an_existing_directory_with_an_odd_name_is_no_doubt(tmp_path):
+    (store := tmp_path / "images, 100%").mkdir()
+    assert not with_base(tmp_path, f"{APP}storage.path = {store}", "[files]\nroot = /data").store_from_platform
+
+
+def test_a_store_that_is_no_path_in_any_reading_is_refused(tmp_path):
+    with pytest.raises(ConfigError, match=r"base\.ini: storage\.path: has a variable without a value"):
+        with_base(tmp_path, f"{APP}storage.path = %(secret)s")
+
+
 @pytest.mark.parametrize(
     ("base", "cause"),
     [
-        (f"{APP}storage.path = %(secret)s", "has a variable without a value"),
-        (f"head.uid = {UID}\n[a]\nstorage.path = /a\n[b]\nstorage.path = /b", r"differs in \[a\] and \[b\]"),
+        (f"head.uid = {UID}\n[a]\nstorage.path = /a\n[b]\nstorage.path = /b", "differs in [a] and [b]"),
+        (f"[DEFAULT]\nstorage.path = /a\n[a]\nhead.uid = {UID}\n[b]\nstorage.path = /b", "in [DEFAULT] and [b]"),
+        (f"{APP}storage.path = /b\n  logging.level = INFO", "continues in the next line"),
     ],
 )
-def test_a_store_that_base_ini_leaves_open_is_refused(tmp_path, base, cause):
-    with pytest.raises(ConfigError, match=f"base.ini: storage.path: {cause}"):
-        with_base(tmp_path, base)
+def test_with_an_ambiguous_store_the_agent_runs_but_no_file_is_unused_until_root_is_set(tmp_path, base, cause):
+    own = "[files]\nrecords_complete = yes\n"
+    live = LiveConfig(with_base(tmp_path, base, own))
+    assert live.config.files.root == Path("/b")
+    assert cause in references_unknown_reason(live.config)
+    for root, is_known in (("/a", False), ("/b", True)):  # Another directory needs a restart.
+        (path := tmp_path / "own.ini").write_text(f"[head]\nbase_ini = {tmp_path}/base.ini\n{own}root = {root}")
+        reload(live, path, {})
+        assert (references_unknown_reason(live.config) is None) == is_known
+
+
+@pytest.mark.parametrize("base", [f"{APP}  logging.level = INFO", f"[app:main]\nuse = egg:cw\n  head.uid = {UID}"])
+def test_the_only_uid_counts_however_the_lines_are_indented(tmp_path, base):
+    assert with_base(tmp_path, base).head.uid == UID
+
+
+def test_of_two_uids_the_one_counts_with_which_the_head_ran(tmp_path):
+    base, own = f"[a]\nhead.uid = {'a' * 32}\n[b]\nhead.uid = {UID}", f"[state]\ndirectory = {tmp_path}"
+    with pytest.raises(ConfigError, match=r"head\.uid: differs in \[a\] and \[b\]"):
+        with_base(tmp_path, base, own)
+    (tmp_path / "uid").write_text(UID)
+    assert with_base(tmp_path, base, own).head.uid == UID
 
 
 @pytest.mark.parametrize(
