@@ -9,7 +9,8 @@ import shlex
 import sys
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence, Set
 from dataclasses import dataclass, field
-from itertools import islice
+from functools import cached_property
+from itertools import accumulate, islice
 
 from msgspec import Struct
 
@@ -34,9 +35,16 @@ MAX_DEPTH = 100
 """Text files in one chain. Each step costs a pass over the list of all files."""
 _BATCH_FILES, _BATCH_BYTES = 1000, 4 * 2**20
 _BOOT_FILE = re.compile(
-    r"(?:\.(?:ks|i?pxe|cfg|seed|preseed|ign|menu)|(?:^|/)(?:(?:user|vendor)-data|pxelinux\.cfg/[^/]+))\Z"
+    r"(?:\.(?:ks|i?pxe|cfg|seed|preseed|ign|menu)|(?:^|/)(?:(?:user|vendor)-data|pxelinux\.cfg/[^/]+)|kickstart)\Z"
 )
 """Names of files that installers and boot loaders read."""
+_CONTINUATION = re.compile(r"\\\r?\n")
+_ESCAPED_SPACE = re.compile(r"\\[nrt]")
+_PLACEHOLDER = re.compile(
+    r"\{\{[^{}\n]*\}\}|<%=[^<>\n]*>|<\w+\[[^<>\s]*\]>"  # Jinja, ERB, and the platform's templates
+    r"|`[^`\n]*`|\{[^{}\s,\"]*,[^{}\s\"]*\}|\[\w+-\w+\]"  # The shell, and curl
+)
+"""A part of a name that can have any value. `extract_names` knows variables with a dollar sign."""
 
 TextNames = dict[str, tuple[str, ...]]
 """The names in each text file. A file comes after the one through which it was found."""
@@ -49,19 +57,28 @@ class TextFileState(Struct, frozen=True):
     released: dict[str, float] = {}
 
 
-@dataclass(slots=True)
+@dataclass
 class _Reading:
-    """What one search has read."""
+    """What one search has read. Sets of all files are built in loops, because one call would stop all other threads."""
 
-    files: Set[str]
+    scan: ScanResult
+    extra: Collection[str]
     links: Links
+    unvisited: list[str]
+    """The files that no name has meant so far."""
     unscanned: Set[str]
     """The last parts of the paths below which the scan did not look: links, and skipped directories."""
     by_version: dict[int, tuple[str, ...]] = field(default_factory=dict)
     """The names in each small file, by `PathStatus.version`."""
-    visited: set[str] = field(default_factory=set)
+    visited_unscanned: set[str] = field(default_factory=set)
     names: set[str] = field(default_factory=set)
     size: int = 0
+
+    @cached_property
+    def paths(self) -> Set[str]:
+        """All files and links."""
+        groups = (self.scan.unreferenced, self.scan.referenced, self.scan.symlinks, self.extra)
+        return {path for group in groups for path in group}
 
 
 class TextFiles:
@@ -77,7 +94,7 @@ class TextFiles:
         self._in_released_files: Set[str] = frozenset()
 
     async def follow(
-        self, names: ReferenceMatcher, released: Collection[str], scan: ScanResult, extra: Iterable[str], links: Links
+        self, names: ReferenceMatcher, released: Collection[str], scan: ScanResult, extra: Collection[str], links: Links
     ) -> tuple[TextNames, Set[str]]:
         """Read the text files that the names mean, then those that these name, and so on.
 
@@ -109,31 +126,29 @@ class TextFiles:
             paths = await asyncio.to_thread(_select, names, reading) if names.names else []
             if not paths:
                 return found
-            reading.visited.update(paths)
-            step = await self._read(paths, reading)
-            if not step:
+            known = len(found)
+            await self._read(paths, reading, found)
+            if len(found) == known:
                 return found
-            found |= step
-            names = await asyncio.to_thread(_match_all, step.values())
+            names = await asyncio.to_thread(_match_all, islice(found.values(), known, None))
         raise _unknown(f"more than {MAX_DEPTH} text files name each other in a row", next(reversed(found)))
 
-    async def _read(self, paths: Sequence[str], reading: _Reading) -> TextNames:
-        """Return the names in the text files among these. An unchanged file is not opened again."""
-        found, rest = TextNames(), iter(paths)
+    async def _read(self, paths: Sequence[str], reading: _Reading, found: TextNames) -> None:
+        """Add the names in the text files among these to `found`. An unchanged file is not opened again."""
+        rest = iter(paths)
         while batch := list(islice(rest, _BATCH_FILES)):
             statuses = await self._store.stat_paths(batch)
             for small in _split_by_size({path: one for path, one in statuses.items() if _may_be_text(path, one)}):
                 changed = [path for path, status in small.items() if status.version not in self._by_version]
                 texts = await self._store.read_texts(changed, MAX_FILE_SIZE) if changed else {}
                 found |= await asyncio.to_thread(self._collect_names, small, texts, reading)
-        return found
 
     def _collect_names(self, files: Mapping[str, PathStatus], texts: Mapping[str, str], reading: _Reading) -> TextNames:
         found, known = TextNames(), reading.by_version
         for path, status in files.items():
             names = None if status.version is None else self._by_version.get(status.version, known.get(status.version))
             if names is None:
-                names = tuple(map(sys.intern, extract_names(texts[path]))) if path in texts else ()
+                names = tuple(map(sys.intern, _extract_names(texts[path]))) if path in texts else ()
             if status.version is not None:
                 known[status.version] = names
             if not names:
@@ -150,18 +165,25 @@ class TextFiles:
         return found
 
 
-def _start_reading(scan: ScanResult, extra: Iterable[str], links: Links) -> _Reading:
+def _extract_names(text: str) -> set[str]:
+    """Return the names in a text, also as a template engine or a shell would read it."""
+    expanded = _PLACEHOLDER.sub("*", _ESCAPED_SPACE.sub(" ", _CONTINUATION.sub("", text)))
+    return extract_names(text) | (extract_names(expanded) - {"*"} if expanded != text else set())
+
+
+def _start_reading(scan: ScanResult, extra: Collection[str], links: Links) -> _Reading:
     outward = set(scan.symlinks).difference(*links.values())
     unscanned = {posixpath.basename(path) for path in (*outward, *(directory.filename for directory in scan.skipped))}
-    return _Reading({*scan.unreferenced, *scan.referenced, *outward, *extra}, links, unscanned)
+    files = [*scan.unreferenced, *scan.referenced, *sorted(outward), *extra]
+    return _Reading(scan, extra, links, files, unscanned)
 
 
 def _match_all(groups: Iterable[Iterable[str]]) -> ReferenceMatcher:
-    return ReferenceMatcher(set[str]().union(*groups))
+    return ReferenceMatcher({name for group in groups for name in group})
 
 
 def _select(names: ReferenceMatcher, reading: _Reading) -> list[str]:
-    """Return the files to read next.
+    """Return the files to read next, which then count as visited.
 
     Deep below a referenced directory, only boot files count. The rest is a mirror or a root file system, whose
     thousands of texts would name nearly anything.
@@ -172,16 +194,18 @@ def _select(names: ReferenceMatcher, reading: _Reading) -> list[str]:
             return False
         return names.means_itself(path) or bool(_BOOT_FILE.search(path)) or names.means_itself(posixpath.dirname(path))
 
-    paths = {
-        path
-        for path in reading.files
-        if path in names.names or any(map(is_followed, add_aliases([path], reading.links)))
-    }
+    paths, rest, unscanned = list[str](), list[str](), set[str]()
+    for path in reading.unvisited:
+        is_meant = path in names.names or any(map(is_followed, add_aliases([path], reading.links)))
+        (paths if is_meant else rest).append(path)
     for name in names.names:  # A scan does not list hidden files either.
         is_unscanned = name[0] == "." or "/." in name or (reading.unscanned and reading.unscanned & {*name.split("/")})
         if is_unscanned and not name.endswith(DIRECTORY_SUFFIX):
-            paths.update(possible_paths(name))
-    return sorted(paths - reading.visited)
+            unscanned.update(possible_paths(name))
+    paths += sorted(unscanned - reading.visited_unscanned)
+    reading.unvisited = rest
+    reading.visited_unscanned |= unscanned
+    return paths
 
 
 def _may_be_text(path: str, status: PathStatus) -> bool:
@@ -203,13 +227,22 @@ def _split_by_size(files: Mapping[str, PathStatus]) -> Iterator[dict[str, PathSt
 
 
 def _relative_paths(path: str, names: Sequence[str], reading: _Reading) -> Iterator[str]:
-    """Yield what the names mean beside the text file: `kernel vmlinuz` in `boot/menu.ipxe` is `boot/vmlinuz`."""
-    for directory in {alias.rpartition("/")[0] for alias in add_aliases([path], reading.links)} - {""}:
+    """Yield what the names mean beside the text file: `kernel vmlinuz` in `boot/menu.ipxe` is `boot/vmlinuz`.
+
+    The name of a file also counts in each directory above, which can be the root of a TFTP server.
+    """
+    beside = {alias.rpartition("/")[0] for alias in add_aliases([path], reading.links)} - {""}
+    above, paths = set[str](), reading.paths
+    for directory in beside:
+        above.update(accumulate(directory.split("/"), "{}/{}".format))
+    for directory in above:
         if escape_non_utf8(directory) != directory:
             continue  # A name must be valid UTF-8.
         for name in names:
             relative = f"{directory}/{name}"
-            if name[0] != "/" and (relative in reading.files or "*" in name or name.endswith(DIRECTORY_SUFFIX)):
+            exists = relative in paths or ("/" in name and f"{directory}/{name.partition('/')[0]}" in paths)
+            is_open = directory in beside and ("*" in name or name.endswith(DIRECTORY_SUFFIX))
+            if name[0] != "/" and (exists or is_open):
                 yield relative
 
 

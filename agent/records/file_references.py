@@ -170,7 +170,10 @@ class ReferenceMatcher:
         return (
             self.names_file(path)
             or path + DIRECTORY_SUFFIX in self.names
-            or any(f"/{end}" in self.names for end in _suffixes_of(path))
+            or (
+                path.rpartition("/")[2] in self._path_suffixes
+                and any(f"/{end}" in self.names for end in _suffixes_of(path))
+            )
             or self._patterns.match(path)
         )
 
@@ -186,9 +189,10 @@ class ReferenceMatcher:
             directory = "/".join(parts[:end])
             if directory in self._path_suffixes or directory + DIRECTORY_SUFFIX in self.names:
                 return True
-        for start, end in combinations(range(len(parts) + 1), 2):
-            if "/" + "/".join(parts[start:end]) in self.names:
-                return True
+        if not self._path_suffixes.isdisjoint(parts):  # They have the last part of each absolute path.
+            for start, end in combinations(range(len(parts) + 1), 2):
+                if "/" + "/".join(parts[start:end]) in self.names:
+                    return True
         return self._patterns.match_below(path)
 
     @cached_property
@@ -213,8 +217,10 @@ def _in_any_spelling(filename: str, matches: Callable[[str], bool]) -> bool:
     plain = _normalize_path(filename)
     if matches(plain):
         return True
-    if not _is_text(plain) and matches(quote(plain, errors="surrogateescape")):
+    if not plain.isascii() and not _is_text(plain) and matches(quote(plain, errors="surrogateescape")):
         return True
+    if not _SEPARATORS.search(plain):
+        return False
     # In text, a name with a space or a comma was cut into pieces.
     pieces = [piece for piece in _SEPARATORS.split(plain) if piece.strip("/.")]
     return len(pieces) > 1 and all(matches(piece.strip("/")) for piece in pieces)

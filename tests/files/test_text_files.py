@@ -25,6 +25,16 @@ BINARY = b"hsqs\0"
         ("boot/menu", {"boot/menu": "kernel vmlinuz"}, "boot/vmlinuz"),
         ("boot/menu", {"boot/menu": "initrd initrd-${arch}.img"}, "boot/initrd-arm.img"),
         ("boot/menu", {"boot/menu": "initrd ../images/root"}, "images/root"),
+        ("/pxe/pxelinux.cfg/default", {"pxe/pxelinux.cfg/default": "KERNEL vmlinuz"}, "pxe/vmlinuz"),
+        ("ks.cfg", {"ks.cfg": "liveimg --url=http://h/root-{{ version }}.img"}, "root-9.img"),
+        ("ks.cfg", {"ks.cfg": "liveimg --url=http://h/root-<%= version %>.img"}, "root-9.img"),
+        ("ks.cfg", {"ks.cfg": "liveimg --url=<head[base_url]>/root-<attributes[os]>.img"}, "root-9.img"),
+        ("ks.cfg", {"ks.cfg": "wget http://h/root-`uname -m`.img"}, "root-x86_64.img"),
+        ("ks.cfg", {"ks.cfg": "wget http://h/root.{img,sig}"}, "root.img"),
+        ("ks.cfg", {"ks.cfg": "wget http://h/part[1-3].img"}, "part2.img"),
+        ("a.ipxe", {"a.ipxe": "initrd http://h/ro\\\r\not.img"}, "root.img"),
+        ("a.ign", {"a.ign": r'{"contents": "[Image]\nroot.img\n"}'}, "root.img"),
+        ("/tree/", {"tree/a/b/10.0.0.1-kickstart": "liveimg /root.img"}, "root.img"),
         ("/hosts/${mac}", {"hosts/aa-bb": "initrd /images/root"}, "images/root"),
         ("/storage/.private/ks", {".private/ks": "liveimg /root.img"}, "root.img"),
         ("/seed/", {"seed/anything": "uri: http://h/root.img"}, "root.img"),
@@ -60,11 +70,30 @@ async def test_other_files_refer_to_nothing(setup: FilesSetup, store: MemoryFile
     assert await setup.unused() == ["unused"]
 
 
+async def test_a_variable_does_not_keep_the_directories_above_its_text_file(setup, store):
+    store.put("www/ks/node.ks", b"echo $name {{ name }}")
+    store.put("www/old.img", BINARY)
+    setup.references.filenames.add("www/ks/node.ks")
+    assert await setup.unused() == ["unused", "www/old.img"]
+
+
 async def test_a_text_file_is_followed_through_a_link(setup: FilesSetup, store: MemoryFiles) -> None:
     store.put("v2/menu", b"kernel vmlinuz")
     store.put("v2/vmlinuz", BINARY)
     store.symlinks = {"current": "v2"}
     setup.references.filenames.add("current/menu")
+    assert await setup.unused() == ["unused"]
+
+
+@pytest.mark.parametrize(
+    ("text", "link", "target"),
+    [(b"kernel vmlinuz", "boot/vmlinuz", "kernels/v2"), (b"kernel ./current/v2", "boot/current", "kernels")],
+)
+async def test_a_text_file_names_a_link_beside_it(setup, store, text, link, target):
+    store.put("boot/menu", text)
+    store.put("kernels/v2", BINARY)
+    store.symlinks = {link: target}
+    setup.references.filenames.add("boot/menu")
     assert await setup.unused() == ["unused"]
 
 

@@ -24,8 +24,9 @@ REMOVED_ERRORS = (errno.ENOENT, errno.ENOTDIR, errno.ELOOP)
 
 _TIMESTAMP_STEP = 2.0
 """Seconds within which a file system may give two changes the same time."""
-_INVALID_PATH = re.compile(r"(?:^|/)\.{0,2}(?:/|\Z)|\0|[\ud800-\udc7f\udd00-\udfff]")
-"""A part of a path that is empty, "." or "..", and characters that no name on a disk has (PEP 383)."""
+_INVALID_PARTS = frozenset(("", ".", ".."))
+_INVALID_CHARACTER = re.compile(r"[\0\ud800-\udc7f\udd00-\udfff]")
+"""Characters that no name on a disk has (PEP 383)."""
 
 
 class OpenDirectory:
@@ -127,7 +128,7 @@ def _open_root(root: Path) -> int:
 
 def check_path(filename: str) -> str:
     """Return the path if it stays below the root. Raises FileNotFoundError for any other path."""
-    if _INVALID_PATH.search(filename):
+    if not _INVALID_PARTS.isdisjoint(filename.split("/")) or _INVALID_CHARACTER.search(filename):
         raise FileNotFoundError(errno.ENOENT, "no path below the root")
     return filename
 
