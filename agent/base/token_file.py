@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from itertools import accumulate
 
 from agent.base.forms import FormError, decode_text, unquote
 
@@ -13,8 +14,14 @@ _JWT = r"(?<![\w.-])eyJ[\w-]*\.[\w-]+\.[\w-]+"
 _DOTTED = r"(?<![\w./@-])[\w-]+\.[\w-]+\.[\w-]+(?![\w-]|\.\w)"
 _BEARER_TOKEN = r"[\w.~+/-]+=*"
 _SEPARATOR = r"""["']?[ \t]*[:=]\s*["']?(?:bearer\s+)?"""
-_LABELS = (rf"access[_ -]?token{_SEPARATOR}", rf"(?<!refresh[_ -])token{_SEPARATOR}|\bbearer\s+")
-"""What comes before a token, the most certain first. The answer to a login also has a refresh token."""
+_LABELS = (rf"access[_ -]?token{_SEPARATOR}", rf"token{_SEPARATOR}|\bbearer\s+")
+"""What comes before a token, the most certain first."""
+_REFRESH_TOKEN = re.compile(rf"refresh(?:[_ -]?token)?{_SEPARATOR}{_BEARER_TOKEN}", re.ASCII | re.IGNORECASE)
+"""The answer to a login has it beside the access token."""
+_COLOR = re.compile(r"\x1b\[[0-9;]*[mK]")
+_WRAPPED = re.compile(r"(?<![\w.-])eyJ[\w.-]*(?: ?\\?\n[\w.-]+){0,100}", re.ASCII)
+_SIGNATURE_LENGTHS = (43, 64, 86, 128, 176, 342, 512, 683)
+"""Characters of the signatures of RFC 7518 and RFC 8037, with RSA keys of 2048, 3072 and 4096 bits."""
 
 
 def find_token(content: bytes) -> str:
@@ -22,7 +29,7 @@ def find_token(content: bytes) -> str:
     if len(content) > MAX_BYTES:
         raise FormError(f"it is larger than {MAX_BYTES} bytes")
     try:
-        text = decode_text(content)
+        text = _COLOR.sub("", decode_text(content))
     except UnicodeError:
         raise FormError("it is not a text file") from None
     lines = [unquote(line) for line in text.splitlines() if line.strip() and line.lstrip()[0] not in "#;"]
@@ -38,7 +45,8 @@ def find_token(content: bytes) -> str:
 
 def _find_candidates(lines: list[str]) -> list[list[str]]:
     """Return what each way of reading finds, the most certain first."""
-    text, flags = "\n".join(lines), re.ASCII | re.IGNORECASE
+    text = _REFRESH_TOKEN.sub("", _WRAPPED.sub(_unwrap, "\n".join(lines)))
+    lines, flags = text.split("\n"), re.ASCII | re.IGNORECASE
     if re.fullmatch(_BEARER_TOKEN, text, flags):
         return [[text]]
     if re.fullmatch(_JWT, "".join(lines), re.ASCII) and not re.fullmatch(_JWT, lines[0], re.ASCII):
@@ -50,3 +58,13 @@ def _find_candidates(lines: list[str]) -> list[list[str]]:
     words = [line for line in lines if re.fullmatch("[!-z|~]+", line) and not line.endswith(":")]
     dotted = [word for word in words if re.fullmatch(_DOTTED, word, re.ASCII)]
     return [access, re.findall(_JWT, text, re.ASCII), labelled, dotted, words, re.findall(_DOTTED, text, re.ASCII)]
+
+
+def _unwrap(found: re.Match[str]) -> str:
+    """Join the lines of a JWT. Only the length of its signature tells whether the next line is a part of it."""
+    parts = re.split(r" ?\\?\n", found[0])
+    for count, joined in reversed(list(enumerate(accumulate(parts), 1))):
+        token = joined.rstrip(".")
+        if re.fullmatch(_JWT, token) and len(token.rpartition(".")[2]) in _SIGNATURE_LENGTHS:
+            return "\n".join([token, *parts[count:]])
+    return found[0]

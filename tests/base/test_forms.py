@@ -78,6 +78,8 @@ def test_a_name_is_not_changed_into_a_uid():
         "The token for head1.example.net:\n@\nIt expires in 7 days.\n",
         '{"token": "@", "expires": "2030-01-01T00:00:00Z"}',
         json.dumps({"data": {"token": {"token_type": "bearer", "refresh_token": f"{JWT}x", "access_token": "@"}}}),
+        json.dumps({"token": "@", "refreshToken": f"{JWT}x"}),
+        "\x1b[1;32m@\x1b[0m\n",
         json.dumps({"token": "@", "permissions": ["HeadsRead"]}, indent=2),
     ],
 )
@@ -88,6 +90,15 @@ def test_the_token_is_found_whatever_is_around_it(text, encoding, token):
 @pytest.mark.parametrize("text", [f"{JWT[:30]}\n{JWT[30:]}\n", f"echo {JWT} | cw-headctl join https://10.0.0.1:52390"])
 def test_a_wrapped_token_and_one_in_a_command_are_found(text):
     assert find_token(text.encode()) == JWT
+
+
+@pytest.mark.parametrize("text", ["@", "Token:\n@\nDone\n", "Authorization: Bearer @", "TOKEN='@'", "@.\n"])
+@pytest.mark.parametrize("newline", ["\n", "\r\n  ", "\\\n"])
+@pytest.mark.parametrize("width", [30, 64, 80, 200])
+def test_a_token_can_be_wrapped_anywhere(text, newline, width):
+    token = JWT.ljust(JWT.rindex(".") + 87, "s")
+    wrapped = newline.join(token[start : start + width] for start in range(0, len(token), width))
+    assert find_token(text.replace("@", wrapped).encode()) == token
 
 
 @pytest.mark.parametrize(
