@@ -16,7 +16,7 @@ from agent.services.unit_status import OWN_UNIT, full_name, short_name
 _MAX_ERRORS = 20
 """The most errors in one answer."""
 _MAX_QUOTED_LENGTH = 80
-_MAX_ACTIONS = 12
+_MAX_ACTIONS = 100
 _MAX_UNKNOWN_NAMES = 500
 """The most names that systemd is asked about. It loads each of these units."""
 

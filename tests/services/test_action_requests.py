@@ -50,7 +50,7 @@ def test_an_alias_selects_its_unit() -> None:
         ({"status": ["start"], "services": ["clusterware-a"]}, "status", "must be text"),
         ({"status": 7, "services": ["clusterware-a"]}, "status", "must be text"),
         ({"status": "", "services": ["clusterware-a"]}, "status", "'' is not one of"),
-        ({"status": "stop,start," * 7, "services": ["clusterware-a"]}, "status", "at most 12"),
+        ({"status": "stop,start," * 51, "services": ["clusterware-a"]}, "status", "at most 100"),
         ({"status": "start,kill", "services": ["clusterware-a"]}, "status", "'kill' is not one of"),
         ({"status": "start", "services": []}, "services", "at least one"),
         ({"status": "start", "services": "clusterware-a"}, "services", "must be a list"),
