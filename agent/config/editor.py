@@ -6,6 +6,7 @@ import re
 
 from agent.base.forms import FormError
 from agent.config.ini import clean_value, scan, split_comment, split_lines
+from agent.config.sections import NAMES
 
 
 def set_key(text: str, section: str, key: str, value: str) -> str:
@@ -15,7 +16,7 @@ def set_key(text: str, section: str, key: str, value: str) -> str:
     """
     lines, newline = split_lines(text), "\r\n" if "\r\n" in text else "\n"
     line = f"{key} = {_quote(value.strip())}"
-    entries = list(scan(lines))
+    entries = list(scan(lines, NAMES))
     own = [entry for entry in entries if entry.section == section]
     if not own:
         return newline.join([*lines, *([""] if lines else []), f"[{section}]", line, ""])

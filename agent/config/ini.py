@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
+from collections.abc import Container, Iterator
 from dataclasses import dataclass
 
 from agent.base.forms import QUOTED, unquote
@@ -54,8 +54,17 @@ def could_be_items(line: str) -> bool:
     return bool(value) and "," not in value and re.fullmatch(r"(?:[;,]\s*[^\s;,]+\s*)+;?", comment) is not None
 
 
-def scan(lines: list[str]) -> Iterator[Entry]:
-    """Yield the entries of a file. A value continues in lines that are indented further, and after a backslash."""
+def _begins_entry(line: str, names: Container[str]) -> bool:
+    """Return whether an indented line is a key or a header. `year=2024/` and `[old]` can be names of files."""
+    found = re.match(r"([\w-]+)\s*=|\[\s*([\w.@-]+)[\w \t.@-]*\]$", line)
+    return found is not None and (" " in line or (found[1] or found[2]).lower().replace("-", "_") in names)
+
+
+def scan(lines: list[str], names: Container[str]) -> Iterator[Entry]:
+    """Yield the entries of a file. A value continues in lines that are indented further, and after a backslash.
+
+    `names` are those of all sections and keys.
+    """
     entry: Entry | None = None
     section, key_indent = "", 0
     for index, whole in enumerate(lines):
@@ -65,7 +74,7 @@ def scan(lines: list[str]) -> Iterator[Entry]:
         indent = len(whole) - len(whole.lstrip())
         if entry and entry.key and line:
             is_escaped = re.search(r"(?:^|[\s,])\\$", entry.value) is not None
-            if (is_escaped or indent > key_indent) and not re.match(r"[\w-]+\s*=|\[[\w \t.@-]+\]$", line):
+            if (is_escaped or indent > key_indent) and not _begins_entry(line, names):
                 entry.value = f"{entry.value[:-1] if is_escaped else entry.value}\n{line}"
                 entry.last = index
                 continue

@@ -15,7 +15,7 @@ from agent.config import ini
 from agent.config.base_ini import BaseIni
 from agent.config.compat import RETIRED_KEYS, RetiredKeys
 from agent.config.mode import Mode
-from agent.config.sections import REPEATED, SECTIONS, CheckConfig, Config, FilesConfig, keys
+from agent.config.sections import NAMES, REPEATED, SECTIONS, CheckConfig, Config, FilesConfig, keys
 from agent.config.values import FILE_PATTERNS, PATH, SERVICE_NAME, UID, ValueType
 
 T = TypeVar("T")
@@ -201,7 +201,7 @@ def changed_keys(used: Config, fresh: Config) -> tuple[list[str], list[str]]:
 def _parse_file(path: Path, text: str) -> ParsedFile:
     found: ParsedFile = {}
     section = ""
-    for entry in ini.scan(ini.split_lines(text)):
+    for entry in ini.scan(ini.split_lines(text), NAMES):
         where, name = f"{path}:{entry.first + 1}", entry.key
         if name == "":
             section = _parse_header(entry.section, where)

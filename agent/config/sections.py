@@ -376,6 +376,10 @@ def keys(section: str) -> dict[str, Field[Any]]:
     return {f.name: f for f in fields(SECTIONS.get(section) or REPEATED[section])}
 
 
+NAMES = frozenset(name for section in SECTIONS | REPEATED for name in (section, *keys(section)))
+"""The names of all sections and keys."""
+
+
 def template() -> Iterator[str]:
     """Yield the lines of the shipped configuration file: every key, commented out, with its default."""
     yield "# The configuration of the ClusterWare head agent. Every key has its default; remove the # to change it."

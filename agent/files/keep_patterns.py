@@ -11,8 +11,9 @@ import re
 from bisect import bisect_left
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
-from fnmatch import translate
+from fnmatch import fnmatchcase, translate
 from functools import lru_cache
+from unicodedata import normalize
 
 from agent.config.ini import could_be_items, split_comment
 
@@ -70,7 +71,7 @@ class KeepPatterns:
         return [self._line[start:end] for start, end in spans]
 
     def _readings_of(self, path: str) -> Iterator[_Reading]:
-        return (self._all if _SEPARATOR.search(path) else self._plain).readings_of(f"/{path}/")
+        return (self._all if _SEPARATOR.search(path) else self._plain).readings_of(normalize("NFC", f"/{path}/"))
 
     def _is_comment(self, position: int) -> bool:
         return any(position in span for span in self._comments)
@@ -129,6 +130,7 @@ def _comment_spans(keep: Sequence[str]) -> Iterator[range]:
 
 def _patterns(text: str, roots: Sequence[str]) -> Iterator[str]:
     """Yield the shell patterns, relative to the store, that a text can stand for."""
+    text = normalize("NFC", text)
     bare = text.strip(_QUOTES)
     opened = bare.lstrip(f"[({_QUOTES}")
     forms = {text, bare, opened, *(form.rstrip(f"]){_QUOTES}") for form in (bare, opened))}
@@ -136,6 +138,7 @@ def _patterns(text: str, roots: Sequence[str]) -> Iterator[str]:
     forms |= {form[1:] for form in forms if form.startswith("[[")}
     forms |= {re.sub(f"[{_QUOTES}]", "", form) for form in forms}
     forms |= {changed for form in forms for changed in (re.sub(r"\\(.)", r"\1", form), form.replace("\\", "/"))}
+    forms |= {re.sub(r"\{\w+\.\.\w+\}", "*", form).replace("[^", "[!") for form in forms}
     forms |= {expanded for form in forms for expanded in _expand_braces(form)}
     for form in forms:
         for path in _relative_paths(form, roots):
@@ -148,8 +151,10 @@ def _relative_paths(text: str, roots: Sequence[str]) -> Iterator[str]:
     if text in (".", "./"):
         yield "*"
     for root in roots:
-        if text.startswith("/") and f"/{path}/".startswith(f"{root}/"):
-            yield f"/{path}"[len(root) + 1 :] or "*"
+        parts, depth = f"/{path}".split("/"), root.count("/") + 1
+        top = "/".join(parts[:depth])
+        if text.startswith("/") and len(parts) >= depth and (top == root or fnmatchcase(root, top)):
+            yield "/".join(parts[depth:]) or "*"
 
 
 def _expand_braces(text: str) -> list[str]:

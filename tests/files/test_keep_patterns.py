@@ -48,6 +48,9 @@ def patterns(line):
             for line in ("isos", "isos/", "./isos/*", r"isos\old.iso", "/srv/store/isos/", "isos/**/*.iso")
         ),
         *((name, [name]) for name in ("a,b;c.img", "disk [1].img", "build #2.img", "bob's")),
+        ("[^x]ive.img", ["live.img"]),
+        ("build #{1..3}.img", ["build #2.img"]),
+        ("/srv/sto*/isos/*", [OLD]),
         ("#recycle", ["#recycle/x"]),
         ("live.img, #recycle", ["live.img", "#recycle/x"]),
     ],
@@ -56,6 +59,17 @@ def test_a_file_is_kept_if_any_reading_names_it(line, kept):
     keep = patterns(line)
     assert [name for name in FILES if keep.match([name])] == kept
     assert keep.unmatched(FILES) == []
+
+
+@pytest.mark.parametrize("line", ["caf\u00e9*", "cafe\u0301*"])
+@pytest.mark.parametrize("name", ["caf\u00e9.iso", "cafe\u0301.iso"])
+def test_an_accent_matches_however_it_is_encoded(line, name):
+    assert patterns(line).match([name])
+
+
+@pytest.mark.parametrize("name", ["year=2024/a.iso", "[old]"])
+def test_a_further_line_can_look_like_a_key_or_a_section(name):
+    assert patterns(f"rescue*\n  {name}").match([name])
 
 
 @pytest.mark.parametrize(
