@@ -44,6 +44,8 @@ _PERMISSIONS = {
     "gitrepo": "GitReposRead",
     "distro": "DistrosRead",
 }
+_DETAIL_FIELDS = {"image": "content", "bootconfig": "kernel", "repo": "iso", "distro": "repos"}
+"""If an entry has this field, and it is empty, the object has no file. A distribution lists repositories instead."""
 
 
 class _HttpStatusError(Exception):
@@ -159,7 +161,7 @@ class _Reader:
                     text, _ = await self._get(URL(f"{self._base_url}/{kind}/{uid}"))
                 objects[uid] |= await asyncio.to_thread(parse_object, text, uid)
             except _READ_ERRORS as err:
-                if not _is_whole_entry(objects[uid], err):
+                if not _is_whole_entry(kind, objects[uid], err):
                     failures[uid] = err.with_traceback(None)
                 if not _is_not_found(err):
                     deque(pending, maxlen=0)
@@ -208,10 +210,12 @@ def _is_not_found(err: Exception) -> bool:
     return isinstance(err, _HttpStatusError) and err.status == 404
 
 
-def _is_whole_entry(entry: dict[str, Any], err: Exception) -> bool:
-    """Return whether the list has all there is: the entry has a URL, and the server has no route for one object."""
+def _is_whole_entry(kind: str, entry: dict[str, Any], err: Exception) -> bool:
+    """Return whether the list has all there is: the entry has details, and the server has no route for one object."""
     has_no_route = isinstance(err, _HttpStatusError) and err.status == 404 and not err.reason
-    return has_no_route and any("://" in text for _, text, _ in iter_texts(entry))
+    field = _DETAIL_FIELDS.get(kind)
+    lacks_file = field in entry and (kind == "distro" or not entry[field])
+    return has_no_route and (lacks_file or any("://" in text for _, text, _ in iter_texts(entry)))
 
 
 def _tls_context(ca: Path | None) -> ssl.SSLContext:

@@ -305,6 +305,20 @@ async def test_a_repository_with_urls_needs_no_route_of_its_own(platform: Platfo
     assert "/storage/mirror" in await platform.source().list_references()
 
 
+@pytest.mark.parametrize(
+    ("collection", "entry"),
+    [
+        ("images", {"name": "new", "content": None}),
+        ("bootconfigs", {"name": "disk", "kernel": {}}),
+        ("distros", {"name": "rocky", "repos": [REPO]}),
+    ],
+)
+async def test_an_object_that_shows_it_has_no_file_needs_no_route_of_its_own(platform, collection, entry):
+    platform.objects.setdefault(collection, {})["d" * 32] = entry
+    platform.respond_one = answering(web.HTTPNotFound())
+    assert "image" in await platform.source().list_references()
+
+
 async def test_git_repositories_and_distributions_refer_to_files(platform: Platform) -> None:
     platform.objects |= {"gitrepos": {}, "distros": {IMAGE: {"name": "rocky"}}}
     assert "image" in await platform.source().list_references()
