@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from pathlib import Path, PurePosixPath
 
 
@@ -18,8 +18,10 @@ def names_in_store(typed: Iterable[str], root: Path) -> list[str]:
     return [_name_in_store(name, roots) for name in typed]
 
 
-def _name_in_store(name: str, roots: Iterable[str]) -> str:
+def _name_in_store(name: str, roots: Sequence[str]) -> str:
     path = PurePosixPath(name)
-    if path.is_absolute():
-        path = next((path.relative_to(root) for root in roots if path.is_relative_to(root)), path)
+    if path.is_absolute() and "\0" not in name:
+        resolved = PurePosixPath(os.path.realpath(path.parent), path.name)  # The file itself may be a link.
+        forms = (resolved,) if ".." in path.parts else (path, resolved)
+        path = next((form.relative_to(root) for form in forms for root in roots if form.is_relative_to(root)), path)
     return name if path.is_absolute() or not path.parts else str(path)
