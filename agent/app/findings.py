@@ -12,7 +12,7 @@ from agent.base.loops import Loop, Loops
 from agent.config import ConfigError, LiveConfig, changed_keys, load, system_files
 from agent.config.system_files import AGENT_UNIT, ETCD_UNIT, SERVICE_UNIT, restart_command
 from agent.doctor.doctor import DoctorCheck, DoctorCheckResult
-from agent.doctor.finding import THIS_HEAD, Finding, failed, ok, warning
+from agent.doctor.finding import THIS_HEAD, Cause, Finding, failed, ok, warning
 from agent.web.server import are_sockets_configured, systemd_socket_addresses
 
 _CONFIG_TODO = "fix this, then `systemctl reload clusterware-head-agent`"
@@ -28,7 +28,7 @@ _NEXT_STEPS = {
 
 def dependency_checks(dependencies: Sequence[Dependency]) -> list[DoctorCheck]:
     """Return the doctor's check for each dependency."""
-    return [DoctorCheck(dependency.name, partial(_examine_dependency, dependency)) for dependency in dependencies]
+    return [DoctorCheck(one.name, partial(_examine_dependency, one)) for one in dependencies]
 
 
 def agent_checks(
@@ -53,7 +53,9 @@ def agent_checks(
 
 
 async def _examine_dependency(dependency: Dependency) -> DoctorCheckResult:
-    return DoctorCheckResult([check_dependency(dependency.name, await dependency.problem(), dependency.todo)])
+    problem = await dependency.problem()
+    finding = check_dependency(dependency.name, problem, dependency.todo, has_quorum="quorum" not in (problem or ""))
+    return DoctorCheckResult([finding])
 
 
 def _read_configuration(
@@ -63,7 +65,9 @@ def _read_configuration(
         config = load(path)
     except ConfigError as err:
         detail = f"the agent cannot start again: {err}"
-        return DoctorCheckResult([failed("configuration", THIS_HEAD, detail, _CONFIG_TODO)])
+        return DoctorCheckResult(
+            [failed("configuration", THIS_HEAD, detail, _CONFIG_TODO, cause=Cause.INVALID_CONFIGURATION)]
+        )
     changed, later = changed_keys(live.config, config)
     drop_ins = system_files.read_drop_ins()
     units = [unit for unit, text in first_drop_ins.items() if drop_ins[unit] != text]
@@ -83,14 +87,16 @@ async def _examine_loops(
     )
 
 
-def check_dependency(name: str, problem: str | None, todo: str | None = None) -> Finding:
+def check_dependency(name: str, problem: str | None, todo: str | None = None, *, has_quorum: bool = True) -> Finding:
     """Check one dependency of GET /readyz."""
     if problem is None:
         return ok(name, THIS_HEAD, "usable")
     todo = todo or _NEXT_STEPS.get(name, f"see `journalctl -u {AGENT_UNIT} -p warning`")
-    if name == "database" and "quorum" in problem:
+    cause = "unavailable"
+    if name == "database" and not has_quorum:
+        cause = Cause.NO_QUORUM
         todo = "start the other heads: `cw-headctl heads` shows which ones are down"
-    return failed(name, THIS_HEAD, problem.removesuffix(f": {todo}"), todo)
+    return failed(name, THIS_HEAD, problem.removesuffix(f": {todo}"), todo, cause=cause)
 
 
 def check_loops(all_loops: Sequence[Loop], now: float, reported: Collection[str | None] = ()) -> list[Finding]:
@@ -99,10 +105,11 @@ def check_loops(all_loops: Sequence[Loop], now: float, reported: Collection[str 
     for loop in all_loops:
         if loop.is_stuck(now):
             detail = f"the loop `{loop.name}` has not run for {now - loop.last_run:.0f} s"
-            found.append(failed("loops", THIS_HEAD, detail, "systemd restarts the agent; report this as a bug"))
+            todo = "systemd restarts the agent; report this as a bug"
+            found.append(failed("loops", THIS_HEAD, detail, todo, cause="loop-stuck"))
         elif loop.failure is not None and loop.failure not in reported:
             todo = f"fix this; the loop `{loop.name}` tries again by itself"
-            found.append(warning("loops", THIS_HEAD, loop.failure, todo))
+            found.append(warning("loops", THIS_HEAD, loop.failure, todo, cause=loop.failure_code))
     return found or [ok("loops", THIS_HEAD, f"all {len(all_loops)} loops run")]
 
 
@@ -111,7 +118,8 @@ def check_lost_lines(lost: int) -> Finding:
     if not lost:
         return ok("journal", THIS_HEAD, "no line was lost")
     todo = "see `systemctl status systemd-journald`, and `journalctl --disk-usage`"
-    return warning("journal", THIS_HEAD, f"{lost} lines were lost: the journal did not keep up", todo)
+    detail = f"{lost} lines were lost: the journal did not keep up"
+    return warning("journal", THIS_HEAD, detail, todo, cause="log-lines-lost")
 
 
 def check_configuration(changed: Sequence[str], later: Sequence[str], units: Collection[str]) -> Finding:
@@ -122,11 +130,13 @@ def check_configuration(changed: Sequence[str], later: Sequence[str], units: Col
     """
     if later or units:
         detail = f"the agent does not use {', '.join(later)} yet" if later else "the settings of its units have changed"
-        todo = f"`{restart_command([*units, SERVICE_UNIT])}`"
-        return warning("configuration", THIS_HEAD, f"restart needed: {detail}", todo)
+        command = restart_command([*units, SERVICE_UNIT])
+        detail = f"restart needed: {detail}"
+        return warning("configuration", THIS_HEAD, detail, f"`{command}`", cause=Cause.RESTART_NEEDED, command=command)
     if changed:
         detail = f"reload needed: the agent does not use {', '.join(changed)} yet"
-        return warning("configuration", THIS_HEAD, detail, f"`systemctl reload {SERVICE_UNIT}`")
+        command = f"systemctl reload {SERVICE_UNIT}"
+        return warning("configuration", THIS_HEAD, detail, f"`{command}`", cause="reload-needed", command=command)
     return ok("configuration", THIS_HEAD, "the agent uses the present configuration")
 
 
@@ -135,4 +145,5 @@ def check_static_files(differing: Sequence[str]) -> Finding:
     if not differing:
         return ok("static files", THIS_HEAD, "the polkit rule and the drop-ins match the configuration")
     todo = "run `cw-headctl config apply` there as root, and the command that it prints"
-    return warning("static files", THIS_HEAD, f"do not match the configuration: {', '.join(differing)}", todo)
+    detail = f"do not match the configuration: {', '.join(differing)}"
+    return warning("static files", THIS_HEAD, detail, todo, cause=Cause.NOT_APPLIED, command="cw-headctl config apply")

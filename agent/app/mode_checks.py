@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from agent.config.mode import Mode
 from agent.doctor.doctor import DoctorCheck, DoctorCheckResult
-from agent.doctor.finding import THIS_HEAD, ok
+from agent.doctor.finding import THIS_HEAD, Finding, ok
 
 
 def adapt_checks(checks: Iterable[DoctorCheck], mode: Mode) -> list[DoctorCheck]:
@@ -25,9 +25,12 @@ async def _note(name: str, text: str) -> DoctorCheckResult:
 
 async def _run(check: DoctorCheck, mode: Mode) -> DoctorCheckResult:
     result = await check.run()
-    findings = [
-        replace(finding, todo=finding.todo and mode.adapt_commands(finding.todo))
-        for finding in result.findings
-        if finding.check not in mode.absent_parts
-    ]
+    findings = [_adapt(finding, mode) for finding in result.findings if finding.check not in mode.absent_parts]
     return dataclasses.replace(result, findings=findings)
+
+
+def _adapt(finding: Finding, mode: Mode) -> Finding:
+    """Adapt the advice. A command that only works on a head is left out."""
+    quoted = f"`{finding.command}`"
+    command = finding.command if mode.adapt_commands(quoted) == quoted else None
+    return replace(finding, todo=finding.todo and mode.adapt_commands(finding.todo), command=command)

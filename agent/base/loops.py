@@ -37,14 +37,15 @@ class Loop(Struct):
     last_run: float
     last_success: float | None = None
     failure: str | None = None
+    failure_code: str = ""
     failures: int = 0
     overruns: int = 0
 
-    def record_run(self, now: float, failure: str | None = None) -> None:
+    def record_run(self, now: float, error: AgentError | None = None) -> None:
         """Record the end of a run."""
         self.last_run = now
-        self.failure = failure
-        if failure is None:
+        self.failure, self.failure_code = (error.reason, error.code) if error else (None, "")
+        if error is None:
             self.last_success = now
         else:
             self.failures += 1
@@ -139,12 +140,13 @@ async def run_periodically(
     await asyncio.sleep(delay)
     while True:
         started = now()
-        failure: str | None = None
         try:
             await work()
         except AgentError as err:
-            failure = err.reason
-        loop.record_run(now(), failure)
+            loop.record_run(now(), err)
+        else:
+            loop.record_run(now())
+        failure = loop.failure
         took = now() - started
         if took > loop.interval:
             loop.overruns += 1

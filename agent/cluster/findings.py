@@ -16,7 +16,17 @@ from agent.base.errors import Unavailable
 from agent.base.formatting import format_bytes, rfc3339
 from agent.cluster.database_manager import DatabaseManager
 from agent.doctor.doctor import DoctorCheck, DoctorCheckResult
-from agent.doctor.finding import THIS_HEAD, Finding, FindingAction, failed, format_duration, head_name, ok, warning
+from agent.doctor.finding import (
+    THIS_HEAD,
+    Cause,
+    Finding,
+    FindingAction,
+    failed,
+    format_duration,
+    head_name,
+    ok,
+    warning,
+)
 from agent.doctor.report import DatabaseLine, DatabaseMember, MembersLine
 from agent.heads.etcd_member import EtcdMemberStatus
 from agent.heads.service import HeadService
@@ -123,7 +133,8 @@ async def _examine_members(
     try:
         await database.check_etcd_installed()  # A running member survives the removal of the package.
     except Unavailable as err:
-        findings.append(warning("etcd", THIS_HEAD, err.reason, "install etcd before this head restarts"))
+        todo = "install etcd before this head restarts"
+        findings.append(warning("etcd", THIS_HEAD, err.reason, todo, cause="etcd-missing"))
     return DoctorCheckResult(findings, {"members": line})
 
 
@@ -132,18 +143,19 @@ def check_database(facts: DatabaseFacts) -> list[Finding]:
     name = f"{facts.kind} of the site" if facts.uses_site_etcd else facts.kind
     if facts.staleness is not None:
         detail = f"the records are {format_duration(facts.staleness)} old, and cannot be written: no quorum"
-        return [failed("database", name, detail, f"start the other members; {_RECOVER}")]
+        return [failed("database", name, detail, f"start the other members; {_RECOVER}", cause=Cause.NO_QUORUM)]
     found = [ok("database", name, f"it can be read and written; {format_bytes(facts.size)}")]
     if facts.kind != "etcd":
         return found
     if not facts.uses_site_etcd and facts.size > 0.8 * _QUOTA:
         detail = f"it has {format_bytes(facts.size)}, and refuses writes from {format_bytes(_QUOTA)} on"
-        clean = FindingAction("Clean", "POST", "/database/clean")
-        found = [warning("database", name, detail, "free space with `cw-headctl database clean`", clean)]
+        clean, command = FindingAction("Clean", "POST", "/database/clean"), "cw-headctl database clean"
+        todo = f"free space with `{command}`"
+        found = [warning("database", name, detail, todo, clean, cause="database-nearly-full", command=command)]
     if facts.copy_age is not None and facts.copy_age > MAX_COPY_AGE:
         detail = f"it is {format_duration(facts.copy_age)} old. This head uses it if it starts before the others"
         todo = f"check whether the disk of the state directory is full or hangs; see {_AGENT_JOURNAL}"
-        found.append(warning("database", "copy on this head's disk", detail, todo))
+        found.append(warning("database", "copy on this head's disk", detail, todo, cause="copy-outdated"))
     return found
 
 
@@ -172,7 +184,7 @@ def check_members(
     has_quorum = len(voters) - len(unhealthy) >= quorum
     if can_write and not has_quorum:
         detail = f"only {len(voters) - len(unhealthy)} of {len(voters)} members answer here, but changes still work"
-        finding = warning(_MEMBERS, finding.subject, detail, _HEADS_ARE_UP)
+        finding = warning(_MEMBERS, finding.subject, detail, _HEADS_ARE_UP, cause="member-unreachable")
     elif unhealthy and (not absent if has_quorum else len(voters) - len(absent) >= quorum):
         finding = replace(finding, todo=_HEADS_ARE_UP + ("" if has_quorum else _LAST_RESORT))
     advise = partial(
@@ -194,10 +206,11 @@ def check_members(
             continue
         detail = "its member has no vote" + (": it has not caught up" if member.healthy else ", and does not answer")
         todo = advise(member.head_uid) if member.head_uid in heads else _HEAD_WAS_REMOVED
-        found.append(warning(_MEMBERS, head_name(member.head_uid, self_uid), detail, todo))
+        found.append(warning(_MEMBERS, head_name(member.head_uid, self_uid), detail, todo, cause="member-without-vote"))
     if needs_voter and len(voters) == len(members):
         for uid in sorted(set(heads) - _head_uids(members)):
-            found.append(warning(_MEMBERS, head_name(uid, self_uid), "it has no member of the database", advise(uid)))
+            detail = "it has no member of the database"
+            found.append(warning(_MEMBERS, head_name(uid, self_uid), detail, advise(uid), cause="member-missing"))
     return found
 
 
@@ -223,13 +236,13 @@ def _quorum_finding(voters: int, unhealthy: Sequence[str]) -> Finding:
     if healthy < quorum:
         detail = f"{count}, and {quorum} must: nothing can be written"
         todo = f"wait a minute; if this does not change, start the others (see {_ETCD_JOURNAL}); {_RECOVER}"
-        return failed(_MEMBERS, names, detail, todo)
+        return failed(_MEMBERS, names, detail, todo, cause=Cause.NO_QUORUM)
     may_fail = healthy - quorum
     losses = f"{may_fail} more may fail" if may_fail else "if another one fails, the database is down"
     if unhealthy:
         todo = f"see {_ETCD_JOURNAL}; if the head will not come back, remove it with `cw-headctl heads evict`"
-        return warning(_MEMBERS, names, f"{count}; {losses}", todo)
+        return warning(_MEMBERS, names, f"{count}; {losses}", todo, cause="member-down")
     if voters == 2:
         todo = "add a third head: `cw-headctl token --join` prints the command"
-        return warning(_MEMBERS, names, f"{count}; if one fails, the database is down", todo)
+        return warning(_MEMBERS, names, f"{count}; if one fails, the database is down", todo, cause="two-members")
     return ok(_MEMBERS, names, f"{count}; {may_fail or 'none'} may fail")

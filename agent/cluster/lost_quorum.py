@@ -6,7 +6,7 @@ from collections.abc import Sequence
 
 from msgspec.structs import replace
 
-from agent.doctor.finding import THIS_HEAD, Finding, Level
+from agent.doctor.finding import THIS_HEAD, Cause, Finding, Level
 
 _MEMBERS = "database members"
 _FIX_FIRST = {
@@ -28,7 +28,7 @@ def merge_quorum_findings(findings: Sequence[Finding]) -> list[Finding]:
             return list(findings)
         # The database has a quorum again. Periodic work that failed without it will be repeated soon.
         return [
-            finding for finding in findings if finding.check not in _PERIODIC_CHECKS or "quorum" not in finding.detail
+            finding for finding in findings if finding.check not in _PERIODIC_CHECKS or finding.cause != Cause.NO_QUORUM
         ]
     lost = next((finding for finding in database if finding.subject != THIS_HEAD), database[0])
     merged = lost
@@ -46,4 +46,4 @@ def _is_caused_by_lost_quorum(finding: Finding) -> bool:
     if finding.check == _MEMBERS:
         return finding.level is Level.FAILED or (finding.level is Level.WARNING and finding.subject == THIS_HEAD)
     is_own = finding.check == "database" or finding.subject == THIS_HEAD
-    return is_own and finding.level is not Level.OK and "quorum" in finding.detail
+    return is_own and finding.cause == Cause.NO_QUORUM

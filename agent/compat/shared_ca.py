@@ -57,4 +57,4 @@ def check_shared_ca(ca_pem: str, members: ClusterMembers, now: datetime) -> list
         detail = f"its CA, which an earlier version made, is valid only until {expires:%Y-%m-%d}"
     else:
         return []
-    return [warning("CA", THIS_HEAD, detail, todo)]
+    return [warning("CA", THIS_HEAD, detail, todo, cause="shared-ca")]

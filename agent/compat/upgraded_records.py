@@ -78,7 +78,9 @@ class UpgradedRecords:
     async def check(self) -> DoctorCheckResult:
         """Return the findings about the upgrade."""
         try:
-            findings = [failed("upgrade", THIS_HEAD, *problem) for problem in await self._problems()]
+            findings = [
+                failed("upgrade", THIS_HEAD, *problem, cause="upgrade-incomplete") for problem in await self._problems()
+            ]
             findings += check_shared_ca(self.identity().ca_pem, self.members(), self.clock.now())
         except Unavailable:
             return DoctorCheckResult([], is_complete=False)  # Other checks report the database and the certificate.

@@ -151,7 +151,7 @@ def connection_error(
         why = getattr(err, "strerror", None) or str(err) or "no answer"
         origin = ", which CW_HEADCTL_SOCKET names" if agent.socket == os.environ.get("CW_HEADCTL_SOCKET") else ""
         reason = f"no agent answers on {agent.socket}{origin} ({why})"
-    return CliError(f"cannot {doing}: {reason}{DOCTOR_HINT}", ExitStatus.UNREACHABLE)
+    return CliError(f"cannot {doing}: {reason}", ExitStatus.UNREACHABLE, hint=DOCTOR_HINT)
 
 
 def parse_envelope(
@@ -175,9 +175,9 @@ def parse_envelope(
     hint, exit_status = _HINTS.get(code, ""), _EXIT_STATUSES.get(status, ExitStatus.FAILED)
     if code == "unreachable" and agent.head:  # A refused join has this code, too.
         hint, exit_status = _UNREACHABLE_HINT, ExitStatus.UNREACHABLE
-    if "cw-headctl" not in reason:  # Otherwise the agent has named the next command.
-        reason = reason.removesuffix(".") + hint
-    raise CliError(reason, exit_status, status, code)
+    if "cw-headctl" in reason:  # The agent has named the next command.
+        raise CliError(reason, exit_status, status, code)
+    raise CliError(reason.removesuffix("."), exit_status, status, code, hint)
 
 
 def get_cluster_info(agent: AgentEndpoint, doing: str) -> dict[str, Any]:

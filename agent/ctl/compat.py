@@ -1,4 +1,4 @@
-"""Answers of the first build of 0.2.0, whose agent may still run after an upgrade. They get today's fields."""
+"""Answers of an agent of 0.2, which may run after an upgrade, or on another head. They get today's fields."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ def add_missing_fields(route: str, envelope: dict[str, Any]) -> None:
     for row in rows:
         if path == "/head/doctor":
             for finding in row.get("findings", ()):
-                _set_defaults(finding, id=None, ignored=False)
+                _set_defaults(finding, id=None, ignored=False, cause=_former_cause(finding), command=None)
         elif path == "/head/peerurl":
             _set_defaults(row, run=None)
         elif path == "/head/services" and "active_state" in row:
@@ -29,6 +29,11 @@ def add_missing_fields(route: str, envelope: dict[str, Any]) -> None:
             _set_defaults(row, path=row.get("name"))
         elif path == "/database/restore":
             _set_defaults(row, names=[], total=0, until=None, everything=False)
+
+
+def _former_cause(finding: dict[str, Any]) -> str | None:
+    """Return the cause of a finding that has none, as far as a command decides on it."""
+    return "configuration-invalid" if (finding["check"], finding["level"]) == ("configuration", "failed") else None
 
 
 def _set_defaults(fields: dict[str, Any], **defaults: Any) -> None:

@@ -1,41 +1,39 @@
-"""Findings: what a check says of one subject, as the agent's JSON has it."""
+"""Reads the findings of an agent's report, and formats findings for people."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
-_LEVELS = ("failed", "warning", "ok")
+import msgspec
 
-Finding = dict[str, Any]
-"""check, level, subject, detail; todo: the next step, or None; id: for `status --ignore`, or None; ignored."""
-
-
-def make_finding(level: str, check: str, subject: str, detail: str, todo: str | None = None) -> Finding:
-    """Make a finding of this command. It has no ID, so it cannot be ignored."""
-    return {
-        "check": check,
-        "level": level,
-        "subject": subject,
-        "detail": detail,
-        "todo": todo,
-        "id": None,
-        "ignored": False,
-    }
+from agent.ctl.output import format_count
+from agent.doctor.finding import Finding, Level
 
 
-def sort_findings(findings: Iterable[Finding]) -> list[Finding]:
-    """Sort the worst first, and ignored ones last."""
-    return sorted(findings, key=lambda finding: (finding["ignored"], _LEVELS.index(finding["level"])))
+def read_findings(report: Mapping[str, Any]) -> list[Finding]:
+    """Return the findings of a report."""
+    return msgspec.convert(report["findings"], list[Finding])
 
 
 def format_findings(findings: Iterable[Finding]) -> list[str]:
     """Return a line for each finding, and below it a line with the next step."""
     lines = []
     for finding in findings:
-        level = "ignored" if finding["ignored"] else finding["level"]
-        id_ = f" [{finding['id']}]" if finding["id"] else ""
-        lines.append(f"{level:<8} {finding['check']}, {finding['subject']}: {finding['detail']}{id_}")
-        if finding["todo"]:
-            lines.append(f"         -> {finding['todo']}")
+        level = "ignored" if finding.ignored else finding.level
+        id_ = f" [{finding.id}]" if finding.id else ""
+        lines.append(f"{level:<8} {finding.check}, {finding.subject}: {finding.detail}{id_}")
+        if finding.todo:
+            lines.append(f"         -> {finding.todo}")
     return lines
+
+
+def summarize(findings: Sequence[Finding]) -> str:
+    """Count the checks, and the problems among them."""
+    levels = [finding.level for finding in findings if not finding.ignored]
+    failed, warnings, ignored = levels.count(Level.FAILED), levels.count(Level.WARNING), len(findings) - len(levels)
+    parts = [format_count(len(findings), "check")]
+    parts.append(f"{failed} failed, {format_count(warnings, 'warning')}" if failed or warnings else "all well")
+    if ignored:
+        parts.append(f"{ignored} ignored")
+    return f"{', '.join(parts)}."

@@ -15,8 +15,8 @@ from agent.base.installation import IS_PIP
 from agent.config import Config, ConfigError, check_readable, load
 from agent.config.system_files import AGENT_USER, SERVICE_UNIT, is_booted
 from agent.ctl import applied_config, host_findings, pip_files, pip_setup, storage_directories
-from agent.ctl.findings import Finding, make_finding
 from agent.ctl.result import CliError
+from agent.doctor.finding import THIS_HEAD, Finding, failed
 
 _COMMAND_TIMEOUT = 5.0
 
@@ -32,7 +32,7 @@ def run_host_checks(socket: str, config_path: str, running_version: str | None) 
         )
     else:
         detail = "this machine was not booted with systemd"
-        findings.append(make_finding("failed", "systemd", "this head", detail, "run the agent on a head"))
+        findings.append(failed("systemd", THIS_HEAD, detail, "run the agent on a head", cause="systemd-away"))
     findings += host_findings.check_versions(running_version, __version__)
     if IS_PIP and pip_files.read_written():
         findings += _check_pip_installation()

@@ -6,7 +6,7 @@ import re
 from collections.abc import Mapping, Sequence
 
 from agent.config.system_files import ETCD_UNIT, SERVICE_UNIT, SOCKET_UNIT
-from agent.ctl.findings import Finding, make_finding
+from agent.doctor.finding import THIS_HEAD, Cause, Finding, Level, failed, ok, warning
 
 UNITS = (SERVICE_UNIT, SOCKET_UNIT, ETCD_UNIT, "polkit.service", "etcd.service")
 PROPERTIES = (
@@ -40,12 +40,12 @@ def parse_units(output: str) -> dict[str, dict[str, str]]:
 def systemctl_unavailable() -> list[Finding]:
     """Return the finding for a systemctl that does not answer."""
     todo = "see `systemctl status dbus`; root can ask systemd without D-Bus: run this with sudo"
-    return [make_finding("warning", "units", "systemd", "systemctl does not answer", todo)]
+    return [warning("units", "systemd", "systemctl does not answer", todo, cause="systemd-away")]
 
 
 def hung_agent_hint(findings: Sequence[Finding]) -> str | None:
     """Return the next step for an agent that does not answer. None if a finding about the machine has one."""
-    if any(one["check"] in ("agent", "socket", "systemd", "units") and one["level"] != "ok" for one in findings):
+    if any(one.check in ("agent", "socket", "systemd", "units") and one.level is not Level.OK for one in findings):
         return None
     return f"systemd restarts a hung agent within a minute. To restart it now: `systemctl restart {SERVICE_UNIT}`"
 
@@ -65,44 +65,47 @@ def check_service(units: UnitProperties, config_error: str | None, errors: Seque
     unit = units.get(SERVICE_UNIT, {})
     state, result, status = (unit.get(name) for name in ("ActiveState", "Result", "ExecMainStatus"))
     last_error = f"; its last error: {errors[-1]}" if errors else ""
-    start = f"`systemctl start {SOCKET_UNIT} {SERVICE_UNIT}`"
-    subject = SERVICE_UNIT
-    todo = f"`journalctl -u {SERVICE_UNIT} -p warning -n 50`, then {start}"
+    start = f"systemctl start {SOCKET_UNIT} {SERVICE_UNIT}"
+    subject, command = SERVICE_UNIT, None
+    todo = f"`journalctl -u {SERVICE_UNIT} -p warning -n 50`, then `{start}`"
     if unit.get("LoadState") in (None, "not-found"):
-        detail = "the unit is not installed"
+        cause, detail = "agent-missing", "the unit is not installed"
         todo = "install the package clusterware-head-agent. If pip has installed it, run `cw-headctl setup` as root"
     elif unit.get("LoadState") == "masked":
-        detail, todo = "the unit is masked: nothing can start it", f"`systemctl unmask {SERVICE_UNIT}`, then {start}"
+        cause, detail = "agent-masked", "the unit is masked: nothing can start it"
+        todo = f"`systemctl unmask {SERVICE_UNIT}`, then `{start}`"
     elif state == "active":
         return [_check_enabled(unit)]
     elif status == _EX_CONFIG and state != "activating":
         wrong = "still wrong" if config_error else "correct now"
-        detail = f"it ended because of its configuration (status 78), which is {wrong}"
+        cause, detail = "agent-failed", f"it ended because of its configuration (status 78), which is {wrong}"
         todo = f"{'fix this, then ' if config_error else ''}`cw-headctl setup`"
     elif _cannot_listen(units):
         subject, detail = SOCKET_UNIT, f"it cannot listen, so the agent is not started{last_error}"
-        todo = f"`ss -ltnp` shows which program has an address of [api] listen; fix that, then {start}"
+        cause = "socket-closed"
+        todo = f"`ss -ltnp` shows which program has an address of [api] listen; fix that, then `{start}`"
     elif state in ("activating", "reloading", "deactivating"):
         times = f", restarted {unit['NRestarts']} times" if unit.get("NRestarts", "0") != "0" else ""
-        detail = f"it is {state} ({unit.get('SubState')}{times}){last_error}"
+        cause, detail = "agent-not-ready", f"it is {state} ({unit.get('SubState')}{times}){last_error}"
     elif state == "failed":
-        detail = f"it failed ({result}, status {status}){last_error}"
+        cause, detail = "agent-failed", f"it failed ({result}, status {status}){last_error}"
     else:
-        detail, todo = f"it is not running ({state}){last_error}", start
+        cause, detail = "agent-stopped", f"it is not running ({state}){last_error}"
         if config_error:
             todo = "fix the configuration, then `cw-headctl setup`"
-        elif unit.get("UnitFileState") == "disabled":
-            todo = start.replace("systemctl start", "systemctl enable --now")
-    return [make_finding("failed", "agent", subject, detail, todo)]
+        else:
+            is_disabled = unit.get("UnitFileState") == "disabled"
+            command = f"systemctl enable --now {SOCKET_UNIT} {SERVICE_UNIT}" if is_disabled else start
+            todo = f"`{command}`"
+    return [failed("agent", subject, detail, todo, cause=cause, command=command)]
 
 
 def _check_enabled(unit: Mapping[str, str]) -> Finding:
     if unit.get("UnitFileState") in ("enabled", "enabled-runtime"):
-        return make_finding("ok", "agent", SERVICE_UNIT, "it runs, and starts at boot")
-    todo = f"`systemctl enable {SOCKET_UNIT} {SERVICE_UNIT}`"
-    return make_finding(
-        "warning", "agent", SERVICE_UNIT, "it runs, but is not enabled: it will not start at boot", todo
-    )
+        return ok("agent", SERVICE_UNIT, "it runs, and starts at boot")
+    detail = "it runs, but is not enabled: it will not start at boot"
+    command = f"systemctl enable {SOCKET_UNIT} {SERVICE_UNIT}"
+    return warning("agent", SERVICE_UNIT, detail, f"`{command}`", cause="agent-disabled", command=command)
 
 
 def check_unit_files(units: UnitProperties) -> list[Finding]:
@@ -111,63 +114,67 @@ def check_unit_files(units: UnitProperties) -> list[Finding]:
         name for name in (SERVICE_UNIT, SOCKET_UNIT, ETCD_UNIT) if units.get(name, {}).get("NeedDaemonReload") == "yes"
     ]
     if not stale:
-        return [make_finding("ok", "unit files", "systemd", "loaded")]
+        return [ok("unit files", "systemd", "loaded")]
     todo = f"`systemctl daemon-reload`, then `systemctl restart {SERVICE_UNIT}`"
-    return [make_finding("warning", "unit files", ", ".join(stale), "changed on disk since systemd loaded them", todo)]
+    detail = "changed on disk since systemd loaded them"
+    return [warning("unit files", ", ".join(stale), detail, todo, cause="unit-files-changed")]
 
 
 def check_socket(units: UnitProperties, permissions: tuple[int, str] | None, path: str) -> list[Finding]:
     """Check that only operators can use the socket. `permissions` are its mode and group."""
-    todo = f"`systemctl restart {SOCKET_UNIT} {SERVICE_UNIT}` makes a new one"
+    command = f"systemctl restart {SOCKET_UNIT} {SERVICE_UNIT}"
+    todo = f"`{command}` makes a new one"
     if units.get(SOCKET_UNIT, {}).get("ActiveState") not in ("active", None):
-        return [make_finding("failed", "socket", SOCKET_UNIT, "it does not listen", todo)]
+        return [failed("socket", SOCKET_UNIT, "it does not listen", todo, cause="socket-closed", command=command)]
     if permissions is None:
-        return [make_finding("failed", "socket", path, "it does not exist", todo)]
+        return [failed("socket", path, "it does not exist", todo, cause="socket-missing", command=command)]
     if permissions == (0o660, _ADMIN_GROUP):
-        return [make_finding("ok", "socket", path, f"open to root and the group {_ADMIN_GROUP}")]
+        return [ok("socket", path, f"open to root and the group {_ADMIN_GROUP}")]
     mode, group = permissions
     detail = f"its mode is {mode:04o} and its group {group}, not 0660 and {_ADMIN_GROUP}"
-    return [make_finding("failed" if mode & 0o007 else "warning", "socket", path, detail, todo)]
+    finding = failed if mode & 0o007 else warning
+    return [finding("socket", path, detail, todo, cause="socket-permissions", command=command)]
 
 
 def check_dependencies(units: UnitProperties, *, runs_etcd: bool) -> list[Finding]:
     """Check polkit, and that the distribution's etcd does not run beside the agent's."""
-    polkit, findings = units.get("polkit.service", {}), []
-    effect = "the agent cannot start or stop services"
-    if polkit.get("LoadState") in (None, "not-found"):
-        detail, todo = "it is not installed", "`apt-get install polkitd`, or `dnf install polkit`"
-    elif polkit.get("LoadState") == "masked":
-        detail, todo = "the unit is masked", "`systemctl unmask polkit.service`"
-    elif polkit.get("ActiveState") == "failed":
-        detail, todo = f"it failed ({polkit.get('Result')})", "`systemctl restart polkit.service`"
-    else:
-        detail, todo = "installed", ""
-    if todo:
-        findings.append(make_finding("failed", "polkit", "polkit.service", f"{detail}: {effect}", todo))
-    else:
-        findings.append(make_finding("ok", "polkit", "polkit.service", detail))
+    findings = [_check_polkit(units.get("polkit.service", {}))]
     if units.get("etcd.service", {}).get("ActiveState") == "active" and runs_etcd:
         detail = "the distribution's etcd runs, and the agent does not use it"
-        todo = "`systemctl mask --now etcd.service`"
-        findings.append(make_finding("warning", "etcd", "etcd.service", detail, todo))
+        command = "systemctl mask --now etcd.service"
+        findings.append(warning("etcd", "etcd.service", detail, f"`{command}`", cause="second-etcd", command=command))
     return findings
+
+
+def _check_polkit(polkit: Mapping[str, str]) -> Finding:
+    if polkit.get("LoadState") in (None, "not-found"):
+        detail, command = "it is not installed", None
+    elif polkit.get("LoadState") == "masked":
+        detail, command = "the unit is masked", "systemctl unmask polkit.service"
+    elif polkit.get("ActiveState") == "failed":
+        detail, command = f"it failed ({polkit.get('Result')})", "systemctl restart polkit.service"
+    else:
+        return ok("polkit", "polkit.service", "installed")
+    detail += ": the agent cannot start or stop services"
+    todo = f"`{command}`" if command else "`apt-get install polkitd`, or `dnf install polkit`"
+    return failed("polkit", "polkit.service", detail, todo, cause="polkit-unavailable", command=command)
 
 
 def check_ssh_key(problem: str | None, path: str) -> list[Finding]:
     """Check the SSH key that signs tokens. `problem` says why it cannot be used."""
     if problem is None:
-        return [make_finding("ok", "SSH key", path, "it signs this head's tokens")]
+        return [ok("SSH key", path, "it signs this head's tokens")]
     todo = f"`ssh-keygen -A` makes host keys; or set another in [auth] ssh_key; then `systemctl restart {SERVICE_UNIT}`"
-    return [make_finding("failed", "SSH key", path, f"cannot be used: {problem}", todo)]
+    return [failed("SSH key", path, f"cannot be used: {problem}", todo, cause="ssh-key-unusable")]
 
 
 def check_clock_sync(*, synchronized: bool | None) -> list[Finding]:
     """Check whether something synchronizes the clock. None means unknown."""
     if synchronized is False:
         todo = "`systemctl enable --now chronyd` (chrony on Debian), then `chronyc tracking`"
-        return [make_finding("warning", "time sync", "this head", "the clock is not synchronized", todo)]
+        return [warning("time sync", THIS_HEAD, "the clock is not synchronized", todo, cause="clock-unsynchronized")]
     detail = "the clock is synchronized" if synchronized else "unknown, as in a container"
-    return [make_finding("ok", "time sync", "this head", detail)]
+    return [ok("time sync", THIS_HEAD, detail)]
 
 
 def check_versions(running: str | None, installed: str) -> list[Finding]:
@@ -175,7 +182,8 @@ def check_versions(running: str | None, installed: str) -> list[Finding]:
     if running is None or running == installed:
         return []
     detail = f"version {running} runs, and {installed} is installed"
-    return [make_finding("warning", "version", SERVICE_UNIT, detail, f"`systemctl restart {SERVICE_UNIT}`")]
+    command = f"systemctl restart {SERVICE_UNIT}"
+    return [warning("version", SERVICE_UNIT, detail, f"`{command}`", cause=Cause.RESTART_NEEDED, command=command)]
 
 
 def check_pip_installation(prefix: str, setup: str, *, is_current: bool, missing: Sequence[str]) -> list[Finding]:
@@ -183,20 +191,30 @@ def check_pip_installation(prefix: str, setup: str, *, is_current: bool, missing
     findings = []
     if not is_current:
         detail = "the units are those of another version or directory"
-        findings.append(make_finding("warning", "installation", prefix, detail, f"`{setup}`"))
+        findings.append(warning("installation", prefix, detail, f"`{setup}`", cause="units-outdated", command=setup))
     if missing:
         detail = f"there is no {' and no '.join(missing)}: systemd cannot reload the agent or its etcd"
         todo = "install the packages procps and iproute2, which some distributions call procps-ng and iproute"
-        findings.append(make_finding("warning", "installation", "this head", detail, todo))
-    return findings or [make_finding("ok", "installation", prefix, "the units run this installation")]
+        findings.append(warning("installation", THIS_HEAD, detail, todo, cause="program-missing"))
+    return findings or [ok("installation", prefix, "the units run this installation")]
 
 
 def check_configuration(error: str | None, pending: Sequence[str], path: str) -> list[Finding]:
     """Check the configuration file. `pending` says what was not applied yet."""
     if error is not None:
         detail = re.sub(r"^:(\d+)", r"line \1", error.removeprefix(path)).removeprefix(": ")
-        return [make_finding("failed", "configuration", path, detail, "fix this, then `cw-headctl setup`")]
+        todo = "fix this, then `cw-headctl setup`"
+        return [failed("configuration", path, detail, todo, cause=Cause.INVALID_CONFIGURATION)]
     if pending:
         todo = "`cw-headctl config apply`, then the command that it prints"
-        return [make_finding("warning", "configuration", path, "; ".join(pending), todo)]
-    return [make_finding("ok", "configuration", path, "valid and applied")]
+        return [
+            warning(
+                "configuration",
+                path,
+                "; ".join(pending),
+                todo,
+                cause=Cause.NOT_APPLIED,
+                command="cw-headctl config apply",
+            )
+        ]
+    return [ok("configuration", path, "valid and applied")]

@@ -30,9 +30,17 @@ class CliError(Exception):
     """A command failed. The text is one line: what failed, why, and the next command."""
 
     def __init__(
-        self, text: str, exit_status: ExitStatus = ExitStatus.FAILED, http_status: int = 0, code: str = ""
+        self,
+        reason: str,
+        exit_status: ExitStatus = ExitStatus.FAILED,
+        http_status: int = 0,
+        code: str = "",
+        hint: str = "",
     ) -> None:
-        super().__init__(text)
+        super().__init__(reason + hint)
+        self.reason = reason
+        self.hint = hint
+        """The next command, unless the reason names it."""
         self.http_status = http_status
         self.code = code
         """The code of the agent's error."""

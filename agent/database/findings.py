@@ -29,7 +29,8 @@ def database_checks(backups: BackupManager, state_disk: Disk, clock: Clock) -> l
 
 async def _examine_disk(state_disk: Disk) -> DoctorCheckResult:
     if await state_disk.is_read_only():
-        return DoctorCheckResult([failed("disk", "state directory", "the disk is read-only", _READ_ONLY_TODO)])
+        detail = "the disk is read-only"
+        return DoctorCheckResult([failed("disk", "state directory", detail, _READ_ONLY_TODO, cause="disk-read-only")])
     usage = await state_disk.read_usage()
     return DoctorCheckResult([check_disk("state directory", usage, _STATE_DISK_TODO)])
 
@@ -48,5 +49,7 @@ def check_backups(count: int, age: float | None) -> list[Finding]:
         return [ok("backups", "database", "none yet")]
     detail = f"{count} kept, the newest is {format_duration(max(0.0, age))} old"
     if age > MAX_BACKUP_AGE:
-        return [warning("backups", "database", detail, "make one now with `cw-headctl database backup`")]
+        command = "cw-headctl database backup"
+        todo = f"make one now with `{command}`"
+        return [warning("backups", "database", detail, todo, cause="backup-outdated", command=command)]
     return [ok("backups", "database", detail)]

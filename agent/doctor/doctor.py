@@ -11,7 +11,7 @@ from msgspec.structs import replace
 
 from agent.base.environment import Clock
 from agent.base.errors import AgentError, NotFound, TimedOut
-from agent.doctor.finding import Finding, Level, failed, redact_paths, sort_findings, warning, worst_level
+from agent.doctor.finding import THIS_HEAD, Finding, Level, failed, redact_paths, sort_findings, warning, worst_level
 from agent.doctor.ignored import IgnoredFinding, IgnoredFindings, compute_id
 from agent.doctor.report import Report, ReportFields
 
@@ -138,9 +138,9 @@ class Doctor:
         ignored = await self._ignored.update(found, incomplete)
         findings = [replace(finding, ignored=finding.id in ignored) for finding in sort_findings(self._merge(found))]
         return Report(
-            level=worst_level(finding for finding in findings if not finding.ignored),
+            level=worst_level(findings),
             took=round(self._clock.monotonic() - started, 3),
-            findings=tuple(sorted(findings, key=lambda finding: finding.ignored)),
+            findings=tuple(sort_findings(findings)),
             **fields,
         )
 
@@ -154,9 +154,11 @@ async def _run_check(check: DoctorCheck, timeout: float) -> DoctorCheckResult:
         async with asyncio.timeout(timeout):
             return await check.run()
     except TimedOut as err:
-        finding = warning(check.name, "this head", err.reason, _TODO)
+        finding = warning(check.name, THIS_HEAD, err.reason, _TODO, cause=err.code)
     except AgentError as err:
-        finding = failed(check.name, "this head", err.reason, _TODO)
+        finding = failed(check.name, THIS_HEAD, err.reason, _TODO, cause=err.code)
     except TimeoutError:
-        finding = warning(check.name, "this head", f"{check.name}: no result within {timeout:g} s", _TODO)
+        finding = warning(
+            check.name, THIS_HEAD, f"{check.name}: no result within {timeout:g} s", _TODO, cause=TimedOut.default_code
+        )
     return DoctorCheckResult([finding], is_complete=False)

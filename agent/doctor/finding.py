@@ -32,6 +32,16 @@ class Level(StrEnum):
         return list(Level).index(self)
 
 
+class Cause(StrEnum):
+    """The causes on which another part of the agent or its command decides. Others stand beside their rule."""
+
+    NO_QUORUM = "no-quorum"
+    """Also the code of an error, which is the cause of the finding that reports the error."""
+    RESTART_NEEDED = "restart-needed"
+    INVALID_CONFIGURATION = "configuration-invalid"
+    NOT_APPLIED = "configuration-not-applied"
+
+
 class FindingAction(Struct, frozen=True):
     """A request to the same agent that may solve the problem. It is safe to send if it does not."""
 
@@ -57,6 +67,10 @@ class Finding(Struct, frozen=True):
     """True if an operator ignores this finding. It is then shown, but not counted."""
     action: FindingAction | None = None
     """A request with which a program can solve the problem."""
+    cause: str | None = None
+    """What is wrong, as a stable word for programs. None if the level is `ok`."""
+    command: str | None = None
+    """The shell command of the next step, if root can run it on this head as it is."""
 
 
 def ok(check: str, subject: str, detail: str) -> Finding:
@@ -64,14 +78,32 @@ def ok(check: str, subject: str, detail: str) -> Finding:
     return Finding(check, Level.OK, subject, detail)
 
 
-def warning(check: str, subject: str, detail: str, todo: str, action: FindingAction | None = None) -> Finding:
+def warning(
+    check: str,
+    subject: str,
+    detail: str,
+    todo: str | None,
+    action: FindingAction | None = None,
+    *,
+    cause: str,
+    command: str | None = None,
+) -> Finding:
     """Return a finding of level `warning`."""
-    return Finding(check, Level.WARNING, subject, detail, todo, action=action)
+    return Finding(check, Level.WARNING, subject, detail, todo, action=action, cause=cause, command=command)
 
 
-def failed(check: str, subject: str, detail: str, todo: str, action: FindingAction | None = None) -> Finding:
+def failed(
+    check: str,
+    subject: str,
+    detail: str,
+    todo: str | None,
+    action: FindingAction | None = None,
+    *,
+    cause: str,
+    command: str | None = None,
+) -> Finding:
     """Return a finding of level `failed`."""
-    return Finding(check, Level.FAILED, subject, detail, todo, action=action)
+    return Finding(check, Level.FAILED, subject, detail, todo, action=action, cause=cause, command=command)
 
 
 def make_service_action(verb: str, name: str) -> FindingAction:
@@ -85,16 +117,17 @@ def head_name(uid: str, self_uid: str) -> str:
 
 
 def worst_level(findings: Iterable[Finding]) -> Level:
-    """Return the level of the worst finding, or `ok` if there is none."""
-    return max((finding.level for finding in findings), key=lambda level: level.severity, default=Level.OK)
+    """Return the level of the worst finding that is not ignored, or `ok` if there is none."""
+    levels = [finding.level for finding in findings if not finding.ignored]
+    return max(levels, key=lambda level: level.severity, default=Level.OK)
 
 
 def sort_findings(findings: Iterable[Finding]) -> list[Finding]:
-    """Sort findings by level, the worst first. Keep one finding of those with the same subject and detail.
+    """Sort the worst findings first, and ignored ones last. Keep one of those with the same subject and detail.
 
     A loop that fails because of the database repeats the sentence of the database's own finding.
     """
-    ordered = sorted(findings, key=lambda finding: -finding.level.severity)
+    ordered = sorted(findings, key=lambda finding: (finding.ignored, -finding.level.severity))
     first: dict[tuple[str, str], Finding] = {}
     for finding in ordered:
         first.setdefault((finding.subject, finding.detail), finding)
@@ -111,6 +144,7 @@ def redact_paths(findings: Sequence[Finding]) -> list[Finding]:
             subject=_PATH.sub(_REDACTED_PATH, finding.subject),
             detail=_PATH.sub(_REDACTED_PATH, finding.detail),
             todo=_PATH.sub(_REDACTED_PATH, finding.todo) if finding.todo else None,
+            command=None if _PATH.search(finding.command or "") else finding.command,
         )
         for finding in findings
     ]

@@ -95,6 +95,8 @@ class SearchTotals:
     """When the last successful search ended, on the monotonic clock."""
     failure: str | None = None
     """Why the last search failed, or None."""
+    failure_code: str = ""
+    """The code of that error."""
     scanned: int = 0
     referenced: int = 0
     unused: int = 0
@@ -140,7 +142,7 @@ class UnusedFileFinder:
                 await self._search(result)
             except Unavailable as err:
                 self.totals.failed += 1
-                self.totals.failure = err.reason
+                self.totals.failure, self.totals.failure_code = err.reason, err.code
                 raise
             result.duration = self._clock.monotonic() - result.started
             self.totals.add(result)

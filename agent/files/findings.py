@@ -52,11 +52,11 @@ def file_checks(
 async def _examine_files(files: FileService, is_witness: Callable[[], bool]) -> DoctorCheckResult:
     totals, missing = files.totals, files.missing
     if is_witness():  # No node boots from it.
-        return DoctorCheckResult(check_scan(totals.failure, totals.skipped))
+        return DoctorCheckResult(check_scan(totals.failure, totals.failure_code, totals.skipped))
     await missing.recheck()
     return DoctorCheckResult(
         [
-            *check_scan(totals.failure, totals.skipped),
+            *check_scan(totals.failure, totals.failure_code, totals.skipped),
             check_missing_files(missing.referenced_count, sorted(missing.on_this_head), sorted(missing.on_all_heads)),
             *check_incomplete_files(missing.incomplete),
             *check_missing_objects([(one.name, one.kind, one.target) for one in missing.objects]),
@@ -108,20 +108,25 @@ async def _examine_disk(files: FileService, live: LiveConfig, clock: Clock) -> D
     return DoctorCheckResult(findings, {"store": line})
 
 
-def check_scan(failure: str | None, skipped: Sequence[KeptFile]) -> list[Finding]:
+def check_scan(failure: str | None, failure_code: str, skipped: Sequence[KeptFile]) -> list[Finding]:
     """Check the last scan for unused files, and the directories that it could not read.
 
     A skipped directory is a finding only if its reason has a command. Others are as intended, such as a mounted ISO.
     """
     if failure is not None:
         todo = "until this is fixed, unused files can be neither listed nor removed: cw-headctl files unused"
-        return [failed("unused files", _STORE, failure, todo, _RESCAN)]
+        return [failed("unused files", _STORE, failure, todo, _RESCAN, cause=failure_code)]
     unreadable = [directory for directory in skipped if "Run: " in directory.reason]
     if not unreadable:
         return [ok("unused files", _STORE, "every directory can be read")]
     return [
         warning(
-            "unused files", directory.filename, f"not scanned: {directory.reason}", "cw-headctl files unused", _RESCAN
+            "unused files",
+            directory.filename,
+            f"not scanned: {directory.reason}",
+            "cw-headctl files unused",
+            _RESCAN,
+            cause="directory-unreadable",
         )
         for directory in unreadable[:_MAX_SHOWN]
     ]
@@ -134,10 +139,11 @@ def check_missing_files(referenced: int, here: Sequence[str], everywhere: Sequen
         return ok("missing files", _STORE, f"all {referenced} files that objects refer to are there")
     if len(here) == referenced > 1:
         detail = f"objects refer to {referenced} files, and none of them is there. Is the store's file system mounted?"
-        return failed("missing files", _STORE, detail, f"findmnt; mount -a; {todo}", _RESCAN_MISSING)
+        todo = f"findmnt; mount -a; {todo}"
+        return failed("missing files", _STORE, detail, todo, _RESCAN_MISSING, cause="store-empty")
     if everywhere:
         detail = f"{_format_names(everywhere)} missing on every head: nodes that need them cannot boot"
-        return failed("missing files", _STORE, detail, todo, _RESCAN_MISSING)
+        return failed("missing files", _STORE, detail, todo, _RESCAN_MISSING, cause="file-missing")
     return ok("missing files", _STORE, f"{_format_names(here)} missing here, but not on another head")
 
 
@@ -147,7 +153,8 @@ def check_incomplete_files(problems: Mapping[str, str]) -> list[Finding]:
         return []
     detail = _join([f"{filename} {problem}" for filename, problem in problems.items()])
     todo = "copy the whole file into the store, or correct the object: cw-headctl files missing"
-    return [failed("incomplete files", _STORE, f"{detail}: nodes that need it cannot boot", todo, _RESCAN_MISSING)]
+    detail = f"{detail}: nodes that need it cannot boot"
+    return [failed("incomplete files", _STORE, detail, todo, _RESCAN_MISSING, cause="file-incomplete")]
 
 
 def check_missing_objects(missing: Sequence[tuple[str, str, str]]) -> list[Finding]:
@@ -156,7 +163,7 @@ def check_missing_objects(missing: Sequence[tuple[str, str, str]]) -> list[Findi
         return []
     detail = _join([f"{name} names {NOUNS[kind]} {key}, which does not exist" for name, kind, key in missing])
     todo = "change or delete the boot configuration: cw-headctl files missing"
-    return [failed("missing objects", "boot configurations", detail, todo, _RESCAN_MISSING)]
+    return [failed("missing objects", "boot configurations", detail, todo, _RESCAN_MISSING, cause="object-missing")]
 
 
 def _join(texts: Sequence[str]) -> str:
@@ -171,7 +178,10 @@ def _format_names(filenames: Sequence[str]) -> str:
 def check_keep_patterns(unmatched: Sequence[str]) -> list[Finding]:
     """Return a finding for each part of `files.keep` that matches no file."""
     todo = "correct or remove it in [files] keep, then run `systemctl reload clusterware-head-agent`"
-    return [warning("files to keep", part, "matches no file, so it protects nothing", todo) for part in unmatched]
+    return [
+        warning("files to keep", part, "matches no file, so it protects nothing", todo, cause="pattern-unmatched")
+        for part in unmatched
+    ]
 
 
 def check_platform_token(path: str, expires: datetime | None, now: datetime) -> Finding:
@@ -184,7 +194,8 @@ def check_platform_token(path: str, expires: datetime | None, now: datetime) -> 
         return ok("platform", "token", f"it {when}")
     finding = failed if left <= 0 else warning
     detail = f"it {when}; without a valid token, unused files can be neither listed nor removed"
-    return finding("platform", "token", detail, f"run `cw-adminctl token --lifespan 365d > {shell_quote(path)}`")
+    todo = f"run `cw-adminctl token --lifespan 365d > {shell_quote(path)}`"
+    return finding("platform", "token", detail, todo, cause="token-expiry")
 
 
 def check_disk(subject: str, usage: DiskUsage, todo: str, watermark: float = NEARLY_FULL_PERCENT) -> Finding:
@@ -192,13 +203,13 @@ def check_disk(subject: str, usage: DiskUsage, todo: str, watermark: float = NEA
     space = f"{usage.used_percent:.0f} % used, {format_bytes(usage.free)} free"
     inodes = f"{usage.inodes_used_percent:.0f} % used"
     if usage.used_percent >= FULL_PERCENT:
-        return failed("disk", subject, f"the disk is full: {space}", todo)
+        return failed("disk", subject, f"the disk is full: {space}", todo, cause="disk-full")
     if usage.inodes_used_percent >= FULL_PERCENT:
-        return failed("disk", subject, f"the disk has no inodes left: {inodes}", todo)
+        return failed("disk", subject, f"the disk has no inodes left: {inodes}", todo, cause="inodes-full")
     if usage.used_percent > watermark:
-        return warning("disk", subject, f"the disk is nearly full: {space}", todo)
+        return warning("disk", subject, f"the disk is nearly full: {space}", todo, cause="disk-nearly-full")
     if usage.inodes_used_percent > NEARLY_FULL_PERCENT:
-        return warning("disk", subject, f"the disk has few inodes left: {inodes}", todo)
+        return warning("disk", subject, f"the disk has few inodes left: {inodes}", todo, cause="inodes-nearly-full")
     return ok("disk", subject, space)
 
 
@@ -211,6 +222,5 @@ def check_trash(files: int, size: int, oldest: float, ttl: float, expiry_blocked
         return ok("trash", _STORE, detail)
     reason = expiry_blocked_reason or "the agent cannot tell which files are needed"
     detail += f" should have expired {format_duration(oldest - ttl)} ago, but {reason}"
-    return warning(
-        "trash", _STORE, detail, "timedatectl; chronyc tracking; to free the space now: cw-headctl files empty-trash"
-    )
+    todo = "timedatectl; chronyc tracking; to free the space now: cw-headctl files empty-trash"
+    return warning("trash", _STORE, detail, todo, cause="trash-overdue")

@@ -54,12 +54,13 @@ def check_certificate(owner: str, expires: datetime, now: datetime) -> Finding:
     todo = "`journalctl -u clusterware-head-agent -p warning` there shows why it was not renewed"
     if left <= 0:
         detail = f"it expired {format_duration(-left)} ago: the other heads refuse this head"
-        return failed("certificates", subject, detail, todo)
+        return failed("certificates", subject, detail, todo, cause="certificate-expired")
     detail = f"it expires in {format_duration(left)}"
     if left < FAIL_BEFORE_EXPIRY:
-        return failed("certificates", subject, f"{detail}; then the other heads refuse this head", todo)
+        detail = f"{detail}; then the other heads refuse this head"
+        return failed("certificates", subject, detail, todo, cause="certificate-expiry")
     if left < WARN_BEFORE_EXPIRY:
-        return warning("certificates", subject, detail, todo)
+        return warning("certificates", subject, detail, todo, cause="certificate-expiry")
     return ok("certificates", subject, f"valid for {format_duration(left)}")
 
 
@@ -71,7 +72,8 @@ def check_own_keys(uid: str, ca_pem: str, key_sha256: str, record: Head | None) 
         "restore ca.key and head.pem in the state directory, and restart the agent. Or run on another head "
         f"`cw-headctl heads evict {uid}` and `cw-headctl token --join`, and here the printed command with --force"
     )
-    return [failed("certificates", THIS_HEAD, "it has a new key, and the other heads only know the old one", todo)]
+    detail = "it has a new key, and the other heads only know the old one"
+    return [failed("certificates", THIS_HEAD, detail, todo, cause="key-unknown")]
 
 
 def check_site_certificate(problem: str | None, expires: datetime | None, now: datetime) -> list[Finding]:
@@ -79,11 +81,12 @@ def check_site_certificate(problem: str | None, expires: datetime | None, now: d
     subject = "certificate for clients"
     todo = "renew the file of [api] certificate, readable for group clusterware-agent; no restart is needed"
     if problem is not None:
-        return [failed("certificates", subject, f"clients get the head's own certificate: {problem}", todo)]
+        detail = f"clients get the head's own certificate: {problem}"
+        return [failed("certificates", subject, detail, todo, cause="certificate-unusable")]
     if expires is None:
         return []
     left = (expires - now).total_seconds()
     if left < FAIL_BEFORE_EXPIRY:
         detail = f"it expires in {format_duration(left)}; then clients get the head's own"
-        return [warning("certificates", subject, detail, todo)]
+        return [warning("certificates", subject, detail, todo, cause="certificate-expiry")]
     return [ok("certificates", subject, f"valid for {format_duration(left)}")]

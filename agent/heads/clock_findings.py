@@ -110,8 +110,8 @@ def check_clocks(self_uid: str, offsets: Mapping[str, float]) -> list[Finding]:
 def _clock_finding(subject: str, detail: str, offset: float, where: str) -> Finding:
     todo = f"correct the clock {where}: `timedatectl`, `chronyc tracking`"
     if abs(offset) >= FAIL_CLOCK_OFFSET:
-        return failed("clock", subject, f"{detail}: tokens and certificates may be refused", todo)
-    return warning("clock", subject, detail, todo)
+        return failed("clock", subject, f"{detail}: tokens and certificates may be refused", todo, cause="clock-offset")
+    return warning("clock", subject, detail, todo, cause="clock-offset")
 
 
 def _format_offset(offset: float) -> str:

@@ -19,7 +19,7 @@ from agent.base.errors import Unavailable
 from agent.base.shell import shell_quote
 from agent.config import LiveConfig
 from agent.doctor.doctor import DoctorCheck, DoctorCheckResult
-from agent.doctor.finding import THIS_HEAD, Finding, Level, failed, head_name, ok, warning
+from agent.doctor.finding import THIS_HEAD, Cause, Finding, Level, failed, head_name, ok, warning
 from agent.doctor.report import HeadLine, ReportFields
 from agent.heads.certificate_findings import check_certificate
 from agent.heads.clock_findings import PEER_TIMEOUT, PeerClocks, check_clocks
@@ -192,7 +192,8 @@ def check_head_states(
     is_any_up = any(head.state == "up" for head in heads if head.uid != self_uid)
     if quorum_state == "minority":
         detail = "the database has no quorum here, so this head may be cut off from the others"
-        found.append(failed("heads", THIS_HEAD, detail, "check its network with `ip -s link`, then the other heads"))
+        todo = "check its network with `ip -s link`, then the other heads"
+        found.append(failed("heads", THIS_HEAD, detail, todo, cause=Cause.NO_QUORUM))
     for head in heads:
         has_verdict = head.state != "unknown" or head.seconds_in_state is not None
         if head.uid == self_uid or head.state in ("up", "maintenance") or (head.has_agent and not has_verdict):
@@ -200,18 +201,22 @@ def check_head_states(
         if not head.has_agent:
             detail = "it was registered by hand: its record has no URL of an agent, so its state is not known"
             todo = "install an agent there and let it join, or remove the head with `cw-headctl heads evict`"
-            found.append(warning("heads", head.uid, detail, todo))
+            found.append(warning("heads", head.uid, detail, todo, cause="head-without-agent"))
         elif head.state == "down" and head.answers:
             detail = "it is down: its agent answers, but no head receives its heartbeats"
             todo = "run `cw-headctl doctor` there" if is_any_up or quorum_state == "minority" else firewall_todo
-            found.append(failed("heads", head.uid, detail, todo))
+            found.append(failed("heads", head.uid, detail, todo, cause="heartbeats-blocked"))
         elif head.state == "down":
-            found.append(failed("heads", head.uid, "it is down: no head receives its heartbeats", f"{_LOOK}; {_EVICT}"))
+            detail = "it is down: no head receives its heartbeats"
+            found.append(failed("heads", head.uid, detail, f"{_LOOK}; {_EVICT}", cause="head-down"))
         elif head.state == "suspect" and head.answers:
             detail = "it is suspect: its agent answers, but its heartbeats do not arrive here"
-            found.append(warning("heads", head.uid, detail, f"if this does not change, {firewall_todo}"))
+            todo = f"if this does not change, {firewall_todo}"
+            found.append(warning("heads", head.uid, detail, todo, cause="heartbeats-blocked"))
         else:
-            found.append(warning("heads", head.uid, f"its state is {head.state}", f"{_LOOK}, or wait for the verdict"))
+            detail = f"its state is {head.state}"
+            todo = f"{_LOOK}, or wait for the verdict"
+            found.append(warning("heads", head.uid, detail, todo, cause="head-not-up"))
     count = Counter(head.state for head in heads)
     maintenance = f", {count['maintenance']} in maintenance" if count["maintenance"] else ""
     return found or [ok("heads", "all heads", f"{count['up']} of {len(heads)} up{maintenance}")]
@@ -223,7 +228,8 @@ def check_names(unresolved: Mapping[str, Sequence[str]]) -> list[Finding]:
         return []
     detail = f"etcd needs the names of the other heads, and these do not resolve: {', '.join(unresolved)}"
     lines = ", ".join(f"`{addresses[0]} {shell_quote(name)}`" for name, addresses in unresolved.items() if addresses)
-    return [failed("names", THIS_HEAD, detail, "fix DNS" + (f", or add to /etc/hosts: {lines}" if lines else ""))]
+    todo = "fix DNS" + (f", or add to /etc/hosts: {lines}" if lines else "")
+    return [failed("names", THIS_HEAD, detail, todo, cause="name-unresolved")]
 
 
 def check_split(departed: Sequence[str], returned: Sequence[str]) -> list[Finding]:
@@ -234,8 +240,14 @@ def check_split(departed: Sequence[str], returned: Sequence[str]) -> list[Findin
     )
     effect = "so the records there and here can differ"
     return [
-        *(failed("cluster", uid, f"it runs in another cluster, {effect}", todo) for uid in departed),
-        *(failed("cluster", uid, f"it runs in the former cluster of this head, {effect}", todo) for uid in returned),
+        *(
+            failed("cluster", uid, f"it runs in another cluster, {effect}", todo, cause="cluster-split")
+            for uid in departed
+        ),
+        *(
+            failed("cluster", uid, f"it runs in the former cluster of this head, {effect}", todo, cause="cluster-split")
+            for uid in returned
+        ),
     ]
 
 
@@ -264,12 +276,12 @@ def check_heartbeats(self_uid: str, heads: Sequence[HeadFacts], timeout: float, 
         if unreached:
             names = ", ".join(head_name(other, self_uid) for other in unreached)
             todo = "check that it can reach them at their URLs: `cw-headctl doctor` there shows the errors"
-            found.append(warning("links", head_name(uid, self_uid), f"it is up, but not heard by {names}", todo))
+            detail = f"it is up, but not heard by {names}"
+            found.append(warning("links", head_name(uid, self_uid), detail, todo, cause="head-not-heard"))
         elif head.request_error is not None:
             detail = f"it sends heartbeats, but did not answer a request: {head.request_error}"
-            found.append(
-                warning("links", uid, detail, f"{_LOOK}, and check the firewalls and the MTU between the heads")
-            )
+            todo = f"{_LOOK}, and check the firewalls and the MTU between the heads"
+            found.append(warning("links", uid, detail, todo, cause="head-not-answering"))
     return found or [ok("links", "all heads", "all heads that are up hear each other")]
 
 
@@ -282,13 +294,15 @@ def check_versions(self_uid: str, heads: Sequence[HeadFacts], protocol: int) -> 
             continue
         if head.protocol not in (None, protocol):
             detail = f"its heartbeats have protocol {head.protocol}, and those of this head {protocol}"
-            found.append(warning("versions", head.uid, detail, _UPGRADE))
+            found.append(warning("versions", head.uid, detail, _UPGRADE, cause="protocol-differs"))
         elif own and head.version and head.version != own:
             detail = f"it runs version {head.version}, and this head {own}"
             if _are_compatible(own, head.version):
-                found.append(warning("versions", head.uid, f"{detail}; they are compatible", _UPGRADE))
+                detail = f"{detail}; they are compatible"
+                found.append(warning("versions", head.uid, detail, _UPGRADE, cause="version-differs"))
             else:
-                found.append(failed("versions", head.uid, f"{detail}; they are not compatible", _UPGRADE))
+                detail = f"{detail}; they are not compatible"
+                found.append(failed("versions", head.uid, detail, _UPGRADE, cause="version-incompatible"))
     return found or [ok("versions", "all heads", f"version {own or 'not known'}, protocol {protocol}")]
 
 
@@ -300,7 +314,7 @@ def check_signing_keys(self_uid: str, keys: Mapping[str, str]) -> list[Finding]:
         "run on one of them: `rm /etc/ssh/ssh_host_*key* && ssh-keygen -A && systemctl restart clusterware-head-agent`"
     )
     twins = [uid for uid, key in keys.items() if uid != self_uid and key.split()[:2] == own]
-    return [warning("SSH key", uid, detail, todo) for uid in twins]
+    return [warning("SSH key", uid, detail, todo, cause="ssh-key-shared") for uid in twins]
 
 
 def _are_compatible(version: str, other: str) -> bool:

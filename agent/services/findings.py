@@ -159,21 +159,23 @@ def _check_service(facts: ServiceFacts) -> Finding | None:
 def _state_finding(facts: ServiceFacts) -> Finding | None:
     service = facts.service
     look = f"`journalctl -n 50 -u {shlex.quote(service.unit)}`"
-    start = f"`cw-headctl services start {shlex.quote(service.name)}`"
+    start = f"cw-headctl services start {shlex.quote(service.name)}"
     if facts.crash_loop:
         state = "up now" if service.active_state == "active" else f"{service.active_state} ({service.sub_state})"
         detail = f"it keeps failing: systemd restarted it {service.restarts} times; it is {state}"
-        return failed("services", service.name, detail, f"run {look}, fix the cause, then {start}")
+        todo = f"run {look}, fix the cause, then `{start}`"
+        return failed("services", service.name, detail, todo, cause="crash-loop")
     if service.active_state == "activating" and facts.starting_for > LONG_START:
         detail = (
             f"it has been starting for {format_duration(facts.starting_for)}, and has not reported that it is ready"
         )
-        return warning("services", service.name, detail, f"run {look}")
+        return warning("services", service.name, detail, f"run {look}", cause="start-slow")
     if service.status == "up":
         return None
     if service.starting:
         todo = "wait; `systemctl list-jobs` shows which jobs come first"
-        return warning("services", service.name, "it is starting: systemd has queued its start", todo)
+        detail = "it is starting: systemd has queued its start"
+        return warning("services", service.name, detail, todo, cause="start-queued")
     return _down_finding(facts, look, start)
 
 
@@ -181,21 +183,26 @@ def _down_finding(facts: ServiceFacts, look: str, start: str) -> Finding | None:
     service, action = facts.service, make_service_action("start", facts.service.name)
     if facts.reached_limit:
         detail = f"it failed ({service.result}), and has reached the limit of restarts: {facts.no_restart_reason}"
-        return failed("services", service.name, detail, f"run {look}, fix the cause, then {start}", action)
+        todo = f"run {look}, fix the cause, then `{start}`"
+        return failed("services", service.name, detail, todo, action, cause="restart-limit", command=start)
     state = f"{service.active_state}, {service.result}" if service.result != "success" else service.active_state
     if service.should_run:
         if facts.pause_reason:
             detail = f"it is down ({state}): {facts.pause_reason}"
-            return warning("services", service.name, detail, f"run {look}, then {start}", action)
+            todo = f"run {look}, then `{start}`"
+            return warning("services", service.name, detail, todo, action, cause="restarts-paused", command=start)
         reason = f": {facts.no_restart_reason}" if facts.no_restart_reason else ""
         if facts.next_restart is not None:
             reason = f": the agent restarts it in {facts.next_restart:.0f} s"
         disable = f"`cw-headctl services disable {shlex.quote(service.name)}`"
         detail = f"it is enabled and down ({state}){reason}"
-        return failed("services", service.name, detail, f"run {look}, then {start}; or {disable}", action)
+        todo = f"run {look}, then `{start}`; or {disable}"
+        return failed("services", service.name, detail, todo, action, cause="service-down", command=start)
     if service.active_state == "failed":
-        todo = f"run {look}, then `systemctl reset-failed {shlex.quote(service.unit)}`"
-        return warning("services", service.name, f"it failed ({service.result}), and is not enabled", todo)
+        reset = f"systemctl reset-failed {shlex.quote(service.unit)}"
+        todo = f"run {look}, then `{reset}`"
+        detail = f"it failed ({service.result}), and is not enabled"
+        return warning("services", service.name, detail, todo, cause="service-failed", command=reset)
     return None
 
 
@@ -203,7 +210,9 @@ def check_service_patterns(patterns: Sequence[str], units: Collection[str]) -> l
     """Return a finding for each pattern that matches none of the names and aliases of the units."""
     todo = "install the service, or correct [services] patterns and run `cw-headctl setup`"
     return [
-        warning("service patterns", pattern, "matches no service, so it supervises nothing", todo)
+        warning(
+            "service patterns", pattern, "matches no service, so it supervises nothing", todo, cause="pattern-unmatched"
+        )
         for pattern in patterns
         if (whole := f"{pattern.removesuffix('.service')}.service") != "*.service"
         and not any(fnmatchcase(unit, whole) for unit in units)
@@ -220,14 +229,16 @@ def _check_health(facts: HealthCheckFacts) -> Finding | None:
     name = shlex.quote(facts.name)
     if not facts.installed:
         todo = f"correct the name in [check {facts.name}] (`cw-headctl services` lists the names), then {_RELOAD}"
-        return warning(_HEALTH_CHECKS, facts.name, "it has a health check, but this head has no such service", todo)
+        detail = "it has a health check, but this head has no such service"
+        return warning(_HEALTH_CHECKS, facts.name, detail, todo, cause="service-missing")
     if facts.error is None:
         return None
     detail = f"it runs, but fails its health check ({facts.target}): {facts.error}"
     if facts.restart_error is not None:
         detail += f"; the agent could not restart it: {facts.restart_error}"
     if facts.restart_may_help:
-        todo = f"see `journalctl -u {name}`, then run `cw-headctl services restart {name}`"
-        return failed(_HEALTH_CHECKS, facts.name, detail, todo, make_service_action("restart", facts.name))
+        restart, action = f"cw-headctl services restart {name}", make_service_action("restart", facts.name)
+        todo = f"see `journalctl -u {name}`, then run `{restart}`"
+        return failed(_HEALTH_CHECKS, facts.name, detail, todo, action, cause="health-check-failed", command=restart)
     todo = f"see `journalctl -u {name}`; if the service is right, correct [check {facts.name}], then {_RELOAD}"
-    return failed(_HEALTH_CHECKS, facts.name, detail, todo)
+    return failed(_HEALTH_CHECKS, facts.name, detail, todo, cause="health-check-failed")

@@ -54,17 +54,16 @@ def check_ca_pem(text: str) -> str:
         raise ValueError("must be PEM certificates and nothing else. A private key never belongs in a record")
     try:
         found = x509.load_pem_x509_certificates(text.encode())
+        constraints = [one.extensions.get_extension_for_class(x509.BasicConstraints).value for one in found]
         for certificate in found:
-            constraints = certificate.extensions.get_extension_for_class(x509.BasicConstraints)
-            if not constraints.value.ca:
-                raise ValueError(f"holds a certificate that is not a CA's ({certificate.subject.rfc4514_string()})")
             certificate.public_key()
     except x509.ExtensionNotFound as err:
         raise ValueError("holds a certificate without basic constraints, so it is not a CA's") from err
     except (x509.DuplicateExtension, UnsupportedAlgorithm) as err:
         raise ValueError("holds a certificate that cannot be used") from err
     except ValueError as err:
-        if str(err).startswith("holds "):
-            raise
         raise ValueError("must be one or more certificates in PEM") from err
+    for certificate, constraint in zip(found, constraints, strict=True):
+        if not constraint.ca:
+            raise ValueError(f"holds a certificate that is not a CA's ({certificate.subject.rfc4514_string()})")
     return text.strip() + "\n"

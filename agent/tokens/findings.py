@@ -34,4 +34,4 @@ def check_signing_key(path: str, *, has_changed: bool) -> list[Finding]:
         f"`systemctl restart {AGENT_UNIT}`, then make new tokens. To keep the old ones, see "
         f'"New SSH host keys" in {DOCUMENTS}/operations.md'
     )
-    return [warning("SSH key", path, detail, todo)]
+    return [warning("SSH key", path, detail, todo, cause="ssh-key-changed")]

@@ -30,8 +30,8 @@ def test_the_next_step_is_named_once() -> None:
 
 
 def test_a_lost_quorum_needs_the_other_heads_and_no_backup() -> None:
-    assert "restore a backup" in str(check_dependency("database", "it is malformed").todo)
-    todo = str(check_dependency("database", "cannot reach a quorum of the database's members").todo)
+    assert "restore a backup" in str(check_dependency("database", "the table quorum is malformed").todo)
+    todo = str(check_dependency("database", "no member answers", has_quorum=False).todo)
     assert "restore" not in todo
     assert "`cw-headctl heads`" in todo
 
@@ -48,4 +48,7 @@ def test_a_lost_quorum_needs_the_other_heads_and_no_backup() -> None:
 def test_a_changed_configuration_needs_a_reload_or_a_restart(
     changed: list[str], later: list[str], units: list[str], command: str | None
 ) -> None:
-    assert check_configuration(changed, later, units).todo == (command and f"`systemctl {command}`")
+    finding = check_configuration(changed, later, units)
+    assert finding.todo == (command and f"`systemctl {command}`")
+    assert finding.command == (command and f"systemctl {command}")
+    assert finding.cause == (command and f"{command.split()[0]}-needed")

@@ -87,7 +87,7 @@ def test_a_loop_is_stuck_after_its_timeout() -> None:
     assert (slow.stall_timeout, quick.stall_timeout) == (10800.0, 30.0)
     assert loops.stuck_names(quick.last_run + 29.0) == []
     assert loops.stuck_names(quick.last_run + 31.0) == ["quick"]
-    quick.record_run(quick.last_run + 31.0, "failed, but turned")
+    quick.record_run(quick.last_run + 31.0, Unavailable("failed, but turned"))
     assert loops.stuck_names(quick.last_run + 1.0) == []
 
 

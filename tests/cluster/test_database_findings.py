@@ -6,14 +6,19 @@ from collections.abc import Sequence
 
 import pytest
 
+from agent.app.findings import check_loops
+from agent.base.errors import Unavailable
+from agent.base.loops import Loop
 from agent.cluster.findings import DatabaseFacts, check_database, check_members
 from agent.cluster.lost_quorum import merge_quorum_findings
 from agent.database.findings import check_backups
 from agent.doctor.finding import Level
+from agent.files.findings import check_scan
 from agent.heads.certificate_findings import DAY
 from agent.heads.clock_findings import check_clocks
 from agent.heads.etcd_member import EtcdMemberStatus
 from agent.heads.findings import HeadFacts, check_head_states, check_names
+from agent.records.etcd.errors import NoQuorum
 
 HEADS = ("a", "b", "c", "d", "e")
 NO_QUORUM = DatabaseFacts("etcd", 0, staleness=20.0)
@@ -120,6 +125,21 @@ def test_a_lost_quorum_explains_why_this_head_has_no_member() -> None:
     findings = [*check_database(NO_QUORUM), *check_members([member("b", well=False)], ("a", "b"), "a")]
     (finding,) = merge_quorum_findings(findings)
     assert finding.detail.endswith("no answer from b")
+
+
+@pytest.mark.parametrize("staleness", [20.0, None])
+def test_a_lost_quorum_hides_failures_by_their_cause_and_not_by_their_words(staleness: float | None) -> None:
+    errors = [NoQuorum("no member answers"), Unavailable("cannot write /srv/quorum: the disk is full")]
+    loops = [Loop("backups", 5.0, 30.0, last_run=0.0) for _ in errors]
+    for loop, error in zip(loops, errors, strict=True):
+        loop.record_run(0.0, error)
+    findings = [*check_database(DatabaseFacts("etcd", 0, staleness)), *check_loops(loops, 0.0)]
+    assert [finding.detail for finding in merge_quorum_findings(findings)[1:]] == [errors[1].reason]
+
+
+def test_a_scan_that_failed_without_a_quorum_is_forgotten_when_it_is_back() -> None:
+    findings = [*check_database(DatabaseFacts("etcd", 0, None)), *check_scan("no member answers", "no-quorum", ())]
+    assert [finding.level for finding in merge_quorum_findings(findings)] == [Level.OK]
 
 
 def test_a_disk_that_hangs_is_reported_within_minutes() -> None:

@@ -6,14 +6,16 @@ import json
 import tarfile
 from pathlib import Path
 
-from agent.ctl.findings import make_finding
+from msgspec import to_builtins
+
 from agent.ctl.result import ExitStatus
+from agent.doctor.finding import warning
 from tests.support.ctl import ONE, THREE, THREE_HEADS, TWO, ctl, heads_answer
 from tests.support.daemon import configure
 from tests.support.scripted_agent import Answers, Envelope, Request, ok, refused, scripted
 from tests.support.small_disk import small_disk
 
-FINDING = make_finding("warning", "clock", TWO, "it is off", "set it")
+FINDING = to_builtins(warning("clock", TWO, "it is off", "set it", cause="clock-offset"))
 REPORT = {"uid": TWO, "description": "rack-b", "version": "0.2.0", "findings": [FINDING]}
 
 
@@ -32,6 +34,18 @@ def test_without_an_agent_the_doctor_checks_the_machine(tmp_path: Path) -> None:
     assert "failed   connection, this head: cannot examine the head: no agent answers" in doctor.stdout
     assert "time sync, this head" in doctor.stdout
     assert "To see why" not in doctor.stdout
+
+
+def test_findings_of_an_agent_of_0_2_get_the_new_fields(tmp_path: Path) -> None:
+    clock = {"check": "clock", "level": "warning", "subject": TWO, "detail": "it is off", "todo": "set it"}
+    invalid = {**clock, "check": "configuration", "level": "failed", "detail": "the agent cannot start again"}
+    with scripted(tmp_path, {"GET /head/doctor": ok({**REPORT, "findings": [invalid, clock]})}) as agent:
+        status = ctl(agent.socket, "--json", "status")
+        doctor = ctl(agent.socket, "doctor", "--config", str(tmp_path / "none.ini"))
+    found = [(finding["cause"], finding["command"]) for finding in json.loads(status.stdout)["findings"]]
+    assert found == [("configuration-invalid", None), (None, None)]
+    assert "it is off" in doctor.stdout
+    assert "cannot start again" not in doctor.stdout, "the command checks the configuration itself"
 
 
 def test_a_finding_is_ignored_by_its_id(tmp_path: Path) -> None:

@@ -61,18 +61,18 @@ def test_a_stopped_agent_has_a_cause_and_a_next_step(
     unit: dict[str, str], config_error: str | None, level: str, detail: str, todo: str
 ) -> None:
     (finding,) = check_service({SERVICE_UNIT: unit}, config_error, ["no room"])
-    assert finding["level"] == level
-    assert detail in finding["detail"]
-    assert todo in str(finding["todo"])
+    assert finding.level == level
+    assert detail in finding.detail
+    assert todo in str(finding.todo)
 
 
 def test_an_occupied_port_is_a_finding_about_the_socket() -> None:
     error = f"{SOCKET_UNIT}: Failed to create listening socket ([::]:52390): Address already in use"
     units = {SERVICE_UNIT: STOPPED, SOCKET_UNIT: {"ActiveState": "failed", "Result": "resources"}}
     (finding,) = check_service(units, None, [error])
-    assert failed_unit(units) == finding["subject"] == SOCKET_UNIT
-    assert error in finding["detail"]
-    assert "`ss -ltnp` shows" in str(finding["todo"])
+    assert failed_unit(units) == finding.subject == SOCKET_UNIT
+    assert error in finding.detail
+    assert "`ss -ltnp` shows" in str(finding.todo)
 
 
 @pytest.mark.parametrize(
@@ -89,7 +89,7 @@ def test_the_socket_is_open_to_operators_only(
     unit: dict[str, str], permissions: tuple[int, str] | None, level: str
 ) -> None:
     (finding,) = check_socket({SOCKET_UNIT: unit}, permissions, "/run/x.sock")
-    assert finding["level"] == level
+    assert finding.level == level
 
 
 @pytest.mark.parametrize(
@@ -111,7 +111,7 @@ def test_polkit_is_needed_and_a_second_etcd_is_not(
     levels: list[str],
 ) -> None:
     findings = check_dependencies({"polkit.service": polkit, "etcd.service": etcd}, runs_etcd=runs_etcd)
-    assert [finding["level"] for finding in findings] == levels
+    assert [finding.level for finding in findings] == levels
 
 
 def test_a_hung_agent_has_a_next_step() -> None:
@@ -128,8 +128,8 @@ def test_other_problems_of_the_machine_are_found() -> None:
         *check_ssh_key("No such file or directory", "/etc/key"),
         *check_configuration(None, ["/etc/rule differs"], "/etc/x.ini"),
     ]
-    assert [finding["level"] for finding in findings] == ["warning", "warning", "warning", "failed", "warning"]
-    assert all(finding["todo"] for finding in findings)
+    assert [finding.level for finding in findings] == ["warning", "warning", "warning", "failed", "warning"]
+    assert all(finding.todo for finding in findings)
 
 
 @pytest.mark.parametrize(
@@ -141,4 +141,18 @@ def test_other_problems_of_the_machine_are_found() -> None:
 )
 def test_an_error_in_the_configuration_names_the_file_once(error: str, detail: str) -> None:
     (finding,) = check_configuration(error, [], "/etc/x.ini")
-    assert (finding["level"], finding["subject"], finding["detail"]) == ("failed", "/etc/x.ini", detail)
+    assert (finding.level, finding.subject, finding.detail) == ("failed", "/etc/x.ini", detail)
+
+
+@pytest.mark.parametrize(
+    ("unit", "cause", "command"),
+    [
+        (RUNS, None, None),
+        (STOPPED, "agent-stopped", "systemctl start"),
+        ({**STOPPED, "UnitFileState": "disabled"}, "agent-stopped", "systemctl enable --now"),
+        (FAILED, "agent-failed", None),
+    ],
+)
+def test_a_stopped_agent_has_its_command_as_data(unit, cause, command):
+    (finding,) = check_service({SERVICE_UNIT: unit}, None, ())
+    assert (finding.cause, finding.command) == (cause, command and f"{command} {SOCKET_UNIT} {SERVICE_UNIT}")

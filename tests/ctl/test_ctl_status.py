@@ -4,17 +4,20 @@ from __future__ import annotations
 
 from typing import Any
 
-from agent.ctl.commands.doctor import summarize
+from msgspec import to_builtins
+from msgspec.structs import replace
+
 from agent.ctl.commands.status import format_report, format_report_row
-from agent.ctl.findings import format_findings, make_finding
+from agent.ctl.findings import format_findings, summarize
 from agent.ctl.output import format_result
 from agent.ctl.result import CommandResult, ExitStatus
+from agent.doctor.finding import Finding, failed, ok, warning
 
 NOW = 1_795_478_400.0  # 2026-11-24T00:00:00Z
-FAILED = make_finding("failed", "services", "dhcpd", "it is enabled and down", "start it")
-WARNING = make_finding("warning", "clock", "b", "its clock is off", "set it")
-FINE = make_finding("ok", "disk", "file store", "10 % used")
-IGNORED = {**FAILED, "id": "3f9a21", "ignored": True}
+FAILED = failed("services", "dhcpd", "it is enabled and down", "start it", cause="odd")
+WARNING = warning("clock", "b", "its clock is off", "set it", cause="odd")
+FINE = ok("disk", "file store", "10 % used")
+IGNORED = replace(FAILED, id="3f9a21", ignored=True)
 
 
 def head(name: str, state: str = "up") -> dict[str, Any]:
@@ -22,7 +25,7 @@ def head(name: str, state: str = "up") -> dict[str, Any]:
     return {"uid": uid, "description": name, "state": state, "heard_by": 2, "others": 2, "version": "0.2.0"}
 
 
-def report(*findings: dict[str, Any], **more: Any) -> dict[str, Any]:
+def report(*findings: Finding, **more: Any) -> dict[str, Any]:
     return {
         "uid": head("head1")["uid"],
         "description": "head1",
@@ -36,7 +39,7 @@ def report(*findings: dict[str, Any], **more: Any) -> dict[str, Any]:
         "store": {"used": 34.2, "free": 12 * 2**30, "trash_files": 2, "trash_bytes": 2**30},
         "certificate": {"until": "2027-11-24T00:00:00.000Z", "days": 365},
         "backup": {"path": "/backups/a.db", "made": "2026-11-21T00:00:00.000Z", "bytes": 70000},
-        "findings": list(findings or [FINE]),
+        "findings": to_builtins(list(findings or [FINE])),
         **more,
     }
 

@@ -48,7 +48,7 @@ def made(*checks: DoctorCheck, timeout: float = TIMEOUT) -> Doctor:
 
 
 async def test_the_report_has_the_worst_finding_first() -> None:
-    bad = failed("b", "this head", "not well", "mend it")
+    bad = failed("b", "this head", "not well", "mend it", cause="odd")
     report = await made(check("a", giving(FINE)), check("b", giving(DoctorCheckResult([bad])))).examine(local=True)
 
     assert report.level is Level.FAILED
@@ -156,6 +156,8 @@ async def test_a_cancelled_caller_does_not_affect_others() -> None:
 
 @pytest.mark.parametrize(("local", "detail"), [(True, "/etc/x is odd"), (False, "(a path of that head) is odd")])
 async def test_only_local_callers_get_paths(local: object, detail: str) -> None:
-    doctor_of = made(check("a", giving(DoctorCheckResult([failed("a", "this head", "/etc/x is odd", "mend it")]))))
+    doctor_of = made(
+        check("a", giving(DoctorCheckResult([failed("a", "this head", "/etc/x is odd", "mend it", cause="odd")])))
+    )
     report = await doctor_of.examine(local=bool(local))
     assert report.findings[0].detail == detail

@@ -5,12 +5,12 @@ from __future__ import annotations
 import pytest
 
 from agent.base.formatting import format_bytes
-from agent.doctor.finding import failed, format_duration, ok, sort_findings, warning
+from agent.doctor.finding import failed, format_duration, ok, redact_paths, sort_findings, warning
 
 FINE, ODD, BAD = (
     ok("disk", "file store", "10 % used"),
-    warning("clock", "this head", "it is off", "set it"),
-    failed("services", "dhcpd", "it is down", "start it"),
+    warning("clock", "this head", "it is off", "set it", cause="odd"),
+    failed("services", "dhcpd", "it is down", "start it", cause="odd"),
 )
 
 
@@ -32,3 +32,9 @@ def test_durations_use_the_largest_unit_that_fits(seconds: float, text: str) -> 
 )
 def test_sizes_use_the_largest_unit_that_fits(size: int, text: str) -> None:
     assert format_bytes(size) == text
+
+
+@pytest.mark.parametrize(("command", "shown"), [("chmod g+rx '/srv/a b'", False), ("cw-headctl database clean", True)])
+def test_callers_on_the_network_get_no_command_with_a_path(command, shown):
+    (finding,) = redact_paths([warning("a", "b", "it is odd", "mend it", cause="odd", command=command)])
+    assert finding.command == (command if shown else None)

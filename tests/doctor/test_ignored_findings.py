@@ -15,8 +15,8 @@ from tests.support.clock import StillClock
 from tests.support.logs import log_lines
 from tests.support.memory_state import MemoryState
 
-ODD = warning("clock", "head2", "its clock is 3 minutes ahead of the other heads'", "set it")
-DOWN = failed("services", "dhcpd", "it is enabled and down (failed, exit-code)", "start it")
+ODD = warning("clock", "head2", "its clock is 3 minutes ahead of the other heads'", "set it", cause="odd")
+DOWN = failed("services", "dhcpd", "it is enabled and down (failed, exit-code)", "start it", cause="odd")
 
 
 @pytest.mark.parametrize(

@@ -8,19 +8,22 @@ from argparse import ArgumentParser, Namespace
 from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
+from typing import NamedTuple
 
 from agent import __version__
 from agent.base.durable_files import write_atomically
 from agent.base.errors import Unavailable
 from agent.base.installation import IS_PIP
-from agent.config import ConfigError, load, system_files
+from agent.config import Config, ConfigError, load, system_files
 from agent.config.description import Setting, describe
 from agent.ctl import pip_setup, storage_directories
 from agent.ctl.agent_client import AgentEndpoint, get_doctor_report, request
 from agent.ctl.applied_config import describe_differences, find_differences, load_config, primary_unit_names
 from agent.ctl.command_journal import CommandJournal
+from agent.ctl.findings import read_findings
 from agent.ctl.parser import DEFAULT_CONFIG, add_command, add_config_option, add_subcommands, set_command
 from agent.ctl.result import CliError, CommandResult, degraded_if
+from agent.doctor.finding import THIS_HEAD, Cause, Finding, Level, warning
 
 log = CommandJournal()
 
@@ -30,6 +33,17 @@ _DROP_IN_UNITS = {
     system_files.ETCD_DROP_IN: system_files.ETCD_UNIT,
 }
 """The drop-ins, each with the unit that has to be restarted for it."""
+
+
+class WrittenFiles(NamedTuple):
+    """The result of `write_files`."""
+
+    done: list[str]
+    """A line for each change."""
+    units: list[str]
+    """The units whose drop-ins have changed."""
+    has_new_code: bool
+    """True if the units now run another installation of the agent."""
 
 
 def add_arguments(parser: ArgumentParser) -> None:
@@ -91,6 +105,17 @@ def check(arguments: Namespace) -> CommandResult:
 def apply(arguments: Namespace) -> CommandResult:
     """Write the files that depend on the configuration. Degraded if something is left to do."""
     config = load_config(Path(arguments.config))
+    written = write_files(config)
+    problems = storage_directories.find_problems(config)
+    pending = find_pending(arguments.agent, written.units, has_new_code=written.has_new_code)
+    todo = [*(finding.command or finding.todo for finding in pending), *problems]
+    lines = written.done or ["Nothing to write: the configuration is applied."]
+    lines = [*lines, *(f"To do: {line}" for line in todo)]
+    return CommandResult({"done": written.done, "todo": todo}, lines=lines, exit_status=degraded_if(problems))
+
+
+def write_files(config: Config) -> WrittenFiles:
+    """Create the directories, and write the files that differ from the configuration. Raises CliError."""
     os.umask(0o022)  # With a stricter one, the agent could not read new directories.
     done: list[str] = []
     try:
@@ -115,10 +140,7 @@ def apply(arguments: Namespace) -> CommandResult:
     units = [unit for path, unit in _DROP_IN_UNITS.items() if path in changed]
     if units:
         _reload_units()
-    problems = storage_directories.find_problems(config)
-    todo = [*_restart_commands(arguments.agent, units, has_new_code=bool(taken_over)), *problems]
-    lines = [*(done or ["Nothing to write: the configuration is applied."]), *(f"To do: {line}" for line in todo)]
-    return CommandResult({"done": done, "todo": todo}, lines=lines, exit_status=degraded_if(problems))
+    return WrittenFiles(done, units, has_new_code=bool(taken_over))
 
 
 def replace_file(path: Path, text: str) -> None:
@@ -143,8 +165,8 @@ def _reload_units() -> None:
         raise CliError(f"cannot load the new drop-ins: {done.stderr.strip()}. Run: systemctl daemon-reload")
 
 
-def _restart_commands(agent: AgentEndpoint, changed_units: Sequence[str], *, has_new_code: bool) -> list[str]:
-    """Return the command after which the agent uses the configuration, as the agent itself says.
+def find_pending(agent: AgentEndpoint, changed_units: Sequence[str], *, has_new_code: bool) -> list[Finding]:
+    """Return why the agent does not use the configuration yet, as the agent itself says.
 
     If it cannot say this, or has another version, it needs a restart, together with the changed units.
     """
@@ -152,12 +174,12 @@ def _restart_commands(agent: AgentEndpoint, changed_units: Sequence[str], *, has
         return []
     with suppress(CliError):
         report = get_doctor_report(agent, "ask what the agent uses")
-        findings = [finding for finding in report["findings"] if finding["check"] == "configuration"]
-        if findings and report["version"] == __version__:
-            commands = [finding["todo"].strip("`") for finding in findings if finding["todo"]]
-            if not has_new_code or any(command.startswith("systemctl restart") for command in commands):
-                return commands
-    return [system_files.restart_command([system_files.SERVICE_UNIT, *filter(is_active, changed_units)])]
+        findings = [finding for finding in read_findings(report) if finding.check == "configuration"]
+        is_enough = not has_new_code or any(finding.cause == Cause.RESTART_NEEDED for finding in findings)
+        if findings and report["version"] == __version__ and is_enough:
+            return [finding for finding in findings if finding.level is not Level.OK]
+    command = system_files.restart_command([system_files.SERVICE_UNIT, *filter(is_active, changed_units)])
+    return [warning("configuration", THIS_HEAD, "restart needed", None, cause=Cause.RESTART_NEEDED, command=command)]
 
 
 def is_active(unit: str) -> bool:

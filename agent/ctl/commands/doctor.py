@@ -3,15 +3,17 @@
 from __future__ import annotations
 
 from argparse import ArgumentParser, Namespace
-from collections.abc import Sequence
 from functools import partial
 from typing import Any
 
+from msgspec import to_builtins
+from msgspec.structs import replace
+
 from agent.ctl.agent_client import DOCTOR_HINT, AgentEndpoint, get_doctor_report, request
-from agent.ctl.findings import Finding, format_findings, make_finding, sort_findings
-from agent.ctl.output import format_count
+from agent.ctl.findings import format_findings, read_findings, summarize
 from agent.ctl.parser import add_config_option, set_command
 from agent.ctl.result import CliError, CommandResult, ExitStatus
+from agent.doctor.finding import THIS_HEAD, Cause, Finding, Level, failed, sort_findings, worst_level
 
 _SCAN_TIMEOUT = 3.0
 """Seconds. The result of a longer scan is in the next report."""
@@ -34,33 +36,34 @@ def run_doctor(arguments: Namespace) -> CommandResult:
     is_scanned = _scan_store(agent)
     try:
         report = get_doctor_report(agent, "examine the head")
-        findings = report["findings"]
+        findings = read_findings(report)
     except CliError as err:
         if agent.head or err.exit_status is ExitStatus.DENIED:
             raise
         problem_status = err.exit_status
-        findings = [make_finding("failed", "connection", "this head", str(err).removesuffix(DOCTOR_HINT))]
+        detail = err.reason if err.hint == DOCTOR_HINT else str(err)
+        findings = [failed("connection", THIS_HEAD, detail, None, cause=err.code or "unreachable")]
     if arguments.dev_directory:  # It has no units and no files on this machine.
         from agent.ctl.dev_agent import start_command
 
         if problem_status is ExitStatus.UNREACHABLE:
-            findings[0]["todo"] = f"`{start_command(arguments.dev_directory)}`"
+            findings = [replace(findings[0], todo=f"`{start_command(arguments.dev_directory)}`")]
     elif not agent.head:
         from agent.ctl.host_checks import run_host_checks
         from agent.ctl.host_findings import hung_agent_hint
 
         on_host = run_host_checks(agent.socket, arguments.config, report.get("version"))
         if problem_status is ExitStatus.UNREACHABLE:
-            findings[0]["todo"] = hung_agent_hint(on_host)
+            findings = [replace(findings[0], todo=hung_agent_hint(on_host))]
         findings = [finding for finding in findings if not _is_checked_on_host(finding)] + on_host
     findings = sort_findings(findings)
-    problems = [finding for finding in findings if finding["level"] != "ok"]
-    level = next((finding["level"] for finding in problems if not finding["ignored"]), "ok")
-    data = {"uid": report.get("uid"), "answers": bool(report), "level": level, "findings": findings}
+    problems = [finding for finding in findings if finding.level is not Level.OK]
+    level = worst_level(findings)
+    data = {"uid": report.get("uid"), "answers": bool(report), "level": level, "findings": to_builtins(findings)}
     lines = [*format_findings(problems if arguments.all_heads else findings), summarize(findings)]
     if report and not is_scanned:
         lines.insert(-1, "The scan of the file store has not ended. For its result, run: cw-headctl files unused")
-    return CommandResult(data, lines=lines, exit_status=ExitStatus.OK if level == "ok" else problem_status)
+    return CommandResult(data, lines=lines, exit_status=ExitStatus.OK if level is Level.OK else problem_status)
 
 
 def _scan_store(agent: AgentEndpoint) -> bool:
@@ -78,15 +81,4 @@ def _scan_store(agent: AgentEndpoint) -> bool:
 
 def _is_checked_on_host(finding: Finding) -> bool:
     """Return whether this command checks the same, and as root sees more than the agent."""
-    return finding["check"] == "static files" or (finding["check"], finding["level"]) == ("configuration", "failed")
-
-
-def summarize(findings: Sequence[Finding]) -> str:
-    """Count the checks, and the problems among them."""
-    levels = [finding["level"] for finding in findings if not finding["ignored"]]
-    failed, warnings, ignored = levels.count("failed"), levels.count("warning"), len(findings) - len(levels)
-    parts = [format_count(len(findings), "check")]
-    parts.append(f"{failed} failed, {format_count(warnings, 'warning')}" if failed or warnings else "all well")
-    if ignored:
-        parts.append(f"{ignored} ignored")
-    return f"{', '.join(parts)}."
+    return finding.check == "static files" or finding.cause == Cause.INVALID_CONFIGURATION

@@ -17,12 +17,14 @@ from agent.config.editor import set_key
 from agent.config.loader import UidMissing, read_text, saved_uid
 from agent.config.sections import keys, template
 from agent.ctl import pip_checks, pip_files, pip_setup
+from agent.ctl.applied_config import load_config
 from agent.ctl.commands import config as config_command
-from agent.ctl.commands.doctor import run_doctor, summarize
-from agent.ctl.findings import format_findings
+from agent.ctl.commands.doctor import run_doctor
+from agent.ctl.findings import format_findings, read_findings, summarize
 from agent.ctl.output import confirm, eprint
 from agent.ctl.parser import add_config_option, set_command
 from agent.ctl.result import CliError, CommandResult, ExitStatus
+from agent.doctor.finding import Level
 
 _OPTION_KEYS = {
     "uid": ("head", "uid"),
@@ -72,30 +74,31 @@ def setup(arguments: Namespace) -> CommandResult:
     if not path.exists() or text != before:
         config_command.replace_file(path, text)
         done.append(f"Wrote {path}")
-    applied = config_command.apply(arguments)
-    done += applied.data["done"]
-    commands = [todo for todo in applied.data["todo"] if todo.startswith("systemctl ")]
+    written = config_command.write_files(load_config(path))
+    done += written.done
+    has_new_code = written.has_new_code
     if IS_PIP and (installed := pip_setup.install()):
-        done.append(f"Wrote the units and the commands for {pip_setup.find_python()} below {pip_files.PREFIX}")
-        is_restarted = any(command.startswith("systemctl restart") for command in commands)
-        if pip_files.UNITS / system_files.SERVICE_UNIT in installed and not is_restarted:
-            commands = [system_files.restart_command([system_files.SERVICE_UNIT])]
+        done.append(f"Wrote the units and the commands of {sys.prefix} to {pip_files.PREFIX}")
+        has_new_code = pip_files.UNITS / system_files.SERVICE_UNIT in installed
     units = system_files.SOCKET_UNIT, system_files.SERVICE_UNIT
     _run_command("systemctl", "enable", "--quiet", *units)
     if not system_files.is_booted():
         done.append("Enabled the agent. It starts when this system boots")
         return CommandResult({"done": done, "findings": []}, lines=done)
-    if not config_command.is_active(system_files.SERVICE_UNIT):
+    if config_command.is_active(system_files.SERVICE_UNIT):
+        pending = config_command.find_pending(arguments.agent, written.units, has_new_code=has_new_code)
+        commands = [finding.command for finding in pending if finding.command]
+    else:
         _run_command("systemctl", "daemon-reload")  # Resets the start limit of the socket.
         commands = [system_files.restart_command(units)]
     for command in commands:
         if _run_command(*shlex.split(command)):
             done.append(f"Ran {command}")
     checked = run_doctor(arguments)
-    findings = checked.data["findings"]
-    problems = [finding for finding in findings if finding["level"] != "ok"]
+    findings = read_findings(checked.data)
+    problems = [finding for finding in findings if finding.level is not Level.OK]
     return CommandResult(
-        {"done": done, "findings": findings},
+        {"done": done, "findings": checked.data["findings"]},
         lines=[*done, *format_findings(problems), summarize(findings)],
         # The setup succeeded if the agent answers, even if the head has other problems.
         exit_status=ExitStatus.OK if checked.data["answers"] else checked.exit_status,

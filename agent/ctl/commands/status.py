@@ -9,10 +9,11 @@ from typing import Any
 from urllib.parse import quote
 
 from agent.ctl.agent_client import DOCTOR_TIMEOUT, get_doctor_report, request
-from agent.ctl.findings import Finding, format_findings, sort_findings
+from agent.ctl.findings import format_findings, read_findings
 from agent.ctl.output import format_bytes, format_count
 from agent.ctl.parser import set_command
 from agent.ctl.result import CommandResult, degraded_if
+from agent.doctor.finding import Finding, Level, sort_findings
 
 _STATE_ORDER = ("down", "unknown", "suspect", "maintenance", "up")
 
@@ -70,7 +71,7 @@ def format_report_row(report: dict[str, Any], now: float) -> CommandResult:
     database, members = report.get("database"), report.get("members")
     store, certificate = report.get("store"), report.get("certificate")
     row = (
-        problems[0]["level"] if problems else "ok",
+        problems[0].level if problems else "ok",
         _format_services(report.get("services")),
         database and database["kind"] + (f", {members['well']} of {members['voters']}" if members else ""),
         store and f"{store['used']:.0f} %",
@@ -83,8 +84,8 @@ def format_report_row(report: dict[str, Any], now: float) -> CommandResult:
 
 def _find_problems(report: dict[str, Any]) -> tuple[list[Finding], list[Finding]]:
     """Return the findings that are not ok: those that count, and the ignored ones."""
-    findings = [finding for finding in sort_findings(report["findings"]) if finding["level"] != "ok"]
-    return [one for one in findings if not one["ignored"]], [one for one in findings if one["ignored"]]
+    findings = [finding for finding in sort_findings(read_findings(report)) if finding.level is not Level.OK]
+    return [one for one in findings if not one.ignored], [one for one in findings if one.ignored]
 
 
 def _head_rows(heads: list[dict[str, Any]]) -> list[tuple[Any, ...]]:

@@ -93,7 +93,7 @@ class QuorumCheck:
             self._watcher.reload()
         await self.wait_for_revision(max((kv.mod_revision for kv in found.kvs), default=1))
         if self._reported_no_quorum and not self._watcher.can_resume:  # The cache may have another history.
-            raise Unavailable("the quorum is back, and this head is still reading the records")
+            raise Unavailable("the quorum is back, and this head is still reading the records", code="no-quorum")
         self._confirmed_at, self._is_behind = asked_at, False
 
     async def wait_for_commit(self, revision: int) -> None:
@@ -136,7 +136,7 @@ class QuorumCheck:
                 self._report_quorum_change()
                 if not self.lacks_quorum:
                     self.first_confirmation.set()
-                loop.record_run(self._clock.monotonic(), failure.reason if failure else None)
+                loop.record_run(self._clock.monotonic(), failure)
                 # Full seconds: the heartbeats are sent then too, so the agent wakes up less often.
                 await asyncio.sleep(
                     RETRY_INTERVAL if failure else seconds_until_next(self._clock.now().timestamp(), self._interval)
