@@ -23,12 +23,12 @@ class ClockCheck:
         self._store = store
         self._find_wrong_clock = find_wrong_clock
         self._quorum_lost = asyncio.Event()
-        store.on_change(lambda _kinds: self._quorum_lost.set() if store.staleness is not None else None)
+        store.on_change(lambda _kinds: None if store.has_quorum else self._quorum_lost.set())
 
     async def run(self) -> None:
         """Keep `problem` up to date, until cancelled."""
         while True:
-            while self._store.staleness is not None:
+            while not self._store.has_quorum:
                 with contextlib.suppress(Unavailable):
                     found = await self._find_wrong_clock()
                     self.problem = (

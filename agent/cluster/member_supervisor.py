@@ -178,7 +178,7 @@ class MemberSupervisor:
 
     async def reconcile(self) -> None:
         """Run one pass. Raises Unavailable."""
-        if self._clock.monotonic() < self._rest_until and not self._quick_passes_left and self._store.staleness is None:
+        if self._clock.monotonic() < self._rest_until and not self._quick_passes_left and self._store.has_quorum:
             return
         heads = self._registry.members.heads
         # Two heads without members need no signatures of each other.
@@ -243,7 +243,7 @@ class MemberSupervisor:
 
     async def _check_removed(self) -> None:
         """If there is no quorum, ask the other heads whether they removed this one. Then raise Unavailable."""
-        self._is_removed = self._store.staleness is not None and not await self.is_listed()
+        self._is_removed = not self._store.has_quorum and not await self.is_listed()
         self._registry.set_evicted_by_peers(is_denied=self._is_removed)
         if self._is_removed:
             await self._unit.stop()
@@ -346,7 +346,7 @@ class MemberSupervisor:
         is_late = self._clock.monotonic() - self._unresponsive_since > READY_TIMEOUT
         self.problem = (
             f"this head's member of the database does not answer: see `journalctl -u {ETCD_UNIT}`"
-            if is_late and self._store.staleness is None
+            if is_late and self._store.has_quorum
             else None
         )
 

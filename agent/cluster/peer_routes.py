@@ -32,7 +32,7 @@ ETCD_PATHS = (
 
 async def forward_to_etcd(request: RequestContext, etcd: LocalEtcdMember | None, store: RecordStore) -> Result:
     """Forward a request of another head to this head's etcd member."""
-    if etcd is None or store.staleness is not None:
+    if etcd is None or not store.has_quorum:
         raise Unavailable("this head has no connection to the quorum of the database", code="no-member")
     path = request.http.path.rpartition(f"{ETCD_PREFIX}/v3/")[2]
     body = await read_body(request.http, MAX_LIST_RESPONSE_BYTES)

@@ -47,7 +47,7 @@ class VoteKeeper:
 
     async def problem(self) -> str | None:
         """Return why this head is not ready: its vote is due. Raises Unavailable."""
-        if self._store.staleness is not None or self._uid in self._cluster.durable_voters.names:
+        if not self._store.has_quorum or self._uid in self._cluster.durable_voters.names:
             return None
         # The last pass may have been seconds ago, so ask etcd before this head is called not ready.
         if self._is_vote_due(self._cluster.listed) and self._is_vote_due(await self._cluster.read_members()):
@@ -66,7 +66,7 @@ class VoteKeeper:
                     await self._remove_own_member()
 
     async def _next_shutdown_step(self) -> ShutdownStep:
-        if self._store.staleness is not None:
+        if not self._store.has_quorum:
             return ShutdownStep.STOP
         voters = [member.name for member in await self._cluster.read_members() if not member.learner]
         up = self._cluster_view().heads_in_state(HeadState.UP)

@@ -9,8 +9,9 @@ from typing import Protocol
 from msgspec import Struct
 
 from agent.base.disk_usage import DiskUsage
-from agent.base.model import FileInspection, FileStat, KeptFile, RecordFinding, TrashedFile
+from agent.files.file_entries import FileInspection, FileStat, KeptFile, TrashedFile
 from agent.records.object_links import StoredObject
+from agent.records.record import RecordFinding
 
 REFERENCES_UNKNOWN = "references-unknown"
 """The error code if the agent cannot know which files are referenced."""

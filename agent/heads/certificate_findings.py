@@ -39,7 +39,7 @@ def certificate_checks(
             check_certificate(THIS_HEAD, own.expires_at, now),
             *check_site_certificate(site.problem, site.expires_at, now),
         ]
-        if store.staleness is not None and not heads.problem:
+        if not store.has_quorum and not heads.problem:
             with contextlib.suppress(Unavailable):  # The finding about the database has the reason.
                 findings += check_own_keys(own.uid, own.ca_pem, own.key_sha256, members().heads.get(own.uid))
         line = CertificateLine(rfc3339(own.expires_at), (own.expires_at - now).days)

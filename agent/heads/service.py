@@ -118,7 +118,7 @@ class HeadService:
     async def check_stop(self, uid: str) -> StopCheck:
         """Return whether a head may be shut down now. Raises NotFound, Unavailable."""
         uid, members = self._resolve_uid(uid), None
-        if self._store.staleness is None:
+        if self._store.has_quorum:
             with contextlib.suppress(Unavailable):
                 members = await self._get_etcd_members() if self._get_etcd_members is not None else ()
         heads = self._registry.members.heads
@@ -268,7 +268,7 @@ class HeadService:
 
         Raises Unavailable without a quorum, and Conflict (`two-heads`) if the reason is the other one of two heads.
         """
-        if self._store.staleness is not None and len(heads := self._registry.members.heads) == 2:
+        if not self._store.has_quorum and len(heads := self._registry.members.heads) == 2:
             if self.list_down():
                 raise Conflict(TWO_HEADS_MESSAGE, code="two-heads")
             if any(self.maintenance_end(uid) for uid in heads if uid != self.self_uid):

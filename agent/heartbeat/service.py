@@ -18,7 +18,7 @@ from agent.config import LiveConfig
 from agent.heartbeat.failure_detector import FailureDetector
 from agent.heartbeat.message import HeartbeatMessage, encode
 from agent.log.outage import Outage
-from agent.peers.membership_cache import MembershipCache
+from agent.peers.head_registry import HeadRegistry
 from agent.peers.messages import CREDENTIALS_CHANGED
 from agent.tls.cluster_members import ClusterMembers
 
@@ -68,14 +68,14 @@ class HeartbeatService:
     def __init__(
         self,
         live: LiveConfig,
-        membership_cache: MembershipCache,
+        registry: HeadRegistry,
         open_connection: OpenConnection,
         detector: FailureDetector,
         loops: Loops,
         clock: Clock,
     ) -> None:
         self._live = live
-        self._membership_cache = membership_cache
+        self._registry = registry
         self._open_connection = open_connection
         self._detector = detector
         self._clock = clock
@@ -85,7 +85,7 @@ class HeartbeatService:
         self._stopped = False
         self.tick_lag = Histogram(LAG_BUCKETS)
         """By how many seconds each tick was late."""
-        membership_cache.on_change(self._on_members_change)
+        registry.on_change(self._on_members_change)
 
     @property
     def connection_count(self) -> int:
@@ -157,10 +157,10 @@ class HeartbeatService:
     def _target_uids(self) -> set[str]:
         """Return all other heads, or none if this head was removed from the cluster."""
         try:
-            members = self._membership_cache.members
+            members = self._registry.members
         except Unavailable:
             return set()  # `_on_members_change` follows when they are known.
-        is_member = members.self_uid in members.heads and self._membership_cache.problem is None
+        is_member = members.self_uid in members.heads and self._registry.problem is None
         return set(members.heads) - {members.self_uid} if is_member else set()
 
     async def _maintain_connection(self, uid: str, first_delay: float) -> None:

@@ -83,7 +83,7 @@ class SharedFailureDetector:
         if self._store.backend != ETCD:
             return
         self._update_records(await self._store.list_records(Kind.VERDICT))
-        if self._store.staleness is not None:
+        if not self._store.has_quorum:
             return
         for change in self._pending_changes(self._get_members()):
             if isinstance(change, Put) and self._is_blocked is not None and await self._is_blocked(change.uid):
@@ -103,7 +103,7 @@ class SharedFailureDetector:
     def cluster_view(self, members: ClusterMembers, now: datetime) -> ClusterView:
         """Return the states that all heads agree on or, if they cannot be written, those that this head observes."""
         local = self._detector.cluster_view(members, now)
-        if self._records is None or self._store.staleness is not None or self._is_database_full:
+        if self._records is None or not self._store.has_quorum or self._is_database_full:
             return local
         statuses = {uid: self._agreed_status(uid, status, self._records) for uid, status in local.statuses.items()}
         moment = self._clock.monotonic()

@@ -6,8 +6,9 @@ from collections.abc import Mapping
 
 import structlog
 
-from agent.base.model import Head, Record
 from agent.peers.head_record import KEY_FIELDS
+from agent.records.record import Record
+from agent.tls.cluster_members import Head
 from agent.tls.key_checks import ssh_fingerprint
 
 log = structlog.get_logger()

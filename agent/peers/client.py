@@ -13,13 +13,12 @@ from typing_extensions import override
 
 from agent.base.environment import Clock
 from agent.base.errors import NotFound, Unavailable
-from agent.base.model import Head
 from agent.config import LiveConfig
 from agent.peers.http import client_session, open_stream, send_request
 from agent.peers.messages import CREDENTIALS_CHANGED, MAX_RESPONSE_BYTES, PeerClient, PeerResponse
 from agent.tls.ca_certificates import parse_cas
 from agent.tls.client_contexts import cluster_context
-from agent.tls.cluster_members import ClusterMembers
+from agent.tls.cluster_members import ClusterMembers, Head
 from agent.tls.identity import HeadIdentity
 from agent.tls.peer_authentication import NotAuthenticated, authenticate_server
 from agent.tls.peer_certificate import PeerCertificate

@@ -100,7 +100,7 @@ class RenewableLock:
                 raise
             return  # This work frees the space that the renewal needs.
         self._record = renewed
-        if self._store.staleness is not None:
+        if not self._store.has_quorum:
             raise Unavailable(
                 f"cannot continue to {work}: this head does not receive the changes of other heads. Try again",
                 code="behind",
@@ -195,7 +195,7 @@ class MaintenanceLock:
 
 def check_quorum(store: RecordStore, work: str) -> None:
     """Raise Unavailable (`no-quorum`) if the database has no quorum. `work` completes "cannot ..."."""
-    if store.staleness is not None:
+    if not store.has_quorum:
         raise Unavailable(
             f"cannot {work}: the database has no quorum, and the records are {store.staleness:.0f} s old. Start the "
             "heads that are down. If they will not come back: cw-headctl database recover",

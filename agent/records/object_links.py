@@ -7,8 +7,8 @@ from collections.abc import Iterable, Iterator, Sequence
 from typing import Any, NamedTuple, Protocol
 from urllib.parse import unquote
 
-from agent.base.model import Kind, RecordFinding
 from agent.records.file_references import has_file
+from agent.records.record import Kind, RecordFinding
 
 NOUNS: dict[str, str] = {Kind.IMAGE: "image", Kind.REPO: "repository"}
 """The kinds to which a link can lead."""

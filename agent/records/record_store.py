@@ -8,7 +8,7 @@ from typing import Any, Final, Protocol
 
 from msgspec import Struct
 
-from agent.base.model import Kind, Record
+from agent.records.record import Kind, Record
 
 SQLITE: Final = "sqlite"
 ETCD: Final = "etcd"
@@ -67,6 +67,11 @@ class RecordStore(Protocol):
 
         Without a quorum, reads return the last known records, and commits raise Unavailable (`no-quorum`).
         """
+        ...
+
+    @property
+    def has_quorum(self) -> bool:
+        """Whether a quorum confirms the records. Always true with SQLite."""
         ...
 
     @property

@@ -177,7 +177,7 @@ async def delete_expired(
     is `held` gets a new time halfway to its expiry, because heads with version 0.2.0 look at the time alone.
     Without a quorum nothing changes. Raises Unavailable if the database cannot be read.
     """
-    if store.staleness is not None:
+    if not store.has_quorum:
         return
     changes: list[Change] = []
     for record in await store.list_records(Kind.RELEASE):

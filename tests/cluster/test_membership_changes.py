@@ -216,7 +216,7 @@ async def test_healthy_head_is_not_told_to_follow_a_reinstalled_first_head(heads
     await first.etcd.end(signal.SIGKILL)
     await first.restarted(starts)
     await first.form()
-    await wait_for(lambda: (second.cluster.database.store.staleness is None) == (survivors == 2))
+    await wait_for(lambda: (second.cluster.database.store.has_quorum) == (survivors == 2))
 
     for force in (False, True):
         with pytest.raises(Conflict, match="has lost its state") as refusal:

@@ -67,7 +67,7 @@ async def test_a_slow_watch_gets_the_time_that_it_needs(one_etcd: Etcd, root: st
         relay.cut()
         await wait_for(lambda: relay.watches == 2)
         revision = await store.commit(Put(Kind.IMAGE, A, {}))
-        await wait_for(lambda: store.revision >= revision and store.staleness is None, seconds=30)
+        await wait_for(lambda: store.revision >= revision and store.has_quorum, seconds=30)
 
 
 async def test_a_backlog_larger_than_all_records_is_not_read(one_etcd: Etcd, root: str) -> None:
@@ -160,7 +160,7 @@ async def test_an_etcd_that_was_reset_to_an_older_state_is_read_again(root: str)
             shutil.rmtree(member.directory / member.name)
             cluster.start()
 
-            await wait_for(lambda: 0 < store.revision < newest and store.staleness is None)
+            await wait_for(lambda: 0 < store.revision < newest and store.has_quorum)
 
             await store.commit(Put(Kind.IMAGE, B, {}))
             assert [record.uid for record in await store.list_records(Kind.IMAGE)] == [B]

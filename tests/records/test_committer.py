@@ -174,6 +174,6 @@ async def test_reads_are_stale_if_the_watch_misses_a_commit(store: EtcdStore, re
     relay.mute = True
     with pytest.raises(Unavailable, match="does not receive the changes"):
         await lock.renew()
-    assert store.staleness is not None
+    assert not store.has_quorum
     relay.mute = False
-    await wait_for(lambda: store.staleness is None)
+    await wait_for(lambda: store.has_quorum)

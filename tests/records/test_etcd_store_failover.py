@@ -132,7 +132,7 @@ async def test_watch_leaves_a_member_that_hangs(three: Etcd) -> None:
         follower.freeze()
         await other.commit(Put(Kind.REPO, A, {}))
         await wait_for(lambda: frozenset({Kind.REPO}) in notified)
-        await wait_for(lambda: store.staleness is None)
+        await wait_for(lambda: store.has_quorum)
         follower.thaw()
         await other.commit(Put(Kind.BOOTCONFIG, A, {}))
         await wait_for(lambda: frozenset({Kind.BOOTCONFIG}) in notified)
@@ -148,7 +148,7 @@ async def test_without_a_quorum_reads_are_stale_and_commits_are_refused(three: E
         for member in (leader, other):
             member.kill()
         await wait_for(lambda: ALL in notified)
-        assert store.staleness is not None
+        assert not store.has_quorum
         assert 3 <= store.staleness < 8
         assert store.problem is not None
         assert store.problem.count("cannot reach a quorum") == 1
@@ -159,7 +159,7 @@ async def test_without_a_quorum_reads_are_stale_and_commits_are_refused(three: E
         assert "cw-headctl doctor" in refused.value.reason
 
     async with opened(three, follower, A, "/quorum/", copy, wait=0.0) as store:  # The agent restarts.
-        assert store.staleness is not None
+        assert not store.has_quorum
         record = await store.get(Kind.IMAGE, A)
         assert record is not None
         assert (record.revision, record.body) == (last, {"v": 1})
@@ -167,7 +167,7 @@ async def test_without_a_quorum_reads_are_stale_and_commits_are_refused(three: E
         notified = []
         store.on_change(notified.append)
         three.start(leader, state="existing")
-        await wait_for(lambda: store.staleness is None)
+        await wait_for(lambda: store.has_quorum)
         assert await store.get(Kind.IMAGE, A) == record
         assert await store.commit(Put(Kind.IMAGE, B, {})) > last
         assert ALL in notified

@@ -115,7 +115,7 @@ async def running_head(directory: Path) -> AsyncIterator[Head]:
     )
     store = MemoryStore()
     routes = agent_routes(
-        store=SimpleNamespace(backend="sqlite", staleness=None),
+        store=SimpleNamespace(backend="sqlite", has_quorum=True),
         run_id="a run",
         token_store=TokenStore(store, HeadRegistry(store, ME, clock), clock),
         live=running.live,
