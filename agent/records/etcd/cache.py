@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Iterable, Iterator
 from itertools import chain
 from typing import Any, NamedTuple, cast
 
@@ -16,7 +16,7 @@ from agent.records.etcd.compat import complete_references
 from agent.records.etcd.key_layout import GenerationInfo, Key, NameKey, RecordKey, StoredRecord, encode_record
 from agent.records.file_references import NameSet
 from agent.records.record import OBJECT_KINDS, Kind, Record
-from agent.records.sqlite.archive import Archive, ArchivedRecord
+from agent.records.sqlite.archive import Archive, ArchivedRecord, PresentRecords
 
 _decode_stored = msgspec.json.Decoder(StoredRecord).decode
 _decode_body = msgspec.json.Decoder(dict[str, Any]).decode
@@ -102,9 +102,9 @@ class Cache:
         """Return all records of a kind, sorted by uid."""
         return [entry.to_record(RecordKey(kind, uid)) for uid, entry in sorted(self._records.get(kind, {}).items())]
 
-    async def references(self, kinds: Collection[str] | None = None) -> set[str]:
-        """Return the names of files in all records, or in the records of these kinds, at the time of the call."""
-        entries = [list(of.values()) for kind, of in self._records.items() if kinds is None or kind in kinds]
+    async def references(self) -> set[str]:
+        """Return the names of files in all records at the time of the call."""
+        entries = [list(of.values()) for of in self._records.values()]
         names = NameSet()
         collected = 0
         for entry in chain.from_iterable(entries):
@@ -121,15 +121,11 @@ class Cache:
         entries.sort(key=lambda item: item[0])
         return (ArchivedRecord(entry.to_record(key), entry.stored.references) for key, entry in entries)
 
-    def merge_rows(self, rows: Iterable[ArchivedRecord], kinds: Collection[Kind]) -> list[ArchivedRecord]:
-        """Return the records of `kinds` from `rows`, and all others from here.
-
-        If the records of the cluster cannot be read here, return `rows`.
-        """
-        if not self._records.get(Kind.CLUSTER) or any(key.kind in CLUSTER_KINDS for key in self.damaged_keys):
-            return list(rows)
-        restored = [row for row in rows if row.record.kind in kinds]
-        return [*restored, *(row for row in self.rows() if row.record.kind not in kinds)]
+    def present_records(self) -> PresentRecords:
+        """Return all records at the time of the call, for a restore."""
+        is_cluster_damaged = any(key.kind in CLUSTER_KINDS for key in self.damaged_keys)
+        has_cluster = bool(self._records.get(Kind.CLUSTER)) and not is_cluster_damaged
+        return PresentRecords(self.rows(), is_complete=not self.damaged_keys, has_cluster=has_cluster)
 
     def has_objects_missing_from(self, keys: Iterable[KeyChange]) -> bool:
         """Return whether these keys lack an object of the cache, or have another body for it."""

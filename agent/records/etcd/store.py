@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import AsyncIterator, Callable, Collection, Sequence, Set
+from collections.abc import AsyncIterator, Callable, Collection
 from datetime import UTC, datetime
 from functools import partial
 from pathlib import Path
@@ -31,7 +31,6 @@ from agent.records.record import Kind, Record
 from agent.records.record_store import Change, Delete, ReleaseBuilder
 from agent.records.sqlite import archive
 from agent.records.sqlite import database_file as sqlite_file
-from agent.records.sqlite.archive import ArchivedRecord, archive_put
 
 log = structlog.get_logger()
 
@@ -267,10 +266,8 @@ class EtcdStore:
             await asyncio.to_thread(sqlite_file.remove_replaced, aside.parent)
         await self._quorum_check.confirm()
         await asyncio.to_thread(archive.write, aside, self._cache.rows(), self._cache.store_revision)
-        rows, since = self._cache.merge_rows(wanted.rows, kinds), self._cache.revision
-        if releasing is not None:
-            before = None if self._cache.damaged_keys else await self._cache.references(kinds)
-            rows += await asyncio.to_thread(_release_rows, releasing, before, wanted.rows, kinds)
+        present, since = self._cache.present_records(), self._cache.revision
+        rows = await asyncio.to_thread(archive.merge, wanted.rows, present, kinds, releasing)
         unless = [compare_range_unchanged(*self._layout.commits_range, since)]  # A deletion also writes there.
         try:
             revision = await replace_all_records(self._client, self._layout, rows, unless=unless)
@@ -298,11 +295,3 @@ class EtcdStore:
     def _notify(self, kinds: frozenset[Kind]) -> None:
         for callback in self._callbacks:
             callback(kinds)
-
-
-def _release_rows(
-    releasing: ReleaseBuilder, before: Set[str] | None, rows: Sequence[ArchivedRecord], kinds: Collection[Kind]
-) -> list[ArchivedRecord]:
-    """Return the records that `releasing` adds when those of these kinds are replaced with `rows`."""
-    after = {name for row in rows if row.record.kind in kinds for name in row.references}
-    return [archive_put(put) for put in releasing(before, after)]

@@ -9,14 +9,14 @@ import sqlite3
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from contextlib import closing
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 import msgspec
 
 from agent.base.durable_files import fsync_path
 from agent.base.errors import InvalidValue, Unavailable
 from agent.records.record import Kind, Record
-from agent.records.record_store import Put, ReleaseBuilder
+from agent.records.record_store import ReleaseBuilder
 from agent.records.sqlite.database_file import companion_path, connect, create_private_file, remove_database
 from agent.records.sqlite.schema import check_database, migrate
 from agent.records.sqlite.sqlite_errors import DatabaseDamaged, translate_os_error
@@ -37,6 +37,19 @@ class Archive(msgspec.Struct, frozen=True):
 
     revision: int
     rows: list[ArchivedRecord]
+
+
+class PresentRecords(NamedTuple):
+    """The records before a restore."""
+
+    rows: Iterable[ArchivedRecord]
+    is_complete: bool = True
+    """Every record could be read."""
+    has_cluster: bool = True
+    """The records of the cluster could be read. Otherwise the backup replaces the records of all kinds."""
+
+
+UNREADABLE = PresentRecords((), is_complete=False, has_cluster=False)
 
 
 def write(path: Path, rows: Iterable[ArchivedRecord], revision: int, action: str = "back up") -> None:
@@ -106,33 +119,26 @@ def is_valid(path: Path) -> bool:
 
 def merge(
     backup: Sequence[ArchivedRecord],
-    present: Sequence[ArchivedRecord] | None,
+    present: PresentRecords,
     kinds: Collection[Kind],
     releasing: ReleaseBuilder | None,
-    revision: int,
+    revision: int = 0,
 ) -> list[ArchivedRecord]:
-    """Return the records after a restore (see `RecordStore.restore`).
-
-    `present` are the records before it, None if they cannot be read. Added records get this revision.
-    """
-    if present is None:
-        rows = list(backup)
-    else:
-        rows = [row for row in backup if row.record.kind in kinds]
-        rows += [row for row in present if row.record.kind not in kinds]
+    """Return the records after a restore (see `RecordStore.restore`). Added records get this revision."""
+    restored = [row for row in backup if row.record.kind in kinds]
+    kept: list[ArchivedRecord] = []
+    names_before: set[str] = set()
+    for row in present.rows:
+        if row.record.kind in kinds:
+            names_before.update(row.references)
+        else:
+            kept.append(row)
+    rows = restored + kept if present.has_cluster else list(backup)
     if releasing is not None:
-        before = None if present is None else _referenced_names(present, kinds)
-        rows += [archive_put(put, revision) for put in releasing(before, _referenced_names(backup, kinds))]
+        names_after = {name for row in restored for name in row.references}
+        for put in releasing(names_before if present.is_complete else None, names_after):
+            rows.append(ArchivedRecord(Record(put.kind, put.uid, revision, put.body, put.name), tuple(put.references)))
     return rows
-
-
-def archive_put(put: Put, revision: int = 0) -> ArchivedRecord:
-    """Return the record that this change writes."""
-    return ArchivedRecord(Record(put.kind, put.uid, revision, put.body, put.name), tuple(put.references))
-
-
-def _referenced_names(rows: Iterable[ArchivedRecord], kinds: Collection[Kind]) -> set[str]:
-    return {name for row in rows if row.record.kind in kinds for name in row.references}
 
 
 def _insert_records(connection: sqlite3.Connection, rows: Iterable[ArchivedRecord]) -> None:

@@ -245,15 +245,15 @@ class SqliteStore:
         log.warning("Database restored", backup=str(source), old=str(replaced))
         return replaced
 
-    async def _read_all(self) -> list[ArchivedRecord] | None:
-        """Return all records, or None if the database is damaged."""
+    async def _read_all(self) -> archive.PresentRecords:
+        """Return all records, or none if the database is damaged."""
         if self._connections.failure is not None:
-            return None
+            return archive.UNREADABLE
         self._connections.require_free_space("restore")
         try:
-            return (await asyncio.to_thread(archive.read, self._path)).rows
+            return archive.PresentRecords((await asyncio.to_thread(archive.read, self._path)).rows)
         except InvalidValue:
-            return None
+            return archive.UNREADABLE
 
     def _prepare_restore(self, source: Path, rows: list[ArchivedRecord], revision: int) -> None:
         """Write the new database beside the present one. After a crash, the next start completes the restore."""
