@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import errno
 import tempfile
 from collections.abc import Callable
@@ -12,7 +11,7 @@ from pathlib import Path
 from typing import TypeVar
 
 from agent.base.disk_usage import DiskUsage, read_disk_usage
-from agent.base.errors import Unavailable
+from agent.base.threads import run_in_thread
 
 T = TypeVar("T")
 
@@ -30,7 +29,7 @@ class Disk:
 
     async def read_usage(self) -> DiskUsage:
         """Return how full the disk is, as `df` shows it."""
-        return await self._run_in_thread(lambda: read_disk_usage(self._directory))
+        return await self._read(lambda: read_disk_usage(self._directory))
 
     async def is_read_only(self) -> bool:
         """Return whether the disk refuses new files. After an error, ext4 does so but keeps its mount option `rw`."""
@@ -42,14 +41,11 @@ class Disk:
                 return err.errno == errno.EROFS
             return False
 
-        return await self._run_in_thread(probe)
+        return await self._read(probe)
 
     async def file_age(self, path: Path, now: datetime) -> float | None:
         """Return the seconds since a file was written. None if it does not exist."""
-        return await self._run_in_thread(lambda: now.timestamp() - path.stat().st_mtime if path.exists() else None)
+        return await self._read(lambda: now.timestamp() - path.stat().st_mtime if path.exists() else None)
 
-    async def _run_in_thread(self, work: Callable[[], T]) -> T:
-        try:
-            return await asyncio.get_running_loop().run_in_executor(self._thread, work)
-        except OSError as err:
-            raise Unavailable(f"cannot read {self._directory}: {err.strerror}") from err
+    async def _read(self, work: Callable[[], T]) -> T:
+        return await run_in_thread(f"read {self._directory}", work, executor=self._thread)

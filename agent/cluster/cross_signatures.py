@@ -15,7 +15,7 @@ import msgspec
 from agent.base.durable_files import write_atomically
 from agent.base.errors import AgentError
 from agent.cluster.etcd_certificates import PeerTlsFiles
-from agent.cluster.etcd_unit import run_in_thread
+from agent.cluster.etcd_unit import prepare_in_thread
 from agent.heartbeat.service import CONNECT_SPACING
 from agent.peers.messages import UnverifiedPeerClient
 from agent.tls.cluster_members import Head
@@ -45,7 +45,7 @@ class CrossSignatures:
     async def exchange(self, heads: Mapping[str, Head], signers: Collection[str]) -> bool:
         """Get missing signatures from `signers`, and write the files. Returns whether etcd needs a reload."""
         if self._received is None:
-            self._received = await run_in_thread(self._read)
+            self._received = await prepare_in_thread(self._read)
         others = {uid: head for uid, head in heads.items() if uid != self._self_uid and head.ca_pem}
         cas = {uid: head.ca_pem or "" for uid, head in others.items()}
         received = {uid: pair for uid, pair in self._received.items() if pair[0] == cas.get(uid)}
@@ -56,9 +56,9 @@ class CrossSignatures:
                 received[uid] = (cas[uid], signature)
         if received != self._received:
             self._received = received
-            await run_in_thread(lambda: write_atomically(self._file, msgspec.json.encode(received)))
+            await prepare_in_thread(lambda: write_atomically(self._file, msgspec.json.encode(received)))
         signatures = {uid: signature for uid, (_, signature) in received.items()}
-        return await run_in_thread(lambda: self._peer_files.write(signatures, cas))
+        return await prepare_in_thread(lambda: self._peer_files.write(signatures, cas))
 
     async def are_complete(self, owners: Collection[str], heads: Mapping[str, Head]) -> bool:
         """Return whether these heads have all signed each other's CA."""

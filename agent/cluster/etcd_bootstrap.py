@@ -12,7 +12,7 @@ from agent.base.errors import AgentError, Conflict, Unavailable
 from agent.cluster.directories import Membership, MembershipDirectory
 from agent.cluster.etcd_certificates import PeerTlsFiles
 from agent.cluster.etcd_settings import make_local_member, render_settings
-from agent.cluster.etcd_unit import EtcdUnit, run_in_thread
+from agent.cluster.etcd_unit import EtcdUnit, prepare_in_thread
 from agent.config import Config
 from agent.records.etcd.client import EtcdClient
 from agent.records.etcd.generations import replace_all_records
@@ -44,7 +44,7 @@ async def bootstrap_etcd(
         if member is not None:
             if problem := await unit.start_problem(member):
                 raise Unavailable(problem, code="member-down")
-            await run_in_thread(lambda: peer_files.write({}, {}))
+            await prepare_in_thread(lambda: peer_files.write({}, {}))
             await unit.run(render_settings(member, secrets.token_hex(8)), fresh=True)
             await client.wait_until_ready(member.client_url, BOOTSTRAP_TIMEOUT)
             records = [_with_peer_url(record, identity.uid, member.peer_url) for record in records]

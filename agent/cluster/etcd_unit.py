@@ -17,6 +17,7 @@ import structlog
 from agent.base import durable_files
 from agent.base.addresses import accepted_connections, is_port_taken
 from agent.base.errors import DependencyFailed, Forbidden, NotFound, TimedOut, Unavailable
+from agent.base.threads import run_in_thread
 from agent.cluster.etcd_certificates import RELOAD_FILE
 from agent.cluster.etcd_settings import DATA_LINK, DATABASE_FILE, NEW_MEMBER_FILE, SETTINGS_FILE, LocalMember
 from agent.cluster.etcd_versions import format_version, parse_version
@@ -52,14 +53,14 @@ class EtcdUnit:
         await self.require_binary()
         if await self.read_settings() != settings:
             await self._run_job(JobType.STOP)
-            await run_in_thread(lambda: self._write(settings, fresh=fresh))
+            await prepare_in_thread(lambda: self._write(settings, fresh=fresh))
         await self._run_job(JobType.START)
 
     async def mark_initialized(self) -> None:
         """Note that the member has data. From now on it does not start without them."""
         mark = self._settings_file.with_name(NEW_MEMBER_FILE)
-        if await run_in_thread(mark.exists):  # On a frozen file system, unlink(2) blocks even without a file.
-            await run_in_thread(lambda: mark.unlink(missing_ok=True))
+        if await prepare_in_thread(mark.exists):  # On a frozen file system, unlink(2) blocks even without a file.
+            await prepare_in_thread(lambda: mark.unlink(missing_ok=True))
 
     async def close_peer_connections(self, member: LocalMember) -> None:
         """End all connections to the peer port, unless the member has stopped since the last revocation.
@@ -67,29 +68,29 @@ class EtcdUnit:
         A reload of the unit does this, and the other members connect again at once. Raises Unavailable.
         """
         mark = self._settings_file.with_name(RELOAD_FILE)
-        if not await run_in_thread(mark.exists):
+        if not await prepare_in_thread(mark.exists):
             return
         list_connections = partial(accepted_connections, member.address, member.peer_port)
-        before = await run_in_thread(list_connections)
+        before = await prepare_in_thread(list_connections)
         with contextlib.suppress(Unavailable):  # Only the result counts: `ss --kill` also fails without an error.
             await self._run_job(JobType.RELOAD)
-        if before & await run_in_thread(list_connections):
+        if before & await prepare_in_thread(list_connections):
             log.warning("Database member restarted, to end the connections of an evicted head")
             await self._run_job(JobType.STOP)
             await self._run_job(JobType.START)
-        await run_in_thread(lambda: mark.unlink(missing_ok=True))
+        await prepare_in_thread(lambda: mark.unlink(missing_ok=True))
 
     async def stop(self) -> None:
         """Stop the member, and remove its configuration so that nothing starts it. Raises Unavailable."""
-        if await run_in_thread(self._settings_file.exists):
+        if await prepare_in_thread(self._settings_file.exists):
             try:
                 await self._run_job(JobType.STOP)
             finally:  # During a shutdown systemd accepts no jobs.
-                await run_in_thread(self._remove_files)
+                await prepare_in_thread(self._remove_files)
 
     async def read_settings(self) -> str | None:
         """Return the configuration of the running member. None if it was stopped."""
-        return await run_in_thread(lambda: _read_text(self._settings_file))
+        return await prepare_in_thread(lambda: _read_text(self._settings_file))
 
     def _write(self, settings: str, *, fresh: bool) -> None:
         data = Path(json.loads(settings)["data-dir"])
@@ -109,9 +110,9 @@ class EtcdUnit:
 
     async def require_binary(self) -> None:
         """Raises Unavailable (`no-etcd`), with the commands that install it, if there is no etcd to run."""
-        if await run_in_thread(lambda: os.access(self._binary, os.X_OK)):
+        if await prepare_in_thread(lambda: os.access(self._binary, os.X_OK)):
             return
-        if await run_in_thread(Path("/etc/debian_version").exists):
+        if await prepare_in_thread(Path("/etc/debian_version").exists):
             todo = "apt-get install etcd-server && systemctl mask --now etcd"
         else:
             todo = f"install etcd 3.4 or newer as {self._binary}, or set [etcd] binary to its path"
@@ -158,7 +159,7 @@ class EtcdUnit:
         if result != "done":
             raise Unavailable(f"{failure}: systemd says {result}: {look}")
         if verb is JobType.STOP:
-            await run_in_thread(lambda: self._settings_file.with_name(RELOAD_FILE).unlink(missing_ok=True))
+            await prepare_in_thread(lambda: self._settings_file.with_name(RELOAD_FILE).unlink(missing_ok=True))
 
 
 def _read_text(path: Path) -> str | None:
@@ -167,10 +168,6 @@ def _read_text(path: Path) -> str | None:
     return None
 
 
-async def run_in_thread(work: Callable[[], T]) -> T:
-    """Run blocking work in a thread. Raises Unavailable for an OSError."""
-    try:
-        return await asyncio.to_thread(work)
-    except OSError as err:
-        place = f"{err.filename}: " if err.filename else ""
-        raise Unavailable(f"cannot prepare the database: {place}{err.strerror}") from err
+async def prepare_in_thread(work: Callable[[], T]) -> T:
+    """Run blocking work on the files of etcd in a thread. Raises Unavailable for an OSError."""
+    return await run_in_thread("prepare the database", work, name_file=True)

@@ -21,7 +21,7 @@ from agent.cluster.cross_signatures import CrossSignatures
 from agent.cluster.directories import Membership, MembershipDirectory
 from agent.cluster.etcd_certificates import PeerTlsFiles
 from agent.cluster.etcd_settings import LocalMember, make_local_member, permanent_settings, render_settings
-from agent.cluster.etcd_unit import EtcdUnit, run_in_thread
+from agent.cluster.etcd_unit import EtcdUnit, prepare_in_thread
 from agent.cluster.member_changer import MemberChanger
 from agent.cluster.member_checks import MemberChecks
 from agent.cluster.own_member import OwnMemberStep, next_own_member_step
@@ -392,5 +392,5 @@ class MemberSupervisor:
             self._update_endpoints()
 
     async def _save_membership(self, membership: Membership) -> None:
-        await run_in_thread(lambda: self._directory.write(membership))
+        await prepare_in_thread(lambda: self._directory.write(membership))
         self._membership = membership

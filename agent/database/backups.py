@@ -8,7 +8,6 @@ from contextlib import asynccontextmanager, contextmanager, suppress
 from datetime import timedelta
 from functools import partial
 from pathlib import Path
-from typing import TypeVar
 
 import structlog
 from msgspec import Struct
@@ -16,6 +15,7 @@ from msgspec import Struct
 from agent.base.environment import Clock
 from agent.base.errors import AgentError, Conflict, InvalidValue, NotFound, Unavailable
 from agent.base.formatting import rfc3339
+from agent.base.threads import run_in_thread
 from agent.config import LiveConfig
 from agent.database.object_changes import ObjectChange, compare_objects, read_objects
 from agent.records.backup_directory import Backup, BackupDirectory, is_due, select_surplus
@@ -25,7 +25,6 @@ from agent.records.released_names import build_restore_releases, is_like_filenam
 
 log = structlog.get_logger()
 
-T = TypeVar("T")
 
 _MAX_NAMES = 1000
 _MIN_FREE_SHARE = 0.05
@@ -92,7 +91,7 @@ class BackupManager:
 
     async def list_backups(self) -> list[Backup]:
         """Return all backups, the newest first. Raises Unavailable if the directory cannot be read."""
-        return await self._run_in_thread("list the backups", self._directory.list_backups)
+        return await run_in_thread("list the backups", self._directory.list_backups)
 
     async def create(self) -> Backup:
         """Write a backup that newer ones do not replace for a time. Raises Conflict or Unavailable."""
@@ -116,7 +115,7 @@ class BackupManager:
         """
         directory = self._directory
         try:
-            await self._run_in_thread("write a backup", directory.prepare)
+            await run_in_thread("write a backup", directory.prepare)
             for old in await self.select_to_free_space(free_share, also_kept=bool(removable)):
                 if old.kept_until and old.name not in removable:
                     raise Unavailable("cannot write a backup: the disk has less room than the plan expected")
@@ -124,10 +123,10 @@ class BackupManager:
             await self._store.backup(directory.unfinished_path)
             if not await self._any_valid([directory.unfinished_path]):
                 raise Unavailable("cannot write a backup: the database is damaged. Run: cw-headctl database check")
-            backup = await self._run_in_thread("write a backup", partial(directory.publish, keep=keep))
+            backup = await run_in_thread("write a backup", partial(directory.publish, keep=keep))
         except AgentError as err:
             with suppress(AgentError):
-                await self._run_in_thread("remove an unfinished backup", directory.prepare)
+                await run_in_thread("remove an unfinished backup", directory.prepare)
             log.warning("Backup failed", reason=err.reason, todo="fix this, then run: cw-headctl database backup")
             raise Unavailable(f"{err.reason}; the database was not changed", code="no-backup") from err
         log.info("Backup written", backup=backup.path, bytes=backup.bytes)
@@ -142,11 +141,11 @@ class BackupManager:
         """Return the backups that `write` would remove first. Raises Unavailable if they do not free enough space."""
         needed = await self._store.backup_size()
         select = partial(self._directory.select_to_free_space, needed, self._is_valid, free_share, also_kept=also_kept)
-        return await self._run_in_thread("write a backup", select)
+        return await run_in_thread("write a backup", select)
 
     async def remove_file(self, backup: Backup, reason: str) -> None:
         """Remove a backup, and log the reason. The caller is in `exclusive`. Raises Unavailable."""
-        await self._run_in_thread("remove a backup", lambda: self._directory.remove(backup, reason))
+        await run_in_thread("remove a backup", lambda: self._directory.remove(backup, reason))
 
     async def remove(self, name: str, *, force: bool = False) -> Backup:
         """Remove a backup. Raises NotFound, Unavailable, and without `force` Conflict for the only valid backup."""
@@ -166,7 +165,7 @@ class BackupManager:
     async def plan_restore(self, name: str, content: bytes | None = None) -> RestorePlan:
         """Return what `restore` would change. Raises its errors."""
         async with self._source(name, content) as source:
-            wanted = await self._run_in_thread(f"read {name}", partial(self._store.read_backup, source))
+            wanted = await run_in_thread(f"read {name}", partial(self._store.read_backup, source))
         try:
             present = await read_objects(self._store)
         except Unavailable as err:
@@ -197,11 +196,11 @@ class BackupManager:
                 yield directory.path / name
                 return
             try:
-                await self._run_in_thread(f"restore {name}", partial(directory.write_unfinished, content))
+                await run_in_thread(f"restore {name}", partial(directory.write_unfinished, content))
                 yield directory.unfinished_path
             finally:
                 with suppress(Unavailable):  # The next backup removes it.
-                    await self._run_in_thread("remove an unfinished backup", directory.prepare)
+                    await run_in_thread("remove an unfinished backup", directory.prepare)
 
     async def _restore(self, name: str, source: Path) -> RestoreResult:
         now, releases = self._clock.now(), list[Put]()
@@ -231,7 +230,7 @@ class BackupManager:
         )
 
     async def _any_valid(self, paths: Sequence[Path]) -> bool:
-        return await self._run_in_thread("read a backup", lambda: any(map(self._is_valid, paths)))
+        return await run_in_thread("read a backup", lambda: any(map(self._is_valid, paths)))
 
     def _is_valid(self, path: Path) -> bool:
         try:
@@ -239,9 +238,3 @@ class BackupManager:
         except (InvalidValue, Unavailable):
             return False
         return True
-
-    async def _run_in_thread(self, action: str, function: Callable[[], T]) -> T:
-        try:
-            return await asyncio.to_thread(function)
-        except OSError as err:
-            raise Unavailable(f"cannot {action}: {err.strerror}") from err

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import errno
 import os
 import time
@@ -17,6 +16,7 @@ from msgspec.structs import replace
 from agent.base.disk_usage import DiskUsage, read_disk_usage
 from agent.base.errors import Unavailable
 from agent.base.shell import shell_quote
+from agent.base.threads import run_in_thread
 from agent.files.disk.leases import (
     CHANGED,
     IN_USE,
@@ -74,7 +74,7 @@ class LocalFileStore:
             with TrashDirectory(store) as trash:
                 trash.prepare()
 
-        await self._run_in_thread(work)
+        await self._with_root(work)
 
     async def filesystem_time(self) -> int:
         """Return the file system's time, or the machine's if the agent cannot write to the store."""
@@ -84,7 +84,7 @@ class LocalFileStore:
                 return trash.filesystem_time()
             return time.time_ns()
 
-        return await self._run_in_thread(work)
+        return await self._with_root(work)
 
     async def disk_usage(self) -> DiskUsage:
         """Measure the store's disk."""
@@ -97,13 +97,13 @@ class LocalFileStore:
                     return replace(read_disk_usage(store.fd), free=0, used_percent=100.0)
             return read_disk_usage(store.fd)
 
-        return await self._run_in_thread(work)
+        return await self._with_root(work)
 
     async def scan(self, names: Set[str]) -> ScanResult:
         """Scan the store. Ends early if the caller is cancelled."""
         scanner = Scanner(names)
         try:
-            result = await self._run_in_thread(scanner.run)
+            result = await self._with_root(scanner.run)
         finally:
             scanner.cancelled = True
         self._symlinks = scanner.symlinks
@@ -112,15 +112,15 @@ class LocalFileStore:
     async def symlink_targets(self) -> dict[str, str]:
         """Resolve the symbolic links of the last scan."""
         links = self._symlinks
-        return await self._run_in_thread(lambda store: resolve_symlinks(store.path, links)) if links else {}
+        return await self._with_root(lambda store: resolve_symlinks(store.path, links)) if links else {}
 
     async def stat_paths(self, paths: Sequence[str]) -> dict[str, PathStatus]:
         """Return the paths that exist, or that the agent may not check."""
-        return await self._run_in_thread(lambda store: {path: one for path in paths if (one := store.stat_path(path))})
+        return await self._with_root(lambda store: {path: one for path in paths if (one := store.stat_path(path))})
 
     async def read_texts(self, paths: Sequence[str], limit: int) -> dict[str, str]:
         """Read the text files among the paths."""
-        return await self._run_in_thread(
+        return await self._with_root(
             lambda store: {path: text for path in paths if (text := read_text(store, path, limit)) is not None}
         )
 
@@ -129,7 +129,7 @@ class LocalFileStore:
         if not bases:
             return {}
         trash = await self.list_trash()
-        return await self._run_in_thread(lambda store: find_overlays(store, bases, trash))
+        return await self._with_root(lambda store: find_overlays(store, bases, trash))
 
     async def stat_files(self, filenames: Sequence[str]) -> list[FileStat]:
         """Return the status of the files that exist. A directory that the agent cannot enter has no files."""
@@ -144,11 +144,11 @@ class LocalFileStore:
                         raise
             return files
 
-        return await self._run_in_thread(work)
+        return await self._with_root(work)
 
     async def inspect_files(self, files: Sequence[FileStat]) -> list[FileInspection]:
         """Open each file under a lease."""
-        return await self._run_in_thread(lambda store: [_inspect_file(store, file) for file in files])
+        return await self._with_root(lambda store: [_inspect_file(store, file) for file in files])
 
     async def move_to_trash(self, files: Sequence[FileStat]) -> list[str | None]:
         """Move each file to the trash under a lease."""
@@ -158,7 +158,7 @@ class LocalFileStore:
             with TrashDirectory(store) as trash:
                 return [_move_to_trash(store, trash, file, ctimes) for file in files]
 
-        return await self._run_in_thread(work)
+        return await self._with_root(work)
 
     async def list_trash(self) -> list[TrashedFile]:
         """List the files in the trash."""
@@ -170,7 +170,7 @@ class LocalFileStore:
             except FileNotFoundError:
                 return []
 
-        return await self._run_in_thread(work)
+        return await self._with_root(work)
 
     async def restore(self, files: Sequence[TrashedFile]) -> list[str | None]:
         """Move each file back to its place."""
@@ -193,9 +193,9 @@ class LocalFileStore:
             with TrashDirectory(store) as trash:
                 return [_act_on_trashed(store, trash, file, act) for file in files]
 
-        return await self._run_in_thread(work)
+        return await self._with_root(work)
 
-    async def _run_in_thread(self, work: Callable[[StoreRoot], T]) -> T:
+    async def _with_root(self, work: Callable[[StoreRoot], T]) -> T:
         """Open the store's directory and call `work` in the thread. Raises Unavailable."""
 
         def open_and_work() -> T:
@@ -207,10 +207,7 @@ class LocalFileStore:
                 self._has_reliable_leases = store.filesystem_type in TRUSTED_FILESYSTEMS
                 return work(store)
 
-        try:
-            return await asyncio.get_running_loop().run_in_executor(self._thread, open_and_work)
-        except OSError as err:
-            raise Unavailable(f"cannot use the file store {self._root}: {err.strerror}") from err
+        return await run_in_thread(f"use the file store {self._root}", open_and_work, executor=self._thread)
 
 
 def _root_problem(root: Path, err: OSError) -> str:
