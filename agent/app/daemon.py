@@ -18,10 +18,12 @@ from pathlib import Path
 import structlog
 
 from agent import __version__
-from agent.app.composition import AgentComponents, build_agent
+from agent.app.build import AgentComponents, build_agent
+from agent.base.clock import SystemClock
 from agent.base.errors import AgentError
 from agent.base.loops import BackgroundTasks, Loops
 from agent.config import ConfigError, LiveConfig, reload, system_files
+from agent.feature import Runtime
 from agent.log.setup import Logging
 from agent.systemd import sd_daemon
 from agent.web.server import open_sockets, run_server
@@ -80,9 +82,8 @@ async def run(config_path: Path, live: LiveConfig, on_ready: Callable[[], None])
             _log_static_file_differences(live)
             for warning in live.config.retired.warnings():
                 log.warning("Configuration has a retired key", reason=warning)
-            agent = await build_agent(
-                config_path, live, stack, background, loops, lambda: logging.lost_lines, signals.request_restart
-            )
+            runtime = Runtime(live, SystemClock(), loops, stack, signals.request_restart)
+            agent = await build_agent(runtime, config_path, background, lambda: logging.lost_lines)
             background.run_forever(partial(_handle_reloads, config_path, live, signals, logging, agent))
             background.run_once(partial(_run_watchdog, loops))
             background.run_forever(_trim_heap)
@@ -114,7 +115,7 @@ async def _serve(agent: AgentComponents, live: LiveConfig, signals: Signals, on_
     context = agent.tls.listener_context if agent.tls else None
     with contextlib.suppress(TimeoutError):
         async with asyncio.timeout(MAX_READY_DELAY):
-            await agent.supervisor.wait_until_ready()
+            await agent.services.supervisor.wait_until_ready()
     async with run_server(agent.api, listeners, context, lambda: live.config.api.drain):
         sd_daemon.notify("READY=1")
         log.info("Agent started", version=__version__, head_uid=live.config.head.uid)
@@ -122,10 +123,10 @@ async def _serve(agent: AgentComponents, live: LiveConfig, signals: Signals, on_
         await signals.stop.wait()
         sd_daemon.notify("STOPPING=1")
         log.info("Agent is stopping")
-        agent.supervisor.begin_stop()
-        if agent.etcd is not None and await agent.units.is_shutting_down():
+        agent.services.supervisor.begin_stop()
+        if agent.etcd is not None and await agent.services.units.is_shutting_down():
             await agent.etcd.vote.prepare_shutdown()
-        is_restarting = signals.restart_requested or await agent.units.is_restarting(system_files.SERVICE_UNIT)
+        is_restarting = signals.restart_requested or await agent.services.units.is_restarting(system_files.SERVICE_UNIT)
         agent.heartbeat.announce_stop(restarting=is_restarting)
 
 
@@ -143,8 +144,8 @@ async def _handle_reloads(
             log.error("Configuration refused", reason=str(err), todo="nothing changed: fix the file, and reload again")
         else:
             logging.set_level(live.config.log.level)
-            agent.supervisor.apply_config()
-            agent.health_checker.config_changed.set()
+            agent.services.supervisor.apply_config()
+            agent.services.health_checker.config_changed.set()
             await asyncio.to_thread(_log_static_file_differences, live)
             log.info("Configuration reloaded", changed=changed, needs_restart=later)
         sd_daemon.notify("READY=1")

@@ -9,13 +9,13 @@ from collections.abc import AsyncIterator, Callable, Sequence
 from prometheus_client.metrics_core import Metric
 
 from agent import __version__
-from agent.app.health_routes import check_dependencies
 from agent.base.environment import Clock, Dependency
 from agent.base.loops import Loops
 from agent.tls.ca_certificates import parse_cas
 from agent.tls.cluster_members import ClusterMembers
 from agent.tls.identity import HeadIdentity
 from agent.web.exposition import call_or_none, counter, gauge
+from agent.web.health_routes import check_dependencies
 
 
 async def agent_metrics(

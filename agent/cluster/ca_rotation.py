@@ -16,14 +16,16 @@ from collections.abc import Callable, Sequence
 import structlog
 from typing_extensions import override
 
-from agent.app.cluster_services import ClusterServices
 from agent.base.errors import AgentError, Conflict, Unavailable
 from agent.cluster.ca_files import CaFiles
 from agent.cluster.ca_state import CaRotator, CaState, RotationResult
+from agent.cluster.database_manager import DatabaseManager
 from agent.cluster.results import Step, StepLog
 from agent.database.backups import BackupManager
 from agent.peers import audit_log
 from agent.peers.head_record import HEADS
+from agent.peers.head_registry import HeadRegistry
+from agent.peers.pinned_ca_client import PinnedCaClient
 from agent.records.record import Kind, Record
 from agent.records.record_collection import build_put, retry_on_stale_revision
 from agent.tls.ca_certificates import is_rotating, parse_cas
@@ -42,12 +44,19 @@ _LAST_STEP = "drop the former CA"
 class CaRotation(CaRotator):
     """`restart` restarts the agent. A rotation excludes changes of the membership through `backups`."""
 
-    def __init__(self, cluster: ClusterServices, backups: BackupManager, restart: Callable[[], None]) -> None:
-        self._cluster = cluster
-        self._database = cluster.database
-        self._cache = cluster.registry
-        self._uid = cluster.registry.self_uid
-        self._files = CaFiles(cluster.database.config.state.directory, self._uid)
+    def __init__(
+        self,
+        database: DatabaseManager,
+        registry: HeadRegistry,
+        peers: PinnedCaClient,
+        backups: BackupManager,
+        restart: Callable[[], None],
+    ) -> None:
+        self._peers = peers
+        self._database = database
+        self._cache = registry
+        self._uid = registry.self_uid
+        self._files = CaFiles(database.config.state.directory, self._uid)
         self._backups = backups
         self._restart = restart
         self._steps: StepLog | None = None
@@ -163,7 +172,7 @@ class CaRotation(CaRotator):
         """Return whether another head signs CAs. Without that, its member would refuse this head's."""
         path = f"/head/peerurl?uid={self._uid}"
         try:
-            answer = await self._cluster.pinned_ca_client.request(
+            answer = await self._peers.request(
                 head.url or "", head.ca_pem or "", None, "GET", path, head=uid, timeout=PEER_TIMEOUT
             )
         except AgentError:

@@ -4,15 +4,13 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Sequence
-from contextlib import AsyncExitStack
 from dataclasses import dataclass, field
 from pathlib import Path
 
 from typing_extensions import override
 
 from agent.base.clock import SystemClock
-from agent.base.errors import AgentError, Unavailable
-from agent.base.loops import Loops
+from agent.base.errors import AgentError
 from agent.cluster.directories import Membership, MembershipDirectories, MembershipDirectory
 from agent.cluster.etcd_bootstrap import bootstrap_etcd
 from agent.cluster.etcd_certificates import PeerTlsFiles
@@ -20,18 +18,15 @@ from agent.cluster.etcd_unit import EtcdUnit
 from agent.cluster.head_database import HeadDatabase
 from agent.cluster.member_copy import open_member_copy
 from agent.cluster.member_supervisor import MemberSupervisor
-from agent.config import Config, ConfigError
+from agent.config import Config
 from agent.heads.etcd_member import EtcdMemberStatus
 from agent.heads.eviction import RecordSource
 from agent.records.etcd.client import EtcdClient
 from agent.records.etcd.disk_copy import write_records
 from agent.records.etcd.store import EtcdStore
-from agent.records.etcd.tls import HeadsTlsProvider, SiteTlsProvider, TlsOptions, TlsProvider
+from agent.records.etcd.tls import TlsProvider
 from agent.records.record import Record
-from agent.records.record_store import ETCD
 from agent.records.sqlite.store import SqliteStore
-from agent.systemd.units import UnitManager
-from agent.tls.cluster_members import ClusterMembers
 from agent.tls.identity import HeadIdentity
 
 
@@ -49,9 +44,9 @@ class DatabaseManager(HeadDatabase):
     tls: TlsProvider
     identity: Callable[[], HeadIdentity]
     clock: SystemClock
-    etcd_client: EtcdClient | None = None
+    etcd_client: EtcdClient | None
     """None with SQLite."""
-    etcd: MemberSupervisor | None = None
+    etcd: MemberSupervisor | None
     """The etcd that the agents run. None with SQLite, and if the site runs the etcd."""
     _scratch_lock: asyncio.Lock = field(default_factory=asyncio.Lock)
     _member_revision: int | None = None
@@ -124,66 +119,3 @@ class DatabaseManager(HeadDatabase):
     async def is_listed(self) -> bool:
         """Ask the other heads whether this head is still in the cluster."""
         return await self.etcd.is_listed() if self.etcd is not None else True
-
-
-async def open_database(
-    config: Config,
-    stack: AsyncExitStack,
-    units: UnitManager,
-    clock: SystemClock,
-    loops: Loops,
-    identity: Callable[[], HeadIdentity],
-    members: Callable[[], ClusterMembers],
-    *,
-    is_disk_full: bool,
-) -> DatabaseManager:
-    """Open the database, without waiting for a quorum. `members` raises Unavailable until they are loaded.
-
-    `is_disk_full` means that this head's certificate could not be written. Then a first start works without a database.
-
-    Raises ConfigError if the configuration contradicts the membership, Unavailable if the disk fails.
-    """
-    state = config.state.directory
-    memberships = MembershipDirectories(state)
-    try:
-        directory = await asyncio.to_thread(memberships.current)
-        membership = await asyncio.to_thread(directory.read)
-    except Unavailable:
-        if not (is_disk_full and memberships.is_first_start):
-            raise
-        directory, membership = MembershipDirectory(state / "none"), Membership()
-    unit, peer_files = EtcdUnit(state, units, config.etcd.binary), PeerTlsFiles(state)
-    tls: TlsProvider
-    if config.etcd.endpoints:
-        if membership.member:
-            raise ConfigError(
-                "[etcd] endpoints names an etcd of the site, but the records of this head are in the etcd of its "
-                "cluster. Remove endpoints, or leave the cluster first"
-            )
-        tls = SiteTlsProvider(config.etcd.ca, config.etcd.certificate) if config.etcd.ca else _no_tls
-    else:
-        tls = HeadsTlsProvider(identity, members, clock.now)
-    client = None
-    store: SqliteStore | EtcdStore
-    if membership.engine == ETCD:
-        cluster = int(membership.cluster_id, 16) if membership.cluster_id else None
-        client = EtcdClient(config.etcd.endpoints, tls, clock, cluster_id=cluster)
-        stack.push_async_callback(client.close)
-        opening = EtcdStore.open(
-            client, config.head.uid, clock, directory.records_path, loops, backups=state / "backups", wait=0.0,
-            must_flush=lambda: database.etcd is not None and database.etcd.cluster.may_have_two_voters,
-        )  # fmt: skip
-        store = await stack.enter_async_context(opening)
-    else:
-        await unit.stop()  # An interrupted change of the membership may have started etcd.
-        store = await stack.enter_async_context(SqliteStore.open(directory.records_path, backups=state / "backups"))
-    await asyncio.to_thread(memberships.remove_unused)
-    database: DatabaseManager = DatabaseManager(
-        config, memberships, directory, membership, store, unit, peer_files, tls, identity, clock, etcd_client=client
-    )
-    return database
-
-
-def _no_tls(_url: str) -> TlsOptions:
-    """The TlsProvider for an etcd of the site without TLS."""
-    return {}

@@ -63,7 +63,6 @@ class MemberChanger:
         self._awaited: EtcdMemberStatus | None = None
         self._awaited_since = 0.0
         self._stalled: EtcdMemberStatus | None = None
-        client.member_url = self._member_url
 
     @property
     def may_have_two_voters(self) -> bool:
@@ -87,7 +86,7 @@ class MemberChanger:
         """
         known = self.listed if self._store.staleness is not None else ()
         listed = known or await self.read_members()
-        statuses = await asyncio.gather(*(self.status(self._member_url(member)) for member in listed))
+        statuses = await asyncio.gather(*(self.status(self.member_url(member)) for member in listed))
         return [self._describe(member, status) for member, status in zip(listed, statuses, strict=True)]
 
     async def status(self, url: str | None) -> StatusResponse | None:
@@ -175,7 +174,8 @@ class MemberChanger:
             uid, peer_url, not member.learner, leader == member.id != 0, leader != 0, member.id, bool(member.name)
         )
 
-    def _member_url(self, member: ListedMember) -> str | None:
+    def member_url(self, member: ListedMember) -> str | None:
+        """Return the URL that reaches a member: another head's is behind its agent. None if it is not known."""
         if member.name == self._self_uid:
             return self._client_url()
         head = self._registry.members.heads.get(member.name)

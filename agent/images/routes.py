@@ -9,8 +9,8 @@ from typing import Any, NotRequired, TypedDict
 
 from agent.base.errors import Unavailable
 from agent.config import LiveConfig
-from agent.files.change_warnings import new_files, warn_about_bootconfig, warn_about_users
 from agent.files.file_service import FileService
+from agent.images.change_warnings import new_files, warn_about_bootconfig, warn_about_users
 from agent.images.object_types import BOOTCONFIGS, IMAGES, REPOS
 from agent.records.object_links import iter_links
 from agent.records.record import Kind, Record

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Callable
+from collections.abc import Mapping, Sequence
 from concurrent.futures import Future
 from typing import Any
 
@@ -21,14 +21,17 @@ class EventLoop(asyncio.SelectorEventLoop):
 
     def __init__(self) -> None:
         super().__init__()
-        self.known_address: Callable[[str], str | None] = lambda _name: None
-        """Returns the address in the record of the head with this name. None for other names."""
+        self._known_addresses: Mapping[str, Sequence[str]] = {}
         self._late_lookups: dict[object, Future[Any]] = {}
+
+    def remember_addresses(self, by_host: Mapping[str, Sequence[str]]) -> None:
+        """Replace the addresses that the records of the heads have, by the host in their URL."""
+        self._known_addresses = by_host
 
     @override
     async def getaddrinfo(self, host: Any, port: Any, **options: Any) -> Any:
         """Resolve a name. If DNS fails or is slow, a head has the address in its record. Raises OSError."""
-        if (address := self.known_address(host)) is not None:
+        if (address := next(iter(self._known_addresses.get(host, ())), None)) is not None:
             key = (host, port, *options.items())
             late = self._late_lookups.pop(key, None)
             lookup = late or start_lookup(host, port, **options)

@@ -35,16 +35,26 @@ _OWN_FIELDS = ("ssh_public", "ca_pem", "addresses", "key_sha256", "url", "versio
 class HeadRegistry:
     """The members as of the last `load`. A loop calls `reconcile` when `changed` is set."""
 
-    def __init__(self, store: RecordStore, self_uid: str, clock: Clock, *, shared: bool = False) -> None:
-        """`shared`: other heads use the same database. Then a head without a record does not create one."""
+    def __init__(
+        self,
+        store: RecordStore,
+        self_uid: str,
+        clock: Clock,
+        *,
+        shared: bool = False,
+        check_write: Callable[[], Awaitable[None]] | None = None,
+    ) -> None:
+        """`shared`: other heads use the same database. Then a head without a record does not create one.
+
+        `check_write` runs before each change of this head's own record, and raises Unavailable to prevent it.
+        """
         self.self_uid = self_uid
         self.changed = asyncio.Event()
         self.own_head: Head | None = None
         """The record that this head should have. None while it has no certificate."""
         self.is_leaving = False
         """True if this head deletes its own record, which is then no error."""
-        self.check_write: Callable[[], Awaitable[None]] | None = None
-        """Runs before each change of this head's own record, and raises Unavailable to prevent it."""
+        self._check_write = check_write
         self._written_head: Head | None = None
         self._shared = shared
         self._store = store
@@ -69,6 +79,12 @@ class HeadRegistry:
         if self._members is None or not self._shared:
             return None
         return REMOVED_MESSAGE if self._is_evicted_by_peers or self.self_uid not in self._members.heads else None
+
+    @property
+    def is_witness(self) -> bool:
+        """True if this machine only adds a vote to the database. False if that is not known."""
+        own = self._members.heads.get(self.self_uid) if self._members is not None else None
+        return own is not None and own.witness
 
     @property
     def own_head_with_site_cas(self) -> Head | None:
@@ -220,8 +236,8 @@ class HeadRegistry:
         return True
 
     async def _commit(self, record: Record, body: Body) -> None:
-        if self.check_write is not None:
-            await self.check_write()
+        if self._check_write is not None:
+            await self._check_write()
         try:
             revision = await self._store.commit(build_put(HEADS, record.uid, body, record.revision))
         except NotFound as err:

@@ -27,8 +27,13 @@ class HealthChecker:
         clock: Clock,
         *,
         paused: Callable[[str], bool] = lambda _: False,
+        on_failure: Callable[[], None] = lambda: None,
     ) -> None:
-        """`connect` makes one attempt. `paused` returns whether the restarts of a unit are paused."""
+        """`connect` makes one attempt. `paused` returns whether the restarts of a unit are paused.
+
+        `on_failure` is called after each attempt while a check fails.
+        """
+        self._on_failure = on_failure
         self._live = live
         self._connect = connect
         self._clock = clock
@@ -36,8 +41,6 @@ class HealthChecker:
         self._states: dict[str, CheckState] = {}
         self.config_changed = asyncio.Event()
         """Set this after a reload of the configuration."""
-        self.check_failed = asyncio.Event()
-        """Set after each attempt while a check fails. It wakes the restart policy."""
 
     def state(self, unit: Unit) -> CheckState | None:
         """The results for a unit since its start. None if the unit is not checked now."""
@@ -102,4 +105,4 @@ class HealthChecker:
         elif old.failed and not new.failed:
             log.info("Health check passed again", unit=unit.name)
         if new.failed:
-            self.check_failed.set()
+            self._on_failure()

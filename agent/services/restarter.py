@@ -48,6 +48,7 @@ class Restarter:
         find: Callable[[str], Unit | None],
         start_restart: Callable[[str, str], None],
         needs_restart: Callable[[Unit], bool],
+        head_pause_reason: Callable[[], str],
     ) -> None:
         """`find` returns the current state of a unit. `start_restart(unit, cause)` does not wait for the restart."""
         self._manager = manager
@@ -56,8 +57,7 @@ class Restarter:
         self._saved = saved
         self._find = find
         self._start_restart = start_restart
-        self.head_pause_reason: Callable[[], str] = lambda: ""
-        """Returns why this head restarts no service. `agent.app` replaces it when the database is open."""
+        self._head_pause_reason = head_pause_reason
         self._needs_restart = needs_restart
         self._down_since: dict[str, float] = {}
         self._restart_times: dict[str, list[float]] = {}
@@ -162,7 +162,7 @@ class Restarter:
         for key, what in ((name, "its restarts are paused"), (ALL_SERVICES, "all restarts are paused")):
             if (until := pauses.get(key, 0.0)) > now:
                 return f"{what} until {rfc3339(datetime.fromtimestamp(until, UTC))}"
-        return self.head_pause_reason()
+        return self._head_pause_reason()
 
     def record_restart(self, name: str) -> None:
         """Record a restart that begins now."""

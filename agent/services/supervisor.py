@@ -58,11 +58,12 @@ class Supervisor:
         *,
         state_file: PersistentState | None = None,
         restart_wanted: Callable[[Unit], bool] = lambda _: False,
+        head_pause_reason: Callable[[], str] = lambda: "",
     ) -> None:
         """`check_config` raises ConfigError if the agent could not start with the configuration on disk.
 
         `state_file` survives a restart of the agent. `restart_wanted` returns whether a running unit
-        needs a restart because it fails its health check.
+        needs a restart because it fails its health check. `head_pause_reason` returns why the head restarts nothing.
         """
         self._manager = manager
         self._live = live
@@ -70,7 +71,9 @@ class Supervisor:
         self._clock = clock
         self._loop = loops.add("services", _INTERVAL)
         self._saved = PersistentStateFile(state_file)
-        self.restarter = Restarter(manager, live, clock, self._saved, self.unit, self._start_restart, restart_wanted)
+        self.restarter = Restarter(
+            manager, live, clock, self._saved, self.unit, self._start_restart, restart_wanted, head_pause_reason
+        )
         self.action_runner = ActionRunner(manager, self.unit, clock)
         self.crash_loops = CrashLoopDetector(clock)
         self._request_runner = RequestRunner(self.action_runner, live, clock, self._saved)

@@ -21,6 +21,7 @@ from agent.log.setup import REQUEST_ID
 from agent.peers.messages import PeerClient
 from agent.web.authorization import Authorizer
 from agent.web.cluster_scope import ListHeads, answer_in_scope
+from agent.web.connection_limits import ConnectionLimits
 from agent.web.connections import HttpConnection
 from agent.web.envelope import error_response, internal_error_response, success_response
 from agent.web.event_streams import EventStreams
@@ -61,6 +62,7 @@ class ApiApplication:
         live: LiveConfig,
         cluster: ClusterAccess,
         http_metrics: HttpMetrics,
+        connection_limits: ConnectionLimits,
         streams: EventStreams,
         on_stop: Callable[[], None],
     ) -> None:
@@ -76,6 +78,7 @@ class ApiApplication:
         self._request_numbers = count(1)
         self._request_id_prefix = secrets.token_hex(4)
         self.http_metrics = http_metrics
+        self.connection_limits = connection_limits
         self.is_stopping = False
 
     def stop(self) -> None:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Iterator
 from contextlib import contextmanager
 
 from aiohttp import web
@@ -44,8 +44,6 @@ class HttpMetrics:
         """Responses 401 and 403 by error code."""
         self.received_bytes = 0
         self.sent_bytes = 0
-        self.count_connections: Callable[[], Mapping[str, int]] = dict
-        """Returns the open connections by kind of client."""
 
     @contextmanager
     def reserve_body(self, size: int, limit: int) -> Iterator[None]:

@@ -6,11 +6,12 @@ from collections.abc import AsyncIterator, Sized
 
 from prometheus_client.metrics_core import Metric
 
+from agent.web.connection_limits import ConnectionLimits
 from agent.web.exposition import counter, gauge, histogram
 from agent.web.http_metrics import HttpMetrics
 
 
-async def request_metrics(http: HttpMetrics, event_streams: Sized) -> AsyncIterator[Metric]:
+async def request_metrics(http: HttpMetrics, limits: ConnectionLimits, event_streams: Sized) -> AsyncIterator[Metric]:
     """Yield the requests and connections."""
     yield counter(
         "http_requests_total",
@@ -40,7 +41,7 @@ async def request_metrics(http: HttpMetrics, event_streams: Sized) -> AsyncItera
     yield gauge(
         "http_connections",
         "Open connections by client: unauthenticated, with a token, heads (not heartbeats), and local (Unix socket).",
-        http.count_connections(),
+        limits.count(),
         "standing",
     )
     yield counter("http_denied_total", "Refused requests by error code (HTTP 401 and 403).", http.denials, "code")

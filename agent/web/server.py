@@ -22,7 +22,6 @@ from agent.base.unix_socket import call_with_address
 from agent.config import Config
 from agent.systemd import sd_daemon
 from agent.web.application import ApiApplication
-from agent.web.connection_limits import ConnectionLimits
 from agent.web.connections import HttpConnection
 from agent.web.listener import Listener
 
@@ -141,8 +140,7 @@ async def run_server(
     server = runner.server
     assert server is not None
     server.request_factory = _wrap_request_factory(server.request_factory)
-    limits = ConnectionLimits()
-    api.http_metrics.count_connections = limits.count
+    limits = api.connection_limits
     listeners = [
         Listener(
             sock,

@@ -9,10 +9,10 @@ from typing import Any, cast
 
 import pytest
 
-from agent.app import health_routes as health
 from agent.base.environment import Dependency
 from agent.base.errors import Unavailable
 from agent.base.loops import Loops
+from agent.web import health_routes as health
 from agent.web.request_context import Caller, RequestContext
 
 

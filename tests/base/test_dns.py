@@ -25,7 +25,7 @@ def test_a_failed_lookup_raises_its_error() -> None:
 async def test_the_address_of_a_record_counts_only_if_the_lookup_fails() -> None:
     loop = asyncio.get_running_loop()
     assert isinstance(loop, EventLoop)
-    loop.known_address = {"head": "192.0.2.1", "127.0.0.1": "192.0.2.2"}.get
+    loop.remember_addresses({"head": ["192.0.2.1"], "127.0.0.1": ["192.0.2.2"]})
 
     async def resolve(host: str) -> set[object]:
         return {address for *_, address in await loop.getaddrinfo(host, 1, flags=socket.AI_NUMERICHOST)}

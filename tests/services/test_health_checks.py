@@ -43,7 +43,13 @@ class Setting:
     paused: set[str] = field(default_factory=set)
 
     def __post_init__(self) -> None:
-        self.checker = HealthChecker(self.live, self.connect, self.clock, paused=self.paused.__contains__)
+        self.checker = HealthChecker(
+            self.live,
+            self.connect,
+            self.clock,
+            paused=self.paused.__contains__,
+            on_failure=self.supervisor.restarter.wake.set,
+        )
 
     async def connect(self, check: CheckConfig) -> ProbeResult:
         self.attempts[check.tcp] += 1
@@ -89,7 +95,6 @@ async def setting(tmp_path: Path) -> AsyncIterator[Setting]:
         restart_wanted=lambda unit: made.checker.needs_restart(unit),
     )
     made = Setting(systemd, supervisor, live, clock)
-    made.checker.check_failed = supervisor.restarter.wake
     running = [asyncio.create_task(work) for work in (supervisor.run(), made.checker.run(supervisor.unit))]
     await supervisor.wait_until_ready()
     for name in (ONE, TWO):

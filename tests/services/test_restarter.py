@@ -33,6 +33,8 @@ class Setting:
     supervisor: Supervisor
     clock: StillClock
     loop: Loop
+    pause_reason: list[str]
+    """Why the head restarts no service."""
 
     async def fail(self, name: str = ONE) -> None:
         """Start the unit, then kill it."""
@@ -65,10 +67,13 @@ async def setting(tmp_path: Path) -> AsyncIterator[Setting]:
     systemd.install(ONE, Spec(), "enabled")
     live = LiveConfig(Config(services=ServicesConfig(patterns=("clusterware*",), heal_backoff=10.0, heal_per_hour=2)))
     clock = StillClock()
-    supervisor = Supervisor(SystemdUnitManager(bus.address), live, loops := Loops(), clock)
+    reason = [""]
+    supervisor = Supervisor(
+        SystemdUnitManager(bus.address), live, loops := Loops(), clock, head_pause_reason=lambda: reason[0]
+    )
     running = asyncio.create_task(supervisor.run())
     await supervisor.wait_until_ready()
-    yield Setting(systemd, supervisor, clock, loops.all[0])
+    yield Setting(systemd, supervisor, clock, loops.all[0], reason)
     running.cancel()
     await asyncio.wait([running])
     await systemd.close()
@@ -175,12 +180,11 @@ async def test_restarts_are_counted_until_the_unit_disappears(setting: Setting) 
 
 
 async def test_during_maintenance_nothing_is_restarted(setting: Setting) -> None:
-    reason = ["the head is in maintenance until 2030-05-01T16:00:00.000Z"]
-    setting.supervisor.restarter.head_pause_reason = lambda: reason[0]
+    setting.pause_reason[0] = "the head is in maintenance until 2030-05-01T16:00:00.000Z"
     await setting.fail()
     await setting.pass_time(1000)
     assert (setting.starts(), setting.state()) == (0, "failed")
     assert "maintenance until 2030-05-01T16" in setting.supervisor.restarter.decisions[ONE].reason
-    reason[0] = ""
+    setting.pause_reason[0] = ""
     await setting.pass_time(1)
     await wait_for(lambda: setting.state() == "active")

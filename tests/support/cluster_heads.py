@@ -1,4 +1,4 @@
-"""Heads in the test's process that form real clusters: built by `agent.app`, with TLS, SQLite and etcd.
+"""Heads in the test's process that form real clusters: built as `agent.app` does, with TLS, SQLite and etcd.
 
 Each head has an address, a state directory and an etcd process. A change of its membership restarts it, as
 systemd does.
@@ -15,31 +15,40 @@ from contextlib import AsyncExitStack
 from datetime import timedelta
 from functools import partial
 from pathlib import Path
+from types import SimpleNamespace
 
 from cryptography import x509
 
-from agent.app.cluster_services import ClusterServices, build_membership_services, open_cluster_services
 from agent.base.clock import SystemClock
+from agent.base.disk import Disk
 from agent.base.errors import Unavailable
 from agent.base.loops import BackgroundTasks, Loops, run_periodically
+from agent.cluster.build import build_cluster
 from agent.cluster.join_client import JoinParameters
 from agent.cluster.join_server import JoinServer
 from agent.cluster.membership_manager import MembershipManager
+from agent.cluster.startup import open_membership
+from agent.compat.heartbeats import accept_old_head, connect_to_old_head
 from agent.config import Config, LiveConfig, StateConfig
 from agent.config import HeadConfig as HeadSection
 from agent.database.backups import BackupManager
+from agent.feature import Runtime
+from agent.heads.build import build_heads
 from agent.heads.etcd_member import EtcdMemberStatus
+from agent.heads.own_certificate import CertificateService
+from agent.heartbeat.build import build_heartbeats
+from agent.peers.client import HttpPeerClient
 from agent.records.record_store import Change
 from agent.tls.identity_files import HeadAddresses
 from agent.tls.peer_certificate import PeerCertificate, fingerprint
 from agent.tokens.jwt import JwtMaker, JwtVerifier
 from agent.tokens.store import TokenStore
 from agent.web.authorization import Authorizer
+from agent.web.event_streams import EventStreams
 from agent.web.server import run_server
 from tests.support.etcd_unit import EtcdProcess
 from tests.support.http import application
 from tests.support.private_network import private_network
-from tests.support.routes import agent_routes
 from tests.support.ssh import pair
 from tests.support.waiting import wait_for
 
@@ -52,7 +61,8 @@ LONG = 120.0
 class ClusterHead:
     """One head. `cluster`, `changes` and `join_server` are those of the present run of its agent."""
 
-    cluster: ClusterServices
+    cluster: SimpleNamespace
+    """`database`, `registry`, `certificate` and `head_service`."""
     changes: MembershipManager
     join_server: JoinServer
 
@@ -99,34 +109,45 @@ class ClusterHead:
     async def _run_once(self) -> None:
         live, clock, loops = self.live, SystemClock(), Loops()
         async with AsyncExitStack() as stack, asyncio.TaskGroup() as group:
-            cluster = await open_cluster_services(live, stack, self.etcd, clock, loops, self.key, lambda: self._place)
-            store, registry, etcd = cluster.database.store, cluster.registry, cluster.database.etcd
-            verdicts = cluster.verdicts
-            backups = BackupManager(store, self.state / "backups", live, clock, registry.load)
-            self.cluster = cluster
-            self.changes, self.join_server = build_membership_services(cluster, backups, clock, self.restart)
-            members = lambda: registry.members  # noqa: E731
-            routes = agent_routes(
-                live=live,
-                store=store,
-                members=members,
-                identity=cluster.certificate.identity,
-                connections=cluster.heartbeat_connections,
-                etcd=etcd,
-                run_id=cluster.detector.run_id,
-                join_server=self.join_server,
+            runtime = Runtime(live, clock, loops, stack, self.restart)
+            certificate = CertificateService(runtime, self.key, lambda: self._place)
+            database, registry = await open_membership(
+                runtime, self.etcd, certificate, lambda: heads.service.observed_view()
             )
+            store, etcd, members = database.store, database.etcd, lambda: registry.members
+            peers = HttpPeerClient(live, members, certificate.identity, clock)
+            heartbeats = build_heartbeats(runtime, store, registry, peers, connect_to_old_head, accept_old_head)
+            heads = build_heads(
+                runtime,
+                store,
+                registry,
+                certificate,
+                peers,
+                heartbeats,
+                etcd_members=etcd and etcd.cluster.members,
+                has_etcd_member=etcd and etcd.cluster.has_member,
+                recover=lambda: self.changes.recover(),
+            )
+            backups = BackupManager(store, self.state / "backups", live, clock, registry.load)
+            disk = stack.enter_context(contextlib.closing(Disk(self.state)))
+            cluster = build_cluster(runtime, database, registry, certificate, heads, backups, disk)
+            self.cluster = SimpleNamespace(
+                database=database, registry=registry, certificate=certificate, head_service=heads.service
+            )
+            self.changes, self.join_server, verdicts = cluster.membership, cluster.join_server, heartbeats.verdicts
+            streams = EventStreams()
+            registry.on_change(streams.recheck)
             api = application(
-                [route for route in routes if route.path.startswith(_SERVED)],
+                [route for route in (*cluster.routes, *heartbeats.routes) if route.path.startswith(_SERVED)],
                 Authorizer(live, members, JwtVerifier(), PeerCertificate.from_der, lambda: (), clock),
                 live,
-                streams=cluster.event_streams,
-                connections=cluster.heartbeat_connections,
+                streams=streams,
+                connections=heartbeats.connections,
                 staleness=lambda: store.staleness,
             )
             background = BackgroundTasks(group)
             background.run_forever(
-                cluster.heartbeat.run,
+                heartbeats.service.run,
                 partial(
                     run_periodically,
                     loops.add("members", 5.0),
@@ -141,9 +162,9 @@ class ClusterHead:
                 )
             await self.changes.pause_writes_if_joining()
             background.run_once(self.changes.resume)
-            assert cluster.certificate.tls is not None
+            assert certificate.tls is not None
             with socket.create_server((self.address, PORT)) as listener:
-                context = cluster.certificate.tls.listener_context
+                context = certificate.tls.listener_context
                 async with run_server(api, [listener], context, lambda: 0.0):
                     self.starts += 1
                     await self._end.wait()

@@ -18,6 +18,7 @@ from agent.config import Config, LiveConfig
 from agent.heartbeat.receiver import HeartbeatConnections
 from agent.web.application import ApiApplication, ClusterAccess
 from agent.web.authorization import Authorizer
+from agent.web.connection_limits import ConnectionLimits
 from agent.web.event_streams import EventStreams
 from agent.web.http_metrics import HttpMetrics
 from agent.web.request_context import Caller
@@ -58,7 +59,7 @@ def application(
     streams = EventStreams() if streams is None else streams
     cluster = ClusterAccess(peers, list_heads, staleness, removal=lambda: None, clock_problem=lambda: None)
     on_stop = (lambda: None) if connections is None else connections.close
-    return ApiApplication(routes, authorizer, live, cluster, HttpMetrics(), streams, on_stop)
+    return ApiApplication(routes, authorizer, live, cluster, HttpMetrics(), ConnectionLimits(), streams, on_stop)
 
 
 def unix_listener(path: Path) -> socket.socket:

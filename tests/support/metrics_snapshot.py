@@ -34,6 +34,7 @@ from agent.services.metrics import service_metrics
 from agent.systemd.units import Unit
 from agent.tls.certificate_authority import make_ca
 from agent.tls.cluster_members import ClusterMembers, Head
+from agent.web.connection_limits import ConnectionLimits
 from agent.web.exposition import MetricSource
 from agent.web.http_metrics import HttpMetrics
 from agent.web.metrics import request_metrics
@@ -47,7 +48,6 @@ def http_metrics() -> HttpMetrics:
     """A successful and a failed request on each route."""
     counted = HttpMetrics()
     counted.denials["permission"] = 1
-    counted.count_connections = lambda: {"stranger": 3, "known": 40, "local": 2}
     for route in ROUTES:
         for status in (200, 503):
             request = SimpleNamespace(method=route.method, content=SimpleNamespace(total_bytes=0))
@@ -103,7 +103,7 @@ def metric_sources(*, readable=True) -> dict[str, list[MetricSource]]:
         "Services": [partial(service_metrics, supervisor, checker)],
         "Files": [partial(file_metrics, files, LiveConfig(Config()), clock)],
         "Database": [partial(database_metrics, store, CommitGate(), backups), partial(member_metrics, etcd)],
-        "HTTP": [partial(request_metrics, http_metrics(), ())],
+        "HTTP": [partial(request_metrics, http_metrics(), ConnectionLimits(), ())],
         "The agent": [partial(agent_metrics, UIDS[0], members, partial(read, own), dependencies, loops, int, clock)],
     }
 

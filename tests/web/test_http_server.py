@@ -279,7 +279,7 @@ async def test_a_stop_after_a_bug_waits_for_requests(tmp_path: Path) -> None:
             try:
                 async with served(path, [row("GET", "/slow", slow)], drain=0.01, tcp_listeners=[listener]) as api:
                     _, stranger = await asyncio.open_connection(*listener.getsockname())
-                    await wait_for(lambda: api.http_metrics.count_connections()["stranger"])
+                    await wait_for(lambda: api.connection_limits.count()["stranger"])
                     group.create_task(bug())
                     await asyncio.Event().wait()
             finally:
@@ -310,7 +310,7 @@ async def test_a_stop_keeps_connections_in_use(tmp_path: Path, before: bytes) ->
             header = await reader.readuntil(b"\r\n\r\n")
             await reader.readexactly(int(header.lower().split(b"content-length: ")[1].split(b"\r\n")[0]))
         else:
-            await wait_for(lambda: api.http_metrics.count_connections()["local"])
+            await wait_for(lambda: api.connection_limits.count()["local"])
 
         async def ask_later() -> bytes:
             await wait_for(lambda: api.is_stopping)

@@ -59,6 +59,11 @@ _STREAMED_BODY_SIZE = 2**18
 A = TypeVar("A", bound=EtcdResponse)
 
 
+def first_client_url(member: ListedMember) -> str | None:
+    """Return the URL that a member advertises. None if it has never run."""
+    return next(iter(member.client_urls), None)
+
+
 class EtcdClient:
     """Sends requests to the members of one etcd cluster.
 
@@ -66,11 +71,17 @@ class EtcdClient:
     """
 
     def __init__(
-        self, endpoints: Sequence[str], tls: TlsProvider, clock: Clock, *, cluster_id: int | None = None
+        self,
+        endpoints: Sequence[str],
+        tls: TlsProvider,
+        clock: Clock,
+        *,
+        cluster_id: int | None = None,
+        member_url: Callable[[ListedMember], str | None] = first_client_url,
     ) -> None:
         self.endpoints = Endpoints(endpoints, clock)
         self.cluster_id = cluster_id
-        self.member_url: Callable[[ListedMember], str | None] = lambda member: next(iter(member.client_urls), None)
+        self.member_url = member_url
         """Returns the URL that reaches a certain member. None if it is not known."""
         self._tls_provider = tls
         self._clock = clock

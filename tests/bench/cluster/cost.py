@@ -7,7 +7,7 @@ import time
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
-from agent.app.composition import FIRST_BACKUP_DELAY
+from agent.database.build import FIRST_BACKUP_DELAY
 from tests.bench.cluster.cases import Row
 from tests.support.heads import Head, Heads
 from tests.support.heads.cluster import STATE, Cluster, everywhere

@@ -5,7 +5,8 @@ from __future__ import annotations
 import asyncio
 import ipaddress
 import socket
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
+from functools import partial
 from pathlib import Path
 from urllib.parse import urlsplit
 
@@ -13,11 +14,10 @@ import structlog
 
 from agent import __version__
 from agent.base.addresses import addresses_in, host_names, reachable_addresses
-from agent.base.clock import SystemClock
 from agent.base.dns import start_lookup
 from agent.base.errors import Unavailable
-from agent.base.loops import Loops
-from agent.config import Config, LiveConfig
+from agent.config import Config
+from agent.feature import Runtime
 from agent.peers.head_registry import HeadRegistry
 from agent.tls.certificate_renewer import CertificateRenewer
 from agent.tls.cluster_members import Head
@@ -36,16 +36,18 @@ DNS_TIMEOUT = 3.0
 class CertificateService:
     """Loads or issues the certificate. Without one, the agent serves only the Unix socket."""
 
-    def __init__(self, files: IdentityFiles, live: LiveConfig, clock: SystemClock, loops: Loops) -> None:
+    def __init__(self, runtime: Runtime, ssh_key_path: Path, addresses: Callable[[], HeadAddresses]) -> None:
         """Blocks for the disk."""
+        live, clock, loops = runtime.live, runtime.clock, runtime.loops
+        files = IdentityFiles(live.config.state.directory, live.config.head.uid, addresses)
         self.site_certificate = SiteCertificate(live, clock.now)
         self.problem: str | None = None
         self.tls: ServerTls | None = None
         self.renewer: CertificateRenewer | None = None
         self._files = files
         self._clock = clock
-        self._registry: HeadRegistry | None = None
-        self._ssh_key_path = Path()
+        self._ssh_key_path = ssh_key_path
+        self._callbacks: list[Callable[[HeadIdentity], Awaitable[None]]] = []
         try:
             self.renewer = CertificateRenewer(files, files.load_or_issue(clock.now()), clock, loops, self._on_change)
         except Unavailable as err:
@@ -63,11 +65,11 @@ class CertificateService:
         await asyncio.to_thread(self._files.load_or_issue, self._clock.now())
         restart()
 
-    async def enable_tls(self, registry: HeadRegistry, ssh_key_path: Path) -> None:
+    async def enable_tls(self, registry: HeadRegistry) -> None:
         """Use the certificate for TLS, and write it to the record of this head now and after each renewal."""
         if self.renewer is None:
             return
-        self._registry, self._ssh_key_path = registry, ssh_key_path
+        self._callbacks.append(partial(self._publish, registry))
         self.tls = await asyncio.to_thread(ServerTls, lambda: registry.members, self.identity, self.site_certificate)
         try:
             await self._on_change(self.identity())
@@ -77,10 +79,12 @@ class CertificateService:
     async def _on_change(self, identity: HeadIdentity) -> None:
         if self.tls is not None:
             self.tls.refresh()
-        if self._registry is None:
-            return
+        for callback in self._callbacks:
+            await callback(identity)
+
+    async def _publish(self, registry: HeadRegistry, identity: HeadIdentity) -> None:
         signing_key = await asyncio.to_thread(load_signing_key, self._ssh_key_path)
-        await self._registry.publish_own_head(
+        await registry.publish_own_head(
             Head(
                 ssh_public=signing_key.ssh_public,
                 description=socket.gethostname(),

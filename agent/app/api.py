@@ -1,0 +1,44 @@
+"""Builds the API from the routes and the metrics of all features."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from functools import partial
+
+from agent.base.addresses import own_addresses
+from agent.compat.routes import with_old_names
+from agent.feature import Feature, Runtime
+from agent.files.references import References
+from agent.peers.head_registry import HeadRegistry
+from agent.tls.peer_certificate import PeerCertificate
+from agent.tokens.jwt import JwtVerifier
+from agent.web import metrics_routes
+from agent.web.application import ApiApplication, ClusterAccess
+from agent.web.authorization import Authorizer
+from agent.web.connection_limits import ConnectionLimits
+from agent.web.event_streams import EventStreams
+from agent.web.http_metrics import HttpMetrics
+from agent.web.metrics import request_metrics
+from agent.web.openapi import with_document
+
+
+def build_api(
+    runtime: Runtime,
+    features: Sequence[Feature],
+    registry: HeadRegistry,
+    references: References,
+    cluster: ClusterAccess,
+    on_stop: Callable[[], None],
+) -> ApiApplication:
+    """Add GET /metrics, GET /openapi.json, and the names of earlier releases. `on_stop` runs when the server stops."""
+    live, members = runtime.live, lambda: registry.members
+    http_metrics, limits, streams = HttpMetrics(), ConnectionLimits(), EventStreams()
+    registry.on_change(streams.recheck)
+    metrics = [source for feature in features for source in feature.metrics]
+    routes = [
+        *(route for feature in features for route in feature.routes),
+        *metrics_routes.routes([*metrics, partial(request_metrics, http_metrics, limits, streams)]),
+    ]
+    authorizer = Authorizer(live, members, JwtVerifier(), PeerCertificate.from_der, own_addresses, runtime.clock)
+    served = with_document(with_old_names(routes, references, members))
+    return ApiApplication(served, authorizer, live, cluster, http_metrics, limits, streams, on_stop)

@@ -1,0 +1,157 @@
+"""Builds the features in the order of their dependencies, and starts them."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable
+from functools import partial
+from pathlib import Path
+
+from msgspec import Struct
+
+from agent.app.api import build_api
+from agent.app.dependencies import list_dependencies
+from agent.app.findings import agent_checks, dependency_checks
+from agent.app.metrics import agent_metrics
+from agent.app.routes import routes
+from agent.base.environment import Dependency
+from agent.base.errors import Unavailable
+from agent.base.loops import BackgroundTasks
+from agent.cluster.build import Cluster, build_cluster
+from agent.cluster.lost_quorum import merge_quorum_findings
+from agent.cluster.member_supervisor import MemberSupervisor
+from agent.cluster.startup import open_membership
+from agent.compat.build import build_upgrade
+from agent.compat.heartbeats import accept_old_head, connect_to_old_head
+from agent.compat.state_import import import_old_state
+from agent.database.build import build_maintenance
+from agent.doctor import routes as doctor_routes
+from agent.doctor.build import build_doctor
+from agent.feature import Feature, Runtime
+from agent.files.build import build_files
+from agent.heads.build import Heads, build_heads
+from agent.heads.findings import describe_head, name_checks
+from agent.heads.own_certificate import CertificateService, find_addresses
+from agent.heartbeat.build import Heartbeats, build_heartbeats
+from agent.heartbeat.service import HeartbeatService
+from agent.images.build import build_images
+from agent.peers.client import HttpPeerClient
+from agent.services.build import Services, build_services
+from agent.tls.server_tls import ServerTls
+from agent.tokens.build import build_tokens
+from agent.tokens.ssh_keys import signing_key_path
+from agent.web import health_routes
+from agent.web.application import ApiApplication, ClusterAccess
+
+
+class AgentComponents(Struct, frozen=True):
+    """The objects that the daemon serves, reloads, and stops."""
+
+    api: ApiApplication
+    tls: ServerTls | None
+    """None if this head has no certificate. Then only the Unix socket is served."""
+    services: Services
+    heartbeat: HeartbeatService
+    etcd: MemberSupervisor | None
+
+
+async def build_agent(
+    runtime: Runtime, config_path: Path, background: BackgroundTasks, lost_log_lines: Callable[[], int]
+) -> AgentComponents:
+    """Build and start everything but the HTTP server. Raises Unavailable if the agent cannot do anything useful.
+
+    A feature that needs a later one gets a function, which it does not call before it is started.
+    """
+    live, clock, loops, config = runtime.live, runtime.clock, runtime.loops, runtime.live.config
+    _create_directory(config.state.directory)
+
+    # The services start first, so that systemd answers while the database opens.
+    heads: Heads | None = None
+    services = build_services(runtime, config_path, lambda: heads.service.pause_reason if heads is not None else "")
+    services.start(background, loops)
+
+    await import_old_state(config, services.units)
+    ssh_key_path = signing_key_path(config.auth, os.environ)
+    certificate = CertificateService(runtime, ssh_key_path, partial(find_addresses, config, live.mode.addresses))
+    database, registry = await open_membership(
+        runtime, services.units, certificate, lambda: heartbeats.verdicts.cluster_view(registry.members, clock.now())
+    )
+    store, etcd, members = database.store, database.etcd, lambda: registry.members
+    peers = HttpPeerClient(live, members, certificate.identity, clock)
+    heartbeats: Heartbeats = build_heartbeats(runtime, store, registry, peers, connect_to_old_head, accept_old_head)
+    heads = build_heads(
+        runtime, store, registry, certificate, peers, heartbeats,
+        etcd_members=etcd.cluster.members if etcd is not None else None,
+        has_etcd_member=etcd.cluster.has_member if etcd is not None else None,
+        recover=lambda: cluster.membership.recover(),
+    )  # fmt: skip
+    upgrade = await build_upgrade(runtime, database, registry)
+    tokens = build_tokens(runtime, store, registry, ssh_key_path, upgrade.records.unlisted_tokens_end)
+    files = build_files(runtime, store, registry, heads, upgrade.records, services.units.clock_is_synchronized)
+    images = build_images(runtime, store, files.service)
+    maintenance = build_maintenance(
+        runtime,
+        store,
+        registry,
+        heads.lock,
+        files.service,
+        images.schemas,
+        lambda: cluster.membership.load_newest_records(),
+    )
+    cluster: Cluster = build_cluster(
+        runtime, database, registry, certificate, heads, maintenance.backups, maintenance.state_disk
+    )
+
+    dependencies = list_dependencies(live.mode, services, database, registry, certificate, files.service)
+    checks = [  # In the order of the report.
+        *name_checks(members),
+        *dependency_checks(dependencies),
+        *services.checks,
+        *heads.checks,
+        *cluster.checks,
+        *heads.certificate_checks,
+        *upgrade.checks,
+        *tokens.checks,
+        *files.checks,
+        *maintenance.checks,
+        *agent_checks(
+            loops, lambda: [files.service.totals.failure, registry.problem], lost_log_lines, config_path, live, clock
+        ),
+    ]
+    doctor = build_doctor(checks, partial(describe_head, config.head.uid, members), merge_quorum_findings, live, clock)
+    if etcd is not None:  # The doctor has its own finding about a head without a vote.
+        dependencies = [*dependencies, Dependency("database vote", etcd.vote.problem)]
+    agent = Feature(
+        routes=[*routes(live), *doctor_routes.routes(doctor, config_path), *health_routes.routes(loops, dependencies)],
+        metrics=[
+            partial(
+                agent_metrics,
+                config.head.uid,
+                members,
+                certificate.identity,
+                dependencies,
+                loops,
+                lost_log_lines,
+                clock,
+            )
+        ],
+        tasks=[doctor.watch_ignored],
+    )
+
+    features = (heads, heartbeats, cluster, files, images, maintenance, tokens, upgrade, agent)
+    access = ClusterAccess(
+        peers, heads.service.all, lambda: store.staleness, lambda: registry.problem, lambda: cluster.clock_check.problem
+    )
+    api = build_api(runtime, (services, *features), registry, files.references, access, heartbeats.connections.close)
+    for feature in features:
+        feature.start(background, loops)
+    await cluster.membership.pause_writes_if_joining()
+    background.run_once(cluster.membership.resume)
+    return AgentComponents(api, certificate.tls, services, heartbeats.service, etcd)
+
+
+def _create_directory(directory: Path) -> None:
+    try:
+        directory.mkdir(mode=0o700, parents=True, exist_ok=True)
+    except OSError as err:
+        raise Unavailable(f"cannot create the state directory {directory}: {err.strerror}") from err

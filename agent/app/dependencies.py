@@ -1,0 +1,44 @@
+"""What the agent needs in order to work. GET /readyz, the doctor and the metrics report each."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+
+from agent.base.environment import Dependency
+from agent.cluster.database_manager import DatabaseManager
+from agent.config.mode import Mode
+from agent.files.file_service import FileService
+from agent.heads.own_certificate import CertificateService
+from agent.peers.head_registry import HeadRegistry
+from agent.services.build import Services
+
+
+def list_dependencies(
+    mode: Mode,
+    services: Services,
+    database: DatabaseManager,
+    registry: HeadRegistry,
+    certificate: CertificateService,
+    files: FileService,
+) -> list[Dependency]:
+    """Return the dependencies that the agent has in this mode."""
+
+    async def files_problem() -> str | None:
+        return None if registry.is_witness else await files.problem()  # A witness has no file store.
+
+    dependencies = (
+        Dependency("systemd", _as_async(lambda: services.supervisor.problem), services.units.todo),
+        Dependency("database", _as_async(lambda: None if registry.problem else database.store.problem)),
+        Dependency("database member", _as_async(lambda: database.etcd.problem if database.etcd is not None else None)),
+        Dependency("files", files_problem),
+        Dependency("certificate", _as_async(lambda: certificate.problem)),
+        Dependency("cluster", _as_async(lambda: registry.problem)),
+    )
+    return [one for one in dependencies if one.name not in mode.absent_parts]
+
+
+def _as_async(problem: Callable[[], str | None]) -> Callable[[], Awaitable[str | None]]:
+    async def ask() -> str | None:
+        return problem()
+
+    return ask

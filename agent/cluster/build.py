@@ -1,0 +1,106 @@
+"""Builds the changes of this head's membership, and the care of its etcd member and its CA."""
+
+from __future__ import annotations
+
+from functools import partial
+
+from agent.base.disk import Disk
+from agent.cluster import ca_routes, peer_routes
+from agent.cluster.ca_rotation import CaRotation
+from agent.cluster.clock_check import ClockCheck
+from agent.cluster.database_manager import DatabaseManager
+from agent.cluster.diverged_member import restart_if_diverged
+from agent.cluster.divergence_check import DivergenceCheck
+from agent.cluster.findings import cluster_checks
+from agent.cluster.join_client import JoinClient
+from agent.cluster.join_server import JoinServer
+from agent.cluster.membership_manager import MembershipManager
+from agent.cluster.metrics import member_metrics
+from agent.cluster.routes import routes
+from agent.database.backups import BackupManager
+from agent.feature import Feature, Periodic, Runtime
+from agent.heads.build import Heads
+from agent.heads.own_certificate import CertificateService
+from agent.peers.clone_check import check_not_cloned
+from agent.peers.head_registry import HeadRegistry
+from agent.peers.pinned_ca_client import PinnedCaClient
+from agent.tls.cluster_members import Head
+
+MEMBERS_INTERVAL = 5.0
+"""Seconds. No event reports that etcd has a new leader."""
+COMPARISON_INTERVAL = 15.0
+"""Seconds between two comparisons of this head's etcd member with the other members."""
+ROTATION_INTERVAL = 60.0
+"""Seconds. What a rotation of the CA waits for runs the loop at once."""
+
+
+class Cluster(Feature, frozen=True, kw_only=True):
+    """This head's membership of a cluster."""
+
+    membership: MembershipManager
+    join_server: JoinServer
+    clock_check: ClockCheck
+
+
+def build_cluster(
+    runtime: Runtime,
+    database: DatabaseManager,
+    registry: HeadRegistry,
+    certificate: CertificateService,
+    heads: Heads,
+    backups: BackupManager,
+    state_disk: Disk,
+) -> Cluster:
+    """`database` and `registry` are those that `open_membership` returned."""
+    clock, store, etcd, members = runtime.clock, database.store, database.etcd, lambda: registry.members
+    client = PinnedCaClient(clock)
+
+    async def check_not_copy(record: Head) -> None:
+        await check_not_cloned(database.identity(), record, runtime.run_id, clock, "Then join again")
+
+    membership = MembershipManager(
+        database.memberships,
+        database.membership,
+        store,
+        database,
+        registry,
+        JoinClient(client, clock),
+        backups,
+        clock,
+        runtime.restart,
+        check_not_copy,
+        site_etcd=database.uses_site_etcd,
+    )
+    join_server = JoinServer(
+        store,
+        registry,
+        client,
+        clock,
+        database.membership.cluster_id,
+        lambda: membership.joining_url,
+        site_etcd=database.uses_site_etcd,
+    )
+    rotation = CaRotation(database, registry, client, backups, runtime.restart)
+    clock_check = ClockCheck(store, heads.peer_clocks.find_wrong_clock)
+    periodic = []
+    if certificate.renewer is not None:
+        periodic.append(Periodic("CA rotation", ROTATION_INTERVAL, rotation.reconcile, wake=rotation.changed))
+    if etcd is not None and database.etcd_client is not None:
+        check = DivergenceCheck(database.etcd_client, registry.self_uid)
+        compare = partial(restart_if_diverged, runtime, database, registry, check, backups)
+        periodic.append(Periodic("database members", MEMBERS_INTERVAL, etcd.reconcile, wake=etcd.wake_event))
+        periodic.append(Periodic("database comparison", COMPARISON_INTERVAL, compare, delay=MEMBERS_INTERVAL))
+    return Cluster(
+        membership=membership,
+        join_server=join_server,
+        clock_check=clock_check,
+        routes=[
+            *routes(membership, join_server, etcd, store, database.identity, members, runtime.run_id, runtime.live),
+            *ca_routes.routes(rotation),
+            *peer_routes.routes(etcd, store),
+        ],
+        checks=cluster_checks(database, heads.service, members, state_disk, clock),
+        metrics=[partial(member_metrics, database.members)],
+        tasks=[clock_check.run],
+        periodic=periodic,
+    )

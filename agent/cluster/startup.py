@@ -1,0 +1,143 @@
+"""Opens the database of this head's membership, starts its etcd member, and publishes this head's record."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import Callable
+from pathlib import Path
+
+import structlog
+
+from agent.base.errors import Conflict, Unavailable
+from agent.cluster.ca_files import CaFiles
+from agent.cluster.clone_guard import CloneGuard
+from agent.cluster.database_manager import DatabaseManager
+from agent.cluster.directories import Membership, MembershipDirectories, MembershipDirectory
+from agent.cluster.etcd_certificates import PeerTlsFiles
+from agent.cluster.etcd_unit import EtcdUnit
+from agent.cluster.member_supervisor import MemberSupervisor
+from agent.config import Config, ConfigError
+from agent.feature import Runtime
+from agent.heads.own_certificate import CertificateService
+from agent.peers.event_loop import EventLoop
+from agent.peers.head_registry import HeadRegistry
+from agent.peers.head_status import ClusterView
+from agent.peers.pinned_ca_client import PinnedCaClient
+from agent.records.etcd.client import EtcdClient, first_client_url
+from agent.records.etcd.store import EtcdStore
+from agent.records.etcd.tls import HeadsTlsProvider, SiteTlsProvider, TlsProvider
+from agent.records.record_store import ETCD
+from agent.records.sqlite.sqlite_errors import DatabaseDamaged
+from agent.records.sqlite.store import SqliteStore
+from agent.systemd.units import UnitManager
+
+log = structlog.get_logger()
+
+
+async def open_membership(
+    runtime: Runtime, units: UnitManager, certificate: CertificateService, cluster_view: Callable[[], ClusterView]
+) -> tuple[DatabaseManager, HeadRegistry]:
+    """Return the open database, and the heads in it. `cluster_view` is not called before this returns.
+
+    Raises ConfigError if the configuration contradicts the membership, Unavailable if the disk fails, and Conflict if
+    this machine is a copy of a running head.
+    """
+    config, clock, identity = runtime.live.config, runtime.clock, certificate.identity
+    state, members = config.state.directory, lambda: registry.members
+    memberships = MembershipDirectories(state)
+    directory, membership = await _read_membership(memberships, state, is_disk_full=certificate.renewer is None)
+    unit, peer_files = EtcdUnit(state, units, config.etcd.binary), PeerTlsFiles(state)
+    tls = _site_tls(config, membership) if config.etcd.endpoints else HeadsTlsProvider(identity, members, clock.now)
+    client = None
+    etcd: MemberSupervisor | None = None
+    store: SqliteStore | EtcdStore
+    if membership.engine == ETCD:
+        client = EtcdClient(
+            config.etcd.endpoints,
+            tls,
+            clock,
+            cluster_id=int(membership.cluster_id, 16) if membership.cluster_id else None,
+            member_url=lambda member: etcd.cluster.member_url(member) if etcd else first_client_url(member),
+        )
+        runtime.stack.push_async_callback(client.close)
+        opening = EtcdStore.open(
+            client, config.head.uid, clock, directory.records_path, runtime.loops, backups=state / "backups", wait=0.0,
+            must_flush=lambda: etcd is not None and etcd.cluster.may_have_two_voters,
+        )  # fmt: skip
+        store = await runtime.stack.enter_async_context(opening)
+    else:
+        await unit.stop()  # An interrupted change of the membership may have started etcd.
+        store = await runtime.stack.enter_async_context(
+            SqliteStore.open(directory.records_path, backups=state / "backups")
+        )
+    await asyncio.to_thread(memberships.remove_unused)
+
+    clone_guard = CloneGuard(runtime, identity, members)
+    registry: HeadRegistry = HeadRegistry(
+        store, config.head.uid, clock, shared=membership.engine == ETCD, check_write=clone_guard.check_write
+    )
+    if isinstance(loop := asyncio.get_running_loop(), EventLoop):
+        registry.on_change(lambda known: loop.remember_addresses(known.addresses_by_host))
+    if client is not None and not config.etcd.endpoints:
+        etcd = MemberSupervisor(
+            config, directory, membership, client, unit, peer_files, identity, registry, store, cluster_view,
+            PinnedCaClient(clock), clock,
+        )  # fmt: skip
+
+    await _load_heads(registry)  # In a cluster, this reads the copy on the disk: etcd needs the addresses of the heads.
+    if etcd is not None:
+        await _start_member(config, etcd, unit, clone_guard)
+    if isinstance(store, EtcdStore):
+        await store.wait_for_quorum()
+        with contextlib.suppress(Unavailable):
+            await registry.load()
+    await certificate.enable_tls(registry)
+    if etcd is not None:
+        clone_guard.watch()
+    database = DatabaseManager(
+        config, memberships, directory, membership, store, unit, peer_files, tls, identity, clock, client, etcd
+    )
+    return database, registry
+
+
+async def _read_membership(
+    memberships: MembershipDirectories, state: Path, *, is_disk_full: bool
+) -> tuple[MembershipDirectory, Membership]:
+    """`is_disk_full` means that the certificate could not be written. Then a first start works without a database."""
+    try:
+        directory = await asyncio.to_thread(memberships.current)
+        return directory, await asyncio.to_thread(directory.read)
+    except Unavailable:
+        if not (is_disk_full and memberships.is_first_start):
+            raise
+        return MembershipDirectory(state / "none"), Membership()
+
+
+def _site_tls(config: Config, membership: Membership) -> TlsProvider:
+    if membership.member:
+        raise ConfigError(
+            "[etcd] endpoints names an etcd of the site, but the records of this head are in the etcd of its "
+            "cluster. Remove endpoints, or leave the cluster first"
+        )
+    return SiteTlsProvider(config.etcd.ca, config.etcd.certificate) if config.etcd.ca else lambda _url: {}
+
+
+async def _load_heads(registry: HeadRegistry) -> None:
+    try:
+        await registry.load()
+    except Unavailable as err:
+        damaged = err.code == DatabaseDamaged.default_code
+        todo = "see `cw-headctl database restore`" if damaged else "fix this; the agent tries again by itself"
+        log.error("Database cannot be used", reason=err.reason, todo=todo)
+
+
+async def _start_member(config: Config, etcd: MemberSupervisor, unit: EtcdUnit, clone_guard: CloneGuard) -> None:
+    try:
+        await clone_guard.check()
+    except Conflict:
+        await unit.stop()  # It has the member id of the original.
+        raise
+    if await asyncio.to_thread(CaFiles(config.state.directory, config.head.uid).read_former):
+        await unit.stop()  # It may still trust the former CA.
+    await etcd.start()

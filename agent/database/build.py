@@ -1,0 +1,74 @@
+"""Builds the maintenance of the database: check, clean, backups, and saved records."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Mapping
+from functools import partial
+
+from agent.base.disk import Disk
+from agent.database.backups import BackupManager
+from agent.database.checker import DatabaseChecker
+from agent.database.cleaner import DatabaseCleaner
+from agent.database.findings import database_checks
+from agent.database.metrics import database_metrics
+from agent.database.record_transfer import RecordTransfer
+from agent.database.routes import routes
+from agent.feature import Feature, Periodic, Runtime
+from agent.files.file_service import FileService
+from agent.files.leftovers import LeftoverCleaner
+from agent.peers.head_record import HEADS
+from agent.peers.head_registry import HeadRegistry
+from agent.records.etcd.store import EtcdStore
+from agent.records.maintenance_lock import MaintenanceLock
+from agent.records.record import Kind
+from agent.records.record_schema import RecordSchema
+from agent.records.sqlite.store import SqliteStore
+
+BACKUP_INTERVAL = 3600.0
+"""Seconds between two checks whether the daily backup is due."""
+FIRST_BACKUP_DELAY = 60.0
+"""Seconds after the start. A machine that boots is busy, and its clock may not be synchronized yet."""
+REOPEN_INTERVAL = 5.0
+"""Seconds. No event reports that a disk has space again."""
+
+
+class Maintenance(Feature, frozen=True, kw_only=True):
+    """The maintenance of the database."""
+
+    backups: BackupManager
+    state_disk: Disk
+
+
+def build_maintenance(
+    runtime: Runtime,
+    store: SqliteStore | EtcdStore,
+    registry: HeadRegistry,
+    lock: MaintenanceLock,
+    files: FileService,
+    object_schemas: Mapping[Kind, RecordSchema],
+    load_newest_records: Callable[[], Awaitable[object]],
+) -> Maintenance:
+    """`load_newest_records` runs before a backup that is requested without a quorum."""
+    live, clock, state = runtime.live, runtime.clock, runtime.live.config.state.directory
+    state_disk = Disk(state)
+    runtime.stack.callback(state_disk.close)
+    schemas = {Kind.HEAD: HEADS, **object_schemas}
+    backups = BackupManager(store, state / "backups", live, clock, registry.load)
+    cleaner = DatabaseCleaner(store, LeftoverCleaner(files), backups, lock, live, clock)
+    transfer = RecordTransfer(store, schemas, backups, registry.self_uid, clock)
+
+    async def refresh_records() -> None:
+        if store.staleness is not None:
+            await load_newest_records()
+
+    periodic = [Periodic("backups", BACKUP_INTERVAL, backups.create_daily, delay=FIRST_BACKUP_DELAY)]
+    if isinstance(store, SqliteStore):
+        periodic.append(Periodic("database", REOPEN_INTERVAL, store.reopen_if_needed))
+    return Maintenance(
+        backups=backups,
+        state_disk=state_disk,
+        routes=routes(cleaner, DatabaseChecker(store, cleaner, schemas), backups, transfer, refresh_records),
+        checks=database_checks(backups, state_disk, clock),
+        metrics=[partial(database_metrics, store, store.gate, backups)],
+        periodic=periodic,
+    )

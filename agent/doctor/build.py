@@ -1,0 +1,26 @@
+"""Builds the doctor."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+
+from agent.base.environment import Clock
+from agent.base.state_file import JsonStateFile
+from agent.config import LiveConfig
+from agent.doctor.doctor import Doctor, DoctorCheck
+from agent.doctor.finding import Finding
+from agent.doctor.ignored import IgnoredFindings
+from agent.doctor.mode_checks import adapt_checks
+from agent.doctor.report import ReportFields
+
+
+def build_doctor(
+    checks: Sequence[DoctorCheck],
+    head_info: Callable[[], ReportFields],
+    merge: Callable[[Sequence[Finding]], Sequence[Finding]],
+    live: LiveConfig,
+    clock: Clock,
+) -> Doctor:
+    """`checks` are those of all features, in the order of the report. `Doctor` explains `head_info` and `merge`."""
+    ignored = IgnoredFindings(JsonStateFile(live.config.state.directory / "ignored-findings.json"))
+    return Doctor(adapt_checks(checks, live.mode), head_info, clock, ignored, merge=merge)

@@ -1,0 +1,58 @@
+"""What the function that builds a feature takes, and what it returns. `agent.app.build` calls these functions."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Coroutine, Sequence
+from contextlib import AsyncExitStack
+from typing import Any
+from uuid import uuid4
+
+from msgspec import Struct, field
+
+from agent.base.clock import SystemClock
+from agent.base.loops import BackgroundTasks, Loops
+from agent.config import LiveConfig
+from agent.doctor.doctor import DoctorCheck
+from agent.web.exposition import MetricSource
+from agent.web.router import Route
+
+
+class Runtime(Struct, frozen=True):
+    """What one run of the agent gives to every feature."""
+
+    live: LiveConfig
+    clock: SystemClock
+    loops: Loops
+    stack: AsyncExitStack
+    """Closes resources when the agent stops."""
+    restart: Callable[[], None]
+    """Stops the agent in order, and starts it again."""
+    run_id: str = field(default_factory=lambda: uuid4().hex)
+
+
+class Periodic(Struct, frozen=True):
+    """Work for `run_periodically`. GET /healthz and the metrics show its name. Times are seconds."""
+
+    name: str
+    interval: float
+    work: Callable[[], Awaitable[object]]
+    wake: asyncio.Event | None = None
+    delay: float = 0.0
+
+
+class Feature(Struct, frozen=True, kw_only=True):
+    """What a feature adds to the agent. A subclass has the objects that other features use."""
+
+    routes: Sequence[Route] = ()
+    checks: Sequence[DoctorCheck] = ()
+    metrics: Sequence[MetricSource] = ()
+    tasks: Sequence[Callable[[], Coroutine[Any, Any, object]]] = ()
+    """Functions that run until the agent stops."""
+    periodic: Sequence[Periodic] = ()
+
+    def start(self, background: BackgroundTasks, loops: Loops) -> None:
+        """Start the tasks and the periodic work."""
+        background.run_forever(*self.tasks)
+        for one in self.periodic:
+            background.repeat(loops.add(one.name, one.interval), one.work, wake=one.wake, delay=one.delay)

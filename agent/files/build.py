@@ -1,0 +1,76 @@
+"""Builds the file store: its references, the search for unused files, and the trash."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from functools import partial
+
+from agent.base.state_file import JsonStateFile
+from agent.feature import Feature, Runtime
+from agent.files import platform_objects, text_files
+from agent.files.disk.dev_store import TrustingFileStore
+from agent.files.disk.local_store import LocalFileStore
+from agent.files.file_service import FileService
+from agent.files.file_store import ObjectSource
+from agent.files.findings import file_checks
+from agent.files.metrics import file_metrics
+from agent.files.platform_client import PlatformClient
+from agent.files.platform_objects import PlatformObjects, references_unknown_reason
+from agent.files.references import RecordObjects, References
+from agent.files.routes import routes
+from agent.heads.build import Heads
+from agent.peers.head_registry import HeadRegistry
+from agent.records.record_store import RecordStore
+
+
+class Files(Feature, frozen=True, kw_only=True):
+    """The files of this head."""
+
+    service: FileService
+    references: References
+
+
+def build_files(
+    runtime: Runtime,
+    store: RecordStore,
+    registry: HeadRegistry,
+    heads: Heads,
+    old_objects: ObjectSource,
+    clock_is_synchronized: Callable[[], Awaitable[bool]],
+) -> Files:
+    """`old_objects` are the objects that an upgrade has not yet added to the records."""
+    live, clock, state = runtime.live, runtime.clock, runtime.live.config.state.directory
+    store_type = TrustingFileStore if live.mode.trusts_every_filesystem else LocalFileStore
+    file_store = store_type(live.config.files.root)
+    runtime.stack.callback(file_store.close)
+    client = PlatformClient(live, clock)
+    platform = PlatformObjects(
+        client.fetch_objects, file_store.stat_files, JsonStateFile(state / platform_objects.STATE_FILE), live, clock
+    )
+    references = References(
+        [RecordObjects(store, live, clock, clock_is_synchronized), platform, old_objects],
+        lambda: references_unknown_reason(live.config),
+        file_store,
+        JsonStateFile(state / text_files.STATE_FILE),
+        live,
+        clock,
+    )
+    service = FileService(
+        file_store,
+        references,
+        heads.lock,
+        live,
+        runtime.loops,
+        clock,
+        clock_is_synchronized,
+        heads.peer_status.missing_files,
+    )
+    store.on_change(service.on_change)
+    return Files(
+        service=service,
+        references=references,
+        routes=routes(service, references, platform, live),
+        checks=file_checks(service, client, lambda: registry.is_witness, live, clock),
+        metrics=[partial(file_metrics, service, live, clock)],
+        tasks=[service.run_scans, service.run_trash],
+    )

@@ -1,0 +1,59 @@
+"""Builds the supervision of services."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial
+from pathlib import Path
+
+from agent.base.state_file import JsonStateFile
+from agent.config import load
+from agent.feature import Feature, Runtime
+from agent.services.findings import service_checks
+from agent.services.health_checker import HealthChecker
+from agent.services.health_probe import HealthProbe
+from agent.services.metrics import service_metrics
+from agent.services.routes import routes
+from agent.services.supervisor import Supervisor
+from agent.systemd.dev_managers import UNIT_MANAGERS
+from agent.systemd.unit_manager import SystemdUnitManager
+
+
+class Services(Feature, frozen=True, kw_only=True):
+    """The services of this head."""
+
+    units: SystemdUnitManager
+    supervisor: Supervisor
+    health_checker: HealthChecker
+
+
+def build_services(runtime: Runtime, config_path: Path, head_pause_reason: Callable[[], str]) -> Services:
+    """`head_pause_reason` returns why this head restarts no service, or an empty text."""
+    live, clock, mode = runtime.live, runtime.clock, runtime.live.mode
+    units = UNIT_MANAGERS[mode.systemd](mode.bus_address)
+    supervisor = Supervisor(
+        units,
+        live,
+        runtime.loops,
+        clock,
+        partial(load, config_path),
+        state_file=JsonStateFile(live.config.state.directory / "services.json"),
+        restart_wanted=lambda unit: health_checker.needs_restart(unit),
+        head_pause_reason=lambda: mode.no_restart_reason or head_pause_reason(),
+    )
+    health_checker: HealthChecker = HealthChecker(
+        live,
+        HealthProbe().connect,
+        clock,
+        paused=lambda unit: bool(supervisor.restarter.pause_reason(unit)),
+        on_failure=supervisor.restarter.wake.set,
+    )
+    return Services(
+        units=units,
+        supervisor=supervisor,
+        health_checker=health_checker,
+        routes=routes(supervisor),
+        checks=service_checks(supervisor, health_checker, live, clock),
+        metrics=[partial(service_metrics, supervisor, health_checker)],
+        tasks=[supervisor.run, partial(health_checker.run, supervisor.unit)],
+    )

@@ -1,0 +1,25 @@
+"""Builds the making, listing and revoking of tokens."""
+
+from __future__ import annotations
+
+from datetime import datetime
+from pathlib import Path
+
+from agent.feature import Feature, Runtime
+from agent.peers.head_registry import HeadRegistry
+from agent.records.record_store import RecordStore
+from agent.tokens.findings import token_checks
+from agent.tokens.jwt import JwtMaker
+from agent.tokens.routes import routes
+from agent.tokens.store import TokenStore
+
+
+def build_tokens(
+    runtime: Runtime, store: RecordStore, registry: HeadRegistry, ssh_key_path: Path, unlisted_end: datetime | None
+) -> Feature:
+    """Until `unlisted_end`, tokens of an earlier version may be valid."""
+    maker = JwtMaker(ssh_key_path, lambda: registry.members, runtime.clock)
+    return Feature(
+        routes=routes(maker, TokenStore(store, registry, runtime.clock, unlisted_end)),
+        checks=token_checks(runtime.live),
+    )
