@@ -37,6 +37,11 @@ ParsedFile = dict[str, dict[str, tuple[str, Any]]]
 class ConfigError(Exception):
     """The configuration is not valid. The text is one line: file, line, key, allowed values."""
 
+    def __init__(self, text: str, *, is_denied: bool = False) -> None:
+        super().__init__(text)
+        self.is_denied = is_denied
+        """True if this user may not read a file that the configuration needs."""
+
 
 class UidMissing(ConfigError):
     """The configuration has no UID: this head is not set up yet."""
@@ -70,7 +75,8 @@ def load(path: Path, environ: Mapping[str, str] | None = None, text: str | None 
             origins["head.uid"] = str(config.state.directory / UID_FILE)
         if not uid:
             raise UidMissing(
-                f"{path}: [head] uid: is not set, and {origin} has no {head.base_ini_uid_key}. Run: cw-headctl setup"
+                f"{path}: [head] uid: is not set, and {origin} has no {head.base_ini_uid_key}. Run: cw-headctl setup",
+                is_denied=exists and not os.access(head.base_ini, os.R_OK, effective_ids=True),
             )
         head = replace(head, uid=uid)
     root, root_doubt = None, ""
@@ -331,7 +337,8 @@ def read_text(path: Path) -> str:
             return ""
         raise ConfigError(f"{path}: does not exist") from None
     except (OSError, UnicodeDecodeError) as err:
-        raise ConfigError(f"{path}: cannot be read: {getattr(err, 'strerror', None) or 'not UTF-8'}") from None
+        why = getattr(err, "strerror", None) or "not UTF-8"
+        raise ConfigError(f"{path}: cannot be read: {why}", is_denied=isinstance(err, PermissionError)) from None
 
 
 def _read_base_ini(config: Config, env: Mapping[str, str]) -> tuple[BaseIni | None, bool, str]:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import errno
 import os
 import subprocess
 from pathlib import Path
@@ -17,7 +16,7 @@ def load_config(path: Path) -> Config:
         config = load(path, {})
         check_readable(path, system_files.AGENT_USER)
     except ConfigError as err:
-        if os.geteuid() != 0 and os.strerror(errno.EACCES) in str(err):
+        if os.geteuid() != 0 and err.is_denied:
             raise CliError(f"{err}: use sudo", ExitStatus.DENIED) from None
         raise CliError(str(err)) from None
     if problem := system_files.find_unusable_value(config):
