@@ -13,7 +13,10 @@ def add_missing_fields(route: str, envelope: dict[str, Any]) -> None:
     rows = [row for row in (data if isinstance(data, list) else [data]) if isinstance(row, dict)]
     if path in ("/head/files/unused", "/head/files/remove"):
         kept = envelope.get("kept", [])
-        _set_defaults(envelope.get("meta", {}), kept=kept, kept_total=len(kept), skipped=[])
+        meta = envelope.get("meta", {})
+        _set_defaults(meta, kept=kept, kept_total=len(kept), skipped=[])
+        for file in (*meta["kept"], *meta["skipped"]):
+            _set_defaults(file, command=_former_command(file["reason"]))
     elif path == "/head/files/references" and isinstance(data, list):
         unknown = {"kind": "", "uid": "", "name": None, "field": ""}
         envelope["data"] = [{"filename": row, **unknown} if isinstance(row, str) else row for row in data]
@@ -29,6 +32,11 @@ def add_missing_fields(route: str, envelope: dict[str, Any]) -> None:
             _set_defaults(row, path=row.get("name"))
         elif path == "/database/restore":
             _set_defaults(row, names=[], total=0, until=None, everything=False)
+
+
+def _former_command(reason: str) -> str | None:
+    """Return the command that only the text of a reason has."""
+    return reason.partition("Run: ")[2].partition(". If that does not help")[0] or None
 
 
 def _former_cause(finding: dict[str, Any]) -> str | None:

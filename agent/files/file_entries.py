@@ -5,6 +5,19 @@ from __future__ import annotations
 from msgspec import Struct
 
 
+class Obstacle(Struct, frozen=True):
+    """Why the agent cannot read or move a file. `reason` continues a sentence that begins with the filename."""
+
+    reason: str
+    command: str | None = None
+    """The shell command that removes the obstacle, or shows its cause."""
+
+    @classmethod
+    def with_command(cls, problem: str, command: str) -> Obstacle:
+        """Return an obstacle whose reason ends with its command."""
+        return cls(f"{problem}. Run: {command}", command)
+
+
 class FileStat(Struct, frozen=True):
     """The status of one file of the store. Times are nanoseconds by the file system's clock."""
 
@@ -20,14 +33,14 @@ class FileStat(Struct, frozen=True):
     """True if something is mounted over the file, or it is on another device than the store's directory."""
     allocated: int = 0
     """Bytes that the file occupies on the disk. For a sparse file these are fewer than `size`."""
-    blocked_reason: str | None = None
-    """Why the agent cannot move the file out of its directory, and the command that changes this."""
+    obstacle: Obstacle | None = None
+    """Why the agent cannot move the file out of its directory."""
 
 
 class FileInspection(Struct, frozen=True):
-    """The result of opening a file. `busy_reason` is why it counts as in use, or None."""
+    """The result of opening a file. `obstacle` is why it counts as in use, or None."""
 
-    busy_reason: str | None
+    obstacle: Obstacle | None
     kind: str
     shared_bytes: int = 0
     """Bytes of the file that other files share (reflinks). They stay on the disk when the file is removed."""
@@ -61,3 +74,5 @@ class KeptFile(Struct, frozen=True):
     reason: str
     size: int | None = None
     """Bytes that it occupies on the disk, or null if unknown."""
+    command: str | None = None
+    """The shell command that the reason names, or null if it names none."""

@@ -159,7 +159,9 @@ class FileService:
                     if problem is None:
                         moved.append(file)
                     else:
-                        removal.kept.append(KeptFile(file.stored_file.filename, problem))
+                        removal.kept.append(
+                            KeptFile(file.stored_file.filename, problem.reason, command=problem.command)
+                        )
             referenced = await find_referenced(moved)
             restored = await self.trash.restore_referenced(referenced, [file.stat for file in moved])
         except AgentError:

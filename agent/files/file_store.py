@@ -9,7 +9,7 @@ from typing import Protocol
 from msgspec import Struct
 
 from agent.base.disk_usage import DiskUsage
-from agent.files.file_entries import FileInspection, FileStat, KeptFile, TrashedFile
+from agent.files.file_entries import FileInspection, FileStat, KeptFile, Obstacle, TrashedFile
 from agent.records.object_links import StoredObject
 from agent.records.record import RecordFinding
 
@@ -124,7 +124,7 @@ class FileStore(Protocol):
         """Open each file. Find out whether a process uses it, and what kind of file it is."""
         ...
 
-    async def move_to_trash(self, files: Sequence[FileStat]) -> list[str | None]:
+    async def move_to_trash(self, files: Sequence[FileStat]) -> list[Obstacle | None]:
         """Move each file to the trash, unless it has changed or is in use. Return None or the reason for each.
 
         One call can move several names of one file. It works on a full disk and at a full quota.

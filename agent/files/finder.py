@@ -11,6 +11,7 @@ from itertools import islice
 from typing import Any, TypeVar
 
 import structlog
+from msgspec.structs import replace
 
 from agent.base.environment import Clock
 from agent.base.errors import Unavailable
@@ -154,7 +155,7 @@ class UnusedFileFinder:
         scan, unreferenced, *_ = await self._references.search()
         result.scanned = scan.file_count
         result.referenced = scan.file_count - len(unreferenced)
-        result.skipped = [KeptFile(escape_non_utf8(folder.filename), folder.reason) for folder in scan.skipped]
+        result.skipped = [replace(folder, filename=escape_non_utf8(folder.filename)) for folder in scan.skipped]
         result.keep = self._live.config.files.keep
         result.unmatched_keep = await self._references.unmatched_keep(result.keep, scan)
         await self.classify(unreferenced, result)
@@ -167,8 +168,8 @@ class UnusedFileFinder:
         was_referenced = await self._references.filter_matching(filenames, ReferenceMatcher(released))
         patterns = await self._references.match_keep(filenames)
 
-        def keep(file: FileStat, reason: str) -> None:
-            result.kept.append(KeptFile(escape_non_utf8(file.filename), reason, file.allocated))
+        def keep(file: FileStat, reason: str, command: str | None = None) -> None:
+            result.kept.append(KeptFile(escape_non_utf8(file.filename), reason, file.allocated, command))
 
         untraced = await self._references.find_untraced(released) if filenames else []
         candidates: list[tuple[FileStat, FileInspection]] = []
@@ -183,11 +184,15 @@ class UnusedFileFinder:
                 elif file.filename in patterns:
                     keep(file, f"matches `{patterns[file.filename]}` of files.keep")
                 elif reason := keep_reason(file, now, min_age):
-                    keep(file, reason)
+                    keep(
+                        file, reason, file.obstacle.command if file.obstacle and not file.on_other_filesystem else None
+                    )
                 else:
                     closed.append(file)
             for file, inspection in zip(closed, await self._store.inspect_files(closed), strict=True):
-                if reason := inspection.busy_reason or untraced_reason(file.filename, inspection.kind, untraced):
+                if inspection.obstacle:
+                    keep(file, inspection.obstacle.reason, inspection.obstacle.command)
+                elif reason := untraced_reason(file.filename, inspection.kind, untraced):
                     keep(file, reason)
                 else:
                     candidates.append((file, inspection))

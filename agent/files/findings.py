@@ -111,12 +111,12 @@ async def _examine_disk(files: FileService, live: LiveConfig, clock: Clock) -> D
 def check_scan(failure: str | None, failure_code: str, skipped: Sequence[KeptFile]) -> list[Finding]:
     """Check the last scan for unused files, and the directories that it could not read.
 
-    A skipped directory is a finding only if its reason has a command. Others are as intended, such as a mounted ISO.
+    A skipped directory is a finding only if it has a command. Others are as intended, such as a mounted ISO.
     """
     if failure is not None:
         todo = "until this is fixed, unused files can be neither listed nor removed: cw-headctl files unused"
         return [failed("unused files", _STORE, failure, todo, _RESCAN, cause=failure_code)]
-    unreadable = [directory for directory in skipped if "Run: " in directory.reason]
+    unreadable = [directory for directory in skipped if directory.command]
     if not unreadable:
         return [ok("unused files", _STORE, "every directory can be read")]
     return [
@@ -127,6 +127,7 @@ def check_scan(failure: str | None, failure_code: str, skipped: Sequence[KeptFil
             "cw-headctl files unused",
             _RESCAN,
             cause="directory-unreadable",
+            command=directory.command,
         )
         for directory in unreadable[:_MAX_SHOWN]
     ]

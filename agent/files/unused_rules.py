@@ -58,8 +58,8 @@ def keep_reason(file: FileStat, now: int, min_age: float) -> str | None:
     """
     if file.on_other_filesystem:
         return "is on another file system than the store, where the agent cannot see whether it is in use"
-    if file.blocked_reason:
-        return file.blocked_reason
+    if file.obstacle:
+        return file.obstacle.reason
     changed = max(file.ctime, file.mtime if file.mtime <= now else 0)
     age = (now - changed) / _NS_PER_SECOND
     if age < 0:

@@ -44,12 +44,12 @@ class FileStoreContract:
         put("a", b"12345")
         (facts,) = await files.stat_files(["nowhere", "a", "no/where"])
         assert (facts.filename, facts.size, facts.link_count, facts.allocated) == ("a", 5, 1, 4096)
-        assert (facts.is_regular, facts.on_other_filesystem, facts.blocked_reason) == (True, False, None)
+        assert (facts.is_regular, facts.on_other_filesystem, facts.obstacle) == (True, False, None)
 
     async def test_an_inspection_returns_the_kind(self, files: FileStore, put: Put) -> None:
         put("a", b"hsqs")
         (look,) = await files.inspect_files(await files.stat_files(["a"]))
-        assert (look.busy_reason, look.kind, look.shared_bytes) == (None, "squashfs", 0)
+        assert (look.obstacle, look.kind, look.shared_bytes) == (None, "squashfs", 0)
 
     @pytest.mark.parametrize(
         "name",

@@ -30,6 +30,9 @@ def test_a_thousand_kept_files_leave_the_list_readable(tmp_path: Path) -> None:
         "Kept 2980 more. To list them: cw-headctl files unused --json",
         "Not scanned: secret: is not readable. Run: chmod g+rx secret",
     ]
+    # The answer is that of an agent of 0.2, which has the command only in the text.
+    commands = [file.pop("command") for file in (*data["kept"], *data["skipped"])]
+    assert commands == [*[None] * 1000, "chmod g+w old", "chmod g+rx secret"]
     assert data == {"unused": [FILE], "kept": kept, "skipped": skipped}
 
 

@@ -11,7 +11,7 @@ from typing_extensions import override
 
 from agent.base.errors import Conflict, Unavailable
 from agent.base.progress import Progress
-from agent.files.file_entries import FileInspection, FileStat
+from agent.files.file_entries import FileInspection, FileStat, Obstacle
 from agent.files.finder import BATCH_SIZE
 from agent.records.record import Kind
 from tests.support.files import FailLater, FilesSetup, SetReferences
@@ -198,7 +198,7 @@ class RecordingStore(MemoryFiles):
         return await super().inspect_files(files)
 
     @override
-    async def move_to_trash(self, files: Sequence[FileStat]) -> list[str | None]:
+    async def move_to_trash(self, files: Sequence[FileStat]) -> list[Obstacle | None]:
         self.record()
         return await super().move_to_trash(files)
 

@@ -59,7 +59,7 @@ async def test_unused_files_are_listed_with_their_kind_and_reason(http: aiohttp.
         {"filename": "rescue.iso", "kind": "ISO 9660", "size": 36864, "modified": modified, "reason": "unreferenced"},
         {"filename": "new.iso.part", "kind": "other", "size": 4096, "modified": modified, "reason": "leftover"},
     ]
-    kept = [{"filename": "open", "reason": "is in use", "size": 4096}]
+    kept = [{"filename": "open", "reason": "is in use", "size": 4096, "command": None}]
     assert answer["meta"] == {
         **{"files": 2, "bytes": 40960, "scanned": 5, "took": 0.0},
         **{"kept": kept, "kept_total": 1, "skipped": [], "unmatched_keep": []},
@@ -72,7 +72,7 @@ async def test_a_removal_lists_removed_and_kept_files(http: aiohttp.ClientSessio
     status, answer = await _ask(http, "DELETE", "unused")
     assert status == 200
     assert [row["filename"] for row in answer["data"]] == ["rescue.iso", "new.iso.part"]
-    assert answer["meta"]["kept"] == [{"filename": "open", "reason": "is in use", "size": 4096}]
+    assert answer["meta"]["kept"] == [{"filename": "open", "reason": "is in use", "size": 4096, "command": None}]
     assert answer["meta"]["files"] == 2
     assert set(files.files) == {"compute.squashfs", "install.iso", "open"}
 

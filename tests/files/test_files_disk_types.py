@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 
 from agent.files.disk.local_store import LocalFileStore
+from agent.files.file_entries import Obstacle
 from tests.support.file_trees import present, write
 from tests.support.loop_disk import disk, files, root
 
@@ -42,9 +43,11 @@ async def test_a_file_that_chattr_protects_is_kept_with_the_command(
     with attribute(letter, root / "file", root / "folder"):
         file, inner = await files.stat_files(names)
         (look,) = await files.inspect_files([file])
-        assert look.busy_reason == f"has the {name} attribute. Run: chattr -{letter} {root}/file"
-        assert inner.blocked_reason == f"{root}/folder has the {name} attribute. Run: chattr -{letter} {root}/folder"
-        assert await files.move_to_trash([file, inner]) == [look.busy_reason, inner.blocked_reason]
+        assert look.obstacle == Obstacle.with_command(f"has the {name} attribute", f"chattr -{letter} {root}/file")
+        assert inner.obstacle == Obstacle.with_command(
+            f"{root}/folder has the {name} attribute", f"chattr -{letter} {root}/folder"
+        )
+        assert await files.move_to_trash([file, inner]) == [look.obstacle, inner.obstacle]
     assert await files.move_to_trash(await files.stat_files(names)) == [None, None]
 
 
@@ -56,9 +59,11 @@ async def test_files_of_another_quota_project_are_kept_with_the_command(root: Pa
     write(root, ["own", "new/own"])
     before, *own = await files.stat_files(["old/before", "own", "new/own"])
     (look,) = await files.inspect_files([before])
-    assert look.busy_reason == f"belongs to quota project 0, and the trash to 42. Run: chattr -p 42 {root}/old/before"
-    assert await files.move_to_trash([before, *own]) == [look.busy_reason, None, None]
-    run(look.busy_reason.partition("Run: ")[2])
+    assert look.obstacle == Obstacle.with_command(
+        "belongs to quota project 0, and the trash to 42", f"chattr -p 42 {root}/old/before"
+    )
+    assert await files.move_to_trash([before, *own]) == [look.obstacle, None, None]
+    run(look.obstacle.command)
     assert await files.move_to_trash(await files.stat_files(["old/before"])) == [None]
     run(f"chattr -p 7 {root} {root}/new")
     reasons = await files.restore(await files.list_trash())

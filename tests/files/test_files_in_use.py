@@ -13,6 +13,7 @@ from pathlib import Path
 import pytest
 
 from agent.files.disk.local_store import LocalFileStore
+from agent.files.file_entries import Obstacle
 from tests.support.file_trees import present, write
 from tests.support.loop_disk import TYPES, disk, files, root
 
@@ -99,11 +100,11 @@ async def test_a_file_in_use_is_kept(root: Path, files: LocalFileStore, use: Use
     with use(root / "used"):
         facts = await files.stat_files(["used"])
         assert files.has_reliable_leases
-        assert [look.busy_reason for look in await files.inspect_files(facts)] == ["is in use"]
-        assert await files.move_to_trash(facts) == ["is in use"]
+        assert [look.obstacle for look in await files.inspect_files(facts)] == [Obstacle("is in use")]
+        assert await files.move_to_trash(facts) == [Obstacle("is in use")]
         assert present(root) == {"used"}
     while (await files.inspect_files(facts))[
         0
-    ].busy_reason:  # a loop device closes its file a moment after it was unmounted
+    ].obstacle:  # a loop device closes its file a moment after it was unmounted
         os.sync()
     assert await files.move_to_trash(facts) == [None]

@@ -11,10 +11,11 @@ from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
+from msgspec.structs import replace
 
 from agent.base.errors import Unavailable
 from agent.files.disk.local_store import LocalFileStore
-from agent.files.file_entries import KeptFile
+from agent.files.file_entries import KeptFile, Obstacle
 from agent.files.text_files import MAX_FILE_SIZE
 from tests.support.file_trees import present, write
 from tests.support.files import FilesSetup, SetReferences
@@ -92,7 +93,8 @@ async def test_a_directory_that_cannot_be_read_hides_only_itself(root: Path, fil
     with as_agent():
         scan = await files.scan(set())
     assert scan.unreferenced == ["a"]
-    assert sorted(scan.skipped, key=lambda item: item.filename) == [
+    assert all(item.reason.endswith(f". Run: {item.command}") for item in scan.skipped)
+    assert sorted((replace(item, command=None) for item in scan.skipped), key=lambda item: item.filename) == [
         KeptFile("no r", f"is not readable for group {GROUP}. Run: chmod g+rx '{root}/no r'"),
         KeptFile("no x", f"is not readable for group {GROUP}. Run: chmod g+rx '{root}/no x'"),
         KeptFile(
@@ -125,12 +127,12 @@ async def test_files_copied_by_root_are_blocked_until_the_group_may_write(root: 
     names = ["free", "old/a.iso", "old/b.iso"]
     with as_agent():
         facts = await files.stat_files(names)
-        reason = f"{root}/old is not writable for group {GROUP}. Run: chmod g+w {root}/old"
-        assert [file.blocked_reason for file in facts] == [None, reason, reason]
+        reason = Obstacle.with_command(f"{root}/old is not writable for group {GROUP}", f"chmod g+w {root}/old")
+        assert [file.obstacle for file in facts] == [None, reason, reason]
         assert (await files.move_to_trash(facts))[1:] == [reason, reason]
-    run(reason)
+    run(reason.reason)
     with as_agent():
-        assert [file.blocked_reason for file in await files.stat_files(names[1:])] == [None, None]
+        assert [file.obstacle for file in await files.stat_files(names[1:])] == [None, None]
 
 
 async def test_in_a_sticky_directory_only_own_files_can_be_moved(root: Path, files: LocalFileStore) -> None:
@@ -139,14 +141,13 @@ async def test_in_a_sticky_directory_only_own_files_can_be_moved(root: Path, fil
     (root / "old").chmod(0o3775)
     with as_agent():
         own, other = await files.stat_files(["old/own", "old/other"])
-    assert own.blocked_reason is None
-    assert (
-        other.blocked_reason
-        == f"{root}/old has the sticky bit, and the file belongs to another user. Run: chmod -t {root}/old"
+    assert own.obstacle is None
+    assert other.obstacle == Obstacle.with_command(
+        f"{root}/old has the sticky bit, and the file belongs to another user", f"chmod -t {root}/old"
     )
-    run(other.blocked_reason)
+    run(other.obstacle.reason)
     with as_agent():
-        assert [file.blocked_reason for file in await files.stat_files(["old/other"])] == [None]
+        assert [file.obstacle for file in await files.stat_files(["old/other"])] == [None]
 
 
 async def test_a_file_that_cannot_be_read_counts_as_in_use(root: Path, files: LocalFileStore) -> None:
@@ -156,12 +157,11 @@ async def test_a_file_that_cannot_be_read_counts_as_in_use(root: Path, files: Lo
     os.chown(root / "own", AGENT, AGENT)
     with as_agent():
         looks = await files.inspect_files(await files.stat_files(["secret", "own", "other"]))
-    assert (
-        looks[0].busy_reason
-        == f"is not readable for group {GROUP}. Run: chgrp {GROUP} {root}/secret && chmod g+r {root}/secret"
+    assert looks[0].obstacle == Obstacle.with_command(
+        f"is not readable for group {GROUP}", f"chgrp {GROUP} {root}/secret && chmod g+r {root}/secret"
     )
-    assert looks[1].busy_reason is None
-    assert looks[2].busy_reason is not None, "without CAP_LEASE only one's own files can be checked"
+    assert looks[1].obstacle is None
+    assert looks[2].obstacle is not None, "without CAP_LEASE only one's own files can be checked"
 
 
 async def test_an_unusable_store_is_reported_with_the_command(root: Path, files: LocalFileStore) -> None:
@@ -203,7 +203,7 @@ async def test_a_read_only_mount_is_reported_as_such(tmp_path: Path) -> None:
         files = LocalFileStore(root)
         try:
             reason = f"{root} is read-only for the agent. Run: cw-headctl config apply. "
-            assert [str(facts.blocked_reason)[: len(reason)] for facts in await files.stat_files(["a"])] == [reason]
+            assert [facts.obstacle.reason[: len(reason)] for facts in await files.stat_files(["a"])] == [reason]
             assert await files.filesystem_time()
             with pytest.raises(Unavailable, match=reason):
                 await files.prepare_removal()

@@ -12,6 +12,7 @@ import pytest
 
 from agent.files.disk.leases import FileNotMovable, Lease, ignore_lease_breaks
 from agent.files.disk.local_store import LocalFileStore
+from agent.files.file_entries import Obstacle
 from tests.support.file_trees import present, write
 
 
@@ -93,7 +94,7 @@ async def test_a_use_or_a_change_after_the_scan_keeps_the_file(root: Path, files
     (root / "swapped").unlink()
     (root / "swapped").symlink_to("same")
     with (root / "opened").open("rb"):
-        reasons = await files.move_to_trash(facts)
+        reasons = [obstacle and obstacle.reason for obstacle in await files.move_to_trash(facts)]
     assert dict(zip(names, reasons, strict=True)) == {
         "opened": "is in use",
         "written": "has changed meanwhile",
@@ -113,7 +114,7 @@ async def test_a_directory_that_becomes_a_link_is_not_followed(root: Path, files
     facts = await files.stat_files(["folder/file"])
     (root / "folder").rename(root / "moved")
     (root / "folder").symlink_to(root.parent / "outside")
-    assert await files.move_to_trash(facts) == ["is not there any more"]
+    assert await files.move_to_trash(facts) == [Obstacle("is not there any more")]
     assert await files.stat_files(["folder/file"]) == []
     assert present(root.parent / "outside") == {"file"}
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
-from agent.files.file_entries import FileStat, TrashedFile
+from agent.files.file_entries import FileStat, Obstacle, TrashedFile
 from agent.files.finder import format_timestamp
 from agent.files.paths import escape_non_utf8
 from agent.files.trash_expiry import select_expired, select_for_early_removal
@@ -42,7 +42,7 @@ def test_an_mtime_in_the_future_does_not_keep_a_file() -> None:
 
 def test_mounts_and_missing_rights_keep_a_file() -> None:
     assert "another file system" in (keep_reason(replace(OLD, on_other_filesystem=True), NOW, HOUR) or "")
-    assert keep_reason(replace(OLD, blocked_reason="chmod g+w"), NOW, HOUR) == "chmod g+w"
+    assert keep_reason(replace(OLD, obstacle=Obstacle("chmod g+w")), NOW, HOUR) == "chmod g+w"
 
 
 def test_a_hard_linked_file_is_unused_if_all_names_are() -> None:

@@ -8,7 +8,7 @@ from typing import Any
 from typing_extensions import override
 
 from agent.files.disk.local_store import LocalFileStore
-from agent.files.file_entries import FileStat, TrashedFile
+from agent.files.file_entries import FileStat, Obstacle, TrashedFile
 
 
 class Cut(BaseException):
@@ -28,7 +28,7 @@ class CutStore(LocalFileStore):
             self.steps -= 1
 
     @override
-    async def move_to_trash(self, files: Sequence[FileStat]) -> list[str | None]:
+    async def move_to_trash(self, files: Sequence[FileStat]) -> list[Obstacle | None]:
         return [await self._stepped(super(CutStore, self).move_to_trash([facts])) for facts in files]
 
     @override

@@ -10,7 +10,7 @@ from itertools import count
 
 from agent.base.disk_usage import DiskUsage
 from agent.base.errors import Unavailable
-from agent.files.file_entries import FileInspection, FileStat, KeptFile, TrashedFile
+from agent.files.file_entries import FileInspection, FileStat, KeptFile, Obstacle, TrashedFile
 from agent.files.file_kinds import detect_kind
 from agent.files.file_store import PathStatus, ScanResult
 from agent.files.unused_rules import is_temporary
@@ -152,12 +152,11 @@ class MemoryFiles:
         self._available()
         return [self._look(facts) for facts in files]
 
-    async def move_to_trash(self, files: Sequence[FileStat]) -> list[str | None]:
+    async def move_to_trash(self, files: Sequence[FileStat]) -> list[Obstacle | None]:
         """Check all, then move all that can go."""
         self._available()
-        reasons = [
-            facts.blocked_reason or self.stuck.get(facts.filename) or self._look(facts).busy_reason for facts in files
-        ]
+        stuck = {name: Obstacle(reason) for name, reason in self.stuck.items()}
+        reasons = [facts.obstacle or stuck.get(facts.filename) or self._look(facts).obstacle for facts in files]
         for facts, reason in zip(files, reasons, strict=True):
             if reason is None:
                 file = self.files.pop(facts.filename)
@@ -193,11 +192,11 @@ class MemoryFiles:
     def _look(self, facts: FileStat) -> FileInspection:
         file = self.files.get(facts.filename)
         if file is None:
-            return FileInspection("is not there any more", "other")
+            return FileInspection(Obstacle("is not there any more"), "other")
         if _facts(facts.filename, file) != facts:
-            return FileInspection("has changed meanwhile", "other")
+            return FileInspection(Obstacle("has changed meanwhile"), "other")
         if file.busy:
-            return FileInspection(file.busy, "other")
+            return FileInspection(Obstacle(file.busy), "other")
         return FileInspection(None, detect_kind(lambda at, length: file.content[at : at + length]), file.shared)
 
     def _restore(self, file: TrashedFile) -> str | None:
@@ -233,7 +232,7 @@ def _facts(name: str, file: _File) -> FileStat:
         link_count=file.links,
         is_regular=True,
         allocated=file.allocated,
-        blocked_reason=file.blocked,
+        obstacle=Obstacle(file.blocked) if file.blocked else None,
     )
 
 

@@ -219,7 +219,7 @@ def _format_reasons(label: str, files: list[dict[str, Any]], total: int) -> list
     """Return a line for each of the first files: first those with a command that helps, then the largest."""
 
     def rank(file: dict[str, Any]) -> tuple[bool, int, str]:
-        return "Run: " not in file["reason"], -(file.get("size") or 0), file["filename"]
+        return not file["command"], -(file.get("size") or 0), file["filename"]
 
     lines = []
     for file in sorted(files, key=rank)[:_MAX_REASONS]:

@@ -17,18 +17,22 @@ from agent.base.shell import shell_quote
 from agent.files.disk.permission_problems import attribute_problem, read_problem
 from agent.files.disk.store_root import FILE_FLAGS, REMOVED_ERRORS, StoreRoot
 from agent.files.disk.syscalls import BTRFS, EXT4, TMPFS, XFS, read_attributes
-from agent.files.file_entries import FileStat
+from agent.files.file_entries import FileStat, Obstacle
 
 TRUSTED_FILESYSTEMS = frozenset((EXT4, XFS, BTRFS, TMPFS))
 """The file systems on which a lease shows every user of a file (tests/files/test_files_in_use.py)."""
 
-IN_USE = "is in use"
-VANISHED = "is not there any more"
-CHANGED = "has changed meanwhile"
+IN_USE = Obstacle("is in use")
+VANISHED = Obstacle("is not there any more")
+CHANGED = Obstacle("has changed meanwhile")
 
 
 class FileNotMovable(Exception):
-    """A file cannot be moved. The text is the reason, and continues a sentence that begins with the filename."""
+    """A file cannot be moved."""
+
+    def __init__(self, obstacle: Obstacle) -> None:
+        super().__init__(obstacle.reason)
+        self.obstacle = obstacle
 
 
 def ignore_lease_breaks() -> None:
@@ -52,9 +56,8 @@ class Lease:
         except OSError as err:
             if err.errno == errno.EAGAIN:
                 raise FileNotMovable(IN_USE) from err
-            raise FileNotMovable(
-                f"counts as in use, since the kernel refuses a lease: {os.strerror(err.errno or 0)}"
-            ) from err
+            reason = f"counts as in use, since the kernel refuses a lease: {os.strerror(err.errno or 0)}"
+            raise FileNotMovable(Obstacle(reason)) from err
         return self
 
     def __exit__(
@@ -88,17 +91,15 @@ def open_with_lease(store: StoreRoot, file: FileStat) -> Iterator[tuple[int, Lea
         if problem := attribute_problem(attributes, path):
             raise FileNotMovable(problem)
         if store.quota_project not in (None, attributes.project):
-            raise FileNotMovable(
-                f"belongs to quota project {attributes.project}, and the trash to {store.quota_project}. "
-                f"Run: chattr -p {store.quota_project} {shell_quote(path)}"
-            )
+            reason = f"belongs to quota project {attributes.project}, and the trash to {store.quota_project}"
+            raise FileNotMovable(Obstacle.with_command(reason, f"chattr -p {store.quota_project} {shell_quote(path)}"))
         with Lease(fd) as lease:
             yield fd, lease
     finally:
         os.close(fd)
 
 
-def _open_problem(store: StoreRoot, filename: str, err: OSError) -> str:
+def _open_problem(store: StoreRoot, filename: str, err: OSError) -> Obstacle:
     """Return why a file cannot be opened."""
     if err.errno in REMOVED_ERRORS:
         return VANISHED
@@ -109,7 +110,7 @@ def _open_problem(store: StoreRoot, filename: str, err: OSError) -> str:
             directory, name = store.open_parent(filename)
             status = os.stat(name, dir_fd=directory, follow_symlinks=False)
             return read_problem(store.full_path(filename), status, store.group)
-    return f"cannot be opened: {err.strerror}"
+    return Obstacle(f"cannot be opened: {err.strerror}")
 
 
 def is_unchanged(status: os.stat_result, file: FileStat) -> bool:

@@ -33,7 +33,7 @@ from agent.files.disk.store_root import REMOVED_ERRORS, StoreRoot
 from agent.files.disk.syscalls import BTRFS, shared_bytes, sync_filesystem
 from agent.files.disk.text_reader import read_text
 from agent.files.disk.trash_directory import DISK_FULL_ERRORS, TRASH_NAME, TrashDirectory, path_in_trash
-from agent.files.file_entries import FileInspection, FileStat, TrashedFile
+from agent.files.file_entries import FileInspection, FileStat, Obstacle, TrashedFile
 from agent.files.file_kinds import OTHER_KIND, detect_kind
 from agent.files.file_store import PathStatus, ScanResult
 
@@ -70,7 +70,7 @@ class LocalFileStore:
 
         def work(store: StoreRoot) -> None:
             if problem := MoveRights.for_directory(store.fd, store.path, store.group).problem:
-                raise Unavailable(f"cannot remove files: {problem}")
+                raise Unavailable(f"cannot remove files: {problem.reason}")
             with TrashDirectory(store) as trash:
                 trash.prepare()
 
@@ -150,10 +150,10 @@ class LocalFileStore:
         """Open each file under a lease."""
         return await self._with_root(lambda store: [_inspect_file(store, file) for file in files])
 
-    async def move_to_trash(self, files: Sequence[FileStat]) -> list[str | None]:
+    async def move_to_trash(self, files: Sequence[FileStat]) -> list[Obstacle | None]:
         """Move each file to the trash under a lease."""
 
-        def work(store: StoreRoot) -> list[str | None]:
+        def work(store: StoreRoot) -> list[Obstacle | None]:
             ctimes: dict[int, int] = {}
             with TrashDirectory(store) as trash:
                 return [_move_to_trash(store, trash, file, ctimes) for file in files]
@@ -214,7 +214,7 @@ def _root_problem(root: Path, err: OSError) -> str:
     if err.errno == errno.EACCES:
         with suppress(OSError):
             status = os.stat(root)
-            return f"{root} {read_problem(str(root), status, store_group(status))}"
+            return f"{root} {read_problem(str(root), status, store_group(status)).reason}"
     return f"{root}: {err.strerror}. Check that its disk is mounted, and [files] root"
 
 
@@ -224,20 +224,20 @@ def _inspect_file(store: StoreRoot, file: FileStat) -> FileInspection:
             kind = detect_kind(lambda offset, length: os.pread(fd, length, offset))
             return FileInspection(None, kind, shared_bytes(fd, file.allocated) if store.shares_extents else 0)
     except FileNotMovable as err:
-        return FileInspection(str(err), OTHER_KIND)
+        return FileInspection(err.obstacle, OTHER_KIND)
     except OSError as err:
-        return FileInspection(f"cannot be read: {err.strerror}", OTHER_KIND)
+        return FileInspection(Obstacle(f"cannot be read: {err.strerror}"), OTHER_KIND)
 
 
-def _move_to_trash(store: StoreRoot, trash: TrashDirectory, file: FileStat, ctimes: dict[int, int]) -> str | None:
+def _move_to_trash(store: StoreRoot, trash: TrashDirectory, file: FileStat, ctimes: dict[int, int]) -> Obstacle | None:
     """Move one file to the trash under a lease. Returns None or the reason why it was kept.
 
     A process that opens the file during the move waits, and the lease breaks. Then the file goes back.
 
     `ctimes` has the new ctime of each inode that was moved. Another name of such a file must have this ctime.
     """
-    if file.blocked_reason:
-        return file.blocked_reason
+    if file.obstacle:
+        return file.obstacle
     file = replace(file, ctime=ctimes.get(file.inode, file.ctime))
     try:
         with open_with_lease(store, file) as (fd, lease):
@@ -255,12 +255,14 @@ def _move_to_trash(store: StoreRoot, trash: TrashDirectory, file: FileStat, ctim
             ctimes[file.inode] = os.fstat(fd).st_ctime_ns
             return None if is_same_file else CHANGED
     except FileNotMovable as err:
-        return str(err)
+        return err.obstacle
     except OSError as err:
         if err.errno in REMOVED_ERRORS:
             return VANISHED
-        todo = ". Run: cw-headctl files empty-trash" if err.errno in DISK_FULL_ERRORS else ""
-        return f"cannot be moved to the trash: {err.strerror}{todo}"
+        reason = f"cannot be moved to the trash: {err.strerror}"
+        if err.errno in DISK_FULL_ERRORS:
+            return Obstacle.with_command(reason, "cw-headctl files empty-trash")
+        return Obstacle(reason)
 
 
 def _act_on_trashed(

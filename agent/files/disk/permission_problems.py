@@ -13,6 +13,7 @@ from msgspec import Struct
 
 from agent.base.shell import shell_quote
 from agent.files.disk.syscalls import InodeAttributes, read_attributes
+from agent.files.file_entries import Obstacle
 
 
 def store_group(root: os.stat_result) -> int:
@@ -20,18 +21,19 @@ def store_group(root: os.stat_result) -> int:
     return root.st_gid if root.st_gid in (os.getegid(), *os.getgroups()) else os.getegid()
 
 
-def read_problem(path: str, status: os.stat_result, group: int) -> str:
+def read_problem(path: str, status: os.stat_result, group: int) -> Obstacle:
     """Return the reason why a directory or file is not readable."""
     rights = "rx" if stat.S_ISDIR(status.st_mode) else "r"
-    return f"is not readable for group {_group_name(group)}. Run: {_grant_command(rights, path, status, group)}"
+    command = _grant_command(rights, path, status, group)
+    return Obstacle.with_command(f"is not readable for group {_group_name(group)}", command)
 
 
-def attribute_problem(attributes: InodeAttributes, path: str) -> str | None:
+def attribute_problem(attributes: InodeAttributes, path: str) -> Obstacle | None:
     """Return the attribute that forbids to move a file, or to move files out of a directory."""
     if attributes.immutable:
-        return f"has the immutable attribute. Run: chattr -i {shell_quote(path)}"
+        return Obstacle.with_command("has the immutable attribute", f"chattr -i {shell_quote(path)}")
     if attributes.append_only:
-        return f"has the append-only attribute. Run: chattr -a {shell_quote(path)}"
+        return Obstacle.with_command("has the append-only attribute", f"chattr -a {shell_quote(path)}")
     return None
 
 
@@ -39,7 +41,7 @@ class MoveRights(Struct, frozen=True):
     """The right of this process to move files out of a directory."""
 
     path: str
-    problem: str | None
+    problem: Obstacle | None
     """Why it cannot move any file."""
     only_own_files: bool
     """True if it can move only files of its own user, because the directory has the sticky bit."""
@@ -50,21 +52,22 @@ class MoveRights(Struct, frozen=True):
         status = os.fstat(directory)
         problem = attribute_problem(read_attributes(directory), path)
         if problem is None and os.fstatvfs(directory).f_flag & os.ST_RDONLY:
-            findmnt = f"findmnt --target {shell_quote(path)}"
-            problem = f"is read-only for the agent. Run: cw-headctl config apply. If that does not help: {findmnt}"
+            findmnt, command = f"findmnt --target {shell_quote(path)}", "cw-headctl config apply"
+            problem = Obstacle(f"is read-only for the agent. Run: {command}. If that does not help: {findmnt}", command)
         if problem is None and not os.access(".", os.W_OK | os.X_OK, dir_fd=directory, effective_ids=True):
             # With the set-group-ID bit, the group can also write to later directories below.
             rights = "w" if status.st_mode & stat.S_ISGID else "ws"
             command = _grant_command(rights, path, status, group)
-            problem = f"is not writable for group {_group_name(group)}. Run: {command}"
+            problem = Obstacle.with_command(f"is not writable for group {_group_name(group)}", command)
         only_own_files = bool(status.st_mode & stat.S_ISVTX) and os.geteuid() not in (0, status.st_uid)
-        return cls(path, problem and f"{shell_quote(path)} {problem}", only_own_files)
+        return cls(path, problem and Obstacle(f"{shell_quote(path)} {problem.reason}", problem.command), only_own_files)
 
-    def problem_for_owner(self, owner: int) -> str | None:
+    def problem_for_owner(self, owner: int) -> Obstacle | None:
         """Return why a file of this owner cannot be moved."""
         if self.problem is None and self.only_own_files and owner != os.geteuid():
             path = shell_quote(self.path)
-            return f"{path} has the sticky bit, and the file belongs to another user. Run: chmod -t {path}"
+            problem = f"{path} has the sticky bit, and the file belongs to another user"
+            return Obstacle.with_command(problem, f"chmod -t {path}")
         return self.problem
 
 

@@ -17,7 +17,7 @@ from pathlib import Path
 from agent.files.disk.permission_problems import read_problem
 from agent.files.disk.store_root import REMOVED_ERRORS, StoreRoot
 from agent.files.disk.trash_directory import TRASH_NAME, path_in_trash
-from agent.files.file_entries import KeptFile, TrashedFile
+from agent.files.file_entries import KeptFile, Obstacle, TrashedFile
 from agent.files.file_kinds import backing_file
 from agent.files.file_store import ScanResult
 from agent.files.unused_rules import is_temporary
@@ -48,7 +48,8 @@ class Scanner:
                 directories += self._scan_directory(store, directory)
             except OSError as err:
                 if err.errno not in REMOVED_ERRORS:
-                    self._skipped.append(KeptFile(directory, _skip_reason(store, directory, err)))
+                    obstacle = _find_obstacle(store, directory, err)
+                    self._skipped.append(KeptFile(directory, obstacle.reason, command=obstacle.command))
         if self._skipped:
             below = re.compile(f"(?<![^/])(?:{'|'.join(re.escape(one.filename) for one in self._skipped)})/.+")
             self.symlinks += [match[0] for match in map(below.search, self._names) if match]
@@ -89,13 +90,13 @@ class Scanner:
         return subdirectories
 
 
-def _skip_reason(store: StoreRoot, directory: str, err: OSError) -> str:
+def _find_obstacle(store: StoreRoot, directory: str, err: OSError) -> Obstacle:
     """Return why a directory is skipped."""
     if err.errno == errno.EACCES:
         with suppress(OSError):
             path = store.full_path(directory)
             return read_problem(path, os.lstat(path), store.group)
-    return f"cannot be read: {err.strerror}. Run: journalctl -k"
+    return Obstacle.with_command(f"cannot be read: {err.strerror}", "journalctl -k")
 
 
 def resolve_symlinks(root: str, links: Sequence[str]) -> dict[str, str]:

@@ -113,7 +113,7 @@ class StoreRoot(OpenDirectory):
             is_regular=stat.S_ISREG(status.st_mode),
             on_other_filesystem=filename in self.mounts or status.st_dev != self._device,
             allocated=status.st_blocks * 512,
-            blocked_reason=self._move_rights.problem_for_owner(status.st_uid),
+            obstacle=self._move_rights.problem_for_owner(status.st_uid),
         )
 
 

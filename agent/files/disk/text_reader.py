@@ -52,5 +52,5 @@ def _problem(store: StoreRoot, path: str, err: OSError) -> str:
     full_path = store.full_path(path)
     if err.errno == errno.EACCES:
         with suppress(OSError):
-            return f"it {read_problem(full_path, os.stat(full_path), store.group)}"
+            return f"it {read_problem(full_path, os.stat(full_path), store.group).reason}"
     return f"it cannot be read: {err.strerror}. Run: namei -l {shell_quote(full_path)}"
