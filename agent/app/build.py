@@ -105,7 +105,7 @@ async def build_agent(
     dependencies = list_dependencies(live.mode, services, database, registry, certificate, files.service)
     checks = [  # In the order of the report.
         *name_checks(members),
-        *dependency_checks(dependencies),
+        *dependency_checks(dependencies, store),
         *services.checks,
         *heads.checks,
         *cluster.checks,

@@ -13,6 +13,7 @@ from agent.config import ConfigError, LiveConfig, changed_keys, load, system_fil
 from agent.config.system_files import AGENT_UNIT, ETCD_UNIT, SERVICE_UNIT, restart_command
 from agent.doctor.doctor import DoctorCheck, DoctorCheckResult
 from agent.doctor.finding import THIS_HEAD, Cause, Finding, failed, ok, warning
+from agent.records.record_store import RecordStore
 from agent.web.server import are_sockets_configured, systemd_socket_addresses
 
 _CONFIG_TODO = "fix this, then `systemctl reload clusterware-head-agent`"
@@ -26,9 +27,9 @@ _NEXT_STEPS = {
 }
 
 
-def dependency_checks(dependencies: Sequence[Dependency]) -> list[DoctorCheck]:
+def dependency_checks(dependencies: Sequence[Dependency], store: RecordStore) -> list[DoctorCheck]:
     """Return the doctor's check for each dependency."""
-    return [DoctorCheck(one.name, partial(_examine_dependency, one)) for one in dependencies]
+    return [DoctorCheck(one.name, partial(_examine_dependency, one, store)) for one in dependencies]
 
 
 def agent_checks(
@@ -52,9 +53,9 @@ def agent_checks(
     ]
 
 
-async def _examine_dependency(dependency: Dependency) -> DoctorCheckResult:
+async def _examine_dependency(dependency: Dependency, store: RecordStore) -> DoctorCheckResult:
     problem = await dependency.problem()
-    finding = check_dependency(dependency.name, problem, dependency.todo, has_quorum="quorum" not in (problem or ""))
+    finding = check_dependency(dependency.name, problem, dependency.todo, has_quorum=store.has_quorum)
     return DoctorCheckResult([finding])
 
 
