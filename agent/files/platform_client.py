@@ -8,7 +8,6 @@ missing object would count as unused.
 from __future__ import annotations
 
 import asyncio
-import os
 import ssl
 from collections import deque
 from collections.abc import Iterator
@@ -30,6 +29,7 @@ from agent.doctor.finding import format_duration
 from agent.files.platform_answers import AnswerBudget, check_complete, failure_reason, parse_object, parse_page
 from agent.files.platform_objects import COLLECTION_NAMES, OPTIONAL_KINDS, Objects, ObjectsByKind
 from agent.records.file_references import has_file, iter_texts
+from agent.tls.client_errors import Failure, classify_error, describe_error
 from agent.tls.site_trust import client_context
 
 TIMEOUT = 30.0
@@ -58,6 +58,12 @@ class _HttpStatusError(Exception):
 
 
 _READ_ERRORS = (aiohttp.ClientError, OSError, ValueError, _HttpStatusError)
+_WORDING = {
+    Failure.UNTRUSTED: "its certificate is not trusted: {}",
+    Failure.HANDSHAKE: "the server does not speak TLS",
+    Failure.INTERRUPTED: "the connection broke before the answer was complete",
+    **dict.fromkeys((Failure.REFUSED, Failure.UNREACHABLE, Failure.SYSTEM), "cannot connect: {}"),
+}
 
 
 class PlatformClient:
@@ -104,19 +110,12 @@ class PlatformClient:
                 return f"the platform does not accept the token: {err}", new_token
             case _HttpStatusError(status=403):
                 return f"{err}: the token's user needs the permission {_PERMISSIONS[kind]}", retry
-            case aiohttp.ClientConnectorCertificateError():
-                why = getattr(err.certificate_error, "verify_message", "") or err.certificate_error
-                return f"its certificate is not trusted: {why}", "Set [files] platform_ca to the CA that issued it"
             case TimeoutError():
                 return f"the answer was not complete within {self._timeout:g} s", retry
-            case aiohttp.ClientConnectorDNSError():
-                return f"the name {err.host} does not resolve", retry
-            case aiohttp.ClientConnectorSSLError():
-                return "the server does not speak TLS", retry
-            case aiohttp.ClientConnectorError():
-                return f"cannot connect: {os.strerror(err.errno) if err.errno else err}", retry
-            case aiohttp.ClientPayloadError() | aiohttp.ServerDisconnectedError():
-                return "the connection broke before the answer was complete", retry
+            case aiohttp.ClientError():
+                is_untrusted = classify_error(err)[0] is Failure.UNTRUSTED
+                todo = "Set [files] platform_ca to the CA that issued it" if is_untrusted else retry
+                return describe_error(err, _WORDING), todo
             case _:
                 return str(err), retry
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import errno
 import socket
 import ssl
 from collections.abc import Sequence
@@ -17,10 +16,20 @@ from typing_extensions import override
 from agent import __version__
 from agent.config import CheckConfig
 from agent.services.check_state import ProbeResult
+from agent.tls.client_errors import Failure, classify_error, describe_error
 from agent.tls.site_trust import client_context
 
 _HEADERS = {"User-Agent": f"clusterware-head-agent/{__version__}"}
 _DEFAULT_PORTS = {"http": 80, "https": 443}
+_WORDING = {
+    Failure.UNTRUSTED: "its certificate is not valid here: {}",
+    Failure.HANDSHAKE: "it does not speak TLS there, or no version that this head accepts",
+    Failure.REFUSED: "the connection is refused: no process listens there",
+    Failure.UNREACHABLE: "cannot connect: {}",
+    Failure.INTERRUPTED: "it closes the connection without an answer",
+    Failure.SYSTEM: "cannot connect: {}",
+    Failure.OTHER: "it does not speak HTTP there",
+}
 
 
 class HealthProbe:
@@ -48,12 +57,12 @@ class HealthProbe:
                 return await (_probe_http(check.http, addresses, trust) if check.http else _probe_tcp(addresses))
         except TimeoutError:
             return ProbeResult(f"no answer within {check.timeout:g} s")
-        except aiohttp.ClientConnectorCertificateError as err:
-            self._tls_contexts.pop(check.ca, None)  # The CA's file may have changed.
-            why = getattr(err.certificate_error, "verify_message", "") or str(err.certificate_error)
-            return ProbeResult(f"its certificate is not valid here: {why}", restart_may_help=False)
         except (aiohttp.ClientError, OSError) as err:
-            return _failed_attempt(err)
+            failure, _ = classify_error(err)
+            if failure is Failure.UNTRUSTED:
+                self._tls_contexts.pop(check.ca, None)  # The CA's file may have changed.
+            may_help = failure in (Failure.REFUSED, Failure.INTERRUPTED)
+            return ProbeResult(describe_error(err, _WORDING), restart_may_help=may_help)
 
     async def _resolve(self, host: str, port: int) -> Sequence[ResolveResult]:
         """Resolve a host name. Raises OSError. It cannot be cancelled, and takes as long as the resolver."""
@@ -114,20 +123,3 @@ async def _probe_http(url: str, addresses: Sequence[ResolveResult], trust: ssl.S
         if response.status < 400:
             return ProbeResult()
         return ProbeResult(f"HTTP status {response.status}", restart_may_help=response.status >= 500)
-
-
-def _failed_attempt(err: aiohttp.ClientError | OSError) -> ProbeResult:
-    """Return the result for an error of the connection."""
-    match err:
-        case OSError(errno=errno.ECONNREFUSED):
-            return ProbeResult("the connection is refused: no process listens there")
-        case aiohttp.ServerDisconnectedError() | ConnectionError() | OSError(errno=errno.ECONNRESET):
-            return ProbeResult("it closes the connection without an answer")
-        case ssl.SSLError():
-            return ProbeResult(
-                "it does not speak TLS there, or no version that this head accepts", restart_may_help=False
-            )
-        case OSError():
-            return ProbeResult(f"cannot connect: {err.strerror or err}", restart_may_help=False)
-        case _:
-            return ProbeResult("it does not speak HTTP there", restart_may_help=False)

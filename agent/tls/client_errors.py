@@ -3,7 +3,10 @@
 from __future__ import annotations
 
 import errno
+import os
 import ssl
+from collections.abc import Mapping
+from enum import Enum, auto
 
 import aiohttp
 
@@ -11,40 +14,79 @@ from agent.tls.client_contexts import WrongCertificate
 
 CLIENT_ERRORS = (aiohttp.ClientError, OSError, TimeoutError, ValueError)
 """The exceptions that aiohttp raises for errors of the server, the network or the URL."""
-_NO_ANSWER = "no answer to the attempt to connect: it is switched off, a firewall is in between, or the MTU is wrong"
 
 
-def describe_error(err: BaseException) -> str:
-    """Return the reason for one of `CLIENT_ERRORS`. It completes "cannot be reached: ..."."""
+class Failure(Enum):
+    """Why a request has no answer."""
+
+    UNRESOLVED = auto()
+    WRONG_CERTIFICATE = auto()
+    UNTRUSTED = auto()
+    HANDSHAKE = auto()
+    REFUSED = auto()
+    UNREACHABLE = auto()
+    TIMED_OUT = auto()
+    INTERRUPTED = auto()
+    SYSTEM = auto()
+    """Another error of a system call."""
+    OTHER = auto()
+    """For example, the answer is not HTTP."""
+
+
+_WORDING = {
+    Failure.UNRESOLVED: "the name {} does not resolve",
+    Failure.WRONG_CERTIFICATE: "its certificate is not the right one: {}",
+    Failure.UNTRUSTED: "its certificate is not issued by the expected CA: {}",
+    Failure.REFUSED: "the connection is refused: nothing listens there",
+    Failure.UNREACHABLE: (
+        "no answer to the attempt to connect: it is switched off, a firewall is in between, or the MTU is wrong"
+    ),
+    Failure.TIMED_OUT: "it did not answer in time",
+    Failure.INTERRUPTED: "the connection was interrupted",
+}
+
+
+def describe_error(err: BaseException, wording: Mapping[Failure, str] | None = None) -> str:
+    """Return the reason for one of `CLIENT_ERRORS`. It completes "cannot be reached: ...".
+
+    `wording` has other texts, for a server that is not an agent. `{}` in them is the detail of `classify_error`.
+    """
+    failure, detail = classify_error(err)
+    return {**_WORDING, **(wording or {})}.get(failure, "{}").format(detail)
+
+
+def classify_error(err: BaseException) -> tuple[Failure, str]:
+    """Return the kind of one of `CLIENT_ERRORS`, and a detail such as the host's name or the system's message."""
     alert = _tls_alert(err)
     match err:
         case aiohttp.ClientConnectorDNSError():
-            return f"the name {err.host} does not resolve"
-        case aiohttp.ClientConnectorCertificateError() if isinstance(err.certificate_error, WrongCertificate):
-            return f"its certificate is not the right one: {err.certificate_error.explanation}"
-        case aiohttp.ClientConnectorCertificateError():
-            reason = getattr(err.certificate_error, "verify_message", "") or str(err.certificate_error)
-            return f"its certificate is not issued by the expected CA: {reason}"
+            return Failure.UNRESOLVED, err.host
+        case aiohttp.ClientConnectorCertificateError(certificate_error=WrongCertificate() as wrong):
+            return Failure.WRONG_CERTIFICATE, wrong.explanation
+        case aiohttp.ClientConnectorCertificateError(certificate_error=cause):
+            return Failure.UNTRUSTED, getattr(cause, "verify_message", "") or str(cause)
         case _ if alert == "protocol version":
-            return "the server does not speak TLS 1.3"
+            return Failure.HANDSHAKE, "the server does not speak TLS 1.3"
         case _ if alert:
-            return f"it refuses this head's certificate ({alert})"
+            return Failure.HANDSHAKE, f"it refuses this head's certificate ({alert})"
         case aiohttp.ClientConnectorSSLError() | ssl.SSLError():
-            return "the server does not speak TLS as a head agent does"
-        case aiohttp.ClientConnectorError() if err.errno == errno.ECONNREFUSED:
-            return "the connection is refused: nothing listens there"
-        case aiohttp.ClientConnectorError() if err.errno == errno.ETIMEDOUT:
-            return _NO_ANSWER
-        case aiohttp.ConnectionTimeoutError():
-            return _NO_ANSWER
+            return Failure.HANDSHAKE, "the server does not speak TLS as a head agent does"
+        case OSError(errno=errno.ECONNREFUSED):
+            return Failure.REFUSED, os.strerror(errno.ECONNREFUSED)
+        case aiohttp.ClientConnectorError(errno=errno.ETIMEDOUT) | aiohttp.ConnectionTimeoutError():
+            return Failure.UNREACHABLE, os.strerror(errno.ETIMEDOUT)
         case TimeoutError():
-            return "it did not answer in time"
-        case aiohttp.ServerDisconnectedError() | ConnectionError():
-            return "the connection was interrupted"
-        case aiohttp.ClientOSError():
-            return err.strerror or "the connection broke"
+            return Failure.TIMED_OUT, ""
+        case aiohttp.ServerDisconnectedError() | aiohttp.ClientPayloadError():
+            return Failure.INTERRUPTED, ""
+        case ConnectionError() | OSError(errno=errno.ECONNRESET):
+            return Failure.INTERRUPTED, ""
+        case OSError(errno=int(number)) if number > 0:
+            return Failure.SYSTEM, os.strerror(number)  # asyncio's own text is only "Connect call failed".
+        case OSError():
+            return Failure.SYSTEM, err.strerror or str(err)[:200] or "the connection broke"
         case _:
-            return str(err)[:200] or "the connection broke"
+            return Failure.OTHER, str(err)[:200] or "the connection broke"
 
 
 def _tls_alert(err: BaseException) -> str | None:
