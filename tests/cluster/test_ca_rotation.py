@@ -11,7 +11,8 @@ import pytest
 
 from agent.cluster.ca_files import CaFiles
 from agent.tls.certificate_authority import make_ca
-from tests.support.head_daemons import eventually, head
+from tests.support.daemon import configure, ready
+from tests.support.waiting import eventually
 
 
 def sha256(pem):
@@ -20,9 +21,9 @@ def sha256(pem):
 
 @pytest.mark.parametrize("is_interrupted", [False, True])
 async def test_the_new_ca_replaces_the_old_one_and_that_of_the_site_stays(tmp_path, is_interrupted):
-    one = head(tmp_path, 1)
+    config = configure(tmp_path, number=1)
     site = make_ca("site").certificate_pem
-    with one.running():
+    with ready(config) as one:
         old = (await one.data("GET", "/head/peerurl"))["ca_pem"]
         if is_interrupted:  # The record has the new CA, and the files are not switched yet.
             following = CaFiles(one.directory / "state", one.uid).make_next()
@@ -31,14 +32,13 @@ async def test_the_new_ca_replaces_the_old_one_and_that_of_the_site_stays(tmp_pa
         else:
             await one.data("PATCH", f"/head/{one.uid}", {"ca_pem": old + site})
             new = (await one.data("POST", "/heads/ca/rotate"))["ca_sha256"]
-        assert one.daemon.ended()[0] == 75
-    with one.running():
+        assert one.ended()[0] == 75
+    with ready(config) as one:
         state = await eventually(partial(one.data, "GET", "/head/ca"), lambda state: state["former"] is None)
         assert (state["issuing"], state["next"], state["records"]) == (new, None, {one.uid: [new, sha256(site)]})
         assert await one.data("GET", "/heads/ca/rotate") is None
-        port = int(one.url.rpartition(":")[2])
         trust = ssl.create_default_context(cadata=(await one.data("GET", "/head/peerurl"))["ca_pem"])
         trust.check_hostname = False
-        _, writer = await asyncio.open_connection("127.0.0.1", port, ssl=trust)
+        _, writer = await asyncio.open_connection("127.0.0.1", one.port, ssl=trust)
         writer.close()
     assert new != sha256(old)

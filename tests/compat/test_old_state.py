@@ -32,8 +32,8 @@ from agent.tls.identity_files import HeadAddresses, IdentityFiles
 from agent.tokens.store import TokenStore
 from tests.releases.state import KINDS, RELEASES, expected, unpack_state
 from tests.support.crashes import Crasher
+from tests.support.daemon import configure, ready
 from tests.support.etcd_unit import EtcdProcess
-from tests.support.head_daemons import running
 
 
 class OldHead:
@@ -269,9 +269,9 @@ async def test_a_head_that_was_imported_can_still_restore_a_backup_after_it_lost
 
 
 async def test_no_file_of_this_version_counts_as_unknown_state(tmp_path):
-    with running(tmp_path, 1) as (head,):
+    with ready(configure(tmp_path)) as head:
         await head.data("POST", "/database/backups")
-        head.ended()
+        head.stop()
     shutil.rmtree(head.directory / "state/memberships")
     (head.directory / "state/current").unlink()
     assert MembershipDirectories(head.directory / "state").current().read() == Membership()

@@ -17,11 +17,11 @@ from agent.ctl.result import ExitStatus
 from tests.support.ctl import ctl
 from tests.support.daemon import UID, Daemon, configure, started
 from tests.support.fake_systemd import FakeSystemd
-from tests.support.head_daemons import eventually
 from tests.support.http import client
 from tests.support.json_shapes import documented_shapes, find_mismatches
 from tests.support.private_bus import PrivateBus
 from tests.support.unit_specs import Spec
+from tests.support.waiting import eventually
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 

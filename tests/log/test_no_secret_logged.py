@@ -2,13 +2,10 @@
 
 from __future__ import annotations
 
-import contextlib
 import json
 import secrets
-import signal
 from collections.abc import Iterator
 from pathlib import Path
-from threading import Thread
 from typing import Any
 
 import aiohttp
@@ -18,7 +15,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
 from agent.web.router import Route, RouteAccess
-from tests.support.daemon import UID, Daemon, configure, started
+from tests.support.daemon import UID, Daemon, configure, ready, started
 from tests.support.routes import ROUTES
 from tests.support.ssh import pair
 
@@ -42,41 +39,15 @@ def marks(text: str) -> list[str]:
     return [line[at : at + 12] for line in lines for at in range(0, max(1, len(line) - 11), 12)]
 
 
-class Log:
-    """All that a daemon has written, read as it comes, so that a full pipe does not stop it."""
-
-    def __init__(self, daemon: Daemon) -> None:
-        self._daemon = daemon
-        self._text = ""
-        self._thread = Thread(target=self._read)
-        self._thread.start()
-
-    def _read(self) -> None:
-        assert self._daemon.process.stderr is not None
-        self._text = self._daemon.process.stderr.read()
-
-    def ended(self) -> str:
-        """All of it, once the daemon was told to stop and has stopped."""
-        with contextlib.suppress(ProcessLookupError):
-            self._daemon.signal(signal.SIGTERM)
-        self._thread.join(30.0)
-        return self._text
-
-
 @pytest.fixture
-def daemon(tmp_path: Path) -> Iterator[tuple[Daemon, Log]]:
+def daemon(tmp_path: Path) -> Iterator[Daemon]:
     """A daemon that logs everything, with a base.ini that holds passwords."""
     base = tmp_path / "base.ini"
     base.write_text(f"head.uid = {UID}\ndatabase.password = {PASSWORD}\n[etcd]\nroot_password = {PASSWORD}\n")
     config = configure(tmp_path, "[log]\nlevel = debug\n")
     config.write_text(config.read_text().replace("[head]\n", f"[head]\nbase_ini = {base}\n"))
-    with started(config) as running:
-        log = Log(running)
-        try:
-            running.heard()
-            yield running, log
-        finally:
-            log.ended()
+    with ready(config) as running:
+        yield running
 
 
 def over_socket(running: Daemon) -> aiohttp.ClientSession:
@@ -130,28 +101,26 @@ async def hammer(session: aiohttp.ClientSession, secret: str) -> int:
     return answered
 
 
-async def test_no_secret_that_is_sent_to_any_route_is_logged(daemon: tuple[Daemon, Log], tmp_path: Path) -> None:
-    running, log = daemon
-    url = next(line.split(" = ")[1] for line in running.config.read_text().splitlines() if line.startswith("listen"))
+async def test_no_secret_that_is_sent_to_any_route_is_logged(daemon: Daemon, tmp_path: Path) -> None:
+    url = next(line.split(" = ")[1] for line in daemon.config.read_text().splitlines() if line.startswith("listen"))
     ssh_key = pair("rsa2048").write(tmp_path / "planted").read_text()
     planted = [private_key(), ssh_key, f"token-{secrets.token_hex(24)}"]
-    async with over_socket(running) as local, aiohttp.ClientSession(f"https://{url}") as network:
+    async with over_socket(daemon) as local, aiohttp.ClientSession(f"https://{url}") as network:
         for secret in planted[:2]:
             assert await hammer(local, secret) > 2 * len(ROUTES)
         assert await hammer(network, planted[2]) > 2 * len(ROUTES)
         await local.get("/shown-in-the-path")
-    text = log.ended()
+    _, text = daemon.stop()
 
     assert text.count("Request refused") > len(ROUTES)
     assert "shown-in-the-path" in text
-    own_key = (running.config.parent / "ssh_key").read_text()
+    own_key = (daemon.config.parent / "ssh_key").read_text()
     for secret in (*planted, own_key, PASSWORD):
         assert [mark for mark in marks(secret) if mark in text] == []
 
 
-async def test_what_the_agent_hands_out_is_in_its_answer_and_in_no_line(daemon: tuple[Daemon, Log]) -> None:
-    running, log = daemon
-    async with over_socket(running) as local:
+async def test_what_the_agent_hands_out_is_in_its_answer_and_in_no_line(daemon: Daemon) -> None:
+    async with over_socket(daemon) as local:
 
         async def asked(method: str, path: str, **body: Any) -> dict[str, Any]:
             async with local.request(method, path, data=json.dumps(body)) as answer:
@@ -163,11 +132,11 @@ async def test_what_the_agent_hands_out_is_in_its_answer_and_in_no_line(daemon: 
         await asked("POST", "/heads", uid=OTHER, ssh_public=pair("ed25519").public, description="a head")
         await asked("PATCH", f"/head/{OTHER}", ssh_public=pair("ed25519", 2).public)
         await asked("DELETE", f"/head/{OTHER}")
-    text = log.ended()
+    _, text = daemon.stop()
 
     for event in ("Token issued", "Head registered", "Head key changed", "Head removed"):
         assert event in text
-    keys = [(running.config.parent / "state" / name).read_text() for name in ("ca.pem", "head.pem")]
+    keys = [(daemon.config.parent / "state" / name).read_text() for name in ("ca.pem", "head.pem")]
     for secret in (token, *(key.partition("-----END")[0] for key in keys)):
         assert [mark for mark in marks(secret) if mark in text] == []
 

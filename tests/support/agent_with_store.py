@@ -13,9 +13,9 @@ from typing import Any
 import aiohttp
 
 from tests.support.ctl import Done, ctl
+from tests.support.daemon import Daemon, configure, ready
 from tests.support.etcd import server_certificate
 from tests.support.http import client
-from tests.support.lone_agent import Agent, lone_agent
 from tests.support.pki import authority
 from tests.support.platform_server import Respond, application, serving, tls
 
@@ -26,13 +26,13 @@ FILE_CHECKS = ("missing files", "incomplete files", "missing objects")
 class AgentWithStore:
     """The agent, and a client on its Unix socket."""
 
-    agent: Agent
+    agent: Daemon
     http: aiohttp.ClientSession
 
     @property
     def store(self) -> Path:
         """The root of its file store."""
-        return self.agent.place / "store"
+        return self.agent.directory / "store"
 
     async def ask(self, method: str, path: str, body: Any = None, *, status: int | None = None) -> dict[str, Any]:
         """Return the body of an answer, which must be a success or have this status."""
@@ -43,7 +43,7 @@ class AgentWithStore:
 
     async def ctl(self, *words: str) -> Done:
         """Run cw-headctl."""
-        return await asyncio.to_thread(ctl, self.agent.socket, *words)
+        return await asyncio.to_thread(ctl, self.agent.unix, *words)
 
     async def unused(self) -> set[str]:
         """Return the unused files."""
@@ -63,9 +63,9 @@ class AgentWithStore:
 
 @asynccontextmanager
 async def agent_with_store(directory: Path, platform: Respond | None = None) -> AsyncIterator[AgentWithStore]:
-    """Run an agent whose `files.min_age` is one second. `directory` gets the files of the platform."""
+    """Run an agent whose `files.min_age` is one second. `directory` gets its files and those of the platform."""
     async with AsyncExitStack() as stack:
-        settings = "min_age = 1s\n"
+        settings = "[files]\nmin_age = 1s\n"
         if platform is not None:
             ca = authority()
             (directory / "ca.pem").write_text(ca.pem)
@@ -73,5 +73,5 @@ async def agent_with_store(directory: Path, platform: Respond | None = None) -> 
             context = tls(server_certificate(ca, ["127.0.0.1"]).write(directory / "server.pem"))
             url = await stack.enter_async_context(serving(application("secret", platform), context))
             settings += f"platform_url = {url}\nplatform_ca = {directory}/ca.pem\nplatform_token = {directory}/token\n"
-        agent = stack.enter_context(lone_agent(settings))
-        yield AgentWithStore(agent, await stack.enter_async_context(client(agent.socket)))
+        agent = stack.enter_context(ready(configure(directory / "head", settings)))
+        yield AgentWithStore(agent, await stack.enter_async_context(client(agent.unix)))

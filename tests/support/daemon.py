@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import os
+import re
 import signal
 import socket
 import subprocess
@@ -11,7 +12,11 @@ import sys
 from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
+from typing import Any
 
+import aiohttp
+
+from tests.support.http import client
 from tests.support.ssh import pair
 
 ROOT = Path(__file__).parents[2]
@@ -21,12 +26,44 @@ TIMEOUT = 30.0
 
 @dataclass
 class Daemon:
-    """A running daemon; `unix` is its socket."""
+    """A running daemon, on a configuration that `configure` has written."""
 
-    process: subprocess.Popen[str]
+    process: subprocess.Popen[bytes]
     notify: socket.socket
-    unix: Path
     config: Path
+
+    @property
+    def directory(self) -> Path:
+        """The directory of its configuration, its state and its file store."""
+        return self.config.parent
+
+    @property
+    def unix(self) -> Path:
+        """Its Unix socket."""
+        return self.directory / "sock"
+
+    @property
+    def uid(self) -> str:
+        """The uid of its head."""
+        return self._setting("uid")
+
+    @property
+    def url(self) -> str:
+        """The URL of its TCP port."""
+        return f"https://{self._setting('listen')}"
+
+    @property
+    def port(self) -> int:
+        """Its TCP port."""
+        return int(self.url.rpartition(":")[2])
+
+    @property
+    def log(self) -> str:
+        """All that it has logged."""
+        return (self.directory / "stderr").read_text()
+
+    def _setting(self, key: str) -> str:
+        return re.findall(f"(?m)^{key} = (.*)", self.config.read_text())[0]
 
     def heard(self) -> dict[str, str]:
         """The next message to the service manager that is not a sign of life, as a mapping."""
@@ -42,8 +79,46 @@ class Daemon:
 
     def ended(self) -> tuple[int, str]:
         """The exit status and all that was logged, once it has ended."""
-        _, logged = self.process.communicate(timeout=TIMEOUT)
-        return self.process.returncode, logged
+        return self.process.wait(TIMEOUT), self.log
+
+    def stop(self) -> tuple[int, str]:
+        """Stop it in order. Returns what `ended` does."""
+        self.signal(signal.SIGTERM)
+        return self.ended()
+
+    def descriptors(self) -> list[str]:
+        """The names of its open files in /proc."""
+        found = []
+        for link in Path(f"/proc/{self.process.pid}/fd").iterdir():
+            with contextlib.suppress(FileNotFoundError):
+                found.append(str(link.readlink()))
+        return found
+
+    def memory(self) -> int:
+        """Its resident memory in bytes."""
+        return int(Path(f"/proc/{self.process.pid}/statm").read_text().split()[1]) * os.sysconf("SC_PAGE_SIZE")
+
+    async def ask(self, method: str, path: str, body: Any = None) -> tuple[int, dict[str, Any]]:
+        """Send a request to the Unix socket. Returns the status and the envelope."""
+        timeout = aiohttp.ClientTimeout(total=2 * TIMEOUT)
+        async with client(self.unix) as session, session.request(method, path, json=body, timeout=timeout) as answer:
+            return answer.status, await answer.json()
+
+    async def data(self, method: str, path: str, body: Any = None) -> Any:
+        """Send a request that must succeed. Returns its data."""
+        status, envelope = await self.ask(method, path, body)
+        assert status < 400, envelope
+        return envelope["data"]
+
+    async def heads(self) -> dict[str, Any]:
+        """The heads that it knows, by uid."""
+        return dict(await self.data("GET", "/heads"))
+
+    async def know(self, other: Daemon) -> None:
+        """Register another head by hand."""
+        shown = (await other.heads())[other.uid]
+        fields = ("uid", "ssh_public", "ca_pem", "key_sha256", "url")
+        await self.data("POST", "/heads", {name: shown[name] for name in fields})
 
 
 def free_port() -> int:
@@ -54,15 +129,20 @@ def free_port() -> int:
         return port
 
 
-def configure(directory: Path, extra: str = "") -> Path:
-    """A head's directory with everything a daemon needs; the configuration file's path."""
-    (directory / "store").mkdir(exist_ok=True)
+def configure(directory: Path, extra: str = "", *, number: int = 0) -> Path:
+    """Fill a head's directory with everything a daemon needs. Returns the path of the configuration.
+
+    Heads that talk to each other have a `number`. Each then has its own uid and key, and the URL 127.0.0.<number>.
+    """
+    (directory / "store").mkdir(parents=True, exist_ok=True)
     key = directory / "ssh_key"
     if not key.exists():
-        pair("ed25519").write(key)
+        pair("ed25519", number).write(key)
+    listen = f"127.0.0.{number or 1}:{free_port()}"
+    uid, url = (f"{number:032d}", f"url = https://{listen}\n") if number else (UID, "")
     path = directory / "head-agent.ini"
     path.write_text(
-        f"[head]\nuid = {UID}\n[api]\nlisten = 127.0.0.1:{free_port()}\nsocket = {directory}/sock\ndrain = 0s\n"
+        f"[head]\nuid = {uid}\n[api]\nlisten = {listen}\n{url}socket = {directory}/sock\ndrain = 0s\n"
         f"[auth]\nssh_key = {key}\n[files]\nroot = {directory}/store\n"
         f"[state]\ndirectory = {directory}/state\n{extra}"
     )
@@ -75,7 +155,7 @@ def started(
 ) -> Iterator[Daemon]:
     """The daemon on this configuration; killed at the end if it still runs."""
     directory = config.parent
-    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as notify:
+    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as notify, (directory / "stderr").open("wb") as log:
         path = directory / "notify"
         path.unlink(missing_ok=True)
         notify.bind(str(path))
@@ -84,12 +164,18 @@ def started(
             [python, "-m", "agent", "--config", str(config)],
             cwd=ROOT,
             env={**os.environ, "NOTIFY_SOCKET": str(path), "DBUS_SYSTEM_BUS_ADDRESS": bus, **environment},
-            stderr=subprocess.PIPE,
-            text=True,
+            stderr=log,
         )
         try:
-            yield Daemon(process, notify, directory / "sock", config)
+            yield Daemon(process, notify, config)
         finally:
-            if process.poll() is None:
-                process.kill()
-            process.communicate()
+            process.kill()
+            process.wait()
+
+
+@contextlib.contextmanager
+def ready(config: Path) -> Iterator[Daemon]:
+    """As `started`, once the daemon has said that it is ready."""
+    with started(config) as daemon:
+        assert daemon.heard() == {"READY": "1"}, daemon.log
+        yield daemon

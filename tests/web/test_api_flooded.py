@@ -22,10 +22,9 @@ from agent.web.connection_limits import (
 )
 from agent.web.connections import MAX_BYTES_AHEAD
 from agent.web.request_context import MAX_CONCURRENT_BODY_BYTES
-from tests.support.head_daemons import eventually, running
+from tests.support.daemon import Daemon, configure, ready
 from tests.support.hostile import exchange, request, taken_apart
-from tests.support.lone_agent import Agent, lone_agent
-from tests.support.waiting import wait_for
+from tests.support.waiting import eventually, wait_for
 
 FLOOD = 2 * MAX_CONNECTIONS
 """Connections that the attackers open."""
@@ -38,12 +37,12 @@ _CONTEXT.check_hostname, _CONTEXT.verify_mode = False, ssl.CERT_NONE
 
 
 @pytest.fixture(scope="module")
-def agent() -> Iterator[Agent]:
+def agent(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Daemon]:
     """The agent that is flooded. Both ends may open what the unit allows it."""
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (min(16384, hard), hard))
     try:
-        with lone_agent() as made:
+        with ready(configure(tmp_path_factory.mktemp("agent"))) as made:
             yield made
     finally:
         resource.setrlimit(resource.RLIMIT_NOFILE, (soft, hard))
@@ -70,7 +69,7 @@ def shaken(plain: socket.socket) -> ssl.SSLSocket:
     return _CONTEXT.wrap_socket(plain)
 
 
-def greedy(agent: Agent, source: str) -> ssl.SSLSocket:
+def greedy(agent: Daemon, source: str) -> ssl.SSLSocket:
     """A connection that takes hardly anything of what it asks for."""
     plain = socket.socket()
     plain.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
@@ -85,7 +84,7 @@ def padded(size: int) -> bytes:
     return b"\r\n".join(lines) + b"\r\n\r\n"
 
 
-def many_more(agent: Agent, sockets: list[socket.socket], source: str) -> None:
+def many_more(agent: Daemon, sockets: list[socket.socket], source: str) -> None:
     """As many connections from one address as it may have."""
     for _ in range(MAX_CONNECTIONS_PER_ORIGIN):
         sockets.append(socket.create_connection(("127.0.0.1", agent.port), 20, (source, 0)))
@@ -98,21 +97,21 @@ def is_over(sock: socket.socket) -> bool:
     return bool(poll.poll(5000))
 
 
-def open_connections(agent: Agent) -> int:
+def open_connections(agent: Daemon) -> int:
     """The sockets that the agent has open."""
     return sum(link.startswith("socket:") for link in agent.descriptors())
 
 
-async def answers(agent: Agent) -> bool:
+async def answers(agent: Daemon) -> bool:
     """Return whether operators and new unauthenticated clients get answers."""
-    local = await exchange(agent.socket, request("GET", "/healthz"))
+    local = await exchange(agent.unix, request("GET", "/healthz"))
     with socket.create_connection(("127.0.0.1", agent.port), 20) as plain, shaken(plain) as tls:
         tls.sendall(request("GET", "/healthz"))
         far = taken_apart(b"".join(iter(lambda: tls.recv(65536), b"")))
     return (local.status, far.status) == (200, 200)
 
 
-async def test_silent_connections_above_the_limit_are_closed(agent: Agent) -> None:
+async def test_silent_connections_above_the_limit_are_closed(agent: Daemon) -> None:
     before = agent.memory()
     with held() as sockets:
         for number in range(FLOOD):
@@ -123,7 +122,7 @@ async def test_silent_connections_above_the_limit_are_closed(agent: Agent) -> No
         assert agent.memory() - before < 200 * 2**20
 
 
-async def test_idle_tls_connections_are_closed_first(agent: Agent) -> None:
+async def test_idle_tls_connections_are_closed_first(agent: Daemon) -> None:
     before = agent.memory()
     with held() as sockets:
         for number in range(TLS):
@@ -139,7 +138,7 @@ async def test_idle_tls_connections_are_closed_first(agent: Agent) -> None:
         assert all(is_over(tls) for tls in sockets[:TLS])
 
 
-async def test_clients_that_never_read_are_limited(agent: Agent) -> None:
+async def test_clients_that_never_read_are_limited(agent: Daemon) -> None:
     before, connections = agent.memory(), open_connections(agent)
     with held() as sockets:
         for _ in range(MAX_SLOW_CONNECTIONS + GREEDY):
@@ -151,7 +150,7 @@ async def test_clients_that_never_read_are_limited(agent: Agent) -> None:
 
 
 @pytest.mark.parametrize("size", [MAX_BYTES_AHEAD - 4000, 100 * 4000])
-async def test_pipelined_requests_are_not_read_ahead(agent: Agent, size: int) -> None:
+async def test_pipelined_requests_are_not_read_ahead(agent: Daemon, size: int) -> None:
     before = agent.memory()
     with held() as sockets:
         for _ in range(10):
@@ -164,9 +163,9 @@ async def test_pipelined_requests_are_not_read_ahead(agent: Agent, size: int) ->
         assert await answers(agent)
 
 
-async def test_a_header_above_the_limit_is_refused(agent: Agent) -> None:
+async def test_a_header_above_the_limit_is_refused(agent: Daemon) -> None:
     async def status(sent: bytes) -> int:
-        return (await exchange(agent.socket, sent)).status
+        return (await exchange(agent.unix, sent)).status
 
     assert await status(padded(MAX_BYTES_AHEAD - 4000)[:-2] + b"Connection: close\r\n\r\n") == 200
     with socket.create_connection(("127.0.0.1", agent.port), 20) as plain, shaken(plain) as tls:
@@ -176,14 +175,14 @@ async def test_a_header_above_the_limit_is_refused(agent: Agent) -> None:
     assert b"32768" in refusal.body
 
 
-async def new_token(agent: Agent, permission: str) -> str:
+async def new_token(agent: Daemon, permission: str) -> str:
     """Return a token with this permission."""
     asked = json.dumps({"permissions": [permission], "lifespan": "1h"}).encode()
-    reply = await exchange(agent.socket, request("POST", "/head/token", (), asked))
+    reply = await exchange(agent.unix, request("POST", "/head/token", (), asked))
     return str(json.loads(reply.body)["data"]["token"])
 
 
-async def test_bodies_of_clients_with_tokens_are_limited(agent: Agent) -> None:
+async def test_bodies_of_clients_with_tokens_are_limited(agent: Daemon) -> None:
     token = await new_token(agent, "ImagesWrite")
     beginning = request("POST", "/images", [("Authorization", f"Bearer {token}")], b" " * 2**20)[: -(2**20)]
     with held() as sockets:
@@ -194,15 +193,15 @@ async def test_bodies_of_clients_with_tokens_are_limited(agent: Agent) -> None:
         (last,) = select.select(sockets, [], [], 20)[0]  # The requests can arrive in another order.
         refusal = taken_apart(b"".join(iter(lambda: last.recv(65536), b"")))
         assert (refusal.status, json.loads(refusal.body)["code"]) == (503, "crowded")
-        created = await exchange(agent.socket, request("POST", "/images", (), b'{"name": "by an operator"}'))
+        created = await exchange(agent.unix, request("POST", "/images", (), b'{"name": "by an operator"}'))
         assert created.status == 201
 
 
-async def test_one_user_cannot_block_the_unix_socket(agent: Agent) -> None:
+async def test_one_user_cannot_block_the_unix_socket(agent: Daemon) -> None:
     with held() as sockets:
         for _ in range(2 * MAX_CONNECTIONS_PER_ORIGIN):
             sockets.append(sock := socket.socket(socket.AF_UNIX))
-            sock.connect(str(agent.socket))
+            sock.connect(str(agent.unix))
             with contextlib.suppress(ConnectionError):
                 sock.sendall(b"GET /healthz HTT")
         assert await answers(agent)
@@ -210,30 +209,30 @@ async def test_one_user_cannot_block_the_unix_socket(agent: Agent) -> None:
 
 
 async def test_a_flood_does_not_stop_heartbeats(tmp_path: Path) -> None:
-    with running(tmp_path, 2) as (first, second), held() as sockets:
+    one, two = (configure(tmp_path / f"head{number}", number=number) for number in (1, 2))
+    with ready(one) as first, ready(two) as second, held() as sockets:
         await first.know(second)
         await second.know(first)
         await eventually(first.heads, lambda heads: heads[second.uid]["state"] == "up")
         since = (await first.heads())[second.uid]["since"]
         for number in range(2 * MAX_CONNECTIONS):
-            host, _, port = first.url.removeprefix("https://").rpartition(":")
-            sockets.append(connected(host, int(port), number))
+            sockets.append(connected("127.0.0.1", first.port, number))
 
         assert (await first.heads())[second.uid]["since"] == since  # it was heard throughout
-        second.ended()
+        second.stop()
         await eventually(first.heads, lambda heads: heads[second.uid]["state"] == "down")
-        with second.running():  # and finds its way in through the crowd
+        with ready(two):  # and finds its way in through the crowd
             await eventually(first.heads, lambda heads: heads[second.uid]["state"] == "up")
 
 
-async def test_the_flooded_agent_logged_no_bug(agent: Agent) -> None:
+async def test_the_flooded_agent_logged_no_bug(agent: Daemon) -> None:
     assert agent.process.poll() is None
     for sign in ("Traceback", "raised an exception", "never retrieved", "Cannot accept"):
         assert sign not in agent.log, agent.log[max(0, agent.log.index(sign) - 2000) :][:6000]
 
 
 @pytest.mark.parametrize(("size", "allowed"), [(8000, MAX_LARGE_HANDSHAKES), (30_000, 0)])
-async def test_few_connections_may_have_a_large_handshake(agent: Agent, size: int, allowed: int) -> None:
+async def test_few_connections_may_have_a_large_handshake(agent: Daemon, size: int, allowed: int) -> None:
     """OpenSSL needed 2.9 MiB for a ClientHello of 64 KB with empty names of CAs. Here the size comes from ALPN."""
     context, hello = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT), ssl.MemoryBIO()
     context.set_alpn_protocols(["x" * 99] * (size // 100))
@@ -250,7 +249,7 @@ async def test_few_connections_may_have_a_large_handshake(agent: Agent, size: in
         assert ordinary.recv(100).startswith(b"HTTP/1.1 200"), "the timeout would have closed this older one too"
 
 
-async def test_a_token_does_not_allow_more_large_handshakes(agent: Agent) -> None:
+async def test_a_token_does_not_allow_more_large_handshakes(agent: Daemon) -> None:
     context = unverified_context()
     context.set_alpn_protocols(["x" * 99] * 80)
     token = await new_token(agent, "HeadsRead")

@@ -16,8 +16,8 @@ import pytest
 from agent.web.openapi import cached_document
 from agent.web.request_context import BODY_TIMEOUT
 from agent.web.router import Route
+from tests.support.daemon import Daemon, configure, ready
 from tests.support.hostile import RAW, UID, exchange, faults, request, requests, sound, taken_apart
-from tests.support.lone_agent import Agent, lone_agent
 from tests.support.routes import ROUTES
 
 RESTARTING = ("POST", "/heads/ca/rotate")
@@ -37,9 +37,9 @@ SHARE = 5
 
 
 @pytest.fixture(scope="module")
-def agent() -> Iterator[Agent]:
+def agent(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Daemon]:
     """The agent that all of this is sent to."""
-    with lone_agent() as made:
+    with ready(configure(tmp_path_factory.mktemp("agent"))) as made:
         yield made
 
 
@@ -54,7 +54,7 @@ def fields(route: Route) -> Sequence[str]:
     return [info.encode_name for info in msgspec.structs.fields(route.body)]
 
 
-async def storm(agent: Agent, data: Sequence[bytes], *, tells_paths: bool = False) -> list[str]:
+async def storm(agent: Daemon, data: Sequence[bytes], *, tells_paths: bool = False) -> list[str]:
     """Send everything, a few at a time; what was wrong with the answers."""
     found: list[str] = []
     pending = iter(data)
@@ -62,11 +62,11 @@ async def storm(agent: Agent, data: Sequence[bytes], *, tells_paths: bool = Fals
     async def sender() -> None:
         for sent in pending:
             try:
-                reply = await exchange(agent.socket, sent)
+                reply = await exchange(agent.unix, sent)
             except Exception as err:  # noqa: BLE001 - whatever it is, the test names the request that it happened to
                 found.append(f"{err!r}: {sent[:150]!r}")
             else:
-                found.extend(faults(sent, reply, [] if tells_paths else [str(agent.place)]))
+                found.extend(faults(sent, reply, [] if tells_paths else [str(agent.directory)]))
 
     async with asyncio.TaskGroup() as group:
         for _ in range(PARALLEL):
@@ -75,55 +75,55 @@ async def storm(agent: Agent, data: Sequence[bytes], *, tells_paths: bool = Fals
 
 
 @pytest.mark.parametrize("route", IN_JSON, ids=lambda route: f"{route.method} {route.path}")
-async def test_every_route_answers_invalid_input(agent: Agent, route: Route) -> None:
+async def test_every_route_answers_invalid_input(agent: Daemon, route: Route) -> None:
     plural = route.path.replace("/{uid}", "s")
     for creating in ROUTES:
         if "{uid}" in route.path and (creating.method, creating.path) == ("POST", plural):
             body = msgspec.json.encode({**sound(fields(creating)), "uid": UID})
-            assert (await exchange(agent.socket, request("POST", plural, (), body))).status in (201, 409)
+            assert (await exchange(agent.unix, request("POST", plural, (), body))).status in (201, 409)
     sent = list(requests(route, fields(route)))[IN_JSON.index(route) % SHARE :: SHARE]
     found = await storm(agent, sent, tells_paths=route.path in WITH_PATHS)
     assert not found, "\n".join(found[:10])
 
 
-async def test_invalid_http_is_answered_in_the_envelope(agent: Agent) -> None:
+async def test_invalid_http_is_answered_in_the_envelope(agent: Daemon) -> None:
     found = await storm(agent, RAW)
     assert not found, "\n".join(found)
 
 
-async def test_unfinished_requests_do_not_delay_others(agent: Agent) -> None:
+async def test_unfinished_requests_do_not_delay_others(agent: Daemon) -> None:
     whole = request("POST", "/database/clean", [("Content-Type", "application/json")], b"{}" * 1000)
     writers = []
     for cut in (1, 20, len(whole) - 1500, len(whole) - 1) * 50:
-        _, writer = await asyncio.open_unix_connection(str(agent.socket))
+        _, writer = await asyncio.open_unix_connection(str(agent.unix))
         writer.write(whole[:cut])
         await writer.drain()
         writers.append(writer)
     try:
         async with asyncio.timeout(BODY_TIMEOUT / 2):  # well before it gives any of them up
-            reply = await exchange(agent.socket, request("GET", "/healthz"))
+            reply = await exchange(agent.unix, request("GET", "/healthz"))
         assert reply.status == 200
     finally:
         for writer in writers:
             writer.close()
 
 
-async def test_disconnecting_clients_do_no_harm(agent: Agent) -> None:
+async def test_disconnecting_clients_do_no_harm(agent: Daemon) -> None:
     for data in (request("POST", "/database/clean", (), b"{}")[:-1], request("GET", "/openapi.json"), b"G"):
         for _ in range(20):
             with socket.socket(socket.AF_UNIX) as sock:
-                sock.connect(str(agent.socket))
+                sock.connect(str(agent.unix))
                 sock.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
                 sock.sendall(data)
-    assert (await exchange(agent.socket, request("GET", "/healthz"))).status == 200
+    assert (await exchange(agent.unix, request("GET", "/healthz"))).status == 200
 
 
-async def test_the_agent_serves_the_routes_that_the_tests_list(agent: Agent) -> None:
-    reply = await exchange(agent.socket, request("GET", "/openapi.json"))
+async def test_the_agent_serves_the_routes_that_the_tests_list(agent: Daemon) -> None:
+    reply = await exchange(agent.unix, request("GET", "/openapi.json"))
     assert json.loads(reply.body) == json.loads(cached_document(ROUTES)())
 
 
-def test_unauthenticated_tls_clients_see_only_public_routes(agent: Agent) -> None:
+def test_unauthenticated_tls_clients_see_only_public_routes(agent: Daemon) -> None:
     for data in RAW:
         with socket.create_connection(("127.0.0.1", agent.port), 30) as plain:
             plain.sendall(data[:1000])
@@ -142,10 +142,10 @@ def test_unauthenticated_tls_clients_see_only_public_routes(agent: Agent) -> Non
             assert reply.status == (200 if path == "/healthz" else 401 if "clean" in path else 403)
 
 
-async def test_the_agent_is_alive_and_small_afterwards(agent: Agent) -> None:
+async def test_the_agent_is_alive_and_small_afterwards(agent: Daemon) -> None:
     for _ in range(3):
         assert not await storm(agent, [request("GET", "/openapi.json")] * 100)
-    assert (await exchange(agent.socket, request("GET", "/healthz"))).status == 200
+    assert (await exchange(agent.unix, request("GET", "/healthz"))).status == 200
     assert agent.memory() < 150 * 2**20
     assert agent.process.poll() is None
     for sign in ("Traceback", "raised an exception", "never retrieved", "never awaited"):

@@ -10,17 +10,17 @@ from collections.abc import Iterator
 
 import pytest
 
+from tests.support.daemon import Daemon, configure, ready
 from tests.support.hostile import exchange, request
-from tests.support.lone_agent import Agent, lone_agent
 
 HIDDEN = b"GET /healthz HTTP/1.1\r\nHost: x\r\n\r\n"
 """The request that somebody in between would not have seen."""
 
 
 @pytest.fixture(scope="module")
-def agent() -> Iterator[Agent]:
+def agent(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Daemon]:
     """The agent that all of this is sent to."""
-    with lone_agent() as made:
+    with ready(configure(tmp_path_factory.mktemp("agent"))) as made:
         yield made
 
 
@@ -63,9 +63,9 @@ AMBIGUOUS = {
 }
 
 
-async def statuses(agent: Agent, sent: bytes) -> list[int]:
+async def statuses(agent: Daemon, sent: bytes) -> list[int]:
     """The answers until the agent closes the connection, by their status."""
-    reader, writer = await asyncio.open_unix_connection(str(agent.socket))
+    reader, writer = await asyncio.open_unix_connection(str(agent.unix))
     try:
         writer.write(sent)
         got = await asyncio.wait_for(reader.read(), 10)
@@ -75,28 +75,28 @@ async def statuses(agent: Agent, sent: bytes) -> list[int]:
 
 
 @pytest.mark.parametrize("name", AMBIGUOUS)
-async def test_ambiguous_requests_close_the_connection(agent: Agent, name: str) -> None:
+async def test_ambiguous_requests_close_the_connection(agent: Daemon, name: str) -> None:
     assert set(await statuses(agent, AMBIGUOUS[name])) <= {400}
 
 
-async def test_valid_pipelined_requests_are_answered_in_order(agent: Agent) -> None:
+async def test_valid_pipelined_requests_are_answered_in_order(agent: Daemon) -> None:
     last = HIDDEN.replace(b"Host: x", b"Host: x\r\nConnection: close")
     sent = post(CHUNKED, body=b"2;name=value\r\n{}\r\n" + END) + post(b"Content-Length: 2") + last
     assert await statuses(agent, sent) == [404, 200, 404, 200, 200]
 
 
-async def test_an_unsupported_upgrade_is_ignored(agent: Agent) -> None:
+async def test_an_unsupported_upgrade_is_ignored(agent: Daemon) -> None:
     upgrade = b"GET /healthz HTTP/1.1\r\nHost: x\r\nConnection: Upgrade, close\r\nUpgrade: h2c\r\n\r\n"
     assert await statuses(agent, upgrade + HIDDEN) == [200]
 
 
-async def test_a_refused_websocket_closes_the_connection(agent: Agent) -> None:
+async def test_a_refused_websocket_closes_the_connection(agent: Daemon) -> None:
     headers = b"Host: x\r\nConnection: Upgrade, close\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\n"
     wanted = b"GET /head/heartbeat HTTP/1.1\r\n" + headers + b"Sec-WebSocket-Key: AAAAAAAAAAAAAAAAAAAAAA==\r\n\r\n"
     assert await statuses(agent, wanted + b"\x82\xff" + b"\xff" * 8 + HIDDEN) == [403]
 
 
-def test_old_tls_versions_and_renegotiation_are_refused(agent: Agent) -> None:
+def test_old_tls_versions_and_renegotiation_are_refused(agent: Daemon) -> None:
     for version in (ssl.TLSVersion.TLSv1, ssl.TLSVersion.TLSv1_1):
         old = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         old.check_hostname, old.verify_mode = False, ssl.CERT_NONE
@@ -110,7 +110,7 @@ def test_old_tls_versions_and_renegotiation_are_refused(agent: Agent) -> None:
             old.wrap_socket(plain)
 
 
-async def test_the_agent_logged_no_bug(agent: Agent) -> None:
-    assert (await exchange(agent.socket, request("GET", "/healthz"))).status == 200
+async def test_the_agent_logged_no_bug(agent: Daemon) -> None:
+    assert (await exchange(agent.unix, request("GET", "/healthz"))).status == 200
     for sign in ("Traceback", "raised an exception", "never retrieved"):
         assert sign not in agent.log
