@@ -10,9 +10,10 @@ sysconfdir = /etc
 libraries ?= build/lib
 python = .venv/bin/python
 TESTS =
-# The number of test runs at the same time. Most tests wait.
-lanes = $(shell expr $$(nproc) + 2)
+# The number of test files that run at the same time. Most tests wait.
+workers = $(shell expr $$(nproc) + 2)
 pytest = tests/with-tmp $(python) -m pytest -q
+parallel = --numprocesses $(workers) --dist loadfile --no-loadscope-reorder
 say = @printf '\n\033[1m== %s\033[0m\n'
 
 ifneq ($(shell id -u),0)
@@ -26,8 +27,8 @@ endif
 help:
 	@echo 'make run           run the agent: as root in a temporary container (HEADS=3 for a cluster), else with --dev'
 	@echo 'make test          lint, and all tests that need one head'
-	@echo 'make test-unit     unit and integration tests only    (TESTS="tests/files -k name" to select)'
-	@echo 'make test-without-root the unit tests, and the tests of --dev'
+	@echo 'make test-unit     the tests that boot no head    (TESTS="tests/files -k name" to select)'
+	@echo 'make test-without-root the tests that need neither root, a bus nor etcd'
 	@echo 'make test-system   tests on booted heads only'
 	@echo 'make test-release  clusters, upgrades, both releases of Debian, a browser'
 	@echo 'make record-release COMMIT=...  record the names and the state that later versions must keep'
@@ -118,19 +119,14 @@ lint: setup
 	@.venv/bin/lint-imports | tail -n 3
 
 test: lint
-	@tests/side-by-side $(lanes) \
-	    'Booted heads' '$(pytest) -m "booted and not release" --ignore tests/field' \
-	    'Cases from users' '$(pytest) -m "not release" tests/field' \
-	    'A bus or etcd' '$(pytest) -m "(bus or etcd) and not (booted or release)" --ignore tests/field' \
-	    'All others' '$(pytest) -m "not (bus or etcd or booted or release)" --ignore tests/field'
+	$(say) 'Tests'
+	@$(pytest) $(parallel) -m 'not release'
 
 # Slow by nature: clusters of booted heads, upgrades, other releases of Debian, a browser.
 test-release: setup
 	@$(MAKE) --no-print-directory -j 2 build/debian-12 build/debian-13
-	@tests/side-by-side $(lanes) \
-	    'Cases from users' '$(pytest) -m release tests/field' \
-	    'Packages' '$(pytest) -m "release and not alone" tests/packaging' \
-	    'All others' '$(pytest) -m release --ignore tests/field --ignore tests/packaging'
+	$(say) 'Tests of a release'
+	@$(pytest) $(parallel) -m 'release and not alone'
 	$(say) 'An upgrade under load'
 	@$(pytest) -m alone
 
@@ -146,13 +142,13 @@ coverage: setup
 	@$(python) -m coverage report
 
 test-unit: setup
-	@tests/with-tmp $(python) -m pytest -q -m 'not (booted or release)' $(TESTS)
+	@$(pytest) -m 'not (booted or release)' $(or $(TESTS),$(parallel))
 
 test-without-root: .venv/installed
-	@$(pytest) -m 'not (bus or etcd or booted or release)'
+	@$(pytest) $(parallel) -m 'not (booted or bus or etcd or root or release)'
 
 test-system: setup
-	@tests/with-tmp $(python) -m pytest -q -m 'booted and not release' $(TESTS)
+	@$(pytest) -m 'booted and not release' $(or $(TESTS),$(parallel))
 
 bench: setup
 	@for bench in tests/bench/*.py; do \

@@ -14,6 +14,8 @@ import pytest
 from tests.support.ctl import ONE, ROOT, THREE, THREE_HEADS, TWO, heads_answer, service
 from tests.support.scripted_agent import Answers, Script, ok, scripted
 
+pytestmark = pytest.mark.root
+
 HOSTILE = "$(touch pwned).iso"
 ANSWERS: Answers = {
     "GET /heads": heads_answer(THREE_HEADS),

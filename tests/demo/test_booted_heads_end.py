@@ -7,8 +7,12 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
+
 from tests.support.heads.head import wait_for
 from tests.support.heads.layers import CHECKOUT
+
+pytestmark = pytest.mark.booted
 
 _PROGRAM = """
 import signal

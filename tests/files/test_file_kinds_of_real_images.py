@@ -11,6 +11,8 @@ import pytest
 
 from agent.files.file_kinds import detect_kind
 
+pytestmark = pytest.mark.root
+
 KERNEL = Path(__file__).parents[2] / "build/kernel/vmlinuz"
 """A distribution's kernel, which `make setup` fetches."""
 EFI = "/usr/lib/systemd/boot/efi"

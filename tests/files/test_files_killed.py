@@ -15,6 +15,8 @@ from tests.support.file_trees import present, write
 from tests.support.killing import kill_at_first_removal
 from tests.support.removal_process import run, start
 
+pytestmark = pytest.mark.root
+
 NOBODY = 65534
 FILES = 2000
 

@@ -121,6 +121,7 @@ async def test_a_sparse_file_has_the_size_that_the_disk_gets_back(root: Path, fi
     assert [file.size for file in await files.list_trash()] == [8192]
 
 
+@pytest.mark.root
 async def test_mounted_files_and_directories_are_kept(root: Path, files: LocalFileStore, tmp_path: Path) -> None:
     write(root, ["plain", "over"])
     write(tmp_path, ["bound/precious", "file"])
@@ -203,6 +204,7 @@ async def test_a_cancelled_scan_ends(root: Path, files: LocalFileStore) -> None:
     assert seen == ["first"]
 
 
+@pytest.mark.root
 async def test_an_overlay_is_not_trusted(root: Path) -> None:
     for name in ("lower", "upper", "work", "merged"):
         (root / name).mkdir()
@@ -216,6 +218,7 @@ async def test_an_overlay_is_not_trusted(root: Path) -> None:
         subprocess.run(["umount", str(root / "merged")], check=True)
 
 
+@pytest.mark.root
 async def test_the_lower_disk_of_an_overlay_is_another_file_system(root: Path) -> None:
     """There a file has another device than its directory."""
     for name in ("lower", "upper", "merged"):

@@ -12,6 +12,8 @@ import pytest
 
 from tests.support.documents import MESSAGES, links
 
+pytestmark = pytest.mark.root
+
 CHECKOUT = Path(__file__).parents[2]
 NAME = "clusterware-head-agent"
 SPEC = CHECKOUT / f"packaging/rpm/{NAME}.spec"

@@ -1,4 +1,4 @@
-"""A cluster of three booted heads. The tests share it, and leave it unchanged."""
+"""A cluster of three booted heads. The tests of a file share it, and leave it unchanged."""
 
 from __future__ import annotations
 
@@ -21,9 +21,9 @@ SLACK = 10.0
 """Additional seconds for a busy machine."""
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="module")
 def cluster(heads: Heads) -> Iterator[Cluster]:
-    """Boot the heads once. Tests use `three`."""
+    """Boot the heads once for a file: an idle cluster would take the processor from others. Tests use `three`."""
     made = Cluster(heads, config=CONFIG)
     machines = heads.boot_all("three1", "three2", "three3")
     made.start(machines)

@@ -1,15 +1,11 @@
 """A client on another machine that keeps one TLS connection to a head open.
 
-The client is this module as a program. It reads one request from each line, and prints one response for it.
+The client is the program tls_client_program.py. It reads one request from each line, and prints one response for it.
 """
 
 from __future__ import annotations
 
-import argparse
-import http.client
 import json
-import socket
-import ssl
 import subprocess
 import sys
 from pathlib import Path
@@ -43,7 +39,7 @@ class TlsClient:
     """Starts the program on another machine, and sends requests through it."""
 
     def __init__(self, host: Host, head: Head, certificate: Path | None = None, token: str = "") -> None:
-        argv = [sys.executable, "-m", "tests.support.tls_client", head.address]
+        argv = [sys.executable, "-m", "tests.support.tls_client_program", head.address]
         argv += ["--certificate", str(certificate)] if certificate else []
         self._program = subprocess.Popen(
             host.argv(*argv), stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, cwd=CHECKOUT
@@ -66,35 +62,3 @@ class TlsClient:
     def close(self) -> None:
         """End the program and its connection."""
         self._program.communicate()
-
-
-def run(address: str, certificate: str | None) -> None:
-    """Send the requests from standard input, and print the responses."""
-    tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    tls.check_hostname, tls.verify_mode = False, ssl.CERT_NONE
-    if certificate:
-        tls.load_cert_chain(certificate)
-    sock = tls.wrap_socket(socket.create_connection((address, 52390), timeout=60))
-    connection = http.client.HTTPConnection("head")
-    connection.auto_open = 0
-    connection.sock = sock
-    for line in sys.stdin:
-        print(json.dumps(_ask(connection, json.loads(line))), flush=True)
-
-
-def _ask(connection: http.client.HTTPConnection, request: dict[str, Any]) -> dict[str, Any]:
-    try:
-        connection.request(request["method"], request["path"], request["body"], request["headers"])
-        response = connection.getresponse()
-        text = response.read().decode()
-        return {"status": response.status, "headers": dict(response.getheaders()), "body": text}
-    except (OSError, http.client.HTTPException) as err:
-        return {"broken": f"{type(err).__name__}: {err}"}
-
-
-if __name__ == "__main__":
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("address")
-    parser.add_argument("--certificate")
-    given = parser.parse_args()
-    run(given.address, given.certificate)

@@ -183,13 +183,14 @@ def test_a_known_head_opens_no_route_for_tokens_or_the_socket(network: Network) 
 
 
 def test_each_operation_takes_the_permission_that_it_names_and_no_other(network: Network) -> None:
-    permissions = {op["x-permission"] for _, _, op in operations(network.head) if "x-permission" in op}
+    described = list(operations(network.head))
+    permissions = {op["x-permission"] for _, _, op in described if "x-permission" in op}
     permissions.remove("HeadsJoin")  # good for one use, with tests of its own
     assert len(permissions) == 8
     every = network.with_token(",".join(sorted(permissions)))
     for permission in permissions:
         others = network.with_token(",".join(sorted(permissions - {permission})))
-        for method, path, operation in operations(network.head):
+        for method, path, operation in described:
             if operation["x-access"] == "token" and operation["x-permission"] == permission:
                 assert others.ask(method, path, "[]").refusal == (403, "permission"), (method, path)
                 if "text/event-stream" in operation["responses"].get("200", {}).get("content", ()):
