@@ -31,12 +31,16 @@ Done = subprocess.CompletedProcess[str]
 
 
 def wait_for(condition: Callable[[], Any], what: str, seconds: float = 20.0, pause: float = 0.02) -> Any:
-    """Return the first true value of `condition`. Raises TimeoutError, whose text has `what`."""
-    deadline = time.monotonic() + seconds
+    """Return the first true value of `condition`. Raises TimeoutError, whose text has `what`.
+
+    Most conditions start a process. So the pause grows with the wait, or asking would take a whole core.
+    """
+    began = time.monotonic()
     while not (value := condition()):
-        if time.monotonic() > deadline:
+        waited = time.monotonic() - began
+        if waited > seconds:
             raise TimeoutError(f"waited {seconds:g} s for {what}")
-        time.sleep(pause)
+        time.sleep(max(pause, min(waited / 10, 0.25)))
     return value
 
 
