@@ -4,17 +4,19 @@ from __future__ import annotations
 
 import argparse
 import asyncio
-import gc
 import os
 import sys
 from collections.abc import Callable
 from pathlib import Path
+
+import structlog
 
 from agent import __version__
 from agent.app import startup
 from agent.config import CONFIG_PATH, ConfigError, LiveConfig, check_readable, load
 from agent.config.system_files import AGENT_USER
 from agent.log import journald
+from agent.log.setup import Logging
 
 
 def build_parser() -> argparse.ArgumentParser:
@@ -64,7 +66,7 @@ def main(argv: list[str] | None = None) -> int:
             print(f"clusterware-head-agent: warning: {warning}", file=sys.stderr)
         return 0
     startup.delay_frequent_starts()
-    _prepare_daemon()
+    startup.disable_core_dumps()
     status = _run_daemon(arguments.config, LiveConfig(config))
     if status in (0, os.EX_TEMPFAIL):
         startup.clear_start_history()
@@ -73,20 +75,8 @@ def main(argv: list[str] | None = None) -> int:
     return status
 
 
-def _prepare_daemon() -> None:
-    """Protect the memory of this process, and import the daemon."""
-    startup.disable_core_dumps()
-    # aiohttp loads the CAs of the system when it is imported. The agent does not trust them, and they take a third of
-    # the start and some megabytes.
-    os.environ["SSL_CERT_FILE"] = os.environ["SSL_CERT_DIR"] = os.devnull
-    gc.disable()  # The imports create many objects that stay. To collect garbage meanwhile takes a fifth of the start.
-    import agent.app.daemon  # noqa: F401
-
-    gc.freeze()
-    gc.enable()
-
-
 def _run_daemon(config_path: Path, live: LiveConfig, on_ready: Callable[[], None] = lambda: None) -> int:
+    # Not at the top: --check-config would take three times as long.
     from agent.app.daemon import run
     from agent.peers.event_loop import EventLoop
 
@@ -96,7 +86,7 @@ def _run_daemon(config_path: Path, live: LiveConfig, on_ready: Callable[[], None
 
 def _run_dev(directory: str) -> int:
     try:
-        _prepare_daemon()
+        startup.disable_core_dumps()
         from agent.app.dev import run_dev
 
         return run_dev(Path(directory) if directory else None, _run_daemon)
@@ -108,10 +98,6 @@ def _log_invalid_configuration(reason: str) -> bool:
     """Log the error to the journal. Returns False if standard error is not the journal."""
     if not journald.stderr_is_journal():
         return False
-    import structlog
-
-    from agent.log.setup import Logging
-
     logging = Logging("info", "journal")
     structlog.get_logger().error("Configuration refused", reason=reason, todo="fix this, then run `cw-headctl setup`")
     logging.close()

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import ipaddress
 import re
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -121,8 +122,6 @@ def _parse_path(text: str) -> Path:
 
 
 def _parse_network(text: str) -> str:
-    import ipaddress
-
     if "/" in text:
         ipaddress.ip_network(text, strict=False)
     else:
@@ -132,8 +131,6 @@ def _parse_network(text: str) -> str:
 
 def _parse_host(text: str) -> str:
     """Parse a name or an address for a certificate."""
-    import ipaddress
-
     if ":" in text or re.fullmatch(r"[\d.]*\.\d+", text):
         _require("%" not in text)
         return str(ipaddress.ip_address(text.removeprefix("[").removesuffix("]")))
@@ -164,8 +161,6 @@ def _split_keep(text: str) -> tuple[str, ...]:
 
 
 def _parse_listen_address(text: str) -> str:
-    import ipaddress  # Slow to import, and rarely needed.
-
     host, _, port = text.rpartition(":")
     _require(re.fullmatch(r"\d{1,5}", port) and 0 < int(port) < 65536)
     if host.startswith("[") and host.endswith("]"):

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import signal
 import sys
 
 from agent.ctl.dispatch import run_command
@@ -14,7 +15,7 @@ from agent.ctl.result import CliError, ExitStatus
 def main(words: list[str]) -> int:
     """Run a command and return its exit status."""
     if "_ARGCOMPLETE" in os.environ:  # A shell asks for completions.
-        from agent.ctl.completion import complete
+        from agent.ctl.completion import complete  # argcomplete would slow down every command.
 
         complete()
     try:
@@ -39,8 +40,6 @@ def _run() -> int:
         finally:
             sys.stdout.flush()
     except KeyboardInterrupt:
-        import signal
-
         signal.signal(signal.SIGINT, signal.SIG_DFL)
         os.kill(os.getpid(), signal.SIGINT)  # So that a loop in the shell ends, too.
     except BrokenPipeError:  # As after `| head`.

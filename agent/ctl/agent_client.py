@@ -9,15 +9,12 @@ import socket
 import sys
 import time
 from collections.abc import Collection
+from typing import Any
 
 from agent.base.unix_socket import call_with_address
 from agent.ctl.compat import add_missing_fields
 from agent.ctl.output import eprint
 from agent.ctl.result import CliError, ExitStatus
-
-TYPE_CHECKING = False  # Importing typing would delay every command.
-if TYPE_CHECKING:
-    from typing import Any
 
 DEFAULT_TIMEOUT = 300.0
 """Seconds for an answer, unless the command or --timeout sets another time."""

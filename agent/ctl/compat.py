@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-TYPE_CHECKING = False  # Importing typing would delay every command.
-if TYPE_CHECKING:
-    from typing import Any
+from typing import Any
 
 
 def add_missing_fields(route: str, envelope: dict[str, Any]) -> None:

@@ -12,16 +12,18 @@ from agent.base.forms import FormError
 from agent.base.shell import shell_quote
 from agent.base.token_file import MAX_BYTES, find_token
 from agent.ctl.agent_client import AgentEndpoint, get_cluster_info, request
+from agent.ctl.all_heads import run_on_all_heads
+from agent.ctl.dev_agent import adapt_arguments
+from agent.ctl.head_lookup import find_head
 from agent.ctl.output import print_result
 from agent.ctl.parser import DEFAULT_SOCKET
 from agent.ctl.result import CliError, CommandResult, ExitStatus
+from agent.ctl.watch import check_watchable, watch
 
 
 def run_command(arguments: Namespace) -> ExitStatus:
     """Run the command and print its result. Raises CliError."""
     if arguments.socket != DEFAULT_SOCKET:
-        from agent.ctl.dev_agent import adapt_arguments
-
         adapt_arguments(arguments)
     _check_options(arguments)
     agent = AgentEndpoint(arguments.socket, token=_read_token(arguments.token_file), timeout=arguments.timeout)
@@ -31,13 +33,9 @@ def run_command(arguments: Namespace) -> ExitStatus:
     def run() -> CommandResult | None:
         if not arguments.all_heads:
             return run_on_head(arguments, agent)
-        from agent.ctl.all_heads import run_on_all_heads
-
         return run_on_all_heads(arguments, agent, lambda head: run_on_head(arguments, head))
 
     if arguments.watch is not None:
-        from agent.ctl.watch import check_watchable, watch
-
         check_watchable(arguments)
         return watch(run, arguments.watch, as_json=arguments.json)
     result = run()
@@ -79,8 +77,6 @@ def _check_options(arguments: Namespace) -> None:
 
 def _select_head(arguments: Namespace, agent: AgentEndpoint) -> AgentEndpoint:
     """Return the agent that --head names. Raises CliError if the command does not work on that head."""
-    from agent.ctl.head_lookup import find_head
-
     if arguments.scope != "this head":
         return agent.on(find_head(agent, arguments.head))
     with contextlib.suppress(CliError):

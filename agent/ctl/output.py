@@ -5,14 +5,11 @@ from __future__ import annotations
 import json
 import os
 import sys
+from argparse import Namespace
 from collections.abc import Iterable, Sequence
+from typing import Any, TextIO
 
 from agent.ctl.result import CliError, CommandResult, ExitStatus
-
-TYPE_CHECKING = False  # Importing typing would delay every command.
-if TYPE_CHECKING:
-    from argparse import Namespace
-    from typing import Any, TextIO
 
 _RED, _GREEN, _YELLOW = 31, 32, 33
 _COLOURS = {
@@ -139,15 +136,6 @@ def check_plan_not_grown(action: str, shown: Sequence[Any], current: Sequence[An
             f"cannot {action}: this would now also remove {min(added)[0]}{more}. Nothing was changed. "
             "Run the command again"
         )
-
-
-def format_bytes(size: float) -> str:
-    """Format a number of bytes, such as 1.5 GiB."""
-    for unit in ("B", "KiB", "MiB", "GiB"):
-        if size < 1024:
-            return f"{size:.0f} B" if unit == "B" else f"{size:.1f} {unit}"
-        size /= 1024
-    return f"{size:.1f} TiB"
 
 
 def format_count(amount: int, noun: str) -> str:

@@ -1,7 +1,7 @@
 """The command line of cw-headctl.
 
 There is one module in `agent/ctl/commands` for each name in `COMMANDS`. Its function `add_arguments` adds the options
-and subcommands. Only the module of the given command is imported, so that the command starts quickly.
+and subcommands. Only the module of the given command is imported: all of them would add a tenth of a second.
 
 To add a command, write a function that takes the parsed arguments and returns a CommandResult, and add it with
 `add_command`. Describe its `--json` in docs/cw-headctl.md.
@@ -11,13 +11,11 @@ from __future__ import annotations
 
 import argparse
 import os
-import sys
 from collections.abc import Callable, Collection, Iterator, Sequence
 from importlib import import_module
 
 from agent import __version__
 from agent.base.forms import FormError, parse_duration
-from agent.ctl.output import terminal_width
 from agent.ctl.result import CommandResult
 
 COMMANDS = {
@@ -80,7 +78,6 @@ def build_parser(words: Collection[str] = ()) -> argparse.ArgumentParser:
         description="Operate the ClusterWare head agent.",
         epilog=f"Exit status: {', '.join(f'{status} {meaning}' for status, meaning in EXIT_STATUSES.items())}.",
         parents=[_COMMON_OPTIONS],
-        formatter_class=_formatter,
     )
     parser.add_argument("--version", action="version", version=f"cw-headctl {__version__}")
     commands = add_subcommands(parser)
@@ -90,7 +87,6 @@ def build_parser(words: Collection[str] = ()) -> argparse.ArgumentParser:
             help=COMMANDS[name],
             description=COMMANDS[name],
             parents=[_COMMON_OPTIONS],
-            formatter_class=_formatter,
         )
         import_module(f"agent.ctl.commands.{name}").add_arguments(command)
     return parser
@@ -122,7 +118,6 @@ def add_command(
         description=summary,
         aliases=aliases,
         parents=[_COMMON_OPTIONS],
-        formatter_class=_formatter,
     )
     set_command(parser, run, scope=scope, changes=changes, root=root)
     return parser
@@ -182,11 +177,6 @@ def _seconds(text: str) -> float:
 
 def _is_number(word: str) -> bool:
     return word.startswith(tuple("0123456789."))
-
-
-def _formatter(prog: str) -> argparse.HelpFormatter:
-    """Set the width. Otherwise argparse imports shutil to find it, which takes long."""
-    return argparse.HelpFormatter(prog, width=(terminal_width(sys.stdout) or 100) - 2)
 
 
 def _make_common_options() -> argparse.ArgumentParser:

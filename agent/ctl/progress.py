@@ -4,16 +4,13 @@ from __future__ import annotations
 
 import contextlib
 import sys
+import threading
 import time
 from collections.abc import Iterator
 
 from agent.ctl.agent_client import AgentEndpoint, request
 from agent.ctl.output import sanitize, terminal_width
 from agent.ctl.result import CliError
-
-TYPE_CHECKING = False  # Only a terminal needs the thread, and the import delays the command.
-if TYPE_CHECKING:
-    import threading
 
 _INTERVAL = 0.5
 """Seconds between two requests for the progress."""
@@ -25,8 +22,6 @@ def show_progress(agent: AgentEndpoint, route: str, doing: str) -> Iterator[None
     if not sys.stderr.isatty():
         yield
         return
-    import threading
-
     ended = threading.Event()
     thread = threading.Thread(target=_draw, args=(agent, route, doing, ended), daemon=True)
     thread.start()

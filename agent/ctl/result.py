@@ -4,10 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from enum import IntEnum
-
-TYPE_CHECKING = False  # Importing typing would delay every command.
-if TYPE_CHECKING:
-    from typing import Any
+from typing import Any
 
 
 class ExitStatus(IntEnum):

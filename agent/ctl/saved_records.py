@@ -5,17 +5,16 @@ from __future__ import annotations
 import json
 import os
 import sys
+import tempfile
 from argparse import Namespace
 from collections import Counter
 from collections.abc import Mapping, Sequence
+from typing import Any
 
+from agent.base.formatting import format_bytes
 from agent.ctl.agent_client import request
-from agent.ctl.output import confirm, format_bytes, format_count
+from agent.ctl.output import confirm, format_count
 from agent.ctl.result import CliError, CommandResult, ExitStatus
-
-TYPE_CHECKING = False  # Importing typing would delay every command.
-if TYPE_CHECKING:
-    from typing import Any
 
 _TIMEOUT = 900.0
 
@@ -94,8 +93,6 @@ def _read(path: str) -> dict[str, Any]:
 
 def _write(path: str, text: str) -> None:
     """Replace a file, completely or not at all."""
-    import tempfile  # It would delay every database command.
-
     if os.path.exists(path) and not os.path.isfile(path):
         raise CliError(f"cannot save to {path}: it is not a regular file. For standard output, use -", ExitStatus.USAGE)
     target = os.path.realpath(path)

@@ -6,7 +6,7 @@ import ssl
 from pathlib import Path
 
 _SYSTEM_CAS = (Path("/etc/ssl/certs/ca-certificates.crt"), Path("/etc/pki/ca-trust/extracted/pem/tls-ca-bundle.pem"))
-"""The CAs of Debian and of RHEL. They are loaded by name because `agent.__main__` turns OpenSSL's default store off."""
+"""The CAs of Debian and of RHEL."""
 
 
 def client_context(ca: Path | None) -> ssl.SSLContext:

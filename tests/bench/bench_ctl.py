@@ -17,7 +17,6 @@ from tests.support.ctl import ONE, ROOT, THREE_HEADS, service
 from tests.support.scripted_agent import Answers, ok, scripted
 
 ROUNDS = 60
-GOAL = 1.3
 PYTHON = ("/usr/bin/python3", "-I")
 BASELINE = """\
 import http.client, json, socket, sys
@@ -67,8 +66,7 @@ def main() -> None:
                 pairs = [(took(baseline), took(command)) for _ in range(ROUNDS)]
                 base, own = (statistics.median(pair[side] for pair in pairs) * 1000 for side in (0, 1))
                 print(
-                    f"cw-headctl {words}, ms: http.client script {base:.1f}, command {own:.1f}, "
-                    f"ratio {own / base:.2f} (goal: at most {GOAL})"
+                    f"cw-headctl {words}, ms: http.client script {base:.1f}, command {own:.1f}, ratio {own / base:.2f}"
                 )
 
 

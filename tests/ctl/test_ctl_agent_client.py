@@ -217,13 +217,12 @@ def test_ctrl_c_does_not_wait_for_slow_heads(tmp_path: Path) -> None:
     assert "Traceback" not in session.output
 
 
-def test_the_command_imports_little_more_than_http_client() -> None:
+def test_the_command_starts_without_aiohttp_and_the_compiled_bindings() -> None:
     program = """
-import sys, http.client, json
-before = set(sys.modules)
-import agent.ctl.__main__, agent.ctl.commands.heads, agent.ctl.commands.services
-print(*(set(sys.modules) - before))
+import sys
+sys.modules.update(dict.fromkeys(("aiohttp", "gi", "pydbus", "systemd")))
+from agent.ctl.__main__ import main
+main(["--help"])
 """
-    loaded = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=True).stdout.split()
-    slow = {"typing", "dataclasses", "inspect", "threading", "subprocess", "tempfile", "shutil", "pathlib", "msgspec"}
-    assert not slow & set(loaded)
+    done = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=True)
+    assert done.stdout.startswith("usage: cw-headctl")

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from agent.ctl.output import format_bytes, format_result
+from agent.base.formatting import format_bytes
+from agent.ctl.output import format_result
 from agent.ctl.result import CommandResult
 
 HOSTILE = "a\x1b[2Jb\x9b31mc\x07\u202ed\nx"

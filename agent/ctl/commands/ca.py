@@ -28,7 +28,7 @@ def show_cas(arguments: Namespace) -> CommandResult:
     """Print the CAs of all heads as PEM, as the agent's file ca.pem has them, and nothing else."""
     if arguments.head or arguments.all_heads:
         return show_hashes(arguments)
-    from agent.tls.ca_certificates import select_trusted_cas  # `--help` does not load cryptography.
+    from agent.tls.ca_certificates import select_trusted_cas  # cryptography would slow down each shell completion.
 
     heads = with_witnesses(request(arguments.agent, "GET", "/heads", doing="read the CAs of the heads"))
     trusted = select_trusted_cas((uid, head["ca_pem"] or "") for uid, head in heads.items())

@@ -5,13 +5,12 @@ from __future__ import annotations
 from argparse import Namespace
 
 from agent.ctl.agent_client import get_cluster_info, request
+from agent.ctl.commands.token import form_cluster
 from agent.ctl.result import CommandResult
 
 
 def migrate_database(arguments: Namespace) -> CommandResult:
     """Move the records of a single head to etcd, as `token --join` does."""
-    from agent.ctl.commands.token import form_cluster
-
     info = get_cluster_info(arguments.agent, "migrate the database")
     if info["store"] == "etcd":
         data = request(arguments.agent, "POST", "/database/migrate", {}, doing="migrate the database").data

@@ -6,19 +6,17 @@ import os
 from argparse import ArgumentParser, Namespace
 from collections import Counter
 from functools import partial
+from typing import Any
 from urllib.parse import quote
 
+from agent.base.formatting import format_bytes
 from agent.ctl import saved_records
 from agent.ctl.agent_client import AgentEndpoint, get_cluster_info, request, wait_for_restart
 from agent.ctl.commands.compat import migrate_database
-from agent.ctl.output import confirm, format_bytes, format_count
+from agent.ctl.output import confirm, format_count
 from agent.ctl.parser import add_command, add_subcommands
 from agent.ctl.progress import show_progress
 from agent.ctl.result import CliError, CommandResult, degraded_if
-
-TYPE_CHECKING = False  # Importing typing would delay every command.
-if TYPE_CHECKING:
-    from typing import Any
 
 _CLEAN_TIMEOUT = 900.0
 """Seconds for a clean: etcd's members are defragmented one after the other."""

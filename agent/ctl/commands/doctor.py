@@ -10,7 +10,10 @@ from msgspec import to_builtins
 from msgspec.structs import replace
 
 from agent.ctl.agent_client import DOCTOR_HINT, AgentEndpoint, get_doctor_report, request
+from agent.ctl.dev_agent import start_command
 from agent.ctl.findings import format_findings, read_findings, summarize
+from agent.ctl.host_checks import run_host_checks
+from agent.ctl.host_findings import hung_agent_hint
 from agent.ctl.parser import add_config_option, set_command
 from agent.ctl.result import CliError, CommandResult, ExitStatus
 from agent.doctor.finding import THIS_HEAD, Cause, Finding, Level, failed, sort_findings, worst_level
@@ -44,14 +47,9 @@ def run_doctor(arguments: Namespace) -> CommandResult:
         detail = err.reason if err.hint == DOCTOR_HINT else str(err)
         findings = [failed("connection", THIS_HEAD, detail, None, cause=err.code or "unreachable")]
     if arguments.dev_directory:  # It has no units and no files on this machine.
-        from agent.ctl.dev_agent import start_command
-
         if problem_status is ExitStatus.UNREACHABLE:
             findings = [replace(findings[0], todo=f"`{start_command(arguments.dev_directory)}`")]
     elif not agent.head:
-        from agent.ctl.host_checks import run_host_checks
-        from agent.ctl.host_findings import hung_agent_hint
-
         on_host = run_host_checks(agent.socket, arguments.config, report.get("version"))
         if problem_status is ExitStatus.UNREACHABLE:
             findings = [replace(findings[0], todo=hung_agent_hint(on_host))]

@@ -4,17 +4,15 @@ from __future__ import annotations
 
 import os
 from argparse import ArgumentParser, Namespace
+from typing import Any
 from urllib.parse import quote
 
+from agent.base.formatting import format_bytes
 from agent.ctl.agent_client import ApiResponse, request
-from agent.ctl.output import check_plan_not_grown, confirm, format_bytes, format_count
+from agent.ctl.output import check_plan_not_grown, confirm, format_count
 from agent.ctl.parser import add_command, add_subcommands
 from agent.ctl.progress import show_progress
 from agent.ctl.result import CliError, CommandResult, degraded_if
-
-TYPE_CHECKING = False  # Importing typing would delay every command.
-if TYPE_CHECKING:
-    from typing import Any
 
 _PROGRESS_ROUTE = "/head/files/progress"
 _FILE_COLUMNS = ("file", "kind", "size", "modified", "reason")

@@ -3,17 +3,16 @@
 from __future__ import annotations
 
 import time
+from argparse import ArgumentParser, Namespace
+from typing import Any
 
 from agent.ctl.agent_client import ApiResponse, get_cluster_info, request, wait_for_restart
 from agent.ctl.commands.database import describe_recovery, describe_source
+from agent.ctl.compromised_head import check_options, evict_compromised
+from agent.ctl.head_lookup import find_head
 from agent.ctl.output import check_plan_not_grown, confirm, format_count
 from agent.ctl.parser import add_command, add_config_option, add_subcommands, parse_seconds, set_command
 from agent.ctl.result import CliError, CommandResult, ExitStatus, degraded_if
-
-TYPE_CHECKING = False  # Importing typing would delay every command.
-if TYPE_CHECKING:
-    from argparse import ArgumentParser, Namespace
-    from typing import Any
 
 _STATE_ORDER = ("down", "unknown", "suspect", "maintenance", "up")
 _HIDDEN = ("ca_pem", "generation", "edition", "joined_with")
@@ -157,8 +156,6 @@ def set_maintenance(arguments: Namespace) -> CommandResult:
 def evict(arguments: Namespace) -> CommandResult:
     """Remove one head, or all that are down."""
     if arguments.compromised:
-        from agent.ctl.compromised_head import check_options
-
         check_options(arguments)
     if arguments.down:
         return _evict_down(arguments)
@@ -181,8 +178,6 @@ def evict(arguments: Namespace) -> CommandResult:
         return plan
     confirm(arguments, doing, plan)
     if arguments.compromised:
-        from agent.ctl.compromised_head import evict_compromised
-
         return evict_compromised(arguments, head)
     request(arguments.agent, "DELETE", f"/head/{uid}", doing=doing)
     return CommandResult(uid, lines=[f"Removed {uid}"])
@@ -222,8 +217,6 @@ def _evict_down(arguments: Namespace) -> CommandResult:
 def _find_uid(arguments: Namespace) -> str:
     if arguments.uid == "self":
         return "self"
-    from agent.ctl.head_lookup import find_head
-
     return find_head(arguments.agent, arguments.uid)
 
 

@@ -11,9 +11,9 @@ from argparse import ArgumentParser, Namespace
 from collections.abc import Iterator
 from pathlib import Path
 
+from agent.base.formatting import format_bytes
 from agent.ctl.agent_client import AgentEndpoint, request
 from agent.ctl.commands.doctor import run_doctor
-from agent.ctl.output import format_bytes
 from agent.ctl.parser import add_config_option, set_command
 from agent.ctl.result import CliError, CommandResult, degraded_if
 from agent.doctor import support_data

@@ -3,18 +3,17 @@
 from __future__ import annotations
 
 import shlex
-from argparse import Action
+import subprocess
+from argparse import Action, ArgumentParser, Namespace
 from collections.abc import Iterator
+from typing import Any
+from urllib.parse import quote
 
 from agent.base.forms import split_list
 from agent.ctl.agent_client import request
 from agent.ctl.parser import add_command, add_subcommands, set_command
 from agent.ctl.result import CliError, CommandResult, ExitStatus, degraded_if
-
-TYPE_CHECKING = False  # Importing typing would delay every command.
-if TYPE_CHECKING:
-    from argparse import ArgumentParser, Namespace
-    from typing import Any
+from agent.ctl.service_watch import print_events
 
 _ACTIONS = {"start": "", "stop": "", "restart": "", "reload": "", "enable": "start", "disable": "stop"}
 """The actions on services, each with the action that --now adds."""
@@ -166,8 +165,6 @@ def _change_pause(arguments: Namespace, verb: str, body: dict[str, Any]) -> Comm
 
 def watch_services(arguments: Namespace) -> None:
     """Print the services, then each change, until Ctrl-C."""
-    from agent.ctl.service_watch import print_events
-
     print_events(arguments)
 
 
@@ -193,8 +190,6 @@ def show_properties(arguments: Namespace) -> CommandResult:
 
 
 def _get_services(arguments: Namespace) -> list[dict[str, Any]]:
-    from urllib.parse import quote
-
     return [
         request(arguments.agent, "GET", f"/head/service/{quote(name, safe='')}", doing=f"show {name}").data
         for name in arguments.service
@@ -241,8 +236,6 @@ def _describe_decision(details: dict[str, Any]) -> str | None:
 
 def _read_journal(arguments: Namespace, unit: str) -> list[str]:
     """Return the last lines of a service. For another head, return the command that shows them there."""
-    import subprocess
-
     kind = "user-unit" if arguments.has_user_units else "unit"
     command = ["journalctl", "--quiet", "--no-pager", "--no-hostname", "--lines=10", f"--{kind}={unit}"]
     if arguments.agent.head:

@@ -8,9 +8,10 @@ from argparse import ArgumentParser, Namespace
 from typing import Any
 from urllib.parse import quote
 
+from agent.base.formatting import format_bytes
 from agent.ctl.agent_client import DOCTOR_TIMEOUT, get_doctor_report, request
 from agent.ctl.findings import format_findings, read_findings
-from agent.ctl.output import format_bytes, format_count
+from agent.ctl.output import format_count
 from agent.ctl.parser import set_command
 from agent.ctl.result import CommandResult, degraded_if
 from agent.doctor.finding import Finding, Level, sort_findings
