@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Any, TypedDict
 
-from agent.base.errors import AgentError, InvalidValue
+from agent.base.errors import AgentError, Forbidden, InvalidValue
 from agent.peers.head_status import HeadState
 from agent.peers.messages import MAX_LIST_RESPONSE_BYTES, PeerClient
 from agent.web.forwarding import operator_headers
@@ -41,6 +41,13 @@ async def answer_in_scope(
         raise InvalidValue(f"?{SCOPE}={scope[:20]} must be head or cluster")
     if scope == "head":
         return await route.handler(request)
+    if route.is_write and request.caller.authenticated_by == "address":
+        # The other heads would see this head's certificate, and their `[access] addresses` would not apply.
+        raise Forbidden(
+            f"a change with ?{SCOPE}=cluster needs a head's certificate, and the client is known by its address alone. "
+            "Send the request to each head, or to the Unix socket",
+            code="not-a-known-head",
+        )
     heads, headers = await list_heads(), operator_headers(request, self_uid)
     own = await route.handler(request)
     # A change takes the cluster's maintenance lock, so the heads make it one after the other.

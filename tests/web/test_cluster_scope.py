@@ -6,7 +6,10 @@ import os
 
 import pytest
 
+from agent.web.request_context import Caller, Result
+from agent.web.router import SCOPE, Route, RouteAccess
 from tests.support import head_daemons
+from tests.support.http import AllowAll, client, served
 from tests.support.ssh import pair
 
 UNUSED, TRASH = "/head/files/unused", "/head/files/trash"
@@ -70,3 +73,26 @@ async def test_a_head_that_fails_is_named_and_hides_no_other(heads):
     for query in ("scope=all", "scope=", "scope=head&scope=cluster"):
         assert (await one.ask("DELETE", f"{UNUSED}?force=1&{query}"))[0] == 422
     assert (one.directory / "store/old1").exists()
+
+
+class AdmittedByAddress(AllowAll):
+    """What `[access] addresses = all` makes of a user on another head."""
+
+    def identify_peer(self, request):
+        return Caller(local=False, address="192.0.2.9", head_uid=ABSENT, authenticated_by="address")
+
+
+async def test_an_address_does_not_get_the_rights_of_this_heads_certificate(tmp_path):
+    removals = []
+
+    @Route("DELETE", UNUSED, RouteAccess.KNOWN_HEAD, parameters=(SCOPE,), data=list[str])
+    async def remove(request):
+        """Remove nothing."""
+        removals.append(request.query_param(SCOPE))
+        return Result([])
+
+    async with served(tmp_path / "s", [remove.bind()], authorizer=AdmittedByAddress()), client(tmp_path / "s") as http:
+        refused = await http.delete(f"{UNUSED}?scope=cluster")
+        assert (refused.status, (await refused.json())["code"]) == (403, "not-a-known-head")
+        assert (await http.delete(f"{UNUSED}?scope=head")).status == 200
+    assert removals == ["head"]
