@@ -12,12 +12,13 @@ from msgspec import Meta, Struct
 from typing_extensions import override
 
 from agent.base.errors import Conflict, InvalidValue
+from agent.compat.shared_ca import is_shared_ca
 from agent.files.file_entries import KeptFile
 from agent.files.file_referrers import FileReferrer
 from agent.files.references import References
 from agent.heads.routes import HEADS_BY_UID, WarningsMeta
 from agent.peers.head_record import HEADS
-from agent.tls.cluster_members import ClusterMembers
+from agent.tls.cluster_members import ClusterMembers, Head
 from agent.web.request_context import RequestContext, Result
 from agent.web.router import Route, RouteAccess
 
@@ -51,7 +52,7 @@ def with_old_names(
     extended = []
     for route in routes:
         if route.data == HEADS_BY_UID:
-            route = _with_head_constants(route)
+            route = _with_head_constants(members, route)
         extend = extensions.get((route.method, route.path))
         extended.append(extend(route) if extend else route)
     return [*extended, filter_referenced.bind(references)]
@@ -94,18 +95,26 @@ def _with_ignored_force(route: Route) -> Route:
     return dataclasses.replace(route, flags=(*route.flags, "force"))
 
 
-def _with_head_constants(route: Route) -> Route:
+def _with_head_constants(members: Callable[[], ClusterMembers], route: Route) -> Route:
     async def handler(request: RequestContext) -> Result:
         result = await route.handler(request)
-        result.data = {uid: {**head, **_HEAD_CONSTANTS} for uid, head in result.data.items()}
+        if not any(map(_refuses_constants, members().heads.values())):
+            result.data = {uid: {**head, **_HEAD_CONSTANTS} for uid, head in result.data.items()}
         return result
 
     return dataclasses.replace(route, data=_heads_with_constants(), handler=handler)
 
 
+def _refuses_constants(head: Head) -> bool:
+    """The second build of 0.2.0 refuses a PUT that has them. Unlike the first one, it gives a head a CA of its own."""
+    return head.version == "0.2.0" and not is_shared_ca(head.ca_pem)
+
+
 @cache
 def _heads_with_constants() -> Any:
-    fields = [(name, Annotated[kind, _DEPRECATED]) for name, kind in _HEAD_CONSTANT_TYPES.items()]
+    fields = [
+        (name, Annotated[kind, _DEPRECATED], _HEAD_CONSTANTS[name]) for name, kind in _HEAD_CONSTANT_TYPES.items()
+    ]
     head = msgspec.defstruct(HEADS.response_type.__name__, fields, bases=(HEADS.response_type,))
     return dict[str, head]  # type: ignore[valid-type]
 

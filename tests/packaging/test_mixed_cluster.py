@@ -1,0 +1,96 @@
+"""Heads of the previous release and of this version join each other, and work together."""
+
+from __future__ import annotations
+
+import contextlib
+import json
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+from agent import __version__
+from tests.support.heads.cluster import Cluster, everywhere
+from tests.support.heads.head import wait_for
+from tests.support.installing import answering, dpkg, platform
+
+pytestmark = pytest.mark.release
+
+
+@pytest.fixture(scope="module")
+def cluster(bare, previous, current):
+    """The new head has joined an old one, and a second old head has joined through the new one."""
+    old, new, late = heads = bare.boot_all("old", "new", "late")
+    for head in heads:
+        platform(head, "[files]\nroot = /srv/store\n")
+    with ThreadPoolExecutor(3) as pool:
+        list(pool.map(lambda head, deb: dpkg(head, deb, "--force-confold"), heads, (previous, current, previous)))
+    assert [answering(head) == __version__ for head in heads] == [False, True, False]
+    made = Cluster(bare, [old])
+    made.join(new, through=old)
+    made.join(late, through=new)
+    made.settled()
+    yield made
+    for head in heads:
+        head.crash()
+    bare.shut_down_all(heads)
+
+
+def write_everywhere(cluster, prefix):
+    for head in cluster.heads:
+        assert head.api("POST", "/images", {"name": f"{prefix}-{head.name}"}).status == 201
+    names = {f"{prefix}-{head.name}" for head in cluster.heads}
+    everywhere(cluster.heads, lambda one: names <= {i["name"] for i in one.api("GET", "/images").data.values()}, "all")
+
+
+def problems(head):
+    findings = json.loads(head.run("cw-headctl", "status", "--json", check=False).stdout)["findings"]
+    return [one for one in findings if one["level"] != "ok" and one["check"] != "versions"]
+
+
+def wait_until_well(cluster):
+    for head in cluster.heads:
+        with contextlib.suppress(TimeoutError):
+            wait_for(lambda head=head: not problems(head), "a good status", pause=0.5)
+        assert problems(head) == []
+        assert head.api("GET", "/readyz").status == 200
+
+
+def test_all_heads_write_and_report_only_the_versions(cluster):
+    write_everywhere(cluster, "joined")
+    wait_until_well(cluster)
+
+
+def test_an_old_head_accepts_the_records_that_a_new_one_shows(cluster):
+    old, new, _ = cluster.heads
+    image = new.api("POST", "/images", {"name": "shown"}).data
+    paths = {
+        new.uid: f"/head/{new.uid}",
+        image: f"/image/{image}",
+        (boot := new.api("POST", "/bootconfigs", {"name": "shown", "image": "shown"}).data): f"/bootconfig/{boot}",
+        (repo := new.api("POST", "/repos", {"name": "shown"}).data): f"/repo/{repo}",
+    }
+    everywhere([old], lambda one: one.api("GET", paths[repo]).data, "the repository")
+
+    for uid, path in paths.items():
+        answer = old.api("PUT", path, new.api("GET", path).data[uid])
+        assert answer.status == 200, answer.body
+
+
+def test_a_new_head_rotates_its_ca_beside_old_ones(cluster):
+    cluster.heads[1].run("cw-headctl", "ca", "rotate", timeout=240)
+
+    cluster.settled()
+    write_everywhere(cluster, "rotated")
+    wait_until_well(cluster)
+
+
+def test_each_version_leaves_the_other(cluster):
+    old, new, late = cluster.heads
+    for head in (late, new):
+        head.run("cw-headctl", "leave", "--yes", timeout=120)
+        cluster.heads.remove(head)
+        cluster.settled()
+        write_everywhere(cluster, f"without-{head.name}")
+
+    assert list(new.api("GET", "/heads").data) == [new.uid]
+    assert list(old.api("GET", "/heads").data) == [old.uid]
