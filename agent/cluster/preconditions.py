@@ -26,11 +26,15 @@ class MembershipChecks(Struct, frozen=True):
 
     def is_member(self, info: ClusterInfo, cluster: JoinResponse) -> bool:
         """Return whether this head already is a working member of that cluster."""
+        return self._belongs_to(info, cluster) and self.store.staleness is None
+
+    def _belongs_to(self, info: ClusterInfo, cluster: JoinResponse) -> bool:
+        """Return whether this head uses the database of that cluster, and is listed there with its present keys."""
         members, own = self.registry.members, self.registry.own_head
         record = cluster.heads.get(members.self_uid)
-        has_same_key = record is not None and own is not None and record.get("key_sha256") == own.key_sha256
-        shares_database = self.current.engine != SQLITE and self.store.staleness is None
-        return info.cluster == members.cluster and has_same_key and shares_database
+        if record is None or own is None or self.current.engine == SQLITE or info.cluster != members.cluster:
+            return False
+        return record.get("key_sha256") == own.key_sha256 and (own.ca_pem or "").strip() in (record.get("ca_pem") or "")
 
     def has_own_objects(self, info: ClusterInfo) -> bool:
         """Return whether this head belongs to that cluster, but has kept its objects in a database of its own."""
@@ -51,7 +55,9 @@ class MembershipChecks(Struct, frozen=True):
         # Also with `force`, which a playbook may always pass: this head may have the last copy of the records.
         if reinstalled and (count or has_quorum or not force) and await self.database.is_listed():
             raise Conflict(explain_reinstalled(reinstalled, has_quorum=has_quorum), code="joined-elsewhere")
-        await self.check_alone(force=force, is_same_cluster=info.cluster == members.cluster)
+        # A join discards this head's member, which its own cluster may need to get the quorum back.
+        may_abandon = force and not self._belongs_to(info, cluster)
+        await self.check_alone(force=may_abandon, is_same_cluster=info.cluster == members.cluster)
         if count and info.cluster != members.cluster and not force:
             raise Conflict(
                 f"cannot join: this head has {count} images, boot configurations or repositories, and those of the "

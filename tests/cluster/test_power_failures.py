@@ -5,13 +5,16 @@ from __future__ import annotations
 import asyncio
 import signal
 from collections.abc import AsyncIterator
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
+from agent.base.errors import Conflict
 from agent.cluster.etcd_settings import DATABASE_FILE
 from agent.records.record import Kind
 from agent.records.record_store import Put
+from agent.records.sqlite import archive
 from tests.support.cluster_heads import ClusterHead, cluster_heads
 from tests.support.waiting import wait_for
 
@@ -31,6 +34,20 @@ async def count_images(head: ClusterHead) -> int:
     return len(await head.cluster.database.store.list_records(Kind.IMAGE))
 
 
+async def lag_behind_the_member(lost: ClusterHead, left: ClusterHead) -> None:
+    """Leave a head without a quorum, with 20 images in its member and one in the agent's copy."""
+    await lost.write(image(0))
+    await wait_for(lambda: left.cluster.database.store.revision == lost.cluster.database.store.revision)
+    starts = left.starts
+    async with left.agent_stopped():
+        for number in range(1, 20):
+            await lost.write(image(number))
+        await power_off(lost, left)
+        lost.stop()
+    await left.restarted(starts)
+    assert await count_images(left) == 1
+
+
 @pytest.fixture
 async def pair(tmp_path: Path) -> AsyncIterator[list[ClusterHead]]:
     """Two voters."""
@@ -43,16 +60,7 @@ async def pair(tmp_path: Path) -> AsyncIterator[list[ClusterHead]]:
 
 async def test_recovery_has_the_writes_that_only_the_member_got(pair: list[ClusterHead]) -> None:
     lost, left = pair
-    await lost.write(image(0))
-    await wait_for(lambda: left.cluster.database.store.revision == lost.cluster.database.store.revision)
-    starts = left.starts
-    async with left.agent_stopped():
-        for number in range(1, 20):
-            await lost.write(image(number))
-        await power_off(lost, left)
-        lost.stop()
-    await left.restarted(starts)
-    assert await count_images(left) == 1
+    await lag_behind_the_member(lost, left)
 
     calls = []
     peer = await asyncio.start_server(lambda _reader, writer: calls.append(writer.close()), lost.address, 52392)
@@ -121,3 +129,47 @@ async def test_only_voter_hands_over_and_its_successor_survives_a_power_failure(
 
         await second.write(image(0))
         assert await second.cluster.database.etcd.vote.problem() is None
+
+
+async def test_forced_join_to_its_own_cluster_keeps_the_member(pair: list[ClusterHead]) -> None:
+    first, second = pair
+    invitation = replace(await first.invitation(), force=True)
+    await power_off(first, second)
+    await wait_for(lambda: second.cluster.database.store.staleness is not None, seconds=30)
+
+    with pytest.raises(Conflict, match="already belongs to that cluster"):
+        await second.changes.join(invitation)
+
+    first.etcd.has_power = second.etcd.has_power = True
+    await second.write(image(0))
+
+
+async def test_forced_join_backs_up_the_writes_that_only_the_member_got(tmp_path: Path) -> None:
+    async with cluster_heads(tmp_path, 3) as (lost, left, other):
+        await lost.form()
+        await other.form()
+        await left.join(lost)
+        await lost.wait_for_voters(lost, left)
+        await lag_behind_the_member(lost, left)
+
+        await left.changes.join(replace(await other.invitation(), force=True))
+
+        records = archive.read_records(max(left.state.glob("backups/*.db")))
+        assert sum(record.kind is Kind.IMAGE for record in records) == 20
+
+
+async def test_evicted_head_leaves_with_the_writes_that_only_its_member_got(pair: list[ClusterHead]) -> None:
+    staying, evicted = pair
+    starts = evicted.starts
+    async with evicted.agent_stopped():
+        for number in range(20):
+            await staying.write(image(number))
+        await staying.cluster.head_service.remove(evicted.uid, None)
+        await staying.wait_for_voters(staying)
+    await evicted.restarted(starts)
+    await wait_for(lambda: evicted.cluster.registry.problem, seconds=30)
+
+    await evicted.changes.leave()
+
+    await evicted.restarted(starts + 1)
+    assert await count_images(evicted) == 20
