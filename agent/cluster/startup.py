@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import ssl
 from collections.abc import Callable
 from pathlib import Path
 
@@ -120,7 +121,10 @@ def _site_tls(config: Config, membership: Membership) -> TlsProvider:
             "[etcd] endpoints names an etcd of the site, but the records of this head are in the etcd of its "
             "cluster. Remove endpoints, or leave the cluster first"
         )
-    return SiteTlsProvider(config.etcd.ca, config.etcd.certificate) if config.etcd.ca else lambda _url: {}
+    if config.etcd.ca is None:
+        no_trust = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)  # aiohttp would trust the system's CAs.
+        return lambda _url: {"ssl": no_trust}
+    return SiteTlsProvider(config.etcd.ca, config.etcd.certificate)
 
 
 async def _load_heads(registry: HeadRegistry) -> None:
