@@ -1,4 +1,8 @@
-"""The entry point of the daemon: arguments, --check-config, and exit statuses."""
+"""The entry point of the daemon: arguments, --check-config, and exit statuses.
+
+Libraries are imported where the daemon starts. So --check-config takes a quarter of the time, and the manual page is
+built with the standard library alone.
+"""
 
 from __future__ import annotations
 
@@ -9,14 +13,11 @@ import sys
 from collections.abc import Callable
 from pathlib import Path
 
-import structlog
-
 from agent import __version__
 from agent.app import startup
 from agent.config import CONFIG_PATH, ConfigError, LiveConfig, check_readable, load
 from agent.config.system_files import AGENT_USER
 from agent.log import journald
-from agent.log.setup import Logging
 
 
 def build_parser() -> argparse.ArgumentParser:
@@ -76,7 +77,6 @@ def main(argv: list[str] | None = None) -> int:
 
 
 def _run_daemon(config_path: Path, live: LiveConfig, on_ready: Callable[[], None] = lambda: None) -> int:
-    # Not at the top: --check-config would take three times as long.
     from agent.app.daemon import run
     from agent.peers.event_loop import EventLoop
 
@@ -98,6 +98,10 @@ def _log_invalid_configuration(reason: str) -> bool:
     """Log the error to the journal. Returns False if standard error is not the journal."""
     if not journald.stderr_is_journal():
         return False
+    import structlog
+
+    from agent.log.setup import Logging
+
     logging = Logging("info", "journal")
     structlog.get_logger().error("Configuration refused", reason=reason, todo="fix this, then run `cw-headctl setup`")
     logging.close()
