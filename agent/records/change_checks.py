@@ -12,7 +12,7 @@ from agent.records.record_store import ABSENT, Change, Delete, Put
 MAX_OBJECTS_SIZE = 16 * 2**20
 """The largest size of all objects together, in bytes.
 
-The unit may use 512 MiB of memory, and an idle agent uses 70 to 90. A GET of 16 repositories of 1 MiB uses 65 MiB more,
+A GET of them must fit into the unit's MemoryMax=, beside everything else. For 16 repositories of 1 MiB it uses 65 MiB,
 or 290 MiB if their texts are emojis, which take the most memory when decoded.
 """
 OBJECT_OVERHEAD = 256

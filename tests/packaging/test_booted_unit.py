@@ -36,7 +36,7 @@ def test_systemd_understands_every_line(head: Head) -> None:
 
 
 def test_the_limits_are_in_force(head: Head) -> None:
-    assert head.show(UNIT, "MemoryMax") == str(512 * 2**20)
+    assert head.show(UNIT, "MemoryMax") == str(1536 * 2**20)
     assert head.show(UNIT, "TasksMax") == "256"
     limits = head.path(f"/proc/{head.show(UNIT, 'MainPID')}/limits").read_text()
     assert re.search(r"Max open files\s+16384\s+16384", limits)

@@ -9,8 +9,9 @@ from pathlib import Path
 import pytest
 
 from agent import __version__
+from agent.tls.limits import BUFFER_BYTES
 from tests.demo.throwaway import furnish
-from tests.support import packages
+from tests.support import packages, tls_buffer
 from tests.support.heads import Head, Heads
 from tests.support.heads.head import UNIT, wait_for
 from tests.support.installing import KEEP, QUIET, active, answering, apt, platform, state
@@ -49,6 +50,9 @@ def use(head: Head) -> None:
 def test_the_package_works_on_debian_13() -> None:
     with installed(13) as (_, head):
         use(head)
+        modules = "PYTHONPATH=/usr/lib/clusterware-head-agent:/usr/lib/clusterware-head-agent/lib"
+        measured = head.run("env", modules, "python3.13", "-B", "-c", Path(tls_buffer.__file__).read_text())
+        assert int(measured.stdout) < 2 * BUFFER_BYTES, "this Python ignores SSLProtocol.max_size"
 
 
 @pytest.mark.timeout(900)

@@ -9,7 +9,7 @@ import pytest
 
 from tests.support import packages
 from tests.support.heads.cluster import Cluster, ca_sha256, everywhere, failing
-from tests.support.heads.head import wait_for
+from tests.support.heads.head import SOCKET, wait_for
 from tests.support.heads.writing import missing, writing
 from tests.support.installing import dpkg, platform
 
@@ -53,6 +53,14 @@ def unused(head):
     return [file["filename"] for file in answer.data] if answer.status == 200 else answer.body["code"]
 
 
+def hears_all(head, heads):
+    """Return whether a head has heartbeats from all others, and sends its own to them."""
+    lines = head.run("curl", "-s", "--unix-socket", f"/{SOCKET}", "http://head/metrics").stdout.splitlines()
+    links = [float(line.split()[-1]) for line in lines if line.startswith("clusterware_head_heartbeat_links")]
+    states = {one["state"] for one in head.api("GET", "/heads").data.values()}
+    return links == [len(heads) - 1] * 2 and states == {"up"}
+
+
 def problems(head):
     report = json.loads(head.run("cw-headctl", "doctor", "--json", check=False).stdout)
     return {finding["check"] for finding in report["findings"] if finding["level"] != "ok"}
@@ -70,6 +78,7 @@ def test_three_heads_on_etcd_stay_one_cluster_and_rotate_their_ca(bare, old_head
     create(heads[0], "bootconfigs", {"name": "old", "kernel": {"filename": "k"}, "cmdline": "ks=http://head/old.ks"})
 
     install(heads[0], current)
+    everywhere(heads, lambda head: hears_all(head, heads), "old and new heads to hear each other")
     create(heads[1], "bootconfigs", {"name": "late", "kernel": {"filename": "k"}, "cmdline": "ks=http://head/late.ks"})
     wait_for(lambda: unused(heads[0]) == ["spare"], "the files in texts to count as referenced")
     assert "not upgraded" in failing(heads[0], "cw-headctl", "ca", "rotate").stderr

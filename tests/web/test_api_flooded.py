@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import http.client
 import json
 import resource
 import select
@@ -14,6 +15,7 @@ from pathlib import Path
 import pytest
 
 from agent.tls.client_contexts import unverified_context
+from agent.tls.limits import BUFFER_BYTES
 from agent.web.connection_limits import (
     MAX_CONNECTIONS,
     MAX_CONNECTIONS_PER_ORIGIN,
@@ -259,3 +261,20 @@ async def test_a_token_does_not_allow_more_large_handshakes(agent: Daemon) -> No
             sockets[-1].sendall(f"GET /heads HTTP/1.1\r\nHost: x\r\nAuthorization: Bearer {token}\r\n\r\n".encode())
             assert sockets[-1].recv(100).startswith(b"HTTP/1.1 200")
         assert is_over(sockets[0])
+
+
+def test_a_connection_does_not_keep_the_memory_of_a_large_response(tmp_path: Path) -> None:
+    """A new agent has no free memory from other tests."""
+    with ready(configure(tmp_path)) as new, held() as sockets:
+
+        def download() -> int:
+            sockets.append(tls := shaken(connected("127.0.0.1", new.port, 0)))
+            tls.sendall(b"GET /openapi.json HTTP/1.1\r\nHost: x\r\n\r\n")
+            with http.client.HTTPResponse(tls) as response:
+                response.begin()
+                return len(response.read())
+
+        assert download() > 4 * BUFFER_BYTES
+        before = new.memory()
+        downloaded = sum(download() for _ in range(40))
+        assert new.memory() - before < downloaded

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 
-from agent.web.connection_limits import ConnectionLimiter
+from agent.web.connection_limits import MAX_LARGE_HANDSHAKES, ConnectionLimiter, ConnectionLimits
 from tests.support.waiting import wait_for
 
 
@@ -90,3 +90,14 @@ def test_a_released_connection_is_not_closed() -> None:
     limiter.release(gone)
     entered(limiter, 3, "192.0.2.1")
     assert not gone.closed
+
+
+def test_large_handshakes_are_refused_until_the_closed_ones_have_freed_their_memory() -> None:
+    limits = ConnectionLimits()
+    burst = [Connection() for _ in range(3 * MAX_LARGE_HANDSHAKES)]
+    admitted = [connection for connection in burst if limits.acquire_large_handshake(connection, "192.0.2.1")]
+    assert [connection.closed for connection in admitted] == [True] * MAX_LARGE_HANDSHAKES + [
+        False
+    ] * MAX_LARGE_HANDSHAKES
+    limits.release_large_handshake(admitted[0])
+    assert limits.acquire_large_handshake(Connection(), "192.0.2.1")
