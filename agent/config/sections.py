@@ -69,14 +69,13 @@ class ApiConfig:
     listen: tuple[str, ...] = key(
         ("[::]:52390",),
         LISTEN_ADDRESSES,
-        "The addresses and ports for TLS. Under systemd the socket unit listens: after a change, run `cw-headctl "
-        "config apply`.",
+        "The addresses and ports for TLS. Under systemd the socket unit listens.",
         restart=True,
     )
     socket: Path = key(
         Path("/run/clusterware-head-agent.sock"),
         PATH,
-        "The Unix socket for operators. Everybody who can open it may do everything.",
+        "The Unix socket for operators. Whoever can open it may do everything that does not need root.",
         restart=True,
     )
     url: str = key(
@@ -148,7 +147,7 @@ class ServicesConfig:
             "grafana-server.service",
         ),
         UNIT_PATTERNS,
-        "The units that are services of the head. After a change, run `cw-headctl config apply`.",
+        "The units that are services of the head.",
     )
     timeout: float = key(90.0, duration(1, 3600), "How long an action waits for the job of systemd.")
     heal: bool = key(default=True, kind=BOOLEAN, meaning="Restart an enabled unit when systemd has given up on it.")
@@ -271,7 +270,7 @@ class EtcdConfig:
     peer_port: int = key(
         52392,
         number(1, 65535),
-        "The port of the agent's own etcd for its peers. After a change, run `cw-headctl config apply`.",
+        "The port of the agent's own etcd for its peers.",
         restart=True,
     )
     binary: Path = key(Path("/usr/bin/etcd"), PATH, "The etcd program, version 3.4 or newer.", restart=True)

@@ -50,7 +50,7 @@ class _ConnectionIdentity:
 
 
 class Authorizer:
-    """The access rules of docs/api.md.
+    """The access rules of SECURITY.md.
 
     The Unix socket opens every route except those for other heads. Over TLS, a token opens only token routes, and a
     known head only the routes for heads.

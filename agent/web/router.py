@@ -28,7 +28,7 @@ async def _no_handler(_: RequestContext) -> Result:
 
 
 class RouteAccess(StrEnum):
-    """Who may call a route. docs/api.md explains each."""
+    """Who may call a route. SECURITY.md explains each."""
 
     PUBLIC = "public"
     TOKEN = "token"

@@ -24,7 +24,7 @@ class Operator:
 
     def __init__(self) -> None:
         text = PAGE.read_text()
-        blocks = re.findall(r"^    (?:head1\$ |head2\$ )?(cw-headctl .*)$", text, re.MULTILINE)
+        blocks = re.findall(r"^ +head\d# (cw-headctl [^&\n]*\w)", text, re.MULTILINE)
         inline = re.findall(r"`(cw-headctl [^`]*)`", text)
         self.open = {*blocks, *inline}
 
@@ -70,7 +70,12 @@ def test_every_command_of_the_page_works(heads: Heads, three_alone: list[Head]) 
     join(three)
     wait_for(is_well, "a status without findings", 3 * SLACK)
     assert operator.types(two, "cw-headctl heads ls").stdout.count(" up ") == 3
-    operator.types(two, "cw-headctl doctor", check=False)
+    assert "may be stopped" in operator.types(two, "cw-headctl heads ok-to-stop --wait 300").stdout
+    former = operator.types(two, "cw-headctl ca show").stdout
+    operator.types(two, "cw-headctl ca rotate", "--yes")
+    wait_for(is_well, "a status without findings", 3 * SLACK)
+    assert operator.types(two, "cw-headctl ca show").stdout != former
+    assert operator.types(one, "cw-headctl ca").stdout.count("BEGIN CERTIFICATE") >= 3
     operator.types(one, "cw-headctl --head UID services", check=False, UID=two.uid)
     rows = operator.types(one, "cw-headctl --all-heads services", check=False).stdout.splitlines()[1:]
     assert {row.split()[0] for row in rows} == {"page1", "page2", "page3"}

@@ -109,6 +109,12 @@ def test_commands_in_messages_are_valid(capsys: pytest.CaptureFixture[str]) -> N
     assert len(output) > 100
 
 
+def test_the_commands_that_need_root_are_listed() -> None:
+    listed = (ROOT / "SECURITY.md").read_text().partition("<!-- root: begin -->")[2].partition("<!-- root: end -->")[0]
+    for_root = {parser.get_default("command") for parser in walk(build_parser()) if parser.get_default("root")}
+    assert {*re.findall("`(.*?)`", listed), "token"} == for_root  # `token` alone is `token make`.
+
+
 def test_these_checks_find_errors(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     document = tmp_path / "x.md"
     document.write_text(

@@ -77,11 +77,7 @@ def test_documents_in_messages_are_installed(root: Path) -> None:
     assert {name for name in named if not (root / f"usr/share/doc/{NAME}" / name).exists()} == set()
     assert {"docs/operations.md", "docs/upgrade.md"} <= {*named}
     for page in (root / f"usr/share/doc/{NAME}").rglob("*.md"):
-        missing = {
-            said.text
-            for said in links(page)
-            if not (page.parent / said.text.partition("#")[0]).exists() and "CHANGELOG.md" not in said.text
-        }
+        missing = {said.text for said in links(page) if not (page.parent / said.text.partition("#")[0]).exists()}
         assert missing == set(), page
 
 

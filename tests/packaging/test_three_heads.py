@@ -20,6 +20,7 @@ pytestmark = pytest.mark.release
 
 CHECKOUT = Path(__file__).parents[2]
 README, INSTALL, CLUSTER, UPGRADE = "README.md", "docs/install.md", "docs/cluster.md", "docs/upgrade.md"
+CONFIGURATION = "docs/configuration.md"
 STORE = "/opt/scyld/clusterware/storage"
 TIMEOUT = 40.0
 DONE, FAILED, USAGE, DEGRADED, UNREACHABLE, DENIED = range(6)
@@ -130,7 +131,7 @@ def _first_configuration(head: Head, output: str) -> None:
     assert "[head] uid: is not set" in said(head, "cw-headctl doctor", status=UNREACHABLE)
     assert "To configure and start it: cw-headctl setup" in output
     assert "Wrote /etc/polkit-1/rules.d" in types(head, INSTALL, "cw-headctl setup", more=f" --uid {head.uid}")
-    assert head.uid in types(head, INSTALL, "clusterware-head-agent --check-config")
+    assert head.uid in types(head, CONFIGURATION, "cw-headctl config check")
     said(head, "useradd --create-home alice")
     types(head, INSTALL, "usermod --append --groups clusterware-admin,systemd-journal alice")
     assert NAME in said(head, "runuser -u alice -- cw-headctl services")
@@ -181,7 +182,7 @@ def _remove_files(head: Head) -> None:
     said(head, f"cd {STORE} && for file in kept.squashfs old.iso; do head -c 1000 /dev/zero > $file; done; "
                "touch --date '2 hours ago' *")  # fmt: skip
     _set(head, "files", "min_age", "1s")
-    assert "To do: systemctl reload" in types(head, INSTALL, "cw-headctl config apply")
+    assert "To do: systemctl reload" in types(head, CONFIGURATION, "cw-headctl config apply")
     head.reload_agent()
     assert said(head, "cw-headctl config apply") == "Nothing to write: the configuration is applied.\n"
     wait_for(lambda: "is only" not in said(head, "cw-headctl files unused"), "the file to be old enough")

@@ -22,7 +22,7 @@ from tests.support.heads.layers import CHECKOUT
 
 _PREVIOUS = CHECKOUT / "packaging/previous-version"
 _KEPT = CHECKOUT / "build/packages/tests"
-_SOURCES = ("agent", "systemd", "etc", "packaging", "docs", "CHANGELOG.md", "build/man")
+_SOURCES = ("agent", "systemd", "etc", "packaging", "docs", "CHANGELOG.md", "SECURITY.md", "build/man")
 _LIBRARIES = "build/lib/installed"
 _LOCK = "packaging/requirements.lock"
 NEXT = "0.99.0"
