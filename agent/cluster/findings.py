@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Callable, Collection, Iterable, Sequence
+from dataclasses import replace
 from datetime import timedelta
 from functools import partial
 
 from msgspec import Struct
-from msgspec.structs import replace
 
 from agent.base.disk import Disk
 from agent.base.environment import Clock

@@ -3,8 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-
-from msgspec.structs import replace
+from dataclasses import replace
 
 from agent.doctor.finding import THIS_HEAD, Cause, Finding, Level
 

@@ -3,17 +3,24 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import fields
 from typing import Any
 
-import msgspec
-
 from agent.ctl.output import format_count
-from agent.doctor.finding import Finding, Level
+from agent.doctor.finding import Finding, FindingAction, Level
 
 
 def read_findings(report: Mapping[str, Any]) -> list[Finding]:
     """Return the findings of a report."""
-    return msgspec.convert(report["findings"], list[Finding])
+    return [_read_finding(given) for given in report["findings"]]
+
+
+def _read_finding(given: Mapping[str, Any]) -> Finding:
+    """Leave out unknown fields: the agent may be newer than this command."""
+    values = {field.name: given[field.name] for field in fields(Finding) if field.name in given}
+    if action := given.get("action"):
+        values["action"] = FindingAction(action["title"], action["method"], action["path"], action["body"])
+    return Finding(**values | {"level": Level(given["level"])})
 
 
 def format_findings(findings: Iterable[Finding]) -> list[str]:

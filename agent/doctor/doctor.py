@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 import structlog
-from msgspec.structs import replace
+from msgspec import structs
 
 from agent.base.environment import Clock
 from agent.base.errors import AgentError, NotFound, TimedOut
@@ -85,8 +85,8 @@ class Doctor:
             report = self._last_run[1]
         if local:
             return report
-        backup = replace(report.backup, path=None) if report.backup else None
-        return replace(report, findings=tuple(redact_paths(report.findings)), backup=backup)
+        backup = structs.replace(report.backup, path=None) if report.backup else None
+        return structs.replace(report, findings=tuple(redact_paths(report.findings)), backup=backup)
 
     async def ignore(self, finding_id: str) -> Finding:
         """Ignore a present finding. Raises NotFound, or Unavailable if the disk fails."""

@@ -1,14 +1,15 @@
-"""Findings: the result of one check of one subject, with the next step if something is wrong."""
+"""Findings: the result of one check of one subject, with the next step if something is wrong.
+
+cw-headctl imports this module. It uses no library, so that `doctor` works where the agent cannot start.
+"""
 
 from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Sequence
+from dataclasses import dataclass, replace
 from enum import StrEnum
 from typing import Any
-
-from msgspec import Struct
-from msgspec.structs import replace
 
 THIS_HEAD = "this head"
 """The subject of findings about the head that reports them."""
@@ -42,7 +43,8 @@ class Cause(StrEnum):
     NOT_APPLIED = "configuration-not-applied"
 
 
-class FindingAction(Struct, frozen=True):
+@dataclass(frozen=True, slots=True)
+class FindingAction:
     """A request to the same agent that may solve the problem. It is safe to send if it does not."""
 
     title: str
@@ -52,7 +54,8 @@ class FindingAction(Struct, frozen=True):
     body: dict[str, Any] | None = None
 
 
-class Finding(Struct, frozen=True):
+@dataclass(frozen=True, slots=True)
+class Finding:
     """The result of a check for one subject."""
 
     check: str

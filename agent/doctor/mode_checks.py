@@ -2,11 +2,9 @@
 
 from __future__ import annotations
 
-import dataclasses
 from collections.abc import Iterable
+from dataclasses import replace
 from functools import partial
-
-from msgspec.structs import replace
 
 from agent.config.mode import Mode
 from agent.doctor.doctor import DoctorCheck, DoctorCheckResult
@@ -15,7 +13,7 @@ from agent.doctor.finding import THIS_HEAD, Finding, ok
 
 def adapt_checks(checks: Iterable[DoctorCheck], mode: Mode) -> list[DoctorCheck]:
     """Return checks that have no finding about what the mode lacks, and that name commands which work in it."""
-    adapted = [dataclasses.replace(check, run=partial(_run, check, mode)) for check in checks]
+    adapted = [replace(check, run=partial(_run, check, mode)) for check in checks]
     return [*(DoctorCheck(name, partial(_note, name, text)) for name, text in mode.notes.items()), *adapted]
 
 
@@ -26,7 +24,7 @@ async def _note(name: str, text: str) -> DoctorCheckResult:
 async def _run(check: DoctorCheck, mode: Mode) -> DoctorCheckResult:
     result = await check.run()
     findings = [_adapt(finding, mode) for finding in result.findings if finding.check not in mode.absent_parts]
-    return dataclasses.replace(result, findings=findings)
+    return replace(result, findings=findings)
 
 
 def _adapt(finding: Finding, mode: Mode) -> Finding:

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import shlex
 from collections.abc import Collection, Sequence
+from dataclasses import replace
 from fnmatch import fnmatchcase
 from functools import partial
 
 from msgspec import Struct
-from msgspec.structs import replace
 
 from agent.base.environment import Clock
 from agent.config import CheckConfig, LiveConfig, ServicesConfig

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import json
+import subprocess
+import sys
 import tarfile
 from pathlib import Path
 
@@ -11,7 +13,7 @@ from msgspec import to_builtins
 from agent.ctl.result import ExitStatus
 from agent.doctor.finding import warning
 from tests.support.ctl import ONE, THREE, THREE_HEADS, TWO, ctl, heads_answer
-from tests.support.daemon import configure
+from tests.support.daemon import ROOT, configure
 from tests.support.scripted_agent import Answers, Envelope, Request, ok, refused, scripted
 from tests.support.small_disk import small_disk
 
@@ -46,6 +48,17 @@ def test_findings_of_an_agent_of_0_2_get_the_new_fields(tmp_path: Path) -> None:
     assert found == [("configuration-invalid", None), (None, None)]
     assert "it is off" in doctor.stdout
     assert "cannot start again" not in doctor.stdout, "the command checks the configuration itself"
+
+
+def test_the_doctor_works_without_the_libraries_of_the_agent(tmp_path: Path) -> None:
+    action = {"title": "Clean", "method": "POST", "path": "/database/clean", "body": None}
+    report = {**REPORT, "findings": [{**FINDING, "action": action, "field_of_a_later_version": 1}]}
+    with scripted(tmp_path, {"GET /head/doctor": ok(report)}) as agent:
+        options = ["--socket", str(agent.socket), "--json", "doctor", "--config", str(tmp_path / "none.ini")]
+        command = [sys.executable, "-S", "-m", "agent.ctl", *options]
+        done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
+    assert done.returncode == ExitStatus.DEGRADED, done.stderr
+    assert {**FINDING, "action": action} in json.loads(done.stdout)["findings"]
 
 
 def test_a_finding_is_ignored_by_its_id(tmp_path: Path) -> None:

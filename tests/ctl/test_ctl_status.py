@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import Any
 
 from msgspec import to_builtins
-from msgspec.structs import replace
 
 from agent.ctl.commands.status import format_report, format_report_row
 from agent.ctl.findings import format_findings, summarize

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 import pytest
-from msgspec.structs import replace
 
 from agent.base.disk_usage import DiskUsage
 from agent.base.errors import NotFound, Unavailable

@@ -3,11 +3,9 @@
 from __future__ import annotations
 
 from argparse import ArgumentParser, Namespace
+from dataclasses import asdict, replace
 from functools import partial
 from typing import Any
-
-from msgspec import to_builtins
-from msgspec.structs import replace
 
 from agent.ctl.agent_client import DOCTOR_HINT, AgentEndpoint, get_doctor_report, request
 from agent.ctl.dev_agent import start_command
@@ -57,7 +55,12 @@ def run_doctor(arguments: Namespace) -> CommandResult:
     findings = sort_findings(findings)
     problems = [finding for finding in findings if finding.level is not Level.OK]
     level = worst_level(findings)
-    data = {"uid": report.get("uid"), "answers": bool(report), "level": level, "findings": to_builtins(findings)}
+    data = {
+        "uid": report.get("uid"),
+        "answers": bool(report),
+        "level": level,
+        "findings": [asdict(finding) for finding in findings],
+    }
     lines = [*format_findings(problems if arguments.all_heads else findings), summarize(findings)]
     if report and not is_scanned:
         lines.insert(-1, "The scan of the file store has not ended. For its result, run: cw-headctl files unused")
