@@ -14,11 +14,10 @@ import contextlib
 from collections.abc import Callable, Sequence
 
 import structlog
-from typing_extensions import override
 
 from agent.base.errors import AgentError, Conflict, Unavailable
 from agent.cluster.ca_files import CaFiles
-from agent.cluster.ca_state import CaRotator, CaState, RotationResult
+from agent.cluster.ca_state import CaState, RotationResult
 from agent.cluster.database_manager import DatabaseManager
 from agent.cluster.results import Step, StepLog
 from agent.database.backups import BackupManager
@@ -41,7 +40,7 @@ RETRY_DELAY = 1.0
 _LAST_STEP = "drop the former CA"
 
 
-class CaRotation(CaRotator):
+class CaRotation:
     """`restart` restarts the agent. A rotation excludes changes of the membership through `backups`."""
 
     def __init__(
@@ -64,7 +63,6 @@ class CaRotation(CaRotator):
         """Set when `reconcile` may have work."""
         self._cache.on_change(lambda _members: self.changed.set())
 
-    @override
     async def state(self) -> CaState:
         """Return the CAs."""
         (issuing,) = _hashes(self._database.identity().ca_pem)
@@ -78,14 +76,12 @@ class CaRotation(CaRotator):
             [issuing] if has_member else None,
         )
 
-    @override
     async def progress(self) -> list[Step] | None:
         """Return the steps of the rotation in progress."""
         if self._steps is not None:
             return self._steps.all
         return [Step(_LAST_STEP)] if await asyncio.to_thread(self._files.read_former) else None
 
-    @override
     async def rotate(self) -> RotationResult:
         """Change to a new CA. It continues if the client disconnects. Raises Conflict or Unavailable."""
         return await asyncio.shield(self._rotate())

@@ -2,11 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Protocol
-
 from msgspec import Struct
-
-from agent.cluster.results import Step
 
 
 class CaState(Struct, frozen=True):
@@ -27,19 +23,3 @@ class RotationResult(Struct, frozen=True):
     ca_sha256: str
     heads: list[str]
     steps: list[str]
-
-
-class CaRotator(Protocol):
-    """Gives this head a new CA. Every method raises Unavailable."""
-
-    async def state(self) -> CaState:
-        """Return the CAs."""
-        ...
-
-    async def progress(self) -> list[Step] | None:
-        """Return the steps of the rotation in progress. None if there is none."""
-        ...
-
-    async def rotate(self) -> RotationResult:
-        """Change to a new CA, and restart the agent. Raises Conflict."""
-        ...

@@ -17,7 +17,7 @@ from agent.base.errors import AgentError
 from agent.cluster.etcd_certificates import PeerTlsFiles
 from agent.cluster.etcd_unit import prepare_in_thread
 from agent.heartbeat.service import CONNECT_SPACING
-from agent.peers.messages import UnverifiedPeerClient
+from agent.peers.pinned_ca_client import PinnedCaClient
 from agent.tls.cluster_members import Head
 
 PEER_TIMEOUT = 3.0
@@ -29,7 +29,7 @@ _decode = msgspec.json.Decoder(dict[str, tuple[str, str]]).decode
 class CrossSignatures:
     """The signatures of this head's CA by the other heads, also in a file."""
 
-    def __init__(self, self_uid: str, file: Path, peer_files: PeerTlsFiles, peers: UnverifiedPeerClient) -> None:
+    def __init__(self, self_uid: str, file: Path, peer_files: PeerTlsFiles, peers: PinnedCaClient) -> None:
         self._self_uid = self_uid
         self._file = file
         self._peer_files = peer_files

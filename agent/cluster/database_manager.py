@@ -7,15 +7,12 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from typing_extensions import override
-
 from agent.base.clock import SystemClock
 from agent.base.errors import AgentError
 from agent.cluster.directories import Membership, MembershipDirectories, MembershipDirectory
 from agent.cluster.etcd_bootstrap import bootstrap_etcd
 from agent.cluster.etcd_certificates import PeerTlsFiles
 from agent.cluster.etcd_unit import EtcdUnit
-from agent.cluster.head_database import HeadDatabase
 from agent.cluster.member_copy import open_member_copy
 from agent.cluster.member_supervisor import MemberSupervisor
 from agent.config import Config
@@ -31,7 +28,7 @@ from agent.tls.identity import HeadIdentity
 
 
 @dataclass(slots=True)
-class DatabaseManager(HeadDatabase):
+class DatabaseManager:
     """The open database, and the operations on it that a change of the membership needs."""
 
     config: Config
@@ -57,40 +54,33 @@ class DatabaseManager(HeadDatabase):
         """True if the site runs the etcd. On a single head: true if it would."""
         return bool(self.config.etcd.endpoints)
 
-    @override
     async def pause_writes(self, reason: str) -> None:
         """Refuse writes."""
         await self.store.gate.pause(reason)
 
-    @override
     def resume_writes(self) -> None:
         """Accept writes again."""
         self.store.gate.resume()
 
-    @override
     async def create_sqlite(self, path: Path, records: Sequence[Record]) -> None:
         """Create a SQLite database with these records."""
         await write_records(path, records)
 
-    @override
     async def check_etcd_installed(self) -> None:
         """Raises Unavailable if etcd is not installed."""
         if not self.uses_site_etcd:
             await self.etcd_unit.require_binary()
 
-    @override
     async def create_etcd(self, directory: MembershipDirectory, records: Sequence[Record]) -> Membership:
         """Start a new etcd, and write these records to it."""
         return await bootstrap_etcd(
             self.config, self.etcd_unit, self.peer_files, self.tls, self.identity(), directory, records, self.clock
         )
 
-    @override
     async def members(self) -> Sequence[EtcdMemberStatus]:
         """Return the members of the etcd that the agents run."""
         return await self.etcd.cluster.members() if self.etcd is not None else ()
 
-    @override
     async def load_newest_records(self) -> RecordSource:
         """Without a quorum, give the store the records of this head's etcd member if they are newer."""
         data, store = self.etcd.data_directory if self.etcd is not None else None, self.store
@@ -109,13 +99,11 @@ class DatabaseManager(HeadDatabase):
             return RecordSource("member", "it has newer records than the agent's copy")
         return RecordSource("copy", reason)
 
-    @override
     async def remove_own_member(self) -> None:
         """Remove this head's member from etcd."""
         if self.etcd is not None:
             await self.etcd.remove_own_member()
 
-    @override
     async def is_listed(self) -> bool:
         """Ask the other heads whether this head is still in the cluster."""
         return await self.etcd.is_listed() if self.etcd is not None else True

@@ -27,7 +27,8 @@ from agent.base.errors import (
 )
 from agent.cluster.join_protocol import ClusterInfo, HeadEndpoint, JoinRequest, JoinResponse, check_clocks
 from agent.heartbeat.message import PROTOCOL
-from agent.peers.messages import PeerResponse, UnverifiedPeerClient
+from agent.peers.messages import PeerResponse
+from agent.peers.pinned_ca_client import PinnedCaClient
 from agent.tls.cluster_members import Head
 
 T = TypeVar("T")
@@ -63,7 +64,7 @@ class JoinParameters:
 class JoinClient:
     """Sends the requests. Every method raises Unavailable if the head of the cluster does not answer."""
 
-    def __init__(self, client: UnverifiedPeerClient, clock: Clock) -> None:
+    def __init__(self, client: PinnedCaClient, clock: Clock) -> None:
         self._client = client
         self._clock = clock
 

@@ -16,7 +16,7 @@ from agent.cluster.join_protocol import JoinRequest, JoinResponse, check_clocks,
 from agent.peers import audit_log
 from agent.peers.head_record import HEADS
 from agent.peers.head_registry import HeadRegistry
-from agent.peers.messages import UnverifiedPeerClient
+from agent.peers.pinned_ca_client import PinnedCaClient
 from agent.records.record import Kind, Record
 from agent.records.record_collection import build_put, retry_on_stale_revision
 from agent.records.record_store import ABSENT, Put, RecordStore
@@ -35,7 +35,7 @@ class JoinServer:
         self,
         store: RecordStore,
         registry: HeadRegistry,
-        client: UnverifiedPeerClient,
+        client: PinnedCaClient,
         clock: Clock,
         etcd_cluster_id: str,
         get_joining_url: Callable[[], str | None],

@@ -31,7 +31,7 @@ from agent.config.system_files import ETCD_UNIT
 from agent.heads.voters import may_close_connections, wanted_voters
 from agent.peers.head_registry import REMOVED_MESSAGE, HeadRegistry
 from agent.peers.head_status import ClusterView
-from agent.peers.messages import UnverifiedPeerClient
+from agent.peers.pinned_ca_client import PinnedCaClient
 from agent.records.etcd.client import EtcdClient
 from agent.records.etcd.endpoints import preferred_urls
 from agent.records.etcd.errors import RetryElsewhere
@@ -76,7 +76,7 @@ class MemberSupervisor:
         registry: HeadRegistry,
         store: RecordStore,
         cluster_view: Callable[[], ClusterView],
-        peers: UnverifiedPeerClient,
+        peers: PinnedCaClient,
         clock: Clock,
     ) -> None:
         self.wake_event = asyncio.Event()

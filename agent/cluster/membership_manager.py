@@ -19,8 +19,8 @@ import structlog
 from agent.base.environment import Clock
 from agent.base.errors import AgentError, Conflict, Forbidden, NotFound, PreconditionFailed, TimedOut, Unavailable
 from agent.base.formatting import rfc3339
+from agent.cluster.database_manager import DatabaseManager
 from agent.cluster.directories import JoinAttempt, Membership, MembershipDirectories, MembershipDirectory
-from agent.cluster.head_database import HeadDatabase
 from agent.cluster.join_client import JoinClient, JoinParameters, make_join_request
 from agent.cluster.join_protocol import JoinResponse
 from agent.cluster.preconditions import MembershipChecks
@@ -52,7 +52,7 @@ class MembershipManager:
         directories: MembershipDirectories,
         current: Membership,
         store: RecordStore,
-        database: HeadDatabase,
+        database: DatabaseManager,
         registry: HeadRegistry,
         client: JoinClient,
         backups: BackupManager,

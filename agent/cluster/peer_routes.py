@@ -10,7 +10,7 @@ from collections.abc import AsyncGenerator
 from typing import Any
 
 from agent.base.errors import Unavailable
-from agent.heads.etcd_member import LocalEtcdMember
+from agent.cluster.member_supervisor import MemberSupervisor
 from agent.peers.messages import MAX_LIST_RESPONSE_BYTES
 from agent.records.record_store import RecordStore
 from agent.web.request_context import RequestContext, Result, read_body
@@ -30,7 +30,7 @@ ETCD_PATHS = (
 """Requests for records, and for a clean of the database. No request changes the members of etcd."""
 
 
-async def forward_to_etcd(request: RequestContext, etcd: LocalEtcdMember | None, store: RecordStore) -> Result:
+async def forward_to_etcd(request: RequestContext, etcd: MemberSupervisor | None, store: RecordStore) -> Result:
     """Forward a request of another head to this head's etcd member."""
     if etcd is None or not store.has_quorum:
         raise Unavailable("this head has no connection to the quorum of the database", code="no-member")
@@ -49,7 +49,7 @@ async def forward_to_etcd(request: RequestContext, etcd: LocalEtcdMember | None,
         return await request.stream(chunks(), "application/json", status)
 
 
-def _etcd_route(path: str, etcd: LocalEtcdMember | None, store: RecordStore) -> Route:
+def _etcd_route(path: str, etcd: MemberSupervisor | None, store: RecordStore) -> Route:
     # The other head logs what it changed, and for whom. So this head does not log the request as a change.
     route = Route(
         "POST",
@@ -62,6 +62,6 @@ def _etcd_route(path: str, etcd: LocalEtcdMember | None, store: RecordStore) -> 
     return route(forward_to_etcd).bind(etcd, store)
 
 
-def routes(etcd: LocalEtcdMember | None, store: RecordStore) -> list[Route]:
+def routes(etcd: MemberSupervisor | None, store: RecordStore) -> list[Route]:
     """Return a route for each of `ETCD_PATHS`. `etcd` is None on a single head, and if the site runs etcd."""
     return [_etcd_route(path, etcd, store) for path in ETCD_PATHS]

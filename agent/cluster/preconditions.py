@@ -5,8 +5,8 @@ from __future__ import annotations
 from msgspec import Struct
 
 from agent.base.errors import Conflict, Unavailable
+from agent.cluster.database_manager import DatabaseManager
 from agent.cluster.directories import Membership
-from agent.cluster.head_database import HeadDatabase
 from agent.cluster.join_protocol import ClusterInfo, JoinResponse
 from agent.cluster.join_refusals import explain_joined, explain_reinstalled, find_reinstalled_head
 from agent.heads.voters import removal_refusal
@@ -20,7 +20,7 @@ class MembershipChecks(Struct, frozen=True):
 
     current: Membership
     store: RecordStore
-    database: HeadDatabase
+    database: DatabaseManager
     registry: HeadRegistry
     site_etcd: bool
 

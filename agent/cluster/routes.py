@@ -15,10 +15,10 @@ from agent.base.forms import normalize_url
 from agent.cluster.join_client import JoinParameters
 from agent.cluster.join_protocol import ClusterInfo, JoinRequest, JoinResponse
 from agent.cluster.join_server import JoinServer
+from agent.cluster.member_supervisor import MemberSupervisor
 from agent.cluster.membership_manager import MembershipManager
 from agent.cluster.results import JoinResult, LeaveResult, MigrationResult, RecoveryPlan, RecoveryResult, Step
 from agent.config import LiveConfig
-from agent.heads.etcd_member import LocalEtcdMember
 from agent.records.record_store import RecordStore
 from agent.tls.cluster_members import ClusterMembers
 from agent.tls.identity import HeadIdentity
@@ -44,7 +44,7 @@ class JoinBody(Struct, frozen=True, forbid_unknown_fields=True):
 @Route("GET", "/head/peerurl", RouteAccess.PUBLIC, parameters=("uid",), data=ClusterInfo)
 async def show_cluster_info(
     request: RequestContext,
-    etcd: LocalEtcdMember | None,
+    etcd: MemberSupervisor | None,
     store: RecordStore,
     identity: Callable[[], HeadIdentity],
     members: Callable[[], ClusterMembers],
@@ -139,7 +139,7 @@ async def recover(request: RequestContext, membership: MembershipManager) -> Res
 def routes(
     membership: MembershipManager,
     join_server: JoinServer,
-    etcd: LocalEtcdMember | None,
+    etcd: MemberSupervisor | None,
     store: RecordStore,
     identity: Callable[[], HeadIdentity],
     members: Callable[[], ClusterMembers],

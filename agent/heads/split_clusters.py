@@ -9,7 +9,7 @@ from typing import Any
 
 from agent.base.errors import AgentError
 from agent.base.formatting import rfc3339
-from agent.peers.messages import UnverifiedPeerClient
+from agent.peers.pinned_ca_client import PinnedCaClient
 from agent.records.cluster_records import CLUSTER_RECORD_UID
 from agent.records.record import Kind
 from agent.records.record_store import RecordStore
@@ -29,7 +29,7 @@ def standalone_cluster(
 
 
 async def find_split_heads(
-    store: RecordStore, client: UnverifiedPeerClient, members: ClusterMembers, down: Collection[str], now: datetime
+    store: RecordStore, client: PinnedCaClient, members: ClusterMembers, down: Collection[str], now: datetime
 ) -> tuple[list[str], list[str]]:
     """Return the heads of `down` that run in another cluster, and the lost heads that run in the former one."""
     record = await store.get(Kind.CLUSTER, CLUSTER_RECORD_UID)
@@ -53,7 +53,7 @@ def _endpoints(members: ClusterMembers, uids: Collection[str]) -> dict[str, dict
     }
 
 
-async def _cluster_of(client: UnverifiedPeerClient, uid: str, endpoint: Mapping[str, str]) -> str | None:
+async def _cluster_of(client: PinnedCaClient, uid: str, endpoint: Mapping[str, str]) -> str | None:
     """Ask a head for the id of its cluster. Returns None if it does not answer."""
     try:
         answer = await client.request(

@@ -88,32 +88,3 @@ class PeerClient(Protocol):
         `CREDENTIALS_CHANGED` if the caller should connect again.
         """
         ...
-
-
-class UnverifiedPeerClient(Protocol):
-    """Connects to an agent before this head has a record of it, in order to join its cluster.
-
-    Methods raise Unavailable, which says whether the address is unreachable, has no TLS, or is not an agent.
-    """
-
-    async def probe(self, url: str) -> tuple[PeerResponse, datetime | None]:
-        """GET /head/peerurl without a check of the certificate. Also returns the other head's time, if it sends one."""
-        ...
-
-    async def request(
-        self,
-        url: str,
-        ca_pem: str,
-        token: str | None,
-        method: str,
-        path: str,
-        body: Any = None,
-        *,
-        head: str | None = None,
-        timeout: float = 60.0,
-    ) -> PeerResponse:
-        """Send a request, with the token if there is one. Accepts only certificates that this CA has issued.
-
-        `head` is the uid of the expected head, if known.
-        """
-        ...

@@ -5,12 +5,10 @@ from __future__ import annotations
 from datetime import datetime
 from typing import Any
 
-from typing_extensions import override
-
 from agent.base.environment import Clock
 from agent.base.errors import Unavailable
 from agent.peers.http import client_session, send_request
-from agent.peers.messages import PeerResponse, UnverifiedPeerClient
+from agent.peers.messages import PeerResponse
 from agent.tls.client_contexts import pinned_ca_context, unverified_context
 
 UNVERIFIED_TIMEOUT = 10.0
@@ -22,13 +20,12 @@ _MAX_UNVERIFIED_BYTES = 2**20
 """The maximum size of a response that is not verified."""
 
 
-class PinnedCaClient(UnverifiedPeerClient):
+class PinnedCaClient:
     """Opens a new connection for each request."""
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
 
-    @override
     async def probe(self, url: str) -> tuple[PeerResponse, datetime | None]:
         """Send GET /head/peerurl without verification. Returns the answer and the server's time. Raises Unavailable."""
         async with client_session(unverified_context(), _ACK_TIMEOUT) as client:
@@ -51,7 +48,6 @@ class PinnedCaClient(UnverifiedPeerClient):
             )
         return answer, answer.date
 
-    @override
     async def request(
         self,
         url: str,

@@ -22,7 +22,6 @@ from agent.web.token_claims import (
     MAX_TOKEN_BYTES,
     Claims,
     IssuedToken,
-    TokenMaker,
     TokenVerifier,
     check_validity,
     issuer_key,
@@ -90,7 +89,7 @@ def _verify_signature(token: str, ssh_public: str, cluster: str) -> Claims:
     return read_claims(payload, cluster)
 
 
-class JwtMaker(TokenMaker):
+class JwtMaker:
     """Makes tokens with the SSH key in `path`. Reads the key for each token."""
 
     def __init__(self, path: Path, members: Callable[[], ClusterMembers], clock: Clock) -> None:
@@ -98,7 +97,6 @@ class JwtMaker(TokenMaker):
         self._members = members
         self._clock = clock
 
-    @override
     async def make(self, subject: str, permissions: Collection[str], lifespan: timedelta) -> IssuedToken:
         """Make a token. Raises Unavailable without a usable key, Conflict if this head's record has another one."""
         members, now = self._members(), self._clock.now()

@@ -11,10 +11,11 @@ from msgspec import Meta, Struct
 
 from agent.base.formatting import rfc3339
 from agent.config.values import duration
+from agent.tokens.jwt import JwtMaker
 from agent.tokens.store import TokenRecord, TokenStore
 from agent.web.request_context import RequestContext, Result, invalid_field, parse_duration
 from agent.web.router import Route, RouteAccess
-from agent.web.token_claims import JOIN_PERMISSION, PERMISSIONS, TokenMaker, is_valid_subject
+from agent.web.token_claims import JOIN_PERMISSION, PERMISSIONS, is_valid_subject
 
 log = structlog.get_logger()
 
@@ -47,7 +48,7 @@ class TokenListMeta(TypedDict, total=False):
 
 
 @Route("POST", "/head/token", RouteAccess.ROOT, body=TokenRequest, data=Token, status=201)
-async def make_token(request: RequestContext, token_maker: TokenMaker, token_store: TokenStore) -> Result:
+async def make_token(request: RequestContext, token_maker: JwtMaker, token_store: TokenStore) -> Result:
     """Make a token. Nothing else contains it: the audit has only its id."""
     body = await request.body_as(TokenRequest)
     permissions = _parse_permissions(body.permissions)
@@ -101,6 +102,6 @@ def _parse_permissions(names: Sequence[str]) -> list[str]:
     return [permission for permission in PERMISSIONS if permission in names]
 
 
-def routes(token_maker: TokenMaker, token_store: TokenStore) -> list[Route]:
+def routes(token_maker: JwtMaker, token_store: TokenStore) -> list[Route]:
     """Return the routes of the tokens."""
     return [make_token.bind(token_maker, token_store), list_tokens.bind(token_store), revoke_token.bind(token_store)]

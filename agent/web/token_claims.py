@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Mapping
+from collections.abc import Mapping
 from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
 from typing import Any, Protocol
@@ -67,14 +67,6 @@ class TokenVerifier(Protocol):
 
     def verify(self, token: str, members: ClusterMembers, now: datetime) -> Claims:
         """Verify a token with the `ssh_public` of its issuer, and return its claims. Raises Unauthorized."""
-        ...
-
-
-class TokenMaker(Protocol):
-    """Issues tokens, signed with this head's SSH key."""
-
-    async def make(self, subject: str, permissions: Collection[str], lifespan: timedelta) -> IssuedToken:
-        """Issue a token. Raises Unavailable or Conflict if the key cannot sign for this head."""
         ...
 
 

@@ -18,7 +18,7 @@ from agent.cluster.join_protocol import ClusterInfo, JoinRequest, check_clocks, 
 from agent.cluster.join_server import MAX_HEADS, JoinServer
 from agent.heartbeat.message import PROTOCOL
 from agent.peers.head_registry import HeadRegistry
-from agent.peers.messages import PeerResponse, UnverifiedPeerClient
+from agent.peers.messages import PeerResponse
 from agent.records.record import Kind
 from agent.records.record_store import Delete, Put
 from agent.tls.cluster_members import Head
@@ -34,7 +34,7 @@ URL, CA, IMPOSTOR = "https://192.0.2.9:52390", authority("theirs"), authority("a
 OWN = Head(pair("ed25519").public, ca_pem=CA.pem, addresses=("192.0.2.9",), key_sha256="a" * 64, url=URL)
 
 
-class OtherAgent(UnverifiedPeerClient):
+class OtherAgent:
     """The agent at the other end. `shown` is what it says of itself to everybody."""
 
     def __init__(self, uid: str, ca_pem: str = CA.pem) -> None:
