@@ -175,8 +175,8 @@ install: $(libraries)/installed man
 	    -s '$(DESTDIR)' -p / '$(DESTDIR)$(prefix)/lib/clusterware-head-agent'
 
 # Generated from the arguments of the programs. packaging/install installs them.
-man:
-	@SOURCE_DATE_EPOCH=$$(packaging/epoch .) /usr/bin/python3 -B packaging/man/pages.py build/man
+man: $(libraries)/installed
+	@SOURCE_DATE_EPOCH=$$(packaging/epoch .) PYTHONPATH='$(libraries)' /usr/bin/python3 -B packaging/man/pages.py build/man
 
 deb: build/lib/installed man
 	@packaging/deb/build . build/packages

@@ -1,7 +1,6 @@
 """The entry point of the daemon: arguments, --check-config, and exit statuses.
 
-Libraries are imported where the daemon starts. So --check-config takes a quarter of the time, and the manual page is
-built with the standard library alone.
+Libraries are imported where the daemon starts. So --check-config takes a quarter of the time.
 """
 
 from __future__ import annotations

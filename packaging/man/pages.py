@@ -1,7 +1,7 @@
 """pages.py DIRECTORY: writes the manual pages.
 
 clusterware-head-agent(8) and cw-headctl(8) are made from their argument parsers, head-agent.ini(5) from the sections of
-the configuration. Their date is $SOURCE_DATE_EPOCH. Needs only the standard library of Python.
+the configuration. Their date is $SOURCE_DATE_EPOCH.
 """
 
 from __future__ import annotations

@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import re
 import subprocess
+import sys
 from pathlib import Path
 
 import pytest
@@ -23,9 +24,7 @@ ENVIRONMENT = {**os.environ, "LC_ALL": "C.UTF-8", "MANWIDTH": "100", "SOURCE_DAT
 @pytest.fixture(scope="module")
 def pages(tmp_path_factory: pytest.TempPathFactory) -> Path:
     place = tmp_path_factory.mktemp("man")
-    subprocess.run(
-        ["/usr/bin/python3", "-B", "packaging/man/pages.py", str(place)], cwd=ROOT, env=ENVIRONMENT, check=True
-    )
+    subprocess.run([sys.executable, "-B", "packaging/man/pages.py", str(place)], cwd=ROOT, env=ENVIRONMENT, check=True)
     return place
 
 

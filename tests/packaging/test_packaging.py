@@ -24,7 +24,7 @@ _FOR_RHEL = {"python": "/usr/bin/python3.12", "zshdir": "/usr/share/zsh/site-fun
 def root(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """The files of the package for RHEL."""
     place = tmp_path_factory.mktemp("layout")
-    subprocess.run(["make", "--no-print-directory", "-s", "man"], cwd=CHECKOUT, check=True)
+    subprocess.run(["make", "-s", "--assume-old=build/lib/installed", "man"], cwd=CHECKOUT, check=True)
     command = [str(CHECKOUT / "packaging/install"), str(CHECKOUT), str(place)]
     subprocess.run(command, env={**os.environ, **_FOR_RHEL}, umask=0o077, check=True)
     return place

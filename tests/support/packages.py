@@ -71,7 +71,7 @@ def previous_tree(directory: Path, commit: str = "") -> Path:
 
 def current_tree(directory: Path) -> Path:
     """Copy the files for the package to `directory`, because the checkout may change during the build."""
-    subprocess.run(["make", "--no-print-directory", "-s", "man"], cwd=CHECKOUT, check=True)
+    subprocess.run(["make", "-s", "--assume-old=build/lib/installed", "man"], cwd=CHECKOUT, check=True)
     names = [name for name in _SOURCES if (CHECKOUT / name).exists()]
     subprocess.run(["cp", "-r", "--parents", *names, str(directory)], cwd=CHECKOUT, check=True)
     return directory
