@@ -2,77 +2,114 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
-from typing import NamedTuple
+import re
+from collections.abc import Collection, Iterable, Iterator, Sequence
+from functools import cached_property
 
 from msgspec.structs import replace
 
 from agent.files.file_referrers import FileReferrer
 from agent.files.paths import Links, add_aliases, escape_non_utf8
 from agent.files.text_files import TextNames
-from agent.records.file_references import ReferenceMatcher, extract_names, iter_texts
+from agent.records.file_references import DIRECTORY_SUFFIX, ReferenceMatcher, extract_names, iter_texts
 from agent.records.object_links import StoredObject
 
+_PLAIN_PATH = re.compile(r"[\w./-]+", re.ASCII)
+"""A path that has only one spelling in a text."""
 
-class _Source(NamedTuple):
-    """A field of an object, or the path of a text file, with the names in it."""
-
-    number: int
-    origin: FileReferrer | str
-    names: ReferenceMatcher
+_Origin = FileReferrer | str
+"""A field of an object, or the path of a text file."""
 
 
 class ReferenceChains:
-    """The chains of one search. Of several chains to one text file, it shows the shortest."""
+    """The chains of one search. Of several chains to one text file, it shows the shortest.
 
-    def __init__(self, objects: Iterable[StoredObject], texts: TextNames, links: Links) -> None:
+    A site can have a kickstart file for each node. So only one `ReferenceMatcher` exists at a time, and it gets only
+    the paths that have a part of one of its names.
+    """
+
+    def __init__(self, objects: Sequence[StoredObject], texts: TextNames, links: Links) -> None:
+        self._objects = objects
+        self._texts = texts
         self._links = links
-        self._sources: list[_Source] = []
-        self._by_last_part: dict[str, list[_Source]] = {}
-        self._chains: dict[int, list[FileReferrer]] = {}
-        for record in objects:
-            for field, text, is_file in iter_texts(record.body):
-                referrer = FileReferrer("", record.kind, record.uid, record.name, field)
-                self._add(referrer, extract_names(text, is_file=is_file))
-        for path, names in texts.items():
-            self._add(path, names)
 
     def to_file(self, paths: Sequence[str]) -> Iterator[FileReferrer]:
         """Yield a chain for each text file that means a file by one of its paths."""
-        for source in self._sources:
-            if isinstance(source.origin, str) and (path := next((one for one in paths if one in source.names), None)):
-                yield from (replace(chain, filename=path) for chain in self._chains_to(source))
+        for text, names in self._texts.items():
+            matcher = ReferenceMatcher(names)
+            if path := next((one for one in paths if one in matcher), None):
+                yield from (replace(chain, filename=path) for chain in self._chains_to(text))
 
     def to_named_files(self, files: Iterable[str]) -> Iterator[FileReferrer]:
-        """Yield a chain for each of these files that a text file names without a variable."""
-        for path in files:
-            for source in self._naming(path):
-                if isinstance(source.origin, str) and source.origin != path:
-                    yield from (replace(chain, filename=escape_non_utf8(path)) for chain in self._chains_to(source))
+        """Yield a chain for each of these files that a text file names without a variable, sorted by file."""
+        by_part = _index((_last_part(path), path) for path in files)
+        named = [
+            (path, text)
+            for text, names in self._texts.items()
+            for path in _select_meant(names, set[str]().union(*_look_up(by_part, names)) - {text}, {})
+        ]
+        for path, text in sorted(named):
+            yield from (replace(chain, filename=escape_non_utf8(path)) for chain in self._chains_to(text))
 
-    def _add(self, origin: FileReferrer | str, names: Iterable[str]) -> None:
-        source = _Source(len(self._sources), origin, ReferenceMatcher(set(names)))
-        self._sources.append(source)
-        for part in {name.rpartition("/")[2] for name in source.names.names}:
-            self._by_last_part.setdefault(part, []).append(source)
+    def _chains_to(self, origin: _Origin) -> list[FileReferrer]:
+        """Return the fields that lead to a text file, with the text files on the way."""
+        if not isinstance(origin, str):
+            return [origin]
+        return [
+            replace(chain, through=(*chain.through, escape_non_utf8(origin)))
+            for parent in self._parents.get(origin, ())
+            for chain in self._chains_to(parent)
+        ]
 
-    def _naming(self, path: str) -> list[_Source]:
-        return [source for source in self._by_last_part.get(path.rpartition("/")[2], ()) if path in source.names]
+    @cached_property
+    def _parents(self) -> dict[str, list[_Origin]]:
+        """What means each text file. A name of the file itself counts before a directory or a pattern."""
+        parents = self._find_parents(set(self._texts), by_name=True)
+        return parents | self._find_parents(self._texts.keys() - parents.keys(), by_name=False)
 
-    def _chains_to(self, source: _Source) -> list[FileReferrer]:
-        """Return the fields that lead to a source, with the text files on the way."""
-        if not isinstance(source.origin, str):
-            return [source.origin]
-        if source.number not in self._chains:
-            paths = add_aliases([source.origin], self._links)
-            parents = {one.number: one for path in paths for one in self._naming(path) if one.number < source.number}
-            earlier = list(parents.values()) or [
-                one for one in self._sources[: source.number] if any(path in one.names for path in paths)
-            ]
-            fields = [one for one in earlier if not isinstance(one.origin, str)]
-            self._chains[source.number] = [
-                replace(chain, through=(*chain.through, escape_non_utf8(source.origin)))
-                for parent in fields or earlier[:1]
-                for chain in self._chains_to(parent)
-            ]
-        return self._chains[source.number]
+    def _find_parents(self, pending: set[str], *, by_name: bool) -> dict[str, list[_Origin]]:
+        """Return all fields that mean each text file, or else the first text file before it that does."""
+        aliases = [(alias, path) for path in pending for alias in add_aliases([path], self._links)]
+        by_part = _index((part, path) for alias, path in aliases for part in alias.split("/")[-1 if by_name else 0 :])
+        odd = {path for alias, path in aliases if not by_name and not _PLAIN_PATH.fullmatch(alias)}
+
+        def select(names: Collection[str]) -> list[str]:
+            if not by_name and any("*" in name for name in names):
+                return _select_meant(names, pending, self._links)
+            groups = (pending & group for group in (odd, *_look_up(by_part, names)))
+            return _select_meant(names, set[str]().union(*groups), self._links)
+
+        parents: dict[str, list[_Origin]] = {}
+        for record in self._objects if pending else ():
+            for field, text, is_file in iter_texts(record.body):
+                for path in select(extract_names(text, is_file=is_file)):
+                    parents.setdefault(path, []).append(FileReferrer("", record.kind, record.uid, record.name, field))
+        pending.difference_update(parents)
+        for text, names in self._texts.items():
+            pending.discard(text)
+            for path in select(names) if pending else ():
+                parents[path] = [text]
+                pending.remove(path)
+        return parents
+
+
+def _last_part(name: str) -> str:
+    return name.removesuffix(DIRECTORY_SUFFIX).rpartition("/")[2]
+
+
+def _index(pairs: Iterable[tuple[str, str]]) -> dict[str, set[str]]:
+    by_part: dict[str, set[str]] = {}
+    for part, path in pairs:
+        by_part.setdefault(part, set()).add(path)
+    return by_part
+
+
+def _look_up(by_part: dict[str, set[str]], names: Iterable[str]) -> list[set[str]]:
+    return [by_part[part] for part in by_part.keys() & map(_last_part, names)]
+
+
+def _select_meant(names: Collection[str], paths: Collection[str], links: Links) -> list[str]:
+    if not paths:
+        return []
+    matcher = ReferenceMatcher(names)
+    return [path for path in paths if any(alias in matcher for alias in add_aliases([path], links))]

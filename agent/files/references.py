@@ -193,7 +193,7 @@ class References:
                 return uses
             chains, scan = ReferenceChains(objects, search.texts, links), search.scan
             files = {*scan.unreferenced, *scan.referenced, *scan.symlinks, *search.texts}
-            return [*uses, *(chains.to_file(paths) if filename else chains.to_named_files(sorted(files)))]
+            return [*uses, *(chains.to_file(paths) if filename else chains.to_named_files(files))]
 
         uses = await asyncio.to_thread(find)
         if failure is not None and not uses:

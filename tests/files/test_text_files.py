@@ -2,10 +2,14 @@
 
 from __future__ import annotations
 
+import tracemalloc
+
 import pytest
 
 from agent.base.errors import Unavailable
+from agent.files.reference_chains import ReferenceChains
 from agent.files.text_files import MAX_DEPTH, MAX_FILE_SIZE, MAX_NAMES, MAX_TOTAL_SIZE
+from agent.records.record import Kind, Record
 from tests.support.files import FilesSetup, SetReferences
 from tests.support.memory_files import MemoryFiles
 from tests.support.small_store import setup, store
@@ -95,6 +99,20 @@ async def test_a_text_file_names_a_link_beside_it(setup, store, text, link, targ
     store.symlinks = {link: target}
     setup.references.filenames.add("boot/menu")
     assert await setup.unused() == ["unused"]
+
+
+def test_the_chains_of_many_kickstart_files_need_little_memory():
+    names = ("root.img", *(f"word{number}" for number in range(300)))
+    texts = {"menu": ("/hosts/*.ks",)} | {f"hosts/{number}.ks": names for number in range(500)}
+    chains = [("menu", f"hosts/{number}.ks") for number in range(500)]
+    tracemalloc.start()
+    try:
+        found = ReferenceChains([Record(Kind.BOOTCONFIG, "a", 1, {"cmdline": "menu"})], texts, {})
+        assert [use.through for use in found.to_file(["root.img"])] == chains
+        assert [use.through for use in found.to_named_files(["root.img"])] == sorted(chains)
+        assert tracemalloc.get_traced_memory()[1] < 2 * 2**20
+    finally:
+        tracemalloc.stop()
 
 
 async def test_a_dropped_name_counts_for_min_age_also_after_a_restart(store: MemoryFiles) -> None:
