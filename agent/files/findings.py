@@ -43,7 +43,7 @@ def file_checks(
     """Return the doctor's checks of the file store."""
     return [
         DoctorCheck(_STORE, partial(_examine_files, files, is_witness)),
-        DoctorCheck("files to keep", partial(_examine_keep_patterns, files, live)),
+        DoctorCheck("files to keep", partial(_examine_keep_patterns, files, is_witness, live)),
         DoctorCheck("platform", partial(_examine_platform, platform, live, clock)),
         DoctorCheck("disk", partial(_examine_disk, files, live, clock)),
     ]
@@ -64,8 +64,12 @@ async def _examine_files(files: FileService, is_witness: Callable[[], bool]) -> 
     )
 
 
-async def _examine_keep_patterns(files: FileService, live: LiveConfig) -> DoctorCheckResult:
+async def _examine_keep_patterns(
+    files: FileService, is_witness: Callable[[], bool], live: LiveConfig
+) -> DoctorCheckResult:
     """Report from the last search of the store. If `files.keep` has changed since then, try a new search."""
+    if is_witness():  # It has no files, but may have the configuration of the heads.
+        return DoctorCheckResult([])
     keep, totals = live.config.files.keep, files.totals
     if keep and totals.keep != keep and totals.failure is None:
         with contextlib.suppress(Unavailable, TimeoutError):  # The next periodic search has the time for a large store.

@@ -103,9 +103,8 @@ def _service_facts(unit: Unit, supervisor: Supervisor, clock: Clock) -> ServiceF
 
 
 async def _examine_patterns(supervisor: Supervisor, live: LiveConfig) -> DoctorCheckResult:
-    """Check the patterns that the operator has set. The default ones name services that few heads have all of."""
-    patterns = live.config.services.patterns
-    if patterns == ServicesConfig().patterns:
+    patterns = find_own_patterns(live.config.services.patterns)
+    if not patterns:
         return DoctorCheckResult([])
     await supervisor.wait_until_current()
     if supervisor.problem is not None:  # The finding about systemd has the reason.
@@ -204,6 +203,13 @@ def _down_finding(facts: ServiceFacts, look: str, start: str) -> Finding | None:
         detail = f"it failed ({service.result}), and is not enabled"
         return warning("services", service.name, detail, todo, cause="service-failed", command=reset)
     return None
+
+
+def find_own_patterns(patterns: Sequence[str]) -> list[str]:
+    """Return the patterns that the operator has chosen. Few heads have all services of the default list."""
+    defaults = set(ServicesConfig().patterns)
+    is_extended = defaults.issubset(patterns)
+    return [pattern for pattern in patterns if not (is_extended and pattern in defaults)]
 
 
 def check_service_patterns(patterns: Sequence[str], units: Collection[str]) -> list[Finding]:

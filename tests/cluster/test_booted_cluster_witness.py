@@ -18,12 +18,14 @@ def test_with_a_witness_one_of_two_heads_may_fail(heads: Heads) -> None:
     left, gone, witness = machines = heads.boot_all("left", "gone", "witness")
     cluster = Cluster(heads, config=CONFIG)
     cluster.start([left, gone])
-    witness.start_agent("[files]\nroot = /srv/nothing\n")
+    witness.start_agent("[files]\nroot = /srv/nothing\nkeep = rescue*\n")
     witness.run("sh", "-c", left.run("cw-headctl", "token", "--join").stdout.strip() + " --witness")
     wait_for(lambda: cluster.voters() == 3, "three votes", 60)
     wait_for(lambda: cluster.well(left), "two heads to be listed")
     assert left.run("cw-headctl", "ca").stdout.count("BEGIN") == 3
-    assert "\nfailed" not in witness.run("cw-headctl", "doctor", check=False).stdout
+    report = witness.run("cw-headctl", "doctor", check=False).stdout
+    assert "\nfailed" not in report
+    assert "files to keep" not in report
     witness.write("/etc/systemd/system/clusterware-x.service", FAILING)
     witness.systemctl("enable", "--now", "clusterware-x")
     wait_for(lambda: "left alone" in witness.journal() and "is a witness" in witness.journal(), "no restart")

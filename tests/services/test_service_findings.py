@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from typing import Any
 
+from agent.config import ServicesConfig
 from agent.doctor.finding import Level
-from agent.services.findings import HealthCheckFacts, ServiceFacts, check_health_checks
+from agent.services.findings import HealthCheckFacts, ServiceFacts, check_health_checks, find_own_patterns
 from agent.services.unit_status import Service
 
 
@@ -60,3 +61,11 @@ def test_a_restart_is_not_suggested_if_it_cannot_help() -> None:
 def test_a_health_check_without_a_service_is_a_warning() -> None:
     (found,) = check_health_checks([HealthCheckFacts(name="htpd", target="b:1", installed=False)])
     assert (found.level, found.subject) == (Level.WARNING, "htpd")
+
+
+def test_default_patterns_are_not_checked_when_the_operator_adds_one():
+    defaults = ServicesConfig().patterns
+
+    assert find_own_patterns(defaults) == []
+    assert find_own_patterns((*defaults, "slurmctld")) == ["slurmctld"]
+    assert find_own_patterns(("httpd.service", "slurmctld")) == ["httpd.service", "slurmctld"]
