@@ -11,6 +11,7 @@ from tests.support.installing import dpkg, platform, put
 pytestmark = pytest.mark.release
 
 OK, FAILED, USAGE, DEGRADED = range(4)
+NEW = "/opt/new/usr/bin/cw-headctl"
 CONFIG = "[files]\nroot = /srv/store\nmin_age = 1s\n"
 UNIT = "[Service]\nExecStart=/bin/sleep infinity\n[Install]\nWantedBy=multi-user.target\n"
 IN_BOTH = """\
@@ -43,10 +44,13 @@ database restore $(cw-headctl database backup) --yes
 database clean --yes
 token --lifespan 1h --permissions HeadsRead
 ca
+ca show
 config check
 config show
 database migrate
-token --join""".splitlines()
+token --join
+config apply
+setup --yes""".splitlines()
 """Commands for which both releases have the routes."""
 ONLY_C16CA8E = """\
 services status clusterware-x
@@ -59,7 +63,7 @@ files missing
 files references used.iso
 token ls
 database remove-backup $(cw-headctl database backup) --yes --force""".splitlines()
-ONLY_674B54B = ["database save /root/saved.json --force", "database load /root/saved.json --yes"]
+ONLY_674B54B = ["database save /root/saved.json --force", "database load /root/saved.json --yes", "ca rotate"]
 IN_NEITHER = ["database restore $(cw-headctl database backup) --dry-run"]
 REFUSED = [
     "heads ok-to-stop",
@@ -71,20 +75,25 @@ REFUSED = [
 ]
 
 
+def install_both(head, commit, current):
+    """Install a release, and unpack this version beside it."""
+    platform(head, CONFIG)
+    dpkg(head, packages.previous(commit), "--force-confold")
+    head.run("dpkg", "--extract", put(head, current), "/opt/new")
+
+
 @pytest.mark.parametrize("commit", ["674b54b", "c16ca8e"])
 def test_each_command_works_or_says_why_not(boot, current, commit):
     head = boot()
-    platform(head, CONFIG)
     head.write("/etc/systemd/system/clusterware-x.service", UNIT)
-    dpkg(head, packages.previous(commit), "--force-confold")
-    head.run("dpkg", "--extract", put(head, current), "/opt/new")
+    install_both(head, commit, current)
     head.api("POST", "/repos", {"name": "r", "iso": {"filename": "used.iso"}})
     head.run("sh", "-c", "cd /srv/store && echo 1 | tee used.iso older.iso > old.iso && touch -d -2days *")
     wait_for(lambda: len(head.api("GET", "/head/files/unused").data) == 2, "two unused files")
     wrong = []
 
     def run(command, *statuses, says=""):
-        done = head.run("sh", "-c", f"/opt/new/usr/bin/cw-headctl {command}", check=False, timeout=120)
+        done = head.run("sh", "-c", f"{NEW} {command}", check=False, timeout=120)
         if done.returncode not in statuses or "Traceback" in done.stderr or says not in done.stderr:
             wrong.append((command, done.returncode, done.stderr[-300:]))
 
@@ -96,7 +105,26 @@ def test_each_command_works_or_says_why_not(boot, current, commit):
         run(command, OK, DEGRADED)
     for command in REFUSED:
         run(command, FAILED, says="cannot ")
+    watched = head.run("sh", "-c", f"timeout 5 {NEW} services watch", check=False)
     for command in IN_BOTH:
         run(command, OK, DEGRADED)
 
     assert wrong == []
+    assert ("clusterware-x" in watched.stdout, watched.stderr) == (True, "")
+
+
+@pytest.mark.parametrize("commit", ["674b54b", "c16ca8e"])
+def test_join_and_recover(boot, bare, current, commit):
+    first, second = heads = boot(), boot()
+    for head in heads:
+        install_both(head, commit, current)
+    first.api("POST", "/repos", {"name": "r"})
+
+    command = first.run(NEW, "token", "--join", timeout=120).stdout.strip()
+    second.run("sh", "-c", command.replace("cw-headctl", NEW), timeout=120)
+    wait_for(lambda: "2 of 2 members" in first.run("cw-headctl", "status", check=False).stdout, "two voters", 60, 0.5)
+    bare.power_off(second)
+    wait_for(lambda: "X-Stale" in first.api("GET", "/heads").headers, "the quorum to be lost", 60, 0.5)
+
+    assert "continues alone" in first.run(NEW, "database", "recover", "--yes", timeout=120).stdout
+    assert [repo["name"] for repo in first.api("GET", "/repos").data.values()] == ["r"]

@@ -49,8 +49,9 @@ def join(arguments: Namespace) -> CommandResult:
         "token": token,
         "ca_sha256": arguments.ca_sha256,
         "force": arguments.force,
-        "witness": arguments.witness,
     }
+    if arguments.witness:  # The first agent of 0.2.0 refuses the field.
+        body["witness"] = True
     run = get_cluster_info(agent, "join")["run"]
     with show_progress(agent, "/head/join", "join"):
         data = request(agent, "POST", "/head/join", body, doing="join", timeout=JOIN_TIMEOUT).data
