@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Coroutine, Sequence
-from contextlib import AsyncExitStack
+from collections.abc import AsyncIterator, Callable, Coroutine, Sequence
+from contextlib import AsyncExitStack, asynccontextmanager
 from typing import Any
 from uuid import uuid4
 from weakref import WeakValueDictionary
@@ -37,10 +37,19 @@ class RequestRunner:
         self._saved = saved
         self._locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
         self._restart_tasks: dict[str, asyncio.Task[None]] = {}
-        self.task_group: asyncio.TaskGroup | None = None
+        self._task_group: asyncio.TaskGroup | None = None
         """Runs the actions. They continue if the client disconnects."""
         self.stopping = asyncio.Event()
         """Set when the agent begins to stop."""
+
+    @asynccontextmanager
+    async def running(self) -> AsyncIterator[asyncio.TaskGroup]:
+        """Accept work during the block. Yields the group that runs it."""
+        try:
+            async with asyncio.TaskGroup() as self._task_group:
+                yield self._task_group
+        finally:
+            self._task_group = None
 
     def run_in_background(self, work: Coroutine[Any, Any, object]) -> None:
         """Run work in the background. Raises Unavailable while the agent starts or stops."""
@@ -52,10 +61,10 @@ class RequestRunner:
         task.add_done_callback(lambda _: self._restart_tasks.pop(unit, None))
 
     def _require_task_group(self, work: Coroutine[Any, Any, object]) -> asyncio.TaskGroup:
-        if self.task_group is None:
+        if self._task_group is None:
             work.close()
             raise Unavailable("the agent is starting or stopping. Try again in a few seconds")
-        return self.task_group
+        return self._task_group
 
     def lock(self, unit: str) -> asyncio.Lock:
         """The lock of a unit."""

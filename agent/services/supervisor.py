@@ -135,12 +135,10 @@ class Supervisor:
         self.restarter.load_restart_times()
         self.apply_config()
         try:
-            async with asyncio.TaskGroup() as group:
-                self._request_runner.task_group = group
+            async with self._request_runner.running() as group:
                 group.create_task(run_forever(self._manager.run, self._on_event))
                 group.create_task(run_forever(run_periodically, self._loop, self._run_once, wake=self.restarter.wake))
         finally:
-            self._request_runner.task_group = None
             self.restarter.cancel_timer()
 
     def begin_stop(self) -> None:
