@@ -40,6 +40,17 @@ async def warnings(head: AgentWithStore, method: str, path: str, body: Any = Non
     return " ".join((await head.ask(method, path, body)).get("meta", {}).get("warnings", ()))
 
 
+async def test_a_removal_is_refused_if_its_body_asks_for_less(head: AgentWithStore) -> None:
+    (head.store / "old.iso").write_bytes(b"\0")
+    assert await unused_after_min_age(head) == {"old.iso"}
+    for path in ("/head/files/unused?force=1", "/head/files/unused?force=1&scope=cluster", "/head/files/trash"):
+        for body in ({"dry_run": True}, "dry-run=1", {"filenames": ["clock"]}):
+            assert "reads no body" in (await head.ask("DELETE", path, body, status=422))["reason"]
+    assert "old.iso" in await head.unused()
+    await head.ask("DELETE", "/head/files/unused?force=1", {"dry_run": False, "why": "cleanup"})
+    assert not (head.store / "old.iso").exists()
+
+
 async def test_a_deleted_image_that_is_booted_keeps_its_file_and_fails_the_status(head: AgentWithStore) -> None:
     assert await head.failures() == {}
     assert "boot configuration boot still boots it" in await warnings(head, "DELETE", "/image/compute")
