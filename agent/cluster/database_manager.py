@@ -87,7 +87,7 @@ class DatabaseManager:
         if data is None or not isinstance(store, EtcdStore):
             return RecordSource("copy", "this head has no member of the database")
         reason = "this head's member of the database has no newer records"
-        if store.staleness is not None:
+        if not store.has_quorum:
             copy = open_member_copy(self.config.etcd.binary, data, self.memberships.scratch_path, self.clock)
             try:
                 async with self._scratch_lock, copy as client:

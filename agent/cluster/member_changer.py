@@ -75,7 +75,7 @@ class MemberChanger:
     async def read_members(self) -> tuple[ListedMember, ...]:
         """Return etcd's list of members. With a quorum, its voters survive a power failure. Raises Unavailable."""
         listed = await self._client.members()
-        if self._store.staleness is None:
+        if self._store.has_quorum:
             await self.durable_voters.confirm(listed)
         return listed
 
@@ -84,7 +84,7 @@ class MemberChanger:
 
         Without a quorum these are the last known members.
         """
-        known = self.listed if self._store.staleness is not None else ()
+        known = () if self._store.has_quorum else self.listed
         listed = known or await self.read_members()
         statuses = await asyncio.gather(*(self.status(self.member_url(member)) for member in listed))
         return [self._describe(member, status) for member, status in zip(listed, statuses, strict=True)]

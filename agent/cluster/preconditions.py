@@ -26,7 +26,7 @@ class MembershipChecks(Struct, frozen=True):
 
     def is_member(self, info: ClusterInfo, cluster: JoinResponse) -> bool:
         """Return whether this head already is a working member of that cluster."""
-        return self._belongs_to(info, cluster) and self.store.staleness is None
+        return self._belongs_to(info, cluster) and self.store.has_quorum
 
     def _belongs_to(self, info: ClusterInfo, cluster: JoinResponse) -> bool:
         """Return whether this head uses the database of that cluster, and is listed there with its present keys."""
@@ -50,7 +50,7 @@ class MembershipChecks(Struct, frozen=True):
                 code="other-etcd",
             )
         members, count = self.registry.members, await self.count_objects()
-        has_quorum = self.store.staleness is None
+        has_quorum = self.store.has_quorum
         reinstalled = find_reinstalled_head(members, info, cluster) if self.current.engine != SQLITE else None
         # Also with `force`, which a playbook may always pass: this head may have the last copy of the records.
         if reinstalled and (count or has_quorum or not force) and await self.database.is_listed():
@@ -68,8 +68,8 @@ class MembershipChecks(Struct, frozen=True):
     async def check_alone(self, *, force: bool, is_same_cluster: bool = False) -> None:
         """Raise Conflict if this head is in a cluster. `force` helps only if the cluster has lost its quorum."""
         others = self.other_heads() if self.current.engine != SQLITE else []  # Nobody shares a SQLite database.
-        if others and not (force and self.store.staleness is not None) and await self.database.is_listed():
-            reason = explain_joined(others, is_same_cluster=is_same_cluster, has_quorum=self.store.staleness is None)
+        if others and not (force and not self.store.has_quorum) and await self.database.is_listed():
+            reason = explain_joined(others, is_same_cluster=is_same_cluster, has_quorum=self.store.has_quorum)
             raise Conflict(reason, code="joined-elsewhere")
 
     async def check_leave(self) -> None:
@@ -78,7 +78,7 @@ class MembershipChecks(Struct, frozen=True):
         A head that was just evicted sees the same errors, because the other heads refuse it. That head may leave.
         """
         try:
-            if self.store.staleness is not None:
+            if not self.store.has_quorum:
                 raise Unavailable(
                     "cannot leave: the database has no quorum. Start the other heads. If they will not return, run: "
                     "cw-headctl database recover",
@@ -105,7 +105,7 @@ class MembershipChecks(Struct, frozen=True):
                 "cannot recover: the site runs the etcd ([etcd] endpoints). Recover it as its manual says",
                 code="adopted",
             )
-        if self.store.staleness is None:
+        if self.store.has_quorum:
             raise Conflict(
                 "cannot recover: the database has its quorum. To remove a lost head, run: cw-headctl heads evict",
                 code="has-quorum",

@@ -58,7 +58,7 @@ def build_maintenance(
     transfer = RecordTransfer(store, schemas, backups, registry.self_uid, clock)
 
     async def refresh_records() -> None:
-        if store.staleness is not None:
+        if not store.has_quorum:
             await load_newest_records()
 
     periodic = [Periodic("backups", BACKUP_INTERVAL, backups.create_daily, delay=FIRST_BACKUP_DELAY)]

@@ -49,7 +49,7 @@ def build_heartbeats(
         live,
         clock,
         runtime.run_id,
-        can_write=lambda: store.staleness is None,
+        can_write=lambda: store.has_quorum,
     )
     firewall = FirewallCheck(detector, peers, _describe_ports(live.config))
     verdicts = SharedFailureDetector(store, lambda: registry.members, detector, clock, firewall.is_blocked)

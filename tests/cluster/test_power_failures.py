@@ -81,7 +81,7 @@ async def test_recovery_takes_the_copy_if_the_member_is_not_better(pair: list[Cl
     await left.write(image(0))
     await power_off(lost, left)
     lost.stop()
-    await wait_for(lambda: left.cluster.database.store.staleness is not None, seconds=30)
+    await wait_for(lambda: not left.cluster.database.store.has_quorum, seconds=30)
 
     plan = await left.changes.plan_recovery()
     assert (plan.source, plan.reason) == ("copy", "this head's member of the database has no newer records")
@@ -135,7 +135,7 @@ async def test_forced_join_to_its_own_cluster_keeps_the_member(pair: list[Cluste
     first, second = pair
     invitation = replace(await first.invitation(), force=True)
     await power_off(first, second)
-    await wait_for(lambda: second.cluster.database.store.staleness is not None, seconds=30)
+    await wait_for(lambda: not second.cluster.database.store.has_quorum, seconds=30)
 
     with pytest.raises(Conflict, match="already belongs to that cluster"):
         await second.changes.join(invitation)
