@@ -39,6 +39,6 @@ def build_api(
         *(route for feature in features for route in feature.routes),
         *metrics_routes.routes([*metrics, partial(request_metrics, http_metrics, limits, streams)]),
     ]
-    authorizer = Authorizer(live, members, JwtVerifier(), PeerCertificate.from_der, own_addresses, runtime.clock)
+    authorizer = Authorizer(live, members, JwtVerifier().verify, PeerCertificate.from_der, own_addresses, runtime.clock)
     served = with_document(with_old_names(routes, references, members))
     return ApiApplication(served, authorizer, live, cluster, http_metrics, limits, streams, on_stop)

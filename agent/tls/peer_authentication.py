@@ -10,47 +10,18 @@ import ipaddress
 import re
 from collections.abc import Collection, Sequence
 from datetime import datetime
-from typing import Protocol
 
 from msgspec import Struct
 
 from agent.base.errors import Forbidden
 from agent.base.forms import UID_PATTERN
 from agent.tls.cluster_members import ClusterMembers, Head
+from agent.tls.peer_certificate import PeerCertificate, ValidityPeriod
 
 HEAD_URN = "urn:clusterware:head:"
 """The prefix of the URI in a head's certificate. The head's uid follows."""
 
 _UID = re.compile(UID_PATTERN)
-
-
-class ValidityPeriod(Struct, frozen=True):
-    """A period in which a certificate and its CA are both valid."""
-
-    begins: datetime
-    ends: datetime
-
-    def contains(self, now: datetime) -> bool:
-        """Return whether `now` is in the period."""
-        return self.begins <= now <= self.ends
-
-
-class HeadCertificate(Protocol):
-    """The certificate of a client."""
-
-    @property
-    def uris(self) -> Sequence[str]:
-        """The URIs in its subject alternative names."""
-        ...
-
-    @property
-    def key_sha256(self) -> str:
-        """SHA-256, in hex, of its DER SubjectPublicKeyInfo."""
-        ...
-
-    def validity_periods(self, ca_pem: str) -> Sequence[ValidityPeriod]:
-        """Return a period for each CA in `ca_pem` that signed the certificate directly."""
-        ...
 
 
 class TlsPeer(Struct, frozen=True):
@@ -59,7 +30,7 @@ class TlsPeer(Struct, frozen=True):
     address: str
     local_address: str
     """The address of this end. A peer with the same address is this head itself."""
-    certificate: HeadCertificate | None = None
+    certificate: PeerCertificate | None = None
     has_unreadable_certificate: bool = False
     """TLS accepted a certificate that this agent cannot parse."""
 
@@ -149,7 +120,7 @@ def _authenticate_by_certificate(members: ClusterMembers, peer: TlsPeer, now: da
 
 
 def authenticate_server(
-    certificate: HeadCertificate | None, uid: str, record: Head, now: datetime
+    certificate: PeerCertificate | None, uid: str, record: Head, now: datetime
 ) -> AuthenticatedPeer:
     """Check that a server's certificate belongs to the head with this record. Raises NotAuthenticated."""
     if certificate is None:
@@ -159,7 +130,7 @@ def authenticate_server(
     return _check_certificate(certificate, uid, record, now)
 
 
-def _check_certificate(certificate: HeadCertificate, uid: str, record: Head, now: datetime) -> AuthenticatedPeer:
+def _check_certificate(certificate: PeerCertificate, uid: str, record: Head, now: datetime) -> AuthenticatedPeer:
     """Check the issuer, the key and the dates of a certificate that names this head."""
     if not record.ca_pem:
         raise NotAuthenticated(f"the record of head {uid} has no ca_pem to check it against")
@@ -174,7 +145,7 @@ def _check_certificate(certificate: HeadCertificate, uid: str, record: Head, now
     return peer
 
 
-def _read_uid(certificate: HeadCertificate) -> str:
+def _read_uid(certificate: PeerCertificate) -> str:
     uids = [uri.removeprefix(HEAD_URN) for uri in certificate.uris if uri.startswith(HEAD_URN)]
     if len(uids) != 1:
         raise NotAuthenticated(f"it must name one head as {HEAD_URN}<uid>, and names {len(uids) or 'none'}")

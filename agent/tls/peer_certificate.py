@@ -4,15 +4,27 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import Sequence
+from datetime import datetime
 from typing import Self
 
 from cryptography import x509
 from cryptography.exceptions import InvalidSignature
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
+from msgspec import Struct
 
 from agent.tls.ca_certificates import CERTIFICATE_ERRORS, is_ca, parse_cas
-from agent.tls.peer_authentication import ValidityPeriod
+
+
+class ValidityPeriod(Struct, frozen=True):
+    """A period in which a certificate and its CA are both valid."""
+
+    begins: datetime
+    ends: datetime
+
+    def contains(self, now: datetime) -> bool:
+        """Return whether `now` is in the period."""
+        return self.begins <= now <= self.ends
 
 
 def key_sha256(certificate: x509.Certificate) -> str:
@@ -53,7 +65,7 @@ def is_issued_by(certificate: x509.Certificate, ca: x509.Certificate) -> bool:
 
 
 class PeerCertificate:
-    """The certificate of a peer, as `HeadCertificate` describes it."""
+    """The certificate of a peer."""
 
     def __init__(self, certificate: x509.Certificate) -> None:
         self._der = certificate.public_bytes(Encoding.DER)  # Smaller than the parsed form.

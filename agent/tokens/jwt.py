@@ -12,7 +12,6 @@ from typing import Any
 
 import jwt
 from jwt.types import Options
-from typing_extensions import override
 
 from agent.base.environment import Clock
 from agent.base.errors import Conflict, Unauthorized
@@ -22,7 +21,6 @@ from agent.web.token_claims import (
     MAX_TOKEN_BYTES,
     Claims,
     IssuedToken,
-    TokenVerifier,
     check_validity,
     issuer_key,
     read_claims,
@@ -45,10 +43,9 @@ _NO_VERIFICATION: Options = {
 }
 
 
-class JwtVerifier(TokenVerifier):
+class JwtVerifier:
     """Verifies tokens. A token's signature is checked once; its issuer, revocation and dates at each use."""
 
-    @override
     def verify(self, token: str, members: ClusterMembers, now: datetime) -> Claims:
         """Return the claims of a valid token. Raises Unauthorized."""
         if len(token) > MAX_TOKEN_BYTES:

@@ -20,17 +20,17 @@ from agent.config import LiveConfig
 from agent.tls.cluster_members import ClusterMembers
 from agent.tls.peer_authentication import (
     AuthenticatedPeer,
-    HeadCertificate,
     TlsPeer,
     authenticate_head,
     check_method,
     is_clone,
     normalize_address,
 )
+from agent.tls.peer_certificate import PeerCertificate
 from agent.web.listener import peer_uid
 from agent.web.request_context import Caller
 from agent.web.router import Route, RouteAccess
-from agent.web.token_claims import TokenVerifier, check_permission
+from agent.web.token_claims import VerifyToken, check_permission
 
 log = structlog.get_logger()
 
@@ -60,15 +60,15 @@ class Authorizer:
         self,
         live: LiveConfig,
         members: Callable[[], ClusterMembers],
-        tokens: TokenVerifier,
-        read_certificate: Callable[[bytes], HeadCertificate | None],
+        verify_token: VerifyToken,
+        read_certificate: Callable[[bytes], PeerCertificate | None],
         own_addresses: Callable[[], Collection[str]],
         clock: Clock,
     ) -> None:
         """`members` must return the same object until a member changes. It raises Unavailable without a database."""
         self._live = live
         self._members = members
-        self._tokens = tokens
+        self._verify_token = verify_token
         self._read_certificate = read_certificate
         self._own_addresses = own_addresses
         self._clock = clock
@@ -149,7 +149,7 @@ class Authorizer:
                 )
 
     def _authorize_token(self, route: Route, credentials: Sequence[str], connection: _ConnectionIdentity) -> Caller:
-        claims = self._tokens.verify(_bearer_token(credentials), self._members(), self._clock.now())
+        claims = self._verify_token(_bearer_token(credentials), self._members(), self._clock.now())
         check_permission(claims, route.permission)
         return replace(connection.caller, claims=claims)
 

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
-from typing import Any, Protocol
+from typing import Any
 
 from agent.base.errors import Forbidden, Unauthorized
 from agent.base.forms import UID_PATTERN
@@ -62,12 +62,8 @@ class IssuedToken:
     claims: Claims
 
 
-class TokenVerifier(Protocol):
-    """Verifies tokens. Does not block."""
-
-    def verify(self, token: str, members: ClusterMembers, now: datetime) -> Claims:
-        """Verify a token with the `ssh_public` of its issuer, and return its claims. Raises Unauthorized."""
-        ...
+VerifyToken = Callable[[str, ClusterMembers, datetime], Claims]
+"""Verifies a token with the `ssh_public` of its issuer, and returns its claims. Raises Unauthorized. Does not block."""
 
 
 def is_valid_subject(text: str) -> bool:

@@ -139,7 +139,7 @@ class ClusterHead:
             registry.on_change(streams.recheck)
             api = application(
                 [route for route in (*cluster.routes, *heartbeats.routes) if route.path.startswith(_SERVED)],
-                Authorizer(live, members, JwtVerifier(), PeerCertificate.from_der, lambda: (), clock),
+                Authorizer(live, members, JwtVerifier().verify, PeerCertificate.from_der, lambda: (), clock),
                 live,
                 streams=streams,
                 connections=heartbeats.connections,

@@ -240,7 +240,7 @@ class ConnectedHeads:
             heads=head.heads,
         )
         authorizer = Authorizer(
-            head.live, lambda: head.members, JwtVerifier(), PeerCertificate.from_der, lambda: (), SystemClock()
+            head.live, lambda: head.members, JwtVerifier().verify, PeerCertificate.from_der, lambda: (), SystemClock()
         )
         tls = ServerTls(lambda: head.members, lambda: head.identity)
         api = application(

@@ -111,7 +111,7 @@ async def running_head(directory: Path) -> AsyncIterator[Head]:
     running = Head(directory, roster, LiveConfig(Config()), {"127.0.0.1"}, identity, 0, directory / "socket", files)
     tls = ServerTls(roster, lambda: running.identity)
     authorizer = Authorizer(
-        running.live, roster, JwtVerifier(), PeerCertificate.from_der, lambda: running.own_addresses, clock
+        running.live, roster, JwtVerifier().verify, PeerCertificate.from_der, lambda: running.own_addresses, clock
     )
     store = MemoryStore()
     routes = agent_routes(

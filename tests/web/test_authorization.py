@@ -70,7 +70,7 @@ class AuthorizerSetup:
         self.live, self.clock = LiveConfig(Config()), StillClock()
         self.roster = Roster(members({PEER: head(None, "192.0.2.9")}, me=head(ssh_public=SSH.public)))
         self.authorizer = Authorizer(
-            self.live, self.roster, JwtVerifier(), PeerCertificate.from_der, lambda: ("192.0.2.1",), self.clock
+            self.live, self.roster, JwtVerifier().verify, PeerCertificate.from_der, lambda: ("192.0.2.1",), self.clock
         )
 
     def authorize(
