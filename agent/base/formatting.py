@@ -1,4 +1,4 @@
-"""Formats times and sizes for people and for the API."""
+"""Formats times, durations and sizes for people and for the API."""
 
 from __future__ import annotations
 
@@ -17,3 +17,12 @@ def format_bytes(size: float) -> str:
             return f"{size:.0f} {unit}" if unit == "B" else f"{size:.1f} {unit}"
         size /= 1024
     return f"{size:.1f} TiB"
+
+
+def format_duration(seconds: float) -> str:
+    """Format a duration in the largest unit that fits, for example `3 days`."""
+    for unit, size in (("day", 86400), ("hour", 3600), ("minute", 60)):
+        if abs(seconds) >= size:
+            count = int(seconds / size)
+            return f"{count} {unit}{'' if abs(count) == 1 else 's'}"
+    return f"{abs(seconds):.0f} s"

@@ -13,20 +13,10 @@ from msgspec import Struct
 from agent.base.disk import Disk
 from agent.base.environment import Clock
 from agent.base.errors import Unavailable
-from agent.base.formatting import format_bytes, rfc3339
+from agent.base.formatting import format_bytes, format_duration, rfc3339
 from agent.cluster.database_manager import DatabaseManager
 from agent.doctor.doctor import DoctorCheck, DoctorCheckResult
-from agent.doctor.finding import (
-    THIS_HEAD,
-    Cause,
-    Finding,
-    FindingAction,
-    failed,
-    format_duration,
-    head_name,
-    ok,
-    warning,
-)
+from agent.doctor.finding import THIS_HEAD, Cause, Finding, FindingAction, failed, head_name, ok, warning
 from agent.doctor.report import DatabaseLine, DatabaseMember, MembersLine
 from agent.heads.etcd_member import EtcdMemberStatus
 from agent.heads.service import HeadService

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-import shlex
 from fnmatch import fnmatch
 from pathlib import Path
 
 from agent.base.errors import Unavailable
+from agent.base.shell import shell_quote
 
 _WITHOUT_RECORDS = (
     *(".*", "lost+found", "*.damaged", "backups", "backups.kept"),
@@ -28,7 +28,7 @@ def check_no_unknown_state(state: Path) -> None:
     for directory in sorted(state.glob("memberships/*")):
         unknown += _others(directory, _IN_NEW_MEMBERSHIP) if directory.is_dir() else [directory]
     if unknown:
-        names = ", ".join(shlex.quote(str(path.relative_to(state))) for path in unknown[:_MAX_NAMES])
+        names = ", ".join(shell_quote(path.relative_to(state)) for path in unknown[:_MAX_NAMES])
         more = f" and {len(unknown) - _MAX_NAMES} more" if len(unknown) > _MAX_NAMES else ""
         raise Unavailable(
             f"cannot start with an empty database: {state} has files that may hold records: {names}{more}. "

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import shlex
 from collections.abc import Callable, Sequence, Set
 from dataclasses import dataclass, field
 from datetime import datetime
@@ -13,6 +12,7 @@ from typing import cast
 
 from agent.base.environment import Clock
 from agent.base.errors import AgentError, Conflict, NotFound, PreconditionFailed, Unavailable
+from agent.base.shell import shell_quote
 from agent.cluster.directories import MembershipDirectory
 from agent.compat import old_files, sqlite_cluster
 from agent.compat.ignored_databases import find_ignored_databases, take_over
@@ -122,10 +122,10 @@ class UpgradedRecords:
             if path == self.directory.own_objects_path:
                 problems.append(("its objects are not in the cluster yet", "wait until the database accepts changes"))
             else:
-                name = shlex.quote(str(path))
+                name = shell_quote(path)
                 todo = (
                     f"to replace all objects by those, run: cw-headctl database restore {name}. If you do not need "
-                    f"them, run: mv {name} {shlex.quote(f'{path}.before-upgrade')}"
+                    f"them, run: mv {name} {shell_quote(f'{path}.before-upgrade')}"
                 )
                 problems.append((f"{path} has objects of an earlier version that this database lacks", todo))
         members = self.members()

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import os
-import shlex
 from argparse import Namespace
 from collections.abc import Callable
 from functools import partial
 from pathlib import Path
 
+from agent.base.shell import shell_quote
 from agent.config import ConfigError, load
 from agent.config.mode import DEV_CONFIG, DEV_MARKER, NO_CLUSTER, USER_UNIT_COMMANDS, Mode, SystemdAccess
 from agent.ctl.dev_logs import show_logs
@@ -36,7 +36,7 @@ def adapt_arguments(arguments: Namespace) -> None:
 
 def start_command(directory: Path) -> str:
     """Return the command that starts the agent of a directory."""
-    return f"clusterware-head-agent --dev {shlex.quote(str(directory))}"
+    return f"clusterware-head-agent --dev {shell_quote(directory)}"
 
 
 def _run_on_user_units(run: Callable[[Namespace], CommandResult | None], arguments: Namespace) -> CommandResult | None:

@@ -17,6 +17,7 @@ from pathlib import Path
 
 from agent import __version__
 from agent.base.installation import PACKAGE
+from agent.base.shell import shell_quote
 from agent.config.read_permission import sandbox_problem
 from agent.config.system_files import AGENT_UNIT, AGENT_USER, program_problem
 from agent.ctl import pip_files
@@ -92,7 +93,7 @@ def change_problem(top: Path) -> str | None:
     for path in (*reversed(top.parents), *_walk(top)):
         if not path.exists():
             continue
-        status, place = path.stat(), shlex.quote(str(path.resolve()))
+        status, place = path.stat(), shell_quote(path.resolve())
         if status.st_uid != 0 or status.st_mode & (stat.S_IWGRP | stat.S_IWOTH):
             tree = _tree_to_repair(path, top)
             run = (
@@ -115,7 +116,7 @@ def read_problem(top: Path) -> str | None:
         needed = (stat.S_IROTH if is_inside else 0) | (stat.S_IXOTH if path.is_dir() else 0)
         if "__pycache__" not in path.parts and path.exists() and path.stat().st_mode & needed != needed:
             tree = _tree_to_repair(path, top)
-            run = f"chmod -R go+rX {tree}" if tree else f"chmod go+x {shlex.quote(str(path))}"
+            run = f"chmod -R go+rX {tree}" if tree else f"chmod go+x {shell_quote(path)}"
             return f"the user {AGENT_USER} cannot read {path}. Run: {run}"
     return None
 
@@ -123,8 +124,8 @@ def read_problem(top: Path) -> str | None:
 def _tree_to_repair(path: Path, top: Path) -> str | None:
     """Return the quoted tree of which `path` is a part. None for a directory above, which has other things too."""
     if sys.prefix != sys.base_prefix and path.resolve().is_relative_to(Path(sys.prefix).resolve()):
-        return shlex.quote(sys.prefix)
-    return shlex.quote(str(top.resolve())) if path.is_relative_to(top) else None
+        return shell_quote(sys.prefix)
+    return shell_quote(top.resolve()) if path.is_relative_to(top) else None
 
 
 def _walk(top: Path) -> Iterator[Path]:

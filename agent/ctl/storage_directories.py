@@ -7,10 +7,10 @@ import grp
 import os
 import pwd
 import re
-import shlex
 import stat
 from pathlib import Path
 
+from agent.base.shell import shell_quote
 from agent.config import Config, StateConfig
 from agent.config.loader import saved_uid
 from agent.config.read_permission import closed_parent, sandbox_problem
@@ -41,7 +41,7 @@ def create_directories(config: Config) -> list[str]:
     state, default = config.state.directory, StateConfig().directory
     if not os.path.lexists(state):
         if saved_uid(default) == config.head.uid:
-            todo = f"Stop the agent and its etcd, then run: cp -a {default} {shlex.quote(str(state))}"
+            todo = f"Stop the agent and its etcd, then run: cp -a {default} {shell_quote(state)}"
             raise OSError(errno.ENOENT, f"this head's keys and records are not there. {todo}", str(state))
         _create_directory(state, 0o700, user.pw_uid, user.pw_gid)
         done.append(f"Made {state}, for the agent alone")
@@ -57,7 +57,7 @@ def _find_state_problems(config: Config) -> list[str]:
     state = StateConfig().directory
     if state.is_symlink():
         target = re.sub(r"[\t\n \\]", lambda found: f"\\{ord(found[0]):03o}", str(state.resolve()))  # fstab(5)
-        entry = shlex.quote(f"{target} {state} none bind 0 0")
+        entry = shell_quote(f"{target} {state} none bind 0 0")
         return [
             f"the agent cannot start: {state} is a symbolic link, and systemd needs a directory there. Run: "
             f"rm {state} && mkdir {state} && printf '%s\\n' {entry} >> /etc/fstab && mount {state}"
@@ -74,7 +74,7 @@ def _find_state_problems(config: Config) -> list[str]:
         names[:] = [name for name in names if here / name != config.files.root and name != "lost+found"]
         for path in (here / name for name in (*names, *files)):
             if _owner_uid(path) not in (user, None):
-                place = shlex.quote(str(path if config.files.root.is_relative_to(state) else state))
+                place = shell_quote(path if config.files.root.is_relative_to(state) else state)
                 return [
                     f"the agent cannot use {path}, which belongs to another user. Run: chown -Rh {AGENT_USER}: {place}"
                 ]
@@ -96,12 +96,12 @@ def _find_store_problems(config: Config) -> list[str]:
         status = root.stat()
     except OSError as err:
         return [f"the file store {root} cannot be used: {err.strerror}"]
-    place = shlex.quote(str(root))
+    place = shell_quote(root)
     if not stat.S_ISDIR(status.st_mode):
         return [f"the file store {root} is not a directory. Change [files] root"]
     user = _user_uid(AGENT_USER)
     if user and os.geteuid() == 0 and (closed := closed_parent(root, pwd.getpwuid(user), status.st_gid)):
-        return [f"the agent cannot reach {root}: chmod o+x {shlex.quote(str(closed))}"]
+        return [f"the agent cannot reach {root}: chmod o+x {shell_quote(closed)}"]
     if status.st_uid == user:
         return []
     if status.st_gid == 0:

@@ -7,9 +7,10 @@ from functools import partial
 
 from agent.base.disk import Disk
 from agent.base.environment import Clock
+from agent.base.formatting import format_duration
 from agent.database.backups import BackupManager
 from agent.doctor.doctor import DoctorCheck, DoctorCheckResult
-from agent.doctor.finding import Finding, failed, format_duration, ok, warning
+from agent.doctor.finding import Finding, failed, ok, warning
 from agent.doctor.report import BackupLine
 from agent.files.findings import check_disk
 

@@ -151,12 +151,3 @@ def redact_paths(findings: Sequence[Finding]) -> list[Finding]:
         )
         for finding in findings
     ]
-
-
-def format_duration(seconds: float) -> str:
-    """Format a duration in the largest unit that fits, for example `3 days`."""
-    for unit, size in (("day", 86400), ("hour", 3600), ("minute", 60)):
-        if abs(seconds) >= size:
-            count = int(seconds / size)
-            return f"{count} {unit}{'' if abs(count) == 1 else 's'}"
-    return f"{abs(seconds):.0f} s"

@@ -11,11 +11,11 @@ from functools import partial
 from agent.base.disk_usage import DiskUsage
 from agent.base.environment import Clock
 from agent.base.errors import Unavailable
-from agent.base.formatting import format_bytes
+from agent.base.formatting import format_bytes, format_duration
 from agent.base.shell import shell_quote
 from agent.config import LiveConfig
 from agent.doctor.doctor import CHECK_TIMEOUT, DoctorCheck, DoctorCheckResult
-from agent.doctor.finding import Finding, FindingAction, failed, format_duration, ok, warning
+from agent.doctor.finding import Finding, FindingAction, failed, ok, warning
 from agent.doctor.report import ScanLine, StoreLine
 from agent.files.file_entries import KeptFile
 from agent.files.file_service import FileService

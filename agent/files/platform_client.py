@@ -21,11 +21,11 @@ from yarl import URL
 
 from agent.base.environment import Clock
 from agent.base.errors import Unavailable
+from agent.base.formatting import format_duration
 from agent.base.forms import FormError
 from agent.base.shell import shell_quote
 from agent.base.token_file import MAX_BYTES, find_token
 from agent.config import LiveConfig
-from agent.doctor.finding import format_duration
 from agent.files.platform_answers import AnswerBudget, check_complete, failure_reason, parse_object, parse_page
 from agent.files.platform_objects import COLLECTION_NAMES, OPTIONAL_KINDS, Objects, ObjectsByKind
 from agent.records.file_references import has_file, iter_texts

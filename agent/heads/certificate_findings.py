@@ -8,9 +8,9 @@ from datetime import datetime
 
 from agent.base.environment import Clock
 from agent.base.errors import Unavailable
-from agent.base.formatting import rfc3339
+from agent.base.formatting import format_duration, rfc3339
 from agent.doctor.doctor import DoctorCheck, DoctorCheckResult
-from agent.doctor.finding import THIS_HEAD, Finding, failed, format_duration, ok, warning
+from agent.doctor.finding import THIS_HEAD, Finding, failed, ok, warning
 from agent.doctor.report import CertificateLine
 from agent.heads.service import HeadService
 from agent.records.record_store import RecordStore

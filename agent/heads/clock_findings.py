@@ -11,7 +11,8 @@ from msgspec import Struct
 
 from agent.base.environment import Clock
 from agent.base.errors import AgentError
-from agent.doctor.finding import THIS_HEAD, Finding, Level, failed, format_duration, head_name, ok, warning
+from agent.base.formatting import format_duration
+from agent.doctor.finding import THIS_HEAD, Finding, Level, failed, head_name, ok, warning
 from agent.heartbeat.failure_detector import FailureDetector
 from agent.peers.client import HttpPeerClient
 from agent.peers.messages import PeerResponse

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import shlex
 from collections import Counter
 from collections.abc import Callable, Sequence
 from contextlib import suppress
@@ -13,6 +12,7 @@ from msgspec import Struct
 
 from agent.base.environment import Clock
 from agent.base.errors import AgentError, Conflict, DependencyFailed, Forbidden, TimedOut
+from agent.base.shell import shell_quote
 from agent.services import result_messages
 from agent.services.action_requests import ServiceAction
 from agent.services.unit_status import ENABLED_STATES
@@ -153,7 +153,7 @@ class ActionRunner:
             succeeded = state not in ENABLED_STATES
         if succeeded:
             return ActionStatus.DONE, None
-        quoted = shlex.quote(unit)
+        quoted = shell_quote(unit)
         if state == "enabled-runtime":
             return ActionStatus.FAILED, (
                 "it is enabled until the next boot (enabled-runtime), which `disable` does not change. "

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import shlex
 from collections.abc import Collection, Sequence
 from dataclasses import replace
 from fnmatch import fnmatchcase
@@ -11,10 +10,12 @@ from functools import partial
 from msgspec import Struct
 
 from agent.base.environment import Clock
+from agent.base.formatting import format_duration
+from agent.base.shell import shell_quote
 from agent.config import CheckConfig, LiveConfig, ServicesConfig
 from agent.config.system_files import SERVICE_UNIT
 from agent.doctor.doctor import DoctorCheck, DoctorCheckResult
-from agent.doctor.finding import Finding, failed, format_duration, make_service_action, ok, warning
+from agent.doctor.finding import Finding, failed, make_service_action, ok, warning
 from agent.doctor.report import ServicesLine
 from agent.services.health_checker import HealthChecker
 from agent.services.supervisor import Supervisor
@@ -157,8 +158,8 @@ def _check_service(facts: ServiceFacts) -> Finding | None:
 
 def _state_finding(facts: ServiceFacts) -> Finding | None:
     service = facts.service
-    look = f"`journalctl -n 50 -u {shlex.quote(service.unit)}`"
-    start = f"cw-headctl services start {shlex.quote(service.name)}"
+    look = f"`journalctl -n 50 -u {shell_quote(service.unit)}`"
+    start = f"cw-headctl services start {shell_quote(service.name)}"
     if facts.crash_loop:
         state = "up now" if service.active_state == "active" else f"{service.active_state} ({service.sub_state})"
         detail = f"it keeps failing: systemd restarted it {service.restarts} times; it is {state}"
@@ -193,12 +194,12 @@ def _down_finding(facts: ServiceFacts, look: str, start: str) -> Finding | None:
         reason = f": {facts.no_restart_reason}" if facts.no_restart_reason else ""
         if facts.next_restart is not None:
             reason = f": the agent restarts it in {facts.next_restart:.0f} s"
-        disable = f"`cw-headctl services disable {shlex.quote(service.name)}`"
+        disable = f"`cw-headctl services disable {shell_quote(service.name)}`"
         detail = f"it is enabled and down ({state}){reason}"
         todo = f"run {look}, then `{start}`; or {disable}"
         return failed("services", service.name, detail, todo, action, cause="service-down", command=start)
     if service.active_state == "failed":
-        reset = f"systemctl reset-failed {shlex.quote(service.unit)}"
+        reset = f"systemctl reset-failed {shell_quote(service.unit)}"
         todo = f"run {look}, then `{reset}`"
         detail = f"it failed ({service.result}), and is not enabled"
         return warning("services", service.name, detail, todo, cause="service-failed", command=reset)
@@ -232,7 +233,7 @@ def check_health_checks(checks: Sequence[HealthCheckFacts]) -> list[Finding]:
 
 
 def _check_health(facts: HealthCheckFacts) -> Finding | None:
-    name = shlex.quote(facts.name)
+    name = shell_quote(facts.name)
     if not facts.installed:
         todo = f"correct the name in [check {facts.name}] (`cw-headctl services` lists the names), then {_RELOAD}"
         detail = "it has a health check, but this head has no such service"

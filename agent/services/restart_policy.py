@@ -18,7 +18,7 @@ from dataclasses import dataclass, field
 from enum import StrEnum
 
 from agent.config import ServicesConfig
-from agent.services.unit_status import ENABLED_STATES, ONE_SHOT, OWN_UNIT, short_name
+from agent.services.unit_status import ENABLED_STATES, ONE_SHOT, OWN_UNIT, join_short_names
 from agent.systemd.units import Unit, UnitDetails
 
 HOUR = 3600.0
@@ -128,7 +128,7 @@ def _not_failed_reason(unit: Unit) -> str:
 
 def _stopped_units_reason(stopped: Sequence[str]) -> str:
     """Condition 2, for units that are started together with the service."""
-    return f"its start would start {_join_names(stopped)} too, but an operator stopped that" if stopped else ""
+    return f"its start would start {join_short_names(stopped)} too, but an operator stopped that" if stopped else ""
 
 
 def _is_restart_prevented(context: RestartContext) -> bool:
@@ -138,8 +138,4 @@ def _is_restart_prevented(context: RestartContext) -> bool:
 
 def _conflict_reason(conflicts: Sequence[str]) -> str:
     """Condition 4."""
-    return f"its start would stop {_join_names(conflicts)}: they conflict" if conflicts else ""
-
-
-def _join_names(units: Sequence[str]) -> str:
-    return ", ".join(map(short_name, units))
+    return f"its start would stop {join_short_names(conflicts)}: they conflict" if conflicts else ""

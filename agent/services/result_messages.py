@@ -2,11 +2,9 @@
 
 from __future__ import annotations
 
-import shlex
-from collections.abc import Sequence
-
+from agent.base.shell import shell_quote
 from agent.services.action_requests import ServiceAction
-from agent.services.unit_status import short_name
+from agent.services.unit_status import join_short_names
 from agent.systemd.units import Unit, UnitDetails
 
 _JOB_RESULTS = {
@@ -25,11 +23,11 @@ def describe_job_failure(
     if job_result == "canceled":
         state = now.active_state if now is not None else "inactive"
         return f"another request replaced it; the service is {state} now"
-    look = f"Run: journalctl -n 50 -u {shlex.quote(unit)}"
+    look = f"Run: journalctl -n 50 -u {shell_quote(unit)}"
     if job_result == "dependency":
-        units = " ".join(f"-u {shlex.quote(name)}" for name in details.missing_requirements or [unit])
+        units = " ".join(f"-u {shell_quote(name)}" for name in details.missing_requirements or [unit])
         look = f"Run: journalctl -n 50 {units}"
-        return f"{_join_names(details.missing_requirements) or 'a unit'}, which it requires, did not start. {look}"
+        return f"{join_short_names(details.missing_requirements) or 'a unit'}, which it requires, did not start. {look}"
     if job_result == "assert":
         return f"an assertion failed: {', '.join(details.conditions) or 'systemd does not say which'}. {look}"
     if job_result in _JOB_RESULTS:
@@ -50,9 +48,9 @@ def describe_stop(before: UnitDetails, exit_description: str) -> str | None:
     """Describe the effects of a stop. `exit_description` is empty if the service ended without an error."""
     effects = [f"it ended with {exit_description}"] if exit_description else []
     if before.also_stops:
-        effects.append(f"this stopped {_join_names(before.also_stops)} too, which depends on it")
+        effects.append(f"this stopped {join_short_names(before.also_stops)} too, which depends on it")
     if before.triggered_by:
-        names = " ".join(map(shlex.quote, before.triggered_by))
+        names = " ".join(map(shell_quote, before.triggered_by))
         effects.append(f"{', '.join(before.triggered_by)} will start it again. Run: systemctl stop {names}")
     return "; ".join(effects) or None
 
@@ -61,17 +59,13 @@ def describe_start(action: ServiceAction, unit: str, before: UnitDetails) -> str
     """Describe the effects of a start, restart or reload."""
     effects = []
     if before.conflicts and action is not ServiceAction.RELOAD:
-        effects.append(f"this stopped {_join_names(before.conflicts)}: they conflict")
+        effects.append(f"this stopped {join_short_names(before.conflicts)}: they conflict")
     if before.needs_daemon_reload:
         effects.append(
             "its unit files changed on disk after systemd loaded them, so it runs with the old settings. "
-            f"Run: systemctl daemon-reload && systemctl restart {shlex.quote(unit)}"
+            f"Run: systemctl daemon-reload && systemctl restart {shell_quote(unit)}"
         )
     return "; ".join(effects) or None
-
-
-def _join_names(units: Sequence[str]) -> str:
-    return ", ".join(map(short_name, units))
 
 
 def add_unmask_command(reason: str, unit: str, now: Unit | None) -> str:
@@ -81,13 +75,13 @@ def add_unmask_command(reason: str, unit: str, now: Unit | None) -> str:
     runtime = " --runtime" if now.file_state == "masked-runtime" else ""
     until = " until the next boot" if runtime else ""
     text = f"{reason.rstrip('.')}: it is masked{until}" if "masked" not in reason else reason.rstrip(".")
-    return f"{text}. Run: systemctl unmask{runtime} {shlex.quote(unit)}"
+    return f"{text}. Run: systemctl unmask{runtime} {shell_quote(unit)}"
 
 
 def describe_linked_unit(unit: str, path: str) -> str:
     """Explain why the agent does not disable a linked unit."""
     return (
         f"its unit file is linked from {path}: `disable` would remove the link too, and the service with it. "
-        f"Run: systemctl disable {shlex.quote(unit)} && "
-        f"systemctl link {shlex.quote(path)}"
+        f"Run: systemctl disable {shell_quote(unit)} && "
+        f"systemctl link {shell_quote(path)}"
     )

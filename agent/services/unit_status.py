@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
-import shlex
+from collections.abc import Iterable
 from datetime import UTC, datetime, timedelta
 
 from msgspec import Struct
 
+from agent.base.formatting import rfc3339
+from agent.base.shell import shell_quote
 from agent.systemd.units import Unit
 
 OWN_UNIT = "clusterware-head-agent.service"
@@ -55,6 +57,11 @@ def short_name(unit: str) -> str:
     return unit.removesuffix(_SUFFIX)
 
 
+def join_short_names(units: Iterable[str]) -> str:
+    """The names of units for a sentence."""
+    return ", ".join(map(short_name, units))
+
+
 def is_up(unit: Unit) -> bool:
     """Return whether a unit is active, reloading, or activating with a main process."""
     return unit.active_state in ("active", "reloading") or (unit.active_state == "activating" and unit.main_pid > 0)
@@ -82,12 +89,12 @@ def should_run(unit: Unit) -> bool:
 
 def journal_command(unit: str) -> str:
     """The command that shows the log of a unit. Names can contain backslashes, so they are quoted."""
-    return f"`journalctl -n 50 -u {shlex.quote(unit)}`"
+    return f"`journalctl -n 50 -u {shell_quote(unit)}`"
 
 
 def start_command(unit: str) -> str:
     """The command that starts a unit."""
-    return f"`cw-headctl services start {shlex.quote(short_name(unit))}`"
+    return f"`cw-headctl services start {shell_quote(short_name(unit))}`"
 
 
 def to_service(unit: Unit) -> Service:
@@ -112,5 +119,4 @@ def to_service(unit: Unit) -> Service:
 
 
 def _rfc3339(microseconds: int) -> str:
-    at = _EPOCH + timedelta(microseconds=microseconds)
-    return at.isoformat(timespec="milliseconds").replace("+00:00", "Z")
+    return rfc3339(_EPOCH + timedelta(microseconds=microseconds))

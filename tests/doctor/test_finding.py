@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from agent.base.formatting import format_bytes
-from agent.doctor.finding import failed, format_duration, ok, redact_paths, sort_findings, warning
+from agent.base.formatting import format_bytes, format_duration
+from agent.doctor.finding import failed, ok, redact_paths, sort_findings, warning
 
 FINE, ODD, BAD = (
     ok("disk", "file store", "10 % used"),

@@ -10,6 +10,7 @@ from typing import Any
 from urllib.parse import quote
 
 from agent.base.forms import split_list
+from agent.base.shell import shell_quote
 from agent.ctl.agent_client import request
 from agent.ctl.parser import add_command, add_subcommands, set_command
 from agent.ctl.result import CliError, CommandResult, ExitStatus, degraded_if
@@ -99,11 +100,11 @@ def run_action(arguments: Namespace) -> CommandResult:
     results = {step["result"] for _, step in steps}
     lines = []
     if failed := results - {"done", "skipped"}:
-        units = " ".join(f"-u {shlex.quote(service['name'])}" for service in services)
+        units = " ".join(f"-u {shell_quote(service['name'])}" for service in services)
         lines.append(f"To see why: journalctl -n 20 {units}")
     down_again = _find_down_again(arguments, services)
     lines += [
-        f"{name} was started, and is down again. Run: journalctl -n 20 -u {shlex.quote(name)}" for name in down_again
+        f"{name} was started, and is down again. Run: journalctl -n 20 -u {shell_quote(name)}" for name in down_again
     ]
     return CommandResult(
         services,
