@@ -9,6 +9,7 @@ import socket
 import sys
 import time
 from collections.abc import Collection
+from dataclasses import dataclass, field, replace
 from typing import Any
 
 from agent.base.unix_socket import call_with_address
@@ -47,23 +48,21 @@ _EXIT_STATUSES = {401: ExitStatus.DENIED, 403: ExitStatus.DENIED, 422: ExitStatu
 """The exit status for an HTTP status. It is FAILED for all others."""
 
 
+@dataclass(frozen=True)
 class AgentEndpoint:
     """The agent behind a socket or, through it, the agent of another head."""
 
-    def __init__(
-        self, path: str, head: str | None = None, token: str | None = None, timeout: float | None = None
-    ) -> None:
-        self.socket = path
-        self.head = head
-        """The uid of the other head."""
-        self.token = token
-        """Sent to the other head, for routes that need a token."""
-        self.timeout = timeout
-        """Seconds for each answer, from --timeout."""
+    socket: str
+    head: str | None = None
+    """The uid of the other head."""
+    token: str | None = field(default=None, repr=False)
+    """Sent to the other head, for routes that need a token."""
+    timeout: float | None = None
+    """Seconds for each answer, from --timeout."""
 
     def on(self, head: str | None) -> AgentEndpoint:
         """Return the agent of that head, None for this one."""
-        return AgentEndpoint(self.socket, head, self.token, self.timeout)
+        return replace(self, head=head)
 
     @property
     def head_name(self) -> str:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import dataclass
 from enum import IntEnum
 from typing import Any
 
@@ -44,21 +45,13 @@ class CliError(Exception):
         self.exit_status = exit_status
 
 
+@dataclass
 class CommandResult:
     """The result of a command: `data` for --json, a table and lines for people."""
 
-    def __init__(
-        self,
-        data: Any,
-        columns: Sequence[str] = (),
-        rows: Sequence[Sequence[Any]] = (),
-        lines: Sequence[str] = (),
-        exit_status: ExitStatus = ExitStatus.OK,
-        header_lines: Sequence[str] = (),
-    ) -> None:
-        self.data = data
-        self.columns = columns
-        self.rows = rows
-        self.lines = lines
-        self.exit_status = exit_status
-        self.header_lines = header_lines
+    data: Any
+    columns: Sequence[str] = ()
+    rows: Sequence[Sequence[Any]] = ()
+    lines: Sequence[str] = ()
+    exit_status: ExitStatus = ExitStatus.OK
+    header_lines: Sequence[str] = ()
