@@ -51,6 +51,9 @@ def clean_value(value: str) -> str:
 def could_be_items(line: str) -> bool:
     """Return whether the comment in a line of a list can also be read as more items: `httpd ; chronyd`."""
     value, comment = split_comment(line)
+    words = re.findall(r"[^\s;,]+", comment)
+    if value and comment[:1] == ";" and words and all(re.search(r"\*|\w\.\w", word) for word in words):
+        return True  # Prose does not consist of patterns and dotted names.
     return bool(value) and "," not in value and re.fullmatch(r"(?:[;,]\s*[^\s;,]+\s*)+;?", comment) is not None
 
 
