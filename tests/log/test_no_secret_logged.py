@@ -22,7 +22,7 @@ from tests.support.ssh import pair
 OTHER = "1other11111111111111111111111111"
 SECRET_FIELDS = ("token", "ca", "ca_pem", "ssh_public", "password", "key_sha256")
 """Where people paste what they should not, too: a private key where the public one belongs."""
-AT_LENGTH = ("/database/migrate", "/database/recover")
+AT_LENGTH = ("/database/migrate", "/database/recover", "/heads/ca/rotate")
 """Without a body, and done at once over the socket: only asked of another head here."""
 PASSWORD = f"hunter2-{secrets.token_hex(8)}"
 
@@ -90,7 +90,7 @@ async def hammer(session: aiohttp.ClientSession, secret: str) -> int:
         path = route.path.replace("{uid}", OTHER)
         if path.endswith(("/events", "/heartbeat")):
             continue  # they do not end
-        at_length = route.path in AT_LENGTH
+        at_length = route.method != "GET" and route.path in AT_LENGTH
         for headers in ways(secret)[-1:] if at_length else ways(secret):
             for body in [b""] if route.method == "GET" or at_length else bodies(route, secret):
                 async with session.request(route.method, path, data=body, headers=headers, ssl=False) as answer:
