@@ -100,6 +100,12 @@ async def _no_tasks_left() -> AsyncIterator[None]:
         await asyncio.sleep(0.01)
 
 
+@pytest.fixture(autouse=True, scope="session")
+def _no_width() -> None:
+    """cw-headctl fits its tables to $COLUMNS, which a shell or a worker of pytest-xdist may have."""
+    os.environ.pop("COLUMNS", None)
+
+
 @pytest.fixture(autouse=True)
 def _quiet() -> Iterator[None]:
     """Keep log lines out of the test's output unless it asks for them."""

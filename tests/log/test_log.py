@@ -25,7 +25,7 @@ def logged(
 ) -> str:
     """Return the standard error of a process that sets up logging and runs `code`."""
     script = (
-        "import structlog, logging, warnings\nfrom agent.log import Logging, REQUEST_ID\n"
+        "import structlog, logging, warnings\nfrom agent.log.setup import Logging, REQUEST_ID\n"
         f"logging_ = Logging({level!r}, {style!r}, {journal!r})\nlog = structlog.get_logger()\n"
         f"{code}\nlogging_.close()\n"
     )
@@ -66,7 +66,7 @@ def test_invalid_unicode_does_not_stop_the_thread() -> None:
 
 def test_a_line_that_cannot_be_encoded_is_counted_as_lost(journald: socket.socket) -> None:
     code = (
-        "import sys\nfrom agent.log import CALLER\nCALLER.set({'peer': chr(0xdcff)})\nlog.info('Bad')\n"
+        "import sys\nfrom agent.log.setup import CALLER\nCALLER.set({'peer': chr(0xdcff)})\nlog.info('Bad')\n"
         "CALLER.set({})\nlog.info('Good')\nlogging_.close()\nprint(logging_.lost_lines, file=sys.stderr)"
     )
     assert logged(code, style="journal", journal=journald.getsockname()) == "1\n"
@@ -84,7 +84,7 @@ def test_a_service_started_without_journald_logs_to_the_journal(
     journals: bool,  # noqa: FBT001
 ) -> None:
     code = (
-        "import os, structlog\nfrom agent.log import Logging\n"
+        "import os, structlog\nfrom agent.log.setup import Logging\n"
         f"os.environ['SYSTEMD_EXEC_PID'] = str(os.getpid() if {by_systemd} else 1)\n"
         f"logging_ = Logging('info', 'auto', {journald.getsockname()!r})\n"
         "structlog.get_logger().info('Agent started')\nlogging_.close()"

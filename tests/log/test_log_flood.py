@@ -40,7 +40,7 @@ def logged(tmp_path: Path) -> Iterator[Logged]:
             reader = Thread(target=read)
             reader.start()
             script = (
-                "import structlog\nfrom agent.log import CALLER, Logging\n"
+                "import structlog\nfrom agent.log.setup import CALLER, Logging\n"
                 f"logging_ = Logging('info', 'journal', {path!r}, head_uid='me')\n"
                 f"CALLER.set({{'peer': '192.0.2.9'}})\nlog = structlog.get_logger()\n{code}\nlogging_.close()\n"
             )

@@ -82,7 +82,7 @@ def test_documents_in_messages_are_installed(root: Path) -> None:
 
 
 def _lines(source: Path) -> list[str]:
-    return source.read_text().replace("\\-", "-").splitlines()
+    return source.read_text().replace("\\-", "-").replace("{DOCUMENTS}", f"/usr/share/doc/{NAME}/docs").splitlines()
 
 
 def _listed() -> Iterator[str]:

@@ -52,7 +52,7 @@ async def test_clean_frees_a_full_etcd(full: EtcdStore, tmp_path: Path) -> None:
 
     # Most of etcd's file is what the records were before: a backup, which is of what they are, needs no such room.
     needed = await full.backup_size()
-    assert needed < await full.size() / 2
+    assert needed < 7 * LARGE < await full.size()  # Three times the record, which has its text as a reference too.
 
     done = await cleaner.clean(shown.plan)
 

@@ -183,6 +183,7 @@ async def test_during_maintenance_nothing_is_restarted(setting: Setting) -> None
     setting.pause_reason[0] = "the head is in maintenance until 2030-05-01T16:00:00.000Z"
     await setting.fail()
     await setting.pass_time(1000)
+    await wait_for(lambda: ONE in setting.supervisor.restarter.decisions)
     assert (setting.starts(), setting.state()) == (0, "failed")
     assert "maintenance until 2030-05-01T16" in setting.supervisor.restarter.decisions[ONE].reason
     setting.pause_reason[0] = ""
