@@ -9,6 +9,8 @@ import pytest
 from tests.support.heads import Heads
 from tests.support.heads.head import wait_for
 
+pytestmark = pytest.mark.release
+
 UNIT = """\
 [Service]
 ExecStart=/bin/sleep infinity

@@ -22,6 +22,8 @@ from agent.tls.key_files import HEAD_CERTIFICATE_FILE
 from tests.support.cluster_heads import LONG, ClusterHead, cluster_heads
 from tests.support.waiting import wait_for
 
+pytestmark = pytest.mark.release
+
 IMAGE = Put(Kind.IMAGE, "i" * 32, {"name": "rocky"}, "rocky")
 ETCD = EtcdConfig()
 PROXY = "/api/v1/database/etcd/v3/kv/range"

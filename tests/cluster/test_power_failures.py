@@ -18,6 +18,8 @@ from agent.records.sqlite import archive
 from tests.support.cluster_heads import ClusterHead, cluster_heads
 from tests.support.waiting import wait_for
 
+pytestmark = pytest.mark.release
+
 
 def image(number: int) -> Put:
     return Put(Kind.IMAGE, f"{number:032d}", {"name": f"image{number}"}, f"image{number}")

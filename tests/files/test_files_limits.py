@@ -12,6 +12,8 @@ from aiohttp import web
 from tests.support.agent_with_store import agent_with_store
 from tests.support.platform_server import success
 
+pytestmark = pytest.mark.release
+
 MIB = 2**20
 PAGES: dict[str, Callable[[int], dict[str, Any]]] = {
     "32 MiB": lambda page: {f"{page:032}": {"description": "x" * MIB}},

@@ -28,6 +28,8 @@ from tests.support.daemon import Daemon, configure, ready
 from tests.support.hostile import exchange, request, taken_apart
 from tests.support.waiting import eventually, wait_for
 
+pytestmark = pytest.mark.release
+
 FLOOD = 2 * MAX_CONNECTIONS
 """Connections that the attackers open."""
 TLS, GREEDY = 150, 50
