@@ -6,7 +6,6 @@ import asyncio
 import secrets
 from collections.abc import Callable, Collection
 from datetime import datetime, timedelta
-from functools import lru_cache
 from pathlib import Path
 from typing import Any
 
@@ -26,9 +25,6 @@ from agent.web.token_claims import (
     read_claims,
 )
 
-CACHE_SIZE = 1024
-"""Verified tokens that are cached. A check of a signature takes 0.1 ms, several times as long as a small request."""
-
 _JWT_ERRORS = (jwt.InvalidTokenError, jwt.InvalidKeyError, ValueError, RecursionError)
 """The exceptions of PyJWT for an invalid token. RecursionError: deeply nested JSON."""
 _NO_VERIFICATION: Options = {
@@ -44,7 +40,7 @@ _NO_VERIFICATION: Options = {
 
 
 class JwtVerifier:
-    """Verifies tokens. A token's signature is checked once; its issuer, revocation and dates at each use."""
+    """Verifies tokens: their signature, issuer, revocation and dates."""
 
     def verify(self, token: str, members: ClusterMembers, now: datetime) -> Claims:
         """Return the claims of a valid token. Raises Unauthorized."""
@@ -58,7 +54,6 @@ class JwtVerifier:
         return claims
 
 
-@lru_cache(CACHE_SIZE)
 def _read_issuer(token: str) -> object:
     """Return the issuer that the token claims to have."""
     try:
@@ -67,7 +62,6 @@ def _read_issuer(token: str) -> object:
         raise Unauthorized("the token is not complete: copy it again") from err
 
 
-@lru_cache(CACHE_SIZE)
 def _verify_signature(token: str, ssh_public: str, cluster: str) -> Claims:
     """Check the signature with the issuer's key. The key determines the algorithm, never the token's header."""
     try:

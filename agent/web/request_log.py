@@ -6,7 +6,6 @@ import asyncio
 import pwd
 from collections.abc import Callable
 from dataclasses import dataclass, field
-from functools import lru_cache
 from time import monotonic
 from typing import Any
 
@@ -193,7 +192,6 @@ class UserNames:
         return self._cache[uid]
 
 
-@lru_cache(1024)
 def _peer_address(remote: str | None) -> str:
     """Return the client's address in its normal form, or "local"."""
     return (normalize_address(remote) if remote else None) or "local"

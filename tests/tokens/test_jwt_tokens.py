@@ -205,7 +205,7 @@ def test_tokens_of_a_removed_head_are_refused() -> None:
     assert verifier.verify(token, WHO, NOW).issuer == OTHER
 
 
-def test_revocation_applies_to_a_cached_token() -> None:
+def test_revocation_applies_to_a_token_in_use() -> None:
     token, verifier = signed(payload(jti="17"), ED.key, "EdDSA"), JwtVerifier()
     assert verifier.verify(token, WHO, NOW).token_id == "17"
     with pytest.raises(Unauthorized) as refused:
@@ -214,7 +214,7 @@ def test_revocation_applies_to_a_cached_token() -> None:
     assert verifier.verify(token, members(me=WHO.heads[ME], revoked={"18"}), NOW).token_id == "17"
 
 
-def test_cached_token_is_refused_after_a_change() -> None:
+def test_a_token_in_use_is_refused_after_a_change() -> None:
     token, verifier = _good(), JwtVerifier()
     for _ in range(2):
         assert verifier.verify(token, WHO, NOW).subject == "alice"
