@@ -14,6 +14,8 @@ import ssl
 import tempfile
 from pathlib import Path
 
+from aiohttp import ClientTimeout
+
 from agent.tls.client_contexts import unverified_context
 from agent.tls.limits import LARGE_HANDSHAKE_BYTES, MAX_HANDSHAKE_BYTES
 from agent.web.connection_limits import (
@@ -148,7 +150,11 @@ async def measure(directory: Path) -> None:
         for number in range(FILES):
             (agent.directory / "store" / f"{number:040}").touch()
         await asyncio.sleep(1)
-        unused = await agent.data("GET", "/head/files/unused")
+        async with (
+            client(agent.unix) as session,
+            session.get("/head/files/unused", timeout=ClientTimeout(600)) as response,
+        ):
+            unused = (await response.json())["data"]
         report(agent, f"peak of a scan that lists {len(unused)} unused files", "VmHWM")
         report(agent, "after the scan")
         await reach_limits(agent, peers[0])
