@@ -96,6 +96,7 @@ def test_a_slow_agent_is_unreachable(tmp_path: Path) -> None:
         ("token --join", "it is for root: use sudo"),
     ],
 )
+@pytest.mark.root
 def test_other_users_are_denied(tmp_path: Path, words: str, text: str) -> None:
     for directory in (tmp_path, *tmp_path.parents[:2]):
         directory.chmod(0o755)

@@ -12,6 +12,8 @@ from tests.support.ctl import ctl, head, heads_answer
 from tests.support.scripted_agent import Answers, ok, scripted
 from tests.support.terminal import at_terminal
 
+pytestmark = pytest.mark.root
+
 ME, BAD, OLD, NEW, REKEYED = (digit * 32 for digit in "12345")
 TOKEN = {"subject": "x", "expires": "2030-01-01T00:00:00.000Z"}
 

@@ -12,6 +12,8 @@ from tests.support.ctl import ONE, THREE_HEADS, ctl, files, head, heads_answer
 from tests.support.scripted_agent import Answers, ok, restarting, scripted
 from tests.support.terminal import at_terminal
 
+pytestmark = pytest.mark.root
+
 FILE = {"filename": "x.iso", "kind": "ISO 9660", "size": 3 * 2**20, "modified": "-", "reason": "unreferenced"}
 TRASHED = {"filename": "x.iso", "slot": "00", "size": 2048, "removed": "-"}
 ACTION = {"action": "remove", "kind": "token", "target": ONE, "reason": "the token has expired", "bytes": 512}

@@ -14,6 +14,8 @@ from tests.support.ctl import ONE, THREE_HEADS, TWO, ctl, head, heads_answer
 from tests.support.scripted_agent import Answers, ok, refused, restarting, scripted
 from tests.support.terminal import at_terminal
 
+pytestmark = pytest.mark.root
+
 ALONE = {ONE: head(ONE, "rack-a")}
 CA = f"-----BEGIN CERTIFICATE-----\n{base64.b64encode(b'ca').decode()}\n-----END CERTIFICATE-----\n"
 JOINED = ok({"cluster": "c", "already": False, "steps": []})

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from tests.support import head_daemons
+from tests.support.daemon import configure, ready
 from tests.support.ssh import pair
 
 OTHER = "9" * 32
@@ -15,7 +15,7 @@ REFERENCES = "/head/files/references"
 
 @pytest.fixture(scope="module")
 def head(tmp_path_factory):
-    with head_daemons.running(tmp_path_factory.mktemp("old"), 1) as (one,):
+    with ready(configure(tmp_path_factory.mktemp("old"), number=1)) as one:
         yield one
 
 

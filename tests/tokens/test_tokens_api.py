@@ -19,6 +19,8 @@ from tests.support.logs import log_lines
 from tests.support.ssh import pair
 from tests.support.tls_head import Head, ask, running_head
 
+pytestmark = pytest.mark.root
+
 
 @pytest.fixture
 async def here(tmp_path: Path) -> AsyncIterator[Head]:
@@ -111,7 +113,6 @@ async def test_a_lifespan_is_a_duration_or_seconds(here: Head, lifespan: object)
     assert timedelta(minutes=59) < left <= timedelta(hours=1)
 
 
-@pytest.mark.root
 async def test_the_token_is_not_logged(here: Head) -> None:
     with log_lines() as lines:
         _, body = await make(here, permissions=["HeadsWrite"], subject="alice")
@@ -134,7 +135,6 @@ async def test_a_token_needs_the_socket_a_database_and_a_key(here: Head) -> None
     assert (await make(here, permissions=["HeadsRead"]))[0] == 503
 
 
-@pytest.mark.root
 async def test_the_caller_on_the_socket_has_its_uid(here: Head) -> None:
     here.directory.chmod(0o711)
     here.socket.chmod(0o666)

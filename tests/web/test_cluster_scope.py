@@ -8,9 +8,10 @@ import pytest
 
 from agent.web.request_context import Caller, Result
 from agent.web.router import SCOPE, Route, RouteAccess
-from tests.support import head_daemons
+from tests.support.daemon import configure, ready
 from tests.support.http import AllowAll, client, served
 from tests.support.ssh import pair
+from tests.support.waiting import eventually
 
 UNUSED, TRASH = "/head/files/unused", "/head/files/trash"
 ABSENT = "9" * 32
@@ -19,19 +20,16 @@ ABSENT = "9" * 32
 @pytest.fixture
 async def heads(tmp_path):
     """Two heads that know each other. Each has one unused file."""
-    one, two = made = [head_daemons.head(tmp_path, number) for number in (1, 2)]
-    for head in made:
-        head.config.write_text(head.config.read_text().replace("[files]\n", "[files]\nmin_age = 1s\n"))
-        file = head.directory / "store" / f"old{head.number}"
+    configs = [configure(tmp_path / str(number), "[files]\nmin_age = 1s\n", number=number) for number in (1, 2)]
+    for number, config in enumerate(configs, 1):
+        file = config.parent / "store" / f"old{number}"
         file.write_text("old")
         os.utime(file, (0, 0))
-    with one.running(), two.running():
+    with ready(configs[0]) as one, ready(configs[1]) as two:
         await one.know(two)
         await two.know(one)
-        await head_daemons.eventually(
-            lambda: ask(one, "GET", f"{UNUSED}?scope=cluster"), lambda got: all(names(got).values())
-        )
-        yield made
+        await eventually(lambda: ask(one, "GET", f"{UNUSED}?scope=cluster"), lambda got: all(names(got).values()))
+        yield one, two
 
 
 async def ask(head, method, path):

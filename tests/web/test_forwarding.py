@@ -55,6 +55,7 @@ async def test_a_forwarded_token_route_needs_the_callers_token(heads: list[Conne
 
 
 @pytest.mark.parametrize("path", ["/test/local", "/test/root", "/database/backups"])
+@pytest.mark.root
 async def test_local_routes_are_not_forwarded(heads: list[ConnectedHead], path: str) -> None:
     first, second = heads
     status, envelope = await first.over_socket("GET", path, headers={"X-Head": second.uid})
