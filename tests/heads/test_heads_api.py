@@ -50,7 +50,10 @@ async def http(tmp_path: Path, dead: set[str]) -> AsyncIterator[aiohttp.ClientSe
         registry = HeadRegistry(store, ME, clock)
         await registry.publish_own_head(Head(ssh_public=pair("ed25519").public, addresses=("10.0.0.1",)))
         heads = HeadService(store, registry, clock, watch, LiveConfig(Config()))
-        async with served(tmp_path / "socket", agent_routes(heads=heads)), client(tmp_path / "socket") as session:
+        async with (
+            served(tmp_path / "socket", agent_routes(heads=heads, members=lambda: registry.members)),
+            client(tmp_path / "socket") as session,
+        ):
             yield session
 
 

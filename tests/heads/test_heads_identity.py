@@ -58,7 +58,10 @@ async def http(tmp_path: Path, authorizer: FixedCaller) -> AsyncIterator[aiohttp
     await registry.publish_own_head(Head(ssh_public=pair("ed25519").public, ca_pem=CA, addresses=("10.0.0.1",)))
     heads = HeadService(store, registry, clock, watch, LiveConfig(Config()))
     path = tmp_path / "socket"
-    async with served(path, agent_routes(heads=heads), authorizer=authorizer), client(path) as session:
+    async with (
+        served(path, agent_routes(heads=heads, members=lambda: registry.members), authorizer=authorizer),
+        client(path) as session,
+    ):
         yield session
 
 
