@@ -12,8 +12,6 @@ from contextlib import suppress
 from importlib.util import find_spec
 from pathlib import Path
 
-from argcomplete.shell_integration import shellcode
-
 from agent.base.installation import PACKAGED_DOCUMENTS
 from agent.config.system_files import AGENT_UNIT, SERVICE_UNIT, escape_specifiers, quote_word
 
@@ -34,6 +32,8 @@ _PACKAGED_DAEMON = f"/usr/libexec/{AGENT_UNIT}/{AGENT_UNIT}"
 
 def render(python: Path, package: Path) -> dict[Path, str]:
     """Return the text of each file, for the agent in the directory `package`."""
+    from argcomplete.shell_integration import shellcode  # `doctor` must work without the libraries.
+
     data = package / "data"
     files = {
         SYSUSERS: _read(data / f"{AGENT_UNIT}.sysusers"),
