@@ -11,6 +11,7 @@ from msgspec import Meta, Struct
 from typing_extensions import override
 
 from agent import __version__
+from agent.base.errors import Forbidden
 from agent.base.forms import normalize_url
 from agent.cluster.join_client import JoinParameters
 from agent.cluster.join_protocol import ClusterInfo, JoinRequest, JoinResponse
@@ -83,6 +84,8 @@ async def show_join_info(request: RequestContext, join_server: JoinServer) -> Re
 @Route("POST", "/heads/join", RouteAccess.TOKEN, "HeadsJoin", body=JoinRequest, data=JoinResponse)
 async def add_head(request: RequestContext, join_server: JoinServer) -> Result:
     """Add a head to the cluster. The same request again returns the same answer."""
+    if request.caller.local and not request.caller.has_root_rights:  # The new head's keys open every head.
+        raise Forbidden(f"only root may add a head, not uid {request.caller.uid}. Use sudo", code="root-only")
     body = await request.body_as(JoinRequest)
     request.audit_fields["head_uid"] = body.uid
     return Result(await join_server.add_head(body, request.caller.claims))

@@ -58,8 +58,9 @@ async def http(tmp_path: Path, authorizer: FixedCaller) -> AsyncIterator[aiohttp
     await registry.publish_own_head(Head(ssh_public=pair("ed25519").public, ca_pem=CA, addresses=("10.0.0.1",)))
     heads = HeadService(store, registry, clock, watch, LiveConfig(Config()))
     path = tmp_path / "socket"
+    routes = agent_routes(heads=heads, members=lambda: registry.members, join_server=None)
     async with (
-        served(path, agent_routes(heads=heads, members=lambda: registry.members), authorizer=authorizer),
+        served(path, routes, authorizer=authorizer),
         client(path) as session,
     ):
         yield session
@@ -89,6 +90,13 @@ async def test_only_root_changes_a_heads_identity_on_the_socket(
     assert "sudo" in answer["reason"]
     authorizer.caller = ROOT
     assert (await ask(http, "PATCH", "/head/self", change))[0] == 200
+
+
+async def test_only_root_lets_a_head_join_on_the_socket(http, authorizer):
+    status, answer = await ask(http, "POST", "/heads/join", {})
+    assert (status, answer["code"]) == (403, "root-only")
+    authorizer.caller = ROOT
+    assert (await ask(http, "POST", "/heads/join", {}))[0] == 422
 
 
 async def test_an_operator_can_change_a_description(http: aiohttp.ClientSession) -> None:

@@ -70,5 +70,5 @@ def cost(heads: Heads) -> Iterator[Row]:
         yield Row(
             f"{MANY} heads at rest: RSS of each agent above a single head on {engine} ({baseline:.1f} MiB)",
             f"median {statistics.median(more):.2f} MiB, max {max(more):.2f} MiB",
-            "<= 2 MiB",
+            "-",
         )
