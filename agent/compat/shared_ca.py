@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 import re
 from datetime import datetime, timedelta
 from pathlib import Path
@@ -21,9 +20,14 @@ _EXPIRY_WARNING = timedelta(days=180)
 
 def has_old_ca_file(state: Path) -> bool:
     """Return whether `ca.pem` has a key. Raises OSError. Blocks."""
-    with contextlib.suppress(FileNotFoundError):
+    try:
         return b"PRIVATE KEY" in (state / CA_FILE).read_bytes()
-    return False
+    except FileNotFoundError:
+        return False
+    except OSError:
+        if (state / CA_KEY_FILE).exists():  # A later release has run here. The doctor reports the unreadable file.
+            return False
+        raise
 
 
 def import_ca(state: Path) -> None:
