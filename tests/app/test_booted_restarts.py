@@ -9,12 +9,16 @@ import subprocess
 import sys
 from collections.abc import Callable
 
+import pytest
+
 from agent.log.message_ids import MESSAGE_IDS
 from tests.support.heads import Head, Host
 from tests.support.heads.head import CONFIG, UNIT, wait_for
 from tests.support.heads.layers import CHECKOUT
 
 
+@pytest.mark.release
+@pytest.mark.alone
 def test_a_restart_under_load_drops_no_request(head: Head, elsewhere: Host) -> None:
     """200 requests a second: most on connections that are kept, as heads and programs do, the others on new ones."""
     url = f"https://{head.address}:52390/api/v1/head/peerurl"
