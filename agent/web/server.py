@@ -106,11 +106,10 @@ def _bind_unix(path: Path) -> socket.socket:
             path.unlink(missing_ok=True)
             sock.close()
             sock = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
-        mask = os.umask(0o117)
-        try:
-            call_with_address(sock.bind, str(path))
-        finally:
-            os.umask(mask)
+        # The new file gets the socket's mode, less the umask. Another umask would hit the files of other threads too.
+        os.fchmod(sock.fileno(), 0o600)
+        call_with_address(sock.bind, str(path))
+        path.chmod(0o660)
         with contextlib.suppress(KeyError, PermissionError):
             os.chown(path, -1, grp.getgrnam(ADMIN_GROUP).gr_gid)
         sock.listen(BACKLOG)

@@ -6,6 +6,7 @@ import errno
 import os
 import re
 import stat
+import threading
 import time
 from pathlib import Path
 from types import TracebackType
@@ -27,6 +28,8 @@ _TIMESTAMP_STEP = 2.0
 _INVALID_PARTS = frozenset(("", ".", ".."))
 _INVALID_CHARACTER = re.compile(r"[\0\ud800-\udc7f\udd00-\udfff]")
 """Characters that no name on a disk has (PEP 383)."""
+_UMASK_LOCK = threading.Lock()
+"""All threads have one umask. Without the lock, one could put back the value of another."""
 
 
 class OpenDirectory:
@@ -156,9 +159,10 @@ def _open_directory(name: str, parent: int, *, make: bool) -> int:
     except FileNotFoundError:
         if not make:
             raise
-    mask = os.umask(0o002)  # Other threads create files only in directories that are closed to other users.
-    try:
-        os.mkdir(name, 0o775, dir_fd=parent)
-    finally:
-        os.umask(mask)
+    with _UMASK_LOCK:
+        mask = os.umask(0o002)  # Other threads name the mode of a new file, or create it in a closed directory.
+        try:
+            os.mkdir(name, 0o775, dir_fd=parent)
+        finally:
+            os.umask(mask)
     return os.open(name, DIRECTORY_FLAGS, dir_fd=parent)
