@@ -11,12 +11,12 @@ from agent.base.environment import Clock, Dependency
 from agent.base.loops import Loop, Loops
 from agent.config import ConfigError, LiveConfig, changed_keys, load, system_files
 from agent.config.system_files import AGENT_UNIT, ETCD_UNIT, SERVICE_UNIT, restart_command
+from agent.doctor.configuration_findings import invalid_configuration, unapplied_configuration
 from agent.doctor.doctor import DoctorCheck, DoctorCheckResult
 from agent.doctor.finding import THIS_HEAD, Cause, Finding, failed, ok, warning
 from agent.records.record_store import RecordStore
 from agent.web.server import are_sockets_configured, systemd_socket_addresses
 
-_CONFIG_TODO = "fix this, then `systemctl reload clusterware-head-agent`"
 _NEXT_STEPS = {
     "systemd": "see `systemctl status dbus`; the agent connects again by itself",
     "database": "run `cw-headctl database check`; if the disk is full, free space; if the database is damaged, "
@@ -65,10 +65,7 @@ def _read_configuration(
     try:
         config = load(path)
     except ConfigError as err:
-        detail = f"the agent cannot start again: {err}"
-        return DoctorCheckResult(
-            [failed("configuration", THIS_HEAD, detail, _CONFIG_TODO, cause=Cause.INVALID_CONFIGURATION)]
-        )
+        return DoctorCheckResult([invalid_configuration(THIS_HEAD, str(err), is_running=True)])
     changed, later = changed_keys(live.config, config)
     drop_ins = system_files.read_drop_ins()
     units = [unit for unit, text in first_drop_ins.items() if drop_ins[unit] != text]
@@ -145,6 +142,4 @@ def check_static_files(differing: Sequence[str]) -> Finding:
     """Check root's files that depend on the configuration. `differing` are the names of those that do not match it."""
     if not differing:
         return ok("static files", THIS_HEAD, "the polkit rule and the drop-ins match the configuration")
-    todo = "run `cw-headctl config apply` there as root, and the command that it prints"
-    detail = f"do not match the configuration: {', '.join(differing)}"
-    return warning("static files", THIS_HEAD, detail, todo, cause=Cause.NOT_APPLIED, command="cw-headctl config apply")
+    return unapplied_configuration("static files", THIS_HEAD, f"do not match the configuration: {', '.join(differing)}")

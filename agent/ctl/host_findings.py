@@ -6,6 +6,7 @@ import re
 from collections.abc import Mapping, Sequence
 
 from agent.config.system_files import ETCD_UNIT, SERVICE_UNIT, SOCKET_UNIT
+from agent.doctor.configuration_findings import invalid_configuration, unapplied_configuration
 from agent.doctor.finding import THIS_HEAD, Cause, Finding, Level, failed, ok, warning
 
 UNITS = (SERVICE_UNIT, SOCKET_UNIT, ETCD_UNIT, "polkit.service", "etcd.service")
@@ -203,18 +204,7 @@ def check_configuration(error: str | None, pending: Sequence[str], path: str) ->
     """Check the configuration file. `pending` says what was not applied yet."""
     if error is not None:
         detail = re.sub(r"^:(\d+)", r"line \1", error.removeprefix(path)).removeprefix(": ")
-        todo = "fix this, then `cw-headctl setup`"
-        return [failed("configuration", path, detail, todo, cause=Cause.INVALID_CONFIGURATION)]
+        return [invalid_configuration(path, detail, is_running=False)]
     if pending:
-        todo = "`cw-headctl config apply`, then the command that it prints"
-        return [
-            warning(
-                "configuration",
-                path,
-                "; ".join(pending),
-                todo,
-                cause=Cause.NOT_APPLIED,
-                command="cw-headctl config apply",
-            )
-        ]
+        return [unapplied_configuration("configuration", path, "; ".join(pending))]
     return [ok("configuration", path, "valid and applied")]

@@ -1,0 +1,20 @@
+"""Findings about the configuration. The agent makes them, and so does cw-headctl, which works without an agent."""
+
+from __future__ import annotations
+
+from agent.doctor.finding import Cause, Finding, failed, warning
+
+_APPLY = "cw-headctl config apply"
+
+
+def invalid_configuration(subject: str, error: str, *, is_running: bool) -> Finding:
+    """Return the finding for a file with which no agent starts. A running agent keeps the values that it has."""
+    detail = f"the agent cannot start again: {error}" if is_running else error
+    todo = f"fix this, then `{'systemctl reload clusterware-head-agent' if is_running else 'cw-headctl setup'}`"
+    return failed("configuration", subject, detail, todo, cause=Cause.INVALID_CONFIGURATION)
+
+
+def unapplied_configuration(check: str, subject: str, detail: str) -> Finding:
+    """Return the finding for root's files that do not match the configuration."""
+    todo = f"run `{_APPLY}` there as root, and the command that it prints"
+    return warning(check, subject, detail, todo, cause=Cause.NOT_APPLIED, command=_APPLY)
