@@ -88,8 +88,11 @@ class Doctor:
         backup = structs.replace(report.backup, path=None) if report.backup else None
         return structs.replace(report, findings=tuple(redact_paths(report.findings)), backup=backup)
 
-    async def ignore(self, finding_id: str) -> Finding:
-        """Ignore a present finding. Raises NotFound, or Unavailable if the disk fails."""
+    async def ignore(self, finding_id: str) -> tuple[Finding, bool]:
+        """Ignore a present finding. Returns it, and whether it counted until now.
+
+        Raises NotFound, or Unavailable if the disk fails.
+        """
         report = await self.examine(local=True)
         finding = next((finding for finding in report.findings if finding.id == finding_id), None)
         if finding is None:
@@ -100,7 +103,7 @@ class Doctor:
             ignored = IgnoredFinding(finding.level, finding.check, finding.subject, source)
             await self._ignored.save({**await self._ignored.load(), finding_id: ignored})
         log.info("Finding ignored", audit=1, finding=finding_id, check=finding.check, subject=finding.subject)
-        return replace(finding, ignored=True)
+        return replace(finding, ignored=True), not finding.ignored
 
     async def unignore(self, finding_id: str) -> None:
         """Count a finding again. Raises NotFound, or Unavailable if the disk fails."""

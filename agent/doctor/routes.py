@@ -10,7 +10,7 @@ from agent.doctor.doctor import Doctor
 from agent.doctor.finding import Finding
 from agent.doctor.report import Report, without_measurements
 from agent.web.event_streams import EVENT_STREAM_TYPE, snapshot_stream
-from agent.web.request_context import RequestContext, Result
+from agent.web.request_context import Changed, RequestContext, Result
 from agent.web.router import Route, RouteAccess
 
 MAX_REPORT_AGE = 5.0
@@ -34,11 +34,12 @@ async def follow_report(request: RequestContext, doctor: Doctor) -> Result:
     return await request.stream(snapshot_stream("report", read))
 
 
-@Route("PUT", "/head/doctor/ignored/{id}", RouteAccess.KNOWN_HEAD, data=Finding)
+@Route("PUT", "/head/doctor/ignored/{id}", RouteAccess.KNOWN_HEAD, data=Finding, meta=Changed)
 async def ignore_finding(request: RequestContext, doctor: Doctor) -> Result:
     """Ignore a finding of GET /head/doctor, by its `id`, until it gets worse or comes back."""
     request.audit_fields["finding"] = request.path_param("id")
-    return Result(await doctor.ignore(request.path_param("id")))
+    finding, changed = await doctor.ignore(request.path_param("id"))
+    return Result(finding, meta=Changed(changed=changed))
 
 
 @Route("DELETE", "/head/doctor/ignored/{id}", RouteAccess.KNOWN_HEAD, data=str)

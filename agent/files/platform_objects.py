@@ -187,10 +187,10 @@ class PlatformObjects(ObjectSource):
             return await asyncio.to_thread(lambda: _flatten(msgspec.json.decode(self._last_answer)))
         return await asyncio.to_thread(_flatten, (await self._read())[0])
 
-    async def accept_empty(self, kind: str) -> None:
+    async def accept_empty(self, kind: str) -> bool:
         """Confirm that no object of this kind refers to a file. Raises Conflict if one does.
 
-        The confirmation ends when an object of this kind refers to a file again.
+        The confirmation ends when an object of this kind refers to a file again. Returns whether it is new.
         """
         async with self._lock:
             answer = await self._summarize(await self._fetch())
@@ -200,6 +200,7 @@ class PlatformObjects(ObjectSource):
             state = await self._state.load()
             accepted = {**state.accepted, kind: self._live.config.files.platform_url}
             await self._save_state(replace(state, accepted=accepted))
+            return accepted != state.accepted
 
     async def _read(self) -> tuple[ObjectsByKind, Set[str]]:
         """Read all objects, and the names in them."""

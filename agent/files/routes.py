@@ -21,7 +21,7 @@ from agent.files.platform_objects import COLLECTION_NAMES, PlatformObjects
 from agent.files.references import References
 from agent.files.typed_names import names_in_store
 from agent.web.forwarding import OPERATOR_HEADER
-from agent.web.request_context import RequestContext, Result
+from agent.web.request_context import Changed, RequestContext, Result
 from agent.web.router import SCOPE, Route, RouteAccess
 
 _KIND_BY_COLLECTION = {name: kind for kind, name in COLLECTION_NAMES.items()}
@@ -172,15 +172,15 @@ async def list_missing(request: RequestContext, files: FileService) -> Result:
     return Result(missing.uses, meta=meta)
 
 
-@Route("POST", "/head/files/accept-empty", RouteAccess.ROOT, body=AcceptEmptyRequest, data=str)
+@Route("POST", "/head/files/accept-empty", RouteAccess.ROOT, body=AcceptEmptyRequest, data=str, meta=Changed)
 async def accept_empty(request: RequestContext, platform: PlatformObjects, live: LiveConfig) -> Result:
     """Confirm that the platform has no file of one kind on purpose. This ends when it has one again."""
     body = await request.body_as(AcceptEmptyRequest)
     request.audit_fields["object"] = body.kind
     if not live.config.files.platform_url:
         raise InvalidValue("files.platform_url is not set, so there is nothing to confirm", code="no-platform")
-    await platform.accept_empty(_KIND_BY_COLLECTION[body.kind])
-    return Result(body.kind)
+    changed = await platform.accept_empty(_KIND_BY_COLLECTION[body.kind])
+    return Result(body.kind, meta=Changed(changed=changed))
 
 
 @Route("GET", "/head/files/trash", RouteAccess.KNOWN_HEAD, parameters=(SCOPE,), data=list[TrashEntry], meta=Totals)

@@ -18,7 +18,7 @@ from agent.peers.head_status import ClusterView, HeadState, QuorumState
 from agent.records.record import Record
 from agent.records.record_schema import Guard, allow_change
 from agent.web.event_streams import EVENT_STREAM_TYPE, snapshot_stream
-from agent.web.request_context import RequestContext, Result, parse_duration
+from agent.web.request_context import Changed, RequestContext, Result, parse_duration
 from agent.web.router import Route, RouteAccess
 
 
@@ -221,14 +221,22 @@ async def delete_head(request: RequestContext, heads: HeadService) -> Result:
     return Result((await heads.remove(request.path_param("uid"), request.if_match)).uid)
 
 
-@Route("PUT", "/head/{uid}/maintenance", RouteAccess.TOKEN, "HeadsWrite", body=MaintenanceRequest, data=Maintenance)
+@Route(
+    "PUT",
+    "/head/{uid}/maintenance",
+    RouteAccess.TOKEN,
+    "HeadsWrite",
+    body=MaintenanceRequest,
+    data=Maintenance,
+    meta=Changed,
+)
 async def begin_maintenance(request: RequestContext, heads: HeadService) -> Result:
     """Begin a head's maintenance. Until its end, the head is not removed as down, and no service is restarted."""
     body = await request.body_as(MaintenanceRequest)
     return await _set_maintenance(request, heads, parse_duration("duration", body.duration, MAINTENANCE_DURATION))
 
 
-@Route("DELETE", "/head/{uid}/maintenance", RouteAccess.TOKEN, "HeadsWrite", data=Maintenance)
+@Route("DELETE", "/head/{uid}/maintenance", RouteAccess.TOKEN, "HeadsWrite", data=Maintenance, meta=Changed)
 async def end_maintenance(request: RequestContext, heads: HeadService) -> Result:
     """End a head's maintenance."""
     return await _set_maintenance(request, heads, 0.0)
@@ -257,8 +265,8 @@ def _without_ages(head: dict[str, Any], timeout: float) -> dict[str, Any]:
 
 
 async def _set_maintenance(request: RequestContext, heads: HeadService, seconds: float) -> Result:
-    record = await heads.set_maintenance(request.path_param("uid"), seconds)
-    return Result({"uid": record.uid, "maintenance": record.body.get("maintenance")})
+    record, changed = await heads.set_maintenance(request.path_param("uid"), seconds)
+    return Result({"uid": record.uid, "maintenance": record.body.get("maintenance")}, meta=Changed(changed=changed))
 
 
 def _select_guard(request: RequestContext) -> Guard:

@@ -107,23 +107,27 @@ class HeadService:
         """Return when the maintenance of a head ends, RFC 3339 UTC. None if it is not in maintenance."""
         return maintenance_end(self._registry.members.heads.get(self._resolve_uid(uid)), self._clock.now())
 
-    async def set_maintenance(self, uid: str, seconds: float) -> Record:
-        """Start maintenance of a head for this many seconds. 0 ends it. Raises NotFound."""
+    async def set_maintenance(self, uid: str, seconds: float) -> tuple[Record, bool]:
+        """Start maintenance of a head for this many seconds. 0 ends it. Raises NotFound.
+
+        Returns the head, and whether its maintenance has changed.
+        """
         uid = self._resolve_uid(uid)
 
-        async def attempt() -> Record:
+        async def attempt() -> tuple[Record, bool]:
             record = await self._records.get(uid)
             body = {name: value for name, value in record.body.items() if name != "maintenance"}
             if seconds:
                 body["maintenance"] = rfc3339(self._clock.now() + timedelta(seconds=seconds))
             if body == record.body:
-                return record
+                return record, False
             revision = await self._store.commit(build_put(HEADS, uid, body, record.revision))
-            return Record(Kind.HEAD, uid, revision, body, record.name)
+            has_expired = record.body.get("maintenance", "") <= rfc3339(self._clock.now())
+            return Record(Kind.HEAD, uid, revision, body, record.name), bool(seconds) or not has_expired
 
-        record = await retry_on_stale_revision(attempt)
+        result = await retry_on_stale_revision(attempt)
         await self._registry.load()
-        return record
+        return result
 
     async def check_stop(self, uid: str) -> StopCheck:
         """Return whether a head may be shut down now. Raises NotFound, Unavailable."""

@@ -13,7 +13,7 @@ from agent.base.formatting import rfc3339
 from agent.config.values import duration
 from agent.tokens.jwt import JwtMaker
 from agent.tokens.store import TokenRecord, TokenStore
-from agent.web.request_context import RequestContext, Result, invalid_field, parse_duration
+from agent.web.request_context import Changed, RequestContext, Result, invalid_field, parse_duration
 from agent.web.router import Route, RouteAccess
 from agent.web.token_claims import JOIN_PERMISSION, PERMISSIONS, is_valid_subject
 
@@ -83,14 +83,14 @@ async def list_tokens(request: RequestContext, token_store: TokenStore) -> Resul
     return Result(await token_store.all(), meta={"unlisted_until": until} if until else {})
 
 
-@Route("DELETE", "/token/{id}", RouteAccess.ROOT, data=TokenRecord)
+@Route("DELETE", "/token/{id}", RouteAccess.ROOT, data=TokenRecord, meta=Changed)
 async def revoke_token(request: RequestContext, token_store: TokenStore) -> Result:
     """Revoke a token on all heads."""
     token_id = request.path_param("id")
     request.audit_fields["token_id"] = token_id
-    revoked = await token_store.revoke(token_id)
+    revoked, changed = await token_store.revoke(token_id)
     log.info("Token revoked", token_id=token_id, subject=revoked.subject, audit=1)
-    return Result(revoked)
+    return Result(revoked, meta=Changed(changed=changed))
 
 
 def _parse_permissions(names: Sequence[str]) -> list[str]:

@@ -100,17 +100,20 @@ class TokenStore:
             if not record.body.get("revoked")
         ][:_MAX_REVOCATIONS]
 
-    async def revoke(self, token_id: str) -> TokenRecord:
-        """Revoke a token on all heads. Raises NotFound, and Conflict if this head was evicted."""
+    async def revoke(self, token_id: str) -> tuple[TokenRecord, bool]:
+        """Revoke a token on all heads. Returns it, and False if it was revoked before.
 
-        async def attempt() -> TokenRecord:
+        Raises NotFound, and Conflict if this head was evicted.
+        """
+
+        async def attempt() -> tuple[TokenRecord, bool]:
             record = await self._store.get(Kind.TOKEN, token_id)
             if record is None and (end := self.unlisted_until) and _ID.fullmatch(token_id):
                 record = Record(Kind.TOKEN, token_id, ABSENT, msgspec.to_builtins(TokenRecord("", (), "", end)))
             if record is None:
                 raise NotFound(f"no token has the id {token_id[:40]!r}. To list the tokens, run: cw-headctl token ls")
             await self._registry.commit_as_member("revoke the token", _build_revocation(record))
-            return msgspec.convert({**record.body, "revoked": True}, TokenRecord)
+            return msgspec.convert({**record.body, "revoked": True}, TokenRecord), not record.body.get("revoked")
 
         revoked = await retry_on_stale_revision(attempt)
         await self._registry.load()

@@ -7,7 +7,7 @@ import json
 import re
 from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping
 from dataclasses import dataclass, field
-from typing import Any, TypeVar
+from typing import Any, TypedDict, TypeVar
 
 import msgspec
 from aiohttp import web
@@ -147,6 +147,12 @@ class Result:
     """A stream that has ended, or the response to an upgrade."""
     after_response: Callable[[], Awaitable[object]] | None = None
     """Called when the response is sent, for example to restart this agent, or to read after an upgrade."""
+
+
+class Changed(TypedDict):
+    """`changed` is false if everything already was as the request asks."""
+
+    changed: bool
 
 
 async def read_body(request: web.Request, limit: int, limit_name: str = "api.max_body") -> bytes:

@@ -112,7 +112,7 @@ async def test_an_ignored_finding_is_shown_last_and_does_not_count() -> None:
     examined = Examined(MemoryState())
     examined.findings = [DOWN, ok("b", "c", "fine"), ODD]
     with log_lines() as logs:
-        assert (await examined.doctor.ignore(compute_id(DOWN))).ignored
+        assert (await examined.doctor.ignore(compute_id(DOWN)))[0].ignored
     assert [line["finding"] for line in logs if line["event"] == "Finding ignored"] == [compute_id(DOWN)]
     assert await examined.shown() == [("head2", False), ("c", False), ("dhcpd", True)]
     assert (await examined.doctor.examine(local=True)).level is Level.WARNING

@@ -55,7 +55,7 @@ async def test_a_clock_that_is_ahead_deletes_only_surplus_records() -> None:
 async def test_a_revoked_token_stays_in_the_list() -> None:
     room = Room()
     await room.add("lost", 60)
-    assert (await room.tokens.revoke("lost")).revoked
+    assert (await room.tokens.revoke("lost"))[0].revoked
     assert room.registry.members.revoked == {"lost"}
     assert (await room.tokens.all())["lost"].revoked
     with pytest.raises(NotFound, match="token ls"):
