@@ -11,6 +11,7 @@ from agent.ctl.agent_client import AgentEndpoint, request
 from agent.ctl.head_lookup import head_label
 from agent.ctl.output import confirm, eprint, format_count
 from agent.ctl.result import CliError, CommandResult, ExitStatus, degraded_if
+from agent.ctl.screen import Table
 
 
 def run_on_all_heads(
@@ -51,6 +52,7 @@ def merge_results(results: Mapping[str, CommandResult | CliError], labels: Mappi
     columns: tuple[str, ...] = ()
     rows: list[tuple[Any, ...]] = []
     lines: list[str] = []
+    screen = Table((), [])
     for uid, result in results.items():
         label = labels[uid]
         if isinstance(result, CliError):
@@ -61,9 +63,11 @@ def merge_results(results: Mapping[str, CommandResult | CliError], labels: Mappi
         if result.rows:
             columns = ("head", *result.columns)
         rows += [(label, *row) for row in result.rows]
+        if (table := result.screen or Table(result.columns, result.rows)).rows:
+            screen = Table(("head", *table.columns), [*screen.rows, *((label, *row) for row in table.rows)])
         lines += [f"{label}: {line}" for line in result.lines if line]
     exit_status = _merge_exit_statuses([result.exit_status for result in results.values()])
-    return CommandResult(data, columns, rows, lines, exit_status)
+    return CommandResult(data, columns, rows, lines, exit_status, screen=screen)
 
 
 def _merge_exit_statuses(statuses: list[ExitStatus]) -> ExitStatus:

@@ -5,96 +5,72 @@ from __future__ import annotations
 import json
 import os
 import sys
+import time
 from argparse import Namespace
-from collections.abc import Iterable, Sequence
-from typing import Any, TextIO
+from collections.abc import Sequence
+from typing import TYPE_CHECKING, Any, TextIO
 
 from agent.ctl.result import CliError, CommandResult, ExitStatus
+from agent.ctl.screen import Table
+from agent.ctl.screen import sanitize as sanitize
 
-_RED, _GREEN, _YELLOW = 31, 32, 33
-_COLOURS = {
-    "up": _GREEN,
-    "ok": _GREEN,
-    "down": _RED,
-    "failed": _RED,
-    "suspect": _YELLOW,
-    "unknown": _YELLOW,
-    "warning": _YELLOW,
-}
+if TYPE_CHECKING:
+    from agent.ctl.terminal import Terminal
 
 
 def print_result(result: CommandResult, *, as_json: bool) -> None:
     """Print the result of a command to standard output."""
-    if as_json:
-        print(json.dumps(result.data, indent=2))
-        return
-    for line in format_result(result, terminal_width(sys.stdout), coloured=supports_colour(sys.stdout)):
+    for line in [json.dumps(result.data, indent=2)] if as_json else format_result(result, sys.stdout):
         print(line)
 
 
-def format_result(result: CommandResult, width: int | None, *, coloured: bool = False) -> list[str]:
-    """Return the lines for people. Lines of the table are cut at `width`."""
-    return [
-        *(_format_line(line, coloured=coloured) for line in result.header_lines),
-        *(_format_table(result.columns, result.rows, width, coloured=coloured) if result.rows else []),
-        *(_format_line(line, coloured=coloured) for line in result.lines),
-    ]
+def format_result(result: CommandResult, stream: TextIO) -> list[str]:
+    """Return the lines of a result for that stream: a screen for a terminal, otherwise the whole table."""
+    if terminal := open_terminal(stream):
+        table = result.screen or Table(result.columns, result.rows)
+        return terminal.render([*result.header_lines, table, *result.lines])
+    return [*map(sanitize, result.header_lines), *_format_table(result), *map(sanitize, result.lines)]
 
 
-def _format_line(line: str, *, coloured: bool) -> str:
-    """Colour the level at the beginning of a finding."""
-    level, space, rest = sanitize(line).partition(" ")
-    return (_colour(level) if coloured else level) + space + rest
-
-
-def _format_table(
-    columns: Sequence[str], rows: Iterable[Sequence[Any]], width: int | None, *, coloured: bool
-) -> list[str]:
-    """Return the lines of a table. The first cell of a line is never cut, so that it can be copied."""
+def _format_table(result: CommandResult) -> list[str]:
+    if not result.rows:
+        return []
     cells = [
-        [name.upper() for name in columns],
-        *(["-" if value is None else sanitize(str(value)) for value in row] for row in rows),
+        [name.upper() for name in result.columns],
+        *(["-" if value is None else sanitize(str(value)) for value in row] for row in result.rows),
     ]
     widths = [max(map(len, column)) for column in zip(*cells, strict=True)]
-    state = next((position for position, name in enumerate(columns) if name in ("state", "status")), 0)
-    start = sum(widths[:state]) + 2 * state
-    lines = []
-    for row in cells:
-        line = "  ".join(cell.ljust(size) for cell, size in zip(row, widths, strict=True)).rstrip()
-        if width and len(line) > (limit := max(width, len(row[0]) + 1)):
-            line = f"{line[: limit - 1]}…"
-        if coloured:
-            end = start + len(row[state])
-            line = line[:start] + _colour(line[start:end]) + line[end:]
-        lines.append(line)
-    return lines
+    return ["  ".join(cell.ljust(size) for cell, size in zip(row, widths, strict=True)).rstrip() for row in cells]
 
 
-def _colour(word: str) -> str:
-    return f"\x1b[{_COLOURS[word]}m{word}\x1b[0m" if word in _COLOURS else word
+def open_terminal(stream: TextIO) -> Terminal | None:
+    """Return the terminal of a stream. None for a file or a pipe, and if rich does not load."""
+    if not stream.isatty():
+        return None
+    try:
+        from agent.ctl.terminal import Terminal
+    except Exception:  # noqa: BLE001  # A damaged library can raise anything, and `doctor` must still report it.
+        return None
+    columns = os.environ.get("COLUMNS", "")
+    width = (int(columns) if columns.isdecimal() else 0) or os.get_terminal_size(stream.fileno()).columns or 80
+    coloured = can_redraw(stream) and not os.environ.get("NO_COLOR")
+    return Terminal(width, time.time(), coloured, stream.encoding)
 
 
-def supports_colour(stream: TextIO) -> bool:
-    """Return whether the stream is a terminal with colours, and NO_COLOR is not set (no-color.org)."""
-    return stream.isatty() and not os.environ.get("NO_COLOR") and os.environ.get("TERM", "dumb") != "dumb"
-
-
-def terminal_width(stream: TextIO) -> int | None:
-    """Return $COLUMNS, which watch(1) sets, or the width of the terminal. None for a file or a pipe."""
-    if (columns := os.environ.get("COLUMNS", "")).isdecimal():
-        return int(columns) or None
-    return (os.get_terminal_size(stream.fileno()).columns or None) if stream.isatty() else None
-
-
-def sanitize(text: str) -> str:
-    """Replace control characters, which could change the terminal, by question marks."""
-    return text if text.isprintable() else "".join(char if char.isprintable() else "?" for char in text)
+def can_redraw(stream: TextIO) -> bool:
+    """Return whether the stream is a terminal that understands escape sequences."""
+    return stream.isatty() and os.environ.get("TERM", "") not in ("", "dumb", "unknown")
 
 
 def eprint(text: str) -> None:
-    """Print a line to standard error."""
+    """Print a message to standard error: as one line, or laid out for a terminal."""
+    _eprint_result(CommandResult(None, lines=[text]))
+
+
+def _eprint_result(result: CommandResult) -> None:
     try:
-        print(sanitize(text), file=sys.stderr, flush=True)
+        for line in format_result(result, sys.stderr):
+            print(line, file=sys.stderr, flush=True)
     except OSError:
         discard_output(sys.stderr)  # On a full disk, `cw-headctl files rm 2> FILE` must still work.
 
@@ -109,8 +85,7 @@ def confirm(arguments: Namespace, action: str, plan: CommandResult, word: str = 
 
     `action` completes "cannot ...". If there is a `word`, the operator must type it. Raises CliError without consent.
     """
-    for line in format_result(plan, terminal_width(sys.stderr)):
-        eprint(line)
+    _eprint_result(plan)
     if arguments.yes:
         return
     if not sys.stdin.isatty():

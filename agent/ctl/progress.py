@@ -7,23 +7,75 @@ import sys
 import threading
 import time
 from collections.abc import Iterator
+from typing import TYPE_CHECKING
 
 from agent.ctl.agent_client import AgentEndpoint, request
-from agent.ctl.output import sanitize, terminal_width
+from agent.ctl.output import can_redraw, open_terminal
 from agent.ctl.result import CliError
+from agent.ctl.screen import sanitize
+
+if TYPE_CHECKING:
+    from rich.console import Console
+    from rich.progress import Progress
 
 _INTERVAL = 0.5
 """Seconds between two requests for the progress."""
 
 
+class Transfer:
+    """The progress of a transfer. Without a terminal, its methods do nothing."""
+
+    def __init__(self, display: Progress | None) -> None:
+        self._display = display
+
+    def advance(self, size: int) -> None:
+        """Count so many more bytes."""
+        if self._display:
+            self._display.advance(self._display.task_ids[0], size)
+
+    def update(self, done: int, total: int | None = None, label: str | None = None) -> None:
+        """Set the bytes that are done and, if given, the total and the label."""
+        if self._display:
+            task = self._display.task_ids[0]
+            self._display.update(task, completed=done, total=total, description=label and sanitize(label))
+
+
+@contextlib.contextmanager
+def show_transfer(label: str, total: int | None) -> Iterator[Transfer]:
+    """Show bytes, speed and the time left on one line of the terminal, until the block ends."""
+    console = _open_console()
+    if console is None:
+        yield Transfer(None)
+        return
+    from rich import progress
+    from rich.table import Column
+
+    name = Column(no_wrap=True, overflow="crop", max_width=max(console.width - 56, 8))
+    display = progress.Progress(
+        progress.TextColumn("{task.description}", markup=False, table_column=name),
+        progress.BarColumn(bar_width=None),
+        progress.DownloadColumn(binary_units=True, table_column=Column(no_wrap=True)),
+        progress.TransferSpeedColumn(table_column=Column(no_wrap=True)),
+        progress.TimeRemainingColumn(table_column=Column(no_wrap=True)),
+        console=console,
+        transient=True,
+        redirect_stdout=False,
+        refresh_per_second=4,
+    )
+    display.add_task(sanitize(label), total=total)
+    with display:
+        yield Transfer(display)
+
+
 @contextlib.contextmanager
 def show_progress(agent: AgentEndpoint, route: str, doing: str) -> Iterator[None]:
     """Show on one line of the terminal what the agent answers at `route`, until the block ends."""
-    if not sys.stderr.isatty():
+    console = _open_console()
+    if console is None:
         yield
         return
     ended = threading.Event()
-    thread = threading.Thread(target=_draw, args=(agent, route, doing, ended), daemon=True)
+    thread = threading.Thread(target=_draw, args=(console, agent, route, doing, ended), daemon=True)
     thread.start()
     try:
         yield
@@ -32,17 +84,32 @@ def show_progress(agent: AgentEndpoint, route: str, doing: str) -> Iterator[None
         thread.join()
 
 
-def _draw(agent: AgentEndpoint, route: str, doing: str, ended: threading.Event) -> None:
+def _open_console() -> Console | None:
+    terminal = open_terminal(sys.stderr) if can_redraw(sys.stderr) else None
+    if terminal is None:
+        return None
+    from rich.console import Console
+
+    colours = "standard" if terminal.coloured else None
+    return Console(stderr=True, width=terminal.width, color_system=colours, markup=False, emoji=False)  # type: ignore[arg-type]
+
+
+def _draw(console: Console, agent: AgentEndpoint, route: str, doing: str, ended: threading.Event) -> None:
+    from rich.live import Live
+    from rich.text import Text
+
     begun = time.monotonic()
-    while not ended.wait(_INTERVAL):
-        try:
-            progress = request(agent, "GET", route, doing="get the progress", timeout=5.0).data
-        except CliError:
-            break  # Another head may refuse this route.
-        if isinstance(progress, list):  # The steps of a join.
-            progress = progress[-1] if progress else None
-        step, done, total = ((progress or {}).get(name) for name in ("step", "done", "total"))
-        parts = [doing, step, f"{done / total:.0%}" if total else None, f"{time.monotonic() - begun:.0f} s"]
-        line = sanitize(", ".join(filter(None, parts)))[: (terminal_width(sys.stderr) or 80) - 1]
-        print(f"\r\x1b[K{line}", end="", file=sys.stderr, flush=True)
-    print("\r\x1b[K", end="", file=sys.stderr, flush=True)
+    with contextlib.ExitStack() as stack:
+        live = Live(console=console, transient=True, auto_refresh=False, redirect_stdout=False, redirect_stderr=False)
+        stack.callback(live.stop)
+        while not ended.wait(_INTERVAL):
+            try:
+                progress = request(agent, "GET", route, doing="get the progress", timeout=5.0).data
+            except CliError:
+                break  # Another head may refuse this route.
+            if isinstance(progress, list):  # The steps of a join.
+                progress = progress[-1] if progress else None
+            step, done, total = ((progress or {}).get(name) for name in ("step", "done", "total"))
+            parts = [doing, step, f"{done / total:.0%}" if total else None, f"{time.monotonic() - begun:.0f} s"]
+            live.start()  # Only now, so that a short request prints nothing.
+            live.update(Text(sanitize(", ".join(filter(None, parts))), no_wrap=True, overflow="crop"), refresh=True)

@@ -7,6 +7,8 @@ from dataclasses import dataclass
 from enum import IntEnum
 from typing import Any
 
+from agent.ctl.screen import Table
+
 
 class ExitStatus(IntEnum):
     """The exit statuses of cw-headctl."""
@@ -55,3 +57,5 @@ class CommandResult:
     lines: Sequence[str] = ()
     exit_status: ExitStatus = ExitStatus.OK
     header_lines: Sequence[str] = ()
+    screen: Table | None = None
+    """The table for a terminal, if that needs other columns than a pipe."""

@@ -9,7 +9,7 @@ import time
 from argparse import Namespace
 from collections.abc import Callable
 
-from agent.ctl.output import eprint, format_result, sanitize, supports_colour, terminal_width
+from agent.ctl.output import can_redraw, eprint, format_result
 from agent.ctl.result import CliError, CommandResult, ExitStatus
 
 WATCHABLE = frozenset(
@@ -38,7 +38,7 @@ def check_watchable(arguments: Namespace) -> None:
 
 def watch(run: Callable[[], CommandResult | None], interval: float, *, as_json: bool) -> ExitStatus:
     """Show the result every `interval` seconds until Ctrl-C. Returns the status of the last run. Raises CliError."""
-    is_screen = sys.stdout.isatty() and not as_json and os.environ.get("TERM", "dumb") != "dumb"
+    is_screen = can_redraw(sys.stdout) and not as_json
     status = ExitStatus.OK
     try:
         while True:
@@ -50,7 +50,7 @@ def watch(run: Callable[[], CommandResult | None], interval: float, *, as_json: 
                     raise
                 status = err.exit_status
                 if is_screen:
-                    _draw([sanitize(f"cw-headctl: {err}")], interval)
+                    _draw(format_result(CommandResult(None, lines=[f"cw-headctl: {err}"]), sys.stdout), interval)
                 else:
                     eprint(f"cw-headctl: {err}")
             else:
@@ -65,7 +65,7 @@ def _show(result: CommandResult, interval: float, *, as_json: bool, is_screen: b
     if as_json:
         print(json.dumps(result.data), flush=True)
         return
-    lines = format_result(result, terminal_width(sys.stdout), coloured=supports_colour(sys.stdout))
+    lines = format_result(result, sys.stdout)
     if is_screen:
         _draw(lines, interval)
     else:

@@ -2,44 +2,115 @@
 
 from __future__ import annotations
 
+import io
+
 import pytest
 
 from agent.base.formatting import format_bytes
 from agent.ctl.output import format_result
+from agent.ctl.prose import split_commands
 from agent.ctl.result import CommandResult
+from agent.ctl.screen import Command, Extra, Prose, Table, Verbatim, age, format_age
+from agent.ctl.terminal import Terminal
 
 HOSTILE = "a\x1b[2Jb\x9b31mc\x07\u202ed\nx"
-UID = "u" * 32
+NOON, NOW = "2026-01-01T12:00:00.000Z", 1767268800.0
 
 
-def test_columns_of_a_table_are_aligned() -> None:
-    lines = format_result(CommandResult(None, ("name", "size"), [("a", 1), ("longer", None)], ["Sum."]), None)
-    assert lines == ["NAME    SIZE", "a       1", "longer  -", "Sum."]
+def test_a_pipe_gets_whole_cells_and_times(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("COLUMNS", "10")
+    result = CommandResult(None, ("name", Extra("since")), [("a", age(NOON)), ("longer", None)], ["Sum."])
+    assert format_result(result, io.StringIO()) == ["NAME    SINCE", f"a       {NOON}", "longer  -", "Sum."]
 
 
 @pytest.mark.parametrize(
-    ("width", "line"),
-    [(None, f"{UID}  up     {'d' * 50}"), (45, f"{UID}  up     ddd…"), (20, f"{UID}…")],
+    ("width", "lines"),
+    [
+        (80, ["NAME   AGE    NOTE", f"alpha  3 min  {'d' * 30}"]),
+        (30, ["NAME   AGE    NOTE", f"alpha  3 min  {'d' * 13}..."]),
+        (20, ["NAME   AGE", "alpha  3 min"]),
+    ],
 )
-def test_lines_end_at_the_terminal_and_first_cells_stay_whole(width: int | None, line: str) -> None:
-    result = CommandResult(None, ("uid", "state", "description"), [(UID, "up", "d" * 50)])
-    assert format_result(result, width)[1] == line
+def test_an_extra_column_is_cut_or_left_out(width: int, lines: list[str]) -> None:
+    table = Table(("name", "age", Extra("note")), [("alpha", age(NOON), "d" * 30)])
+    assert Terminal(width, NOW + 200).render([table]) == lines
 
 
-@pytest.mark.parametrize("coloured", [False, True])
-def test_control_characters_are_replaced(coloured: bool) -> None:  # noqa: FBT001
-    result = CommandResult(None, ("name", "x"), [(HOSTILE, HOSTILE)], [HOSTILE])
-    lines = format_result(result, 40, coloured=coloured)
-    assert all(line.isprintable() for line in lines)
-    assert lines[-1] == "a?[2Jb?31mc??d?x"
+def test_a_long_value_gets_its_own_line() -> None:
+    rows = [("short.iso", "1 B", "x"), ("n" * 50, "2 B", "y"), ("last.iso", "3 B", "t" * 45)]
+    assert Terminal(40, NOW).render([Table(("file", "size", "target"), rows)]) == [
+        "FILE       SIZE  TARGET",
+        "short.iso  1 B   x",
+        "n" * 50,
+        "           2 B   y",
+        "last.iso   3 B",
+        f"  target: {'t' * 45}",
+    ]
+
+
+def test_sentences_are_wrapped_and_their_commands_stay_whole() -> None:
+    rows = [("a", "no object of the platform refers to it"), ("b", "it is masked. Run: systemctl unmask b.service")]
+    assert Terminal(32, NOW).render([Table(("name", Prose("reason")), rows)]) == [
+        "NAME  REASON",
+        "a     no object of the platform",
+        "      refers to it",
+        "b",
+        "  it is masked. Run:",
+        "    systemctl unmask b.service",
+    ]
+
+
+@pytest.mark.parametrize("width", range(1, 60, 7))
+def test_no_width_loses_a_value(width: int) -> None:
+    row = ("clusterware-dnsmasq", "unhealthy", "日本語のイメージ.iso", "it does not answer")
+    lines = Terminal(width, NOW).render([Table(("name", "state", "file", Prose("why")), [row])])
+    assert all(word in "\n".join(lines) for word in " ".join(row).split())
+
+
+@pytest.mark.parametrize(
+    ("text", "parts"),
+    [
+        ("It failed. Run: cw-headctl status", ["It failed. Run:", "$cw-headctl status"]),
+        ("see `journalctl -u a`, then run `rm x`.", ["see", "$journalctl -u a", "then run", "$rm x"]),
+        ("Run: cw-headctl files rm 'a. b, c'. Then wait", ["Run:", "$cw-headctl files rm 'a. b, c'", "Then wait"]),
+        (
+            "Run: systemctl stop a && systemctl start b",
+            ["Run:", "$systemctl stop a && systemctl start b"],
+        ),
+        ("run: cw-headctl leave (POST /leave)", ["run:", "$cw-headctl leave", "(POST /leave)"]),
+        ("systemd: systemctl does not answer", ["systemd: systemctl does not answer"]),
+        ("cw-headctl: `*.iso` matches nothing: rm.iso", ["cw-headctl: `*.iso` matches nothing: rm.iso"]),
+    ],
+)
+def test_commands_are_found_in_messages(text: str, parts: list[str]) -> None:
+    assert [f"${part}" if isinstance(part, Command) else part for part in split_commands(text)] == parts
+
+
+def test_commands_and_verbatim_lines_are_not_wrapped() -> None:
+    lines = [Command("cw-headctl services restart a b c"), Verbatim("it said: systemctl stop a b c d")]
+    assert Terminal(20, NOW).render(lines) == lines
+
+
+def test_text_of_users_stays_text() -> None:
+    text = f"[red]:smile:[/] {HOSTILE}"
+    shown = "[red]:smile:[/] a?[2Jb?31mc??d?x"
+    result = CommandResult(None, ("name", Prose("why")), [(text, text)], [text])
+    screen = Terminal(80, NOW).render([Table(result.columns, result.rows), text])
+    assert screen[1:] == format_result(result, io.StringIO())[1:] == [f"{shown}  {shown}", shown]
 
 
 def test_states_and_levels_are_coloured() -> None:
-    result = CommandResult(None, ("uid", "state", "note"), [("a", "up", "down")], ["failed   clock, head: off"])
-    assert format_result(result, None, coloured=True)[1:] == [
-        "a    \x1b[32mup\x1b[0m     down",
-        "\x1b[31mfailed\x1b[0m   clock, head: off",
-    ]
+    blocks = [Table(("name", "state"), [("down", "up")]), "failed   clock, head: off"]
+    lines = Terminal(80, NOW, coloured=True).render(blocks)
+    assert lines[1:] == ["down  \x1b[32mup\x1b[0m", "\x1b[31mfailed\x1b[0m   clock, head: off"]
+
+
+@pytest.mark.parametrize(
+    ("seconds", "text"),
+    [(-1, "0 s"), (119, "119 s"), (200, "3 min"), (7200, "2 h"), (3 * 86400, "3 days"), (-600, "in 10 min")],
+)
+def test_times_are_ages(seconds: int, text: str) -> None:
+    assert format_age(NOON, NOW + seconds) == text
 
 
 @pytest.mark.parametrize(

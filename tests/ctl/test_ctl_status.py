@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import io
 from dataclasses import replace
 from typing import Any
 
@@ -45,7 +46,7 @@ def report(*findings: Finding, **more: Any) -> dict[str, Any]:
 
 
 def shown(result: CommandResult) -> list[str]:
-    return format_result(result, 80)
+    return format_result(result, io.StringIO())
 
 
 def test_a_healthy_cluster_fits_a_terminal() -> None:

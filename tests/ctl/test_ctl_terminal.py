@@ -48,7 +48,7 @@ def test_progress_is_shown_at_a_terminal(tmp_path: Path) -> None:
         session.expect("list the unused files, scan, 25%, ")
         seen.set()
         assert session.wait() == 0
-    assert session.output.endswith("\r\x1b[KNo file is unused.\r\n")
+    assert session.output.endswith("\x1b[2KNo file is unused.\r\n")
 
 
 def test_ctrl_c_says_that_a_change_may_continue(tmp_path: Path) -> None:

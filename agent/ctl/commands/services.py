@@ -12,6 +12,7 @@ from urllib.parse import quote
 from agent.ctl.agent_client import request
 from agent.ctl.parser import add_command, add_subcommands, set_command
 from agent.ctl.result import CommandResult, degraded_if
+from agent.ctl.screen import Extra, age
 from agent.ctl.service_actions import add_action_commands
 from agent.ctl.service_names import SERVICE_HELP, ServiceNames
 from agent.ctl.service_watch import print_events
@@ -45,14 +46,14 @@ def list_services(arguments: Namespace) -> CommandResult:
             service["status"],
             service["enabled"],
             "starting" if service["starting"] else service["active_state"],
-            service["since"],
+            age(service["since"]),
             service["description"],
         )
         for service in services
     ]
     return CommandResult(
         services,
-        ("name", "status", "enabled", "state", "since", "description"),
+        ("name", "status", "enabled", "state", "since", Extra("description")),
         rows,
         [] if rows else ["This head has no services."],
         degraded_if(any(service["status"] == "down" and service["should_run"] for service in services)),

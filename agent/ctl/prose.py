@@ -1,0 +1,38 @@
+"""Finds the commands in a message, so that a terminal can show each on its own line.
+
+Messages mark a command in one of two ways: it stands in backquotes, or it follows a colon and ends its sentence.
+"""
+
+from __future__ import annotations
+
+import re
+
+from agent.ctl.screen import Command
+
+_PROGRAM = (
+    r"(?:/[\w/.-]+/)?(?:cw-headctl|systemctl|journalctl|systemd-sysusers|timedatectl|chronyc|findmnt|firewall-cmd|ufw"
+    r"|nft|ssh-keygen|apt-get|dnf|chown|chmod|chgrp|setfacl|restorecon|mkdir|install -d|rm|df|du|ss|kill)(?![\w.:-])"
+)
+_QUOTED = r"""\$'(?:[^'\\]|\\.)*'|'[^']*'|"[^"]*\""""
+_END = r"[.,](?: |$)|; (?!" + _PROGRAM + r")| \(|$"
+_COMMAND = re.compile(
+    rf"`(?P<marked>{_PROGRAM}[^`]*)`|(?:(?<=: )|(?<=-> ))(?P<last>{_PROGRAM}(?:{_QUOTED}|[^`'\"])*?)(?={_END})"
+)
+_AFTER_NAME = re.compile(r"\S+ (?:is|has|does|cannot|failed|of|would|will)\b")
+"""A sentence about a program, such as `systemctl does not answer`."""
+
+
+def split_commands(text: str) -> list[str]:
+    """Return the parts of a message in their order. Those that are commands have the type `Command`."""
+    parts: list[str] = []
+    start = 0
+    for match in _COMMAND.finditer(text):
+        if match["last"] and _AFTER_NAME.match(match["last"]):
+            continue
+        parts += [text[start : match.start()], Command(match["marked"] or match["last"])]
+        start = match.end()
+    if not parts:
+        return [text]
+    first, *rest = (*parts, text[start:])
+    parts = [first.rstrip(), *(part if isinstance(part, Command) else part.lstrip(".,;: ").rstrip() for part in rest)]
+    return [part for part in parts if part.strip("() ")]

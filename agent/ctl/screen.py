@@ -1,0 +1,76 @@
+"""What a command says about the form of its output at a terminal.
+
+The subclasses of `str` are plain text in a pipe, so one table or line can serve both.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from datetime import datetime
+from typing import Any
+
+
+@dataclass(frozen=True)
+class Table:
+    """A table. A cell is never cut or wrapped, unless its column is `Prose` or `Extra`."""
+
+    columns: Sequence[str]
+    rows: Sequence[Sequence[Any]]
+
+
+class Prose(str):
+    """The name of a column of sentences. They are wrapped, or stand below their row if there is no room."""
+
+    __slots__ = ()
+
+
+class Extra(str):
+    """The name of a column that people can do without. It is cut, or left out if there is no room."""
+
+    __slots__ = ()
+
+
+class Verbatim(str):
+    """A line that is never wrapped or changed, such as a line of a journal or of a file."""
+
+    __slots__ = ()
+
+
+class Command(Verbatim):
+    """A line that is a command to copy."""
+
+    __slots__ = ()
+
+
+class Time(str):
+    """A cell with a time in RFC 3339. A terminal shows its age."""
+
+    __slots__ = ()
+
+
+def age(time: str | None) -> Time | None:
+    """Return the cell for a time of the API."""
+    return Time(time) if time else None
+
+
+def format_age(time: str, now: float) -> str:
+    """Return how long ago a time in RFC 3339 was, such as `3 min` or `in 2 h`. Other text is returned as it is."""
+    try:
+        seconds = now - datetime.fromisoformat(time).timestamp()
+    except (ValueError, OverflowError):
+        return time
+    return f"in {format_span(-seconds)}" if seconds <= -2 else format_span(max(seconds, 0))
+
+
+def format_span(seconds: float) -> str:
+    """Return a duration in the largest unit of which it has two."""
+    for unit, size in (("years", 365 * 86400), ("days", 86400), ("h", 3600), ("min", 60)):
+        if seconds >= 2 * size:
+            return f"{seconds // size:.0f} {unit}"
+    return f"{seconds:.0f} s"
+
+
+def sanitize(text: str) -> str:
+    """Replace control characters, which could change the terminal, by question marks."""
+    return text if text.isprintable() else "".join(char if char.isprintable() else "?" for char in text)
