@@ -94,6 +94,22 @@ class ContentTooLarge(AgentError):
     default_code = "too-large"
 
 
+class NoSpace(ContentTooLarge):
+    """A file does not fit on the disk of the store."""
+
+    default_code = "no-space"
+
+
+class RangeNotSatisfiable(AgentError):
+    """The range of a request is outside the file, which has `size` bytes."""
+
+    default_code = "range"
+
+    def __init__(self, size: int) -> None:
+        super().__init__(f"the range is outside the file, which has {size} bytes")
+        self.size = size
+
+
 class DependencyFailed(AgentError):
     """An operation outside the agent failed, for example a job of systemd."""
 

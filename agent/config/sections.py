@@ -14,6 +14,7 @@ from agent.config.compat import RetiredKeys
 from agent.config.values import (
     AGENT_URL,
     BOOLEAN,
+    DISK_SHARE,
     DOTTED_KEY,
     FILE_PATTERNS,
     HOST_AND_PORT,
@@ -28,6 +29,7 @@ from agent.config.values import (
     UID,
     UNIT_PATTERNS,
     URLS,
+    DiskShare,
     ValueType,
     duration,
     number,
@@ -195,6 +197,9 @@ class FilesConfig:
     trash_ttl: float = key(7 * 86400.0, duration(3600), "How long a removed file can be restored.")
     trash_watermark: int = key(
         85, PERCENT, "If the disk is fuller than this, the oldest trash is deleted early, but never in the first hour."
+    )
+    reserve: DiskShare = key(
+        DiskShare(percent=2), DISK_SHARE, "What uploads and copies from other heads leave free on the store's disk."
     )
     keep: tuple[str, ...] = key((), FILE_PATTERNS, "Files that are never removed, even if no object refers to them.")
     platform_url: str = key(

@@ -29,6 +29,18 @@ class ValueType(Generic[T]):
     is_list: bool = False
 
 
+@dataclass(frozen=True, slots=True)
+class DiskShare:
+    """A part of a disk: a size in bytes, or a percentage."""
+
+    size: int = 0
+    percent: int = 0
+
+    def bytes_of(self, disk_size: int) -> int:
+        """Return the bytes on a disk of this size."""
+        return self.size + disk_size * self.percent // 100
+
+
 def _require(condition: object) -> None:
     if not condition:
         raise ValueError
@@ -186,6 +198,12 @@ SERVICE_NAME = matching(r"[A-Za-z0-9_.:@\\-]+", "the name of one service such as
 BOOLEAN: ValueType[bool] = ValueType("yes or no", forms.parse_boolean, lambda on: "yes" if on else "no")
 PERCENT: ValueType[int] = ValueType(
     "a percentage between 1% and 100%", lambda text: number(1, 100).parse(text.removesuffix("%").strip()), "{}%".format
+)
+_ANY_SIZE = size(0, 2**60)
+DISK_SHARE: ValueType[DiskShare] = ValueType(
+    "a size such as 10G, or a percentage of the disk such as 2%",
+    lambda text: DiskShare(percent=PERCENT.parse(text)) if text.endswith("%") else DiskShare(_ANY_SIZE.parse(text)),
+    lambda share: PERCENT.format(share.percent) if share.percent else _ANY_SIZE.format(share.size),
 )
 PATH: ValueType[Path] = ValueType("an absolute path with no .. in it", _parse_path)
 OPTIONAL_PATH: ValueType[Path | None] = ValueType(

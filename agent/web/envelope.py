@@ -22,6 +22,7 @@ HTTP_STATUS: dict[type[errors.AgentError], int] = {
     errors.Conflict: 409,
     errors.PreconditionFailed: 412,
     errors.ContentTooLarge: 413,
+    errors.RangeNotSatisfiable: 416,
     errors.InvalidValue: 422,
     errors.DependencyFailed: 502,
     errors.Unavailable: 503,
@@ -55,6 +56,8 @@ def error_response(err: errors.AgentError) -> web.Response:
     headers = {"Content-Type": _JSON}
     if isinstance(err, errors.MethodNotAllowed):
         headers["Allow"] = ", ".join(err.allowed)
+    if isinstance(err, errors.RangeNotSatisfiable):
+        headers["Content-Range"] = f"bytes */{err.size}"
     if isinstance(err, errors.Unauthorized):
         headers["WWW-Authenticate"] = 'Bearer realm="clusterware"'
     status = next((HTTP_STATUS[kind] for kind in type(err).__mro__ if kind in HTTP_STATUS), 500)

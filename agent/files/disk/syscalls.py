@@ -1,8 +1,9 @@
-"""System calls that Python does not have: renameat2, statfs, inode attributes and extents."""
+"""System calls that Python does not have: renameat2, fallocate, statfs, inode attributes and extents."""
 
 from __future__ import annotations
 
 import ctypes
+import errno
 import fcntl
 import os
 import struct
@@ -11,7 +12,9 @@ from typing import NamedTuple
 _LIBC = ctypes.CDLL(None, use_errno=True)
 _LIBC.renameat2.argtypes = (ctypes.c_int, ctypes.c_char_p, ctypes.c_int, ctypes.c_char_p, ctypes.c_uint)
 _LIBC.fstatfs.argtypes = (ctypes.c_int, ctypes.c_char_p)
+_LIBC.fallocate64.argtypes = (ctypes.c_int, ctypes.c_int, ctypes.c_int64, ctypes.c_int64)
 _RENAME_NOREPLACE = 1
+_FALLOC_FL_KEEP_SIZE = 1
 
 EXT4, TMPFS, XFS, BTRFS = 0xEF53, 0x01021994, 0x58465342, 0x9123683E
 """Values of f_type (statfs(2))."""
@@ -31,6 +34,13 @@ def rename_noreplace(source: str, source_dir: int, target: str, target_dir: int)
     """Rename a file. Raises FileExistsError if `target` exists, or another OSError."""
     result = _LIBC.renameat2(source_dir, os.fsencode(source), target_dir, os.fsencode(target), _RENAME_NOREPLACE)
     _raise_on_error(result)
+
+
+def allocate(fd: int, offset: int, length: int) -> None:
+    """Take space for a part of an open file, if its file system can. Unlike posix_fallocate, this keeps its size."""
+    result = _LIBC.fallocate64(fd, _FALLOC_FL_KEEP_SIZE, offset, length)
+    if ctypes.get_errno() not in (errno.EOPNOTSUPP, errno.EINTR):
+        _raise_on_error(result)
 
 
 def filesystem_type(fd: int) -> int:

@@ -1,0 +1,237 @@
+"""A file that arrives in the store, by an upload or from another head. It gets its name only when it is whole."""
+
+from __future__ import annotations
+
+import asyncio
+import errno
+import fcntl
+import os
+import stat
+import threading
+from collections.abc import AsyncIterator, Callable, Iterator
+from contextlib import ExitStack, asynccontextmanager, contextmanager, suppress
+from pathlib import Path
+
+from agent.base.checksums import BLOCK_BYTES, DEFAULT_ALGORITHM, Checksum, Hasher
+from agent.base.disk_usage import read_disk_usage
+from agent.base.errors import Conflict, NoSpace, Unavailable
+from agent.base.formatting import format_bytes
+from agent.config.values import DiskShare
+from agent.files.disk.file_thread import FileThread
+from agent.files.disk.store_root import StoreRoot, check_path
+from agent.files.disk.syscalls import allocate, rename_noreplace
+
+_MODE = 0o644
+"""The site's web server reads the file as another user. The unit's umask would forbid that."""
+_FLAGS = os.O_RDWR | os.O_CREAT | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC
+_WRITEBACK_BYTES = 16 * BLOCK_BYTES
+"""So much is written to the disk at once. One fsync of gigabytes would stall a database on the same disk."""
+_FULL_ERRORS = (errno.ENOSPC, errno.EDQUOT, errno.EFBIG)
+_MAKE_ROOM = "To make room: cw-headctl files rm, then cw-headctl files empty-trash"
+_ALLOCATION = threading.Lock()
+"""Two files that arrive at once must not count on the same free space."""
+
+
+class IncomingFile:
+    """Made by `receive_file`. Call `write` for all data, then `finish`, then `rename`.
+
+    All methods raise NoSpace and Unavailable.
+    """
+
+    def __init__(self, root: Path, temporary: str, reserve: DiskShare, algorithm: str, *, resumable: bool) -> None:
+        self.size = 0
+        """The bytes so far, with those of an earlier attempt."""
+        self._root = root
+        self._temporary = temporary
+        self._reserve = reserve
+        self._keeps_part = resumable
+        self._hasher = Hasher(algorithm)
+        self._thread = FileThread()
+        self._pieces: list[bytes] = []
+        self._submitted = 0
+        self._writing: asyncio.Future[None] | None = None
+        # Only the thread uses the following.
+        self._opened = ExitStack()
+        self._store: StoreRoot
+        self._fd = -1
+        self._written = self._allocated = self._flushed = 0
+        self._is_temporary = False
+
+    async def write(self, data: bytes) -> None:
+        """Append data. One block is written and hashed while the next one arrives."""
+        self._pieces.append(data)
+        self.size += len(data)
+        if self.size - self._submitted >= BLOCK_BYTES:
+            await self._submit()
+
+    async def finish(self) -> Checksum:
+        """Write everything to the disk. Returns the checksum of the whole file."""
+        await self._submit()
+        await self._wait()
+        await self._run(self._sync)
+        return self._hasher.checksum
+
+    async def rename(self, filename: str) -> os.stat_result:
+        """Give the file its name, durably, and create its directories. Raises Conflict (`exists`) if it is taken."""
+        with self._explained():
+            return await self._thread.run(lambda: self._rename(filename))
+
+    def discard(self) -> None:
+        """Do not keep a resumable file, for example because its checksum is wrong."""
+        self._keeps_part = False
+
+    async def _begin(self, size: int | None) -> None:
+        await self._run(lambda: self._open(size))
+        while self.size < self._written:
+            await self._run(self._hash_earlier_block)
+        self._submitted = self.size
+
+    async def _end(self) -> None:
+        with suppress(NoSpace, Unavailable):  # Only after another error is there anything left to write.
+            if self._keeps_part and self._pieces:
+                await self._submit()
+            await self._wait()
+
+    async def _submit(self) -> None:
+        await self._wait()
+        pieces, self._pieces, self._submitted = self._pieces, [], self.size
+        self._writing = self._thread.run(lambda: self._append(b"".join(pieces)))
+
+    async def _wait(self) -> None:
+        if self._writing is not None:
+            with self._explained():
+                await self._writing  # It stays, so that nothing is appended after a failure.
+
+    async def _run(self, work: Callable[[], None]) -> None:
+        with self._explained():
+            await self._thread.run(work)
+
+    @contextmanager
+    def _explained(self) -> Iterator[None]:
+        try:
+            yield
+        except OSError as err:
+            reason = f"cannot write to the file store {self._root}: {err.strerror}"
+            if err.errno in _FULL_ERRORS:
+                raise NoSpace(f"{reason}. {_MAKE_ROOM}") from err
+            raise Unavailable(f"{reason}. To see why: cw-headctl doctor") from err
+
+    def _open(self, size: int | None) -> None:
+        self._store = self._opened.enter_context(StoreRoot(self._root))
+        directory, name = self._store.open_parent(check_path(self._temporary), make=True)
+        self._fd = os.open(name, _FLAGS if self._keeps_part else _FLAGS | os.O_EXCL, 0o600, dir_fd=directory)
+        self._opened.callback(os.close, self._fd)
+        try:
+            fcntl.flock(self._fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        except BlockingIOError:
+            raise Conflict(f"another transfer writes {self._temporary}", code="busy") from None
+        status = os.fstat(self._fd)
+        if not stat.S_ISREG(status.st_mode) or status.st_nlink != 1:
+            raise Conflict(f"{self._store.full_path(self._temporary)} is in the way. Remove it", code="exists")
+        self._is_temporary = True
+        self._written = self._flushed = self._allocated = status.st_size if status.st_size <= (size or 0) else 0
+        os.ftruncate(self._fd, self._written)  # This also frees what a killed process has allocated.
+        self._make_room(size or 0)
+
+    def _hash_earlier_block(self) -> None:
+        if not (block := os.pread(self._fd, min(BLOCK_BYTES, self._written - self.size), self.size)):
+            raise OSError(errno.ESTALE, os.strerror(errno.ESTALE))
+        self._hasher.update(block)
+        self.size += len(block)
+
+    def _make_room(self, size: int) -> None:
+        """Take the space for a file of this size from the disk, unless the reserve would suffer."""
+        if (needed := size - self._allocated) <= 0:
+            return
+        with _ALLOCATION:
+            disk = read_disk_usage(self._fd)
+            reserve = self._reserve.bytes_of(disk.size)
+            if disk.size and needed > disk.free - reserve:  # Some file systems tell no size.
+                raise NoSpace(
+                    f"the file does not fit: it needs {format_bytes(needed)}{' more' if self._allocated else ''}, and "
+                    f"{self._root} has {format_bytes(disk.free)} free, of which [files] reserve keeps "
+                    f"{format_bytes(reserve)}. {_MAKE_ROOM}"
+                )
+            allocate(self._fd, self._allocated, needed)
+        self._allocated = size
+
+    def _append(self, block: bytes) -> None:
+        self._make_room(self._written + len(block))
+        rest = memoryview(block)
+        while rest:
+            count = os.pwrite(self._fd, rest, self._written)
+            self._written += count
+            rest = rest[count:]
+        if self._written - self._flushed >= _WRITEBACK_BYTES:  # The advice starts the writeback, and does not wait.
+            os.posix_fadvise(self._fd, self._flushed, self._written - self._flushed, os.POSIX_FADV_DONTNEED)
+            self._flushed = self._written
+        self._hasher.update(block)
+
+    def _sync(self) -> None:
+        os.fchmod(self._fd, _MODE)
+        os.fsync(self._fd)
+
+    def _rename(self, filename: str) -> os.stat_result:
+        with ExitStack() as stack:
+            directory, temporary = self._store.open_parent(self._temporary)
+            stack.callback(os.close, source := os.dup(directory))
+            target, name = self._store.open_parent(check_path(filename), make=True)
+            try:
+                _move(temporary, source, name, target)
+            except FileExistsError:
+                raise Conflict(f"{filename} exists in the file store", code="exists") from None
+            self._is_temporary = False
+        while filename:  # Each directory on the way may be new.
+            os.fsync(self._store.open_parent(filename)[0])
+            filename = filename.rpartition("/")[0]
+        return os.fstat(self._fd)
+
+    def _close(self) -> None:
+        with self._opened, suppress(OSError):  # What stays is a leftover, which `cw-headctl files unused` lists.
+            if self._is_temporary and self._keeps_part and self._written:
+                os.ftruncate(self._fd, self._written)
+            elif self._is_temporary:
+                directory, name = self._store.open_parent(self._temporary)
+                os.unlink(name, dir_fd=directory)
+
+
+@asynccontextmanager
+async def receive_file(
+    root: Path,
+    temporary: str,
+    size: int | None,
+    reserve: DiskShare,
+    *,
+    algorithm: str = DEFAULT_ALGORITHM,
+    resumable: bool = False,
+) -> AsyncIterator[IncomingFile]:
+    """Open a temporary file in the store, and take the space for `size` bytes. None: the size is not known.
+
+    `temporary` must be like `.NAME.part`, which the scan takes for a leftover when no process has it open. Without a
+    rename the file is removed at the end, unless it is `resumable`. Then the next call with the same name and a size
+    continues it at `IncomingFile.size`.
+
+    Raises NoSpace, Unavailable, and Conflict (`busy`) if another transfer has this name.
+    """
+    file = IncomingFile(root, temporary, reserve, algorithm, resumable=resumable)
+    try:
+        await file._begin(size)
+        yield file
+    except Exception:
+        await file._end()
+        raise
+    else:
+        await file._end()
+    finally:
+        await file._thread.close(file._close)
+
+
+def _move(source: str, source_dir: int, target: str, target_dir: int) -> None:
+    """Rename a file. Raises FileExistsError if the target exists."""
+    try:
+        rename_noreplace(source, source_dir, target, target_dir)
+    except OSError as err:
+        if err.errno != errno.EINVAL:  # NFS cannot rename in this way.
+            raise
+        os.link(source, target, src_dir_fd=source_dir, dst_dir_fd=target_dir, follow_symlinks=False)
+        os.unlink(source, dir_fd=source_dir)

@@ -1,0 +1,105 @@
+"""Reads a regular file of the store. Clients choose `filename`, and a link may lead anywhere."""
+
+from __future__ import annotations
+
+import errno
+import os
+import stat
+from collections.abc import AsyncGenerator, AsyncIterator, Callable
+from contextlib import asynccontextmanager
+from functools import partial
+from pathlib import Path
+
+from agent.base.checksums import BLOCK_BYTES, DEFAULT_ALGORITHM, Checksum, Hasher
+from agent.base.errors import NotFound, Unavailable
+from agent.files.disk.file_thread import FileThread
+from agent.files.disk.scanner import resolve_symlinks
+from agent.files.disk.store_root import FILE_FLAGS, REMOVED_ERRORS, StoreRoot, check_path
+from agent.files.paths import escape_non_utf8
+
+
+class StoredFile:
+    """An open file of the store. Reads raise Unavailable."""
+
+    def __init__(self, filename: str, fd: int, status: os.stat_result, thread: FileThread) -> None:
+        self.filename = filename
+        self.status = status
+        """The status when it was opened."""
+        self.size = status.st_size
+        self.etag = f'"{status.st_ino:x}-{status.st_size:x}-{status.st_ctime_ns:x}"'
+        """Changes with the content. Unlike the mtime, the ctime also shows a `cp -p` over the file."""
+        self._fd = fd
+        self._thread = thread
+
+    async def blocks(self, start: int, end: int) -> AsyncGenerator[bytes, None]:
+        """Yield the bytes from `start` up to `end`, in blocks."""
+        while start < end:
+            block = await self._read(start, min(BLOCK_BYTES, end - start))
+            start += len(block)
+            yield block
+
+    async def checksum(self, algorithm: str = DEFAULT_ALGORITHM) -> Checksum:
+        """Hash the whole file. A cancellation ends this after one block."""
+        hasher = Hasher(algorithm)
+        done = 0
+        while done < self.size:
+            done += len(await self._read(done, min(BLOCK_BYTES, self.size - done), hasher.update))
+        return hasher.checksum
+
+    async def _read(self, offset: int, length: int, use: Callable[[bytes], object] = len) -> bytes:
+        def work() -> bytes:
+            use(block := os.pread(self._fd, length, offset))
+            return block
+
+        try:
+            if block := await self._thread.run(work):
+                return block
+        except OSError as err:
+            raise _read_error(self.filename, err) from err
+        raise Unavailable(f"cannot read {escape_non_utf8(self.filename)}: it has become shorter", code="changed")
+
+
+@asynccontextmanager
+async def open_stored_file(root: Path, filename: str) -> AsyncIterator[StoredFile]:
+    """Open a regular file in the store, also through links that stay in it. Hidden files and the trash do not count.
+
+    Raises NotFound (`no-file`) for anything else, and Unavailable.
+    """
+    thread = FileThread()
+    opened: list[int] = []
+    try:
+        try:
+            status = await thread.run(partial(_open, root, filename, opened.append))
+        except OSError as err:
+            raise _read_error(filename, err) from err
+        yield StoredFile(filename, opened[0], status, thread)
+    finally:
+        await thread.close(lambda: os.close(opened[0]) if opened else None)
+
+
+def _open(root: Path, filename: str, keep: Callable[[int], None]) -> os.stat_result:
+    """Open the file, and pass its descriptor to `keep`: a cancelled caller gets no result."""
+    shown = escape_non_utf8(filename)
+    not_regular = NotFound(f"{shown} is not a regular file inside the store of this head", code="no-file")
+    with StoreRoot(root) as store:
+        try:
+            path = filename
+            if os.path.realpath(store.full_path(check_path(path))) != store.full_path(path):
+                path = resolve_symlinks(store.path, [filename]).get(filename, "")
+            if not path or "/." in f"/{path}":
+                raise not_regular
+            directory, name = store.open_parent(path)  # It follows no link that was made meanwhile.
+            if not stat.S_ISREG(os.stat(name, dir_fd=directory, follow_symlinks=False).st_mode):
+                raise not_regular  # Even to open a device can have an effect.
+            keep(fd := os.open(name, FILE_FLAGS, dir_fd=directory))
+        except OSError as err:
+            if err.errno in (*REMOVED_ERRORS, errno.ENAMETOOLONG):
+                raise NotFound(f"{shown} is not in the store of this head", code="no-file") from err
+            raise
+    if not stat.S_ISREG((status := os.fstat(fd)).st_mode):
+        raise not_regular
+    return status
+
+
+def _read_error(filename: str, err: OSError) -> Unavailable:
+    return Unavailable(f"cannot read {escape_non_utf8(filename)} in the file store: {err.strerror}")

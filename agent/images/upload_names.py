@@ -1,0 +1,33 @@
+"""The names that the agent gives to uploaded files, such as `compute.content.5d41402a.9f86d081884c7d65`. Pure.
+
+The parts are the object's name, its field, a random number and the beginning of the file's checksum. So a record shows
+by `filename` and `chksum` alone that its file was uploaded, and needs no field that an earlier release would refuse.
+"""
+
+from __future__ import annotations
+
+import re
+
+from agent.base.checksums import DEFAULT_ALGORITHM, Checksum, parse_checksum
+
+NONCE_BYTES = 4
+
+_DIGITS = 16
+_MAX_LABEL = 64
+_NAME = re.compile(rf"[\w-]+\.[a-z]+\.[0-9a-f]{{{2 * NONCE_BYTES}}}\.([0-9a-f]{{{_DIGITS}}})", re.ASCII)
+
+
+def upload_name(object_name: str, field: str, nonce: str, checksum: Checksum) -> str:
+    """Return the name of an upload. `nonce` is `NONCE_BYTES` random bytes in hexadecimal.
+
+    The name needs no quoting in a URL, a shell or a kernel command line.
+    """
+    label = re.sub(r"\W+", "-", object_name, flags=re.ASCII)[:_MAX_LABEL].strip("-") or "file"
+    return f"{label}.{field}.{nonce}.{checksum.digits[:_DIGITS]}"
+
+
+def is_uploaded(filename: object, chksum: object) -> bool:
+    """Return whether these fields of a record are those of a file that was uploaded through an agent."""
+    name = _NAME.fullmatch(filename) if isinstance(filename, str) else None
+    checksum = parse_checksum(chksum)
+    return bool(name and checksum and checksum.algorithm == DEFAULT_ALGORITHM and checksum.digits.startswith(name[1]))

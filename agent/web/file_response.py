@@ -1,0 +1,95 @@
+"""Sends a file as the whole body of a response, with Range and ETag (RFC 9110, sections 13 and 14).
+
+aiohttp's FileResponse opens a path itself, follows every link, and is three times slower over TLS.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import re
+from collections.abc import AsyncGenerator, Mapping
+from contextlib import aclosing
+from typing import Protocol
+
+import structlog
+from aiohttp import web
+
+from agent.base.errors import AgentError, PreconditionFailed, RangeNotSatisfiable
+from agent.web.request_context import RequestContext, Result
+
+log = structlog.get_logger()
+
+FILE_TYPE = "application/octet-stream"
+BLOCK_TIMEOUT = 300.0
+"""Seconds within which a client must read each block of a file."""
+
+_RANGE = re.compile(r"bytes=[ \t]*(\d{0,30})-(\d{0,30})", re.ASCII | re.IGNORECASE)
+
+
+class OpenFile(Protocol):
+    """A file to send."""
+
+    size: int
+    etag: str
+    """With its quotes."""
+
+    def blocks(self, start: int, end: int) -> AsyncGenerator[bytes, None]:
+        """Yield the bytes from `start` up to `end`. Raises AgentError."""
+
+
+async def send_file(request: RequestContext, file: OpenFile, headers: Mapping[str, str] | None = None) -> Result:
+    """Answer GET or HEAD. Raises PreconditionFailed and RangeNotSatisfiable.
+
+    After a failure in the body the connection is closed, so that the client sees that the file is not whole.
+    """
+    http = request.http
+    response = web.StreamResponse(headers={"ETag": file.etag, "Accept-Ranges": "bytes", **(headers or {})})
+    if not names_etag(http.headers.get("If-Match", "*"), file.etag):
+        raise PreconditionFailed("the file has changed: If-Match is not its ETag")
+    if names_etag(http.headers.get("If-None-Match", "").replace("W/", ""), file.etag):
+        response.set_status(304)
+        return Result(sent_response=response)
+    start, end = 0, file.size
+    has_same_file = http.headers.get("If-Range", file.etag) == file.etag
+    if has_same_file and http.method == "GET" and (part := select_range(http.headers.get("Range", ""), file.size)):
+        start, end = part
+        response.set_status(206)
+        response.headers["Content-Range"] = f"bytes {start}-{end - 1}/{file.size}"
+    response.content_type, response.content_length = FILE_TYPE, end - start
+    response.headers["X-Content-Type-Options"] = "nosniff"
+    try:
+        await response.prepare(http)
+        async with aclosing(file.blocks(start, start if http.method == "HEAD" else end)) as blocks:
+            async for block in blocks:
+                async with asyncio.timeout(BLOCK_TIMEOUT):
+                    await response.write(block)
+    except (AgentError, ConnectionError, TimeoutError) as err:
+        if isinstance(err, AgentError):
+            log.warning("Download ended early", path=http.path, reason=err.reason)
+        response.force_close()
+        if http.transport is not None:
+            http.transport.abort()
+    return Result(sent_response=response)
+
+
+def names_etag(header: str, etag: str) -> bool:
+    """Return whether a list of ETags has this one, or is `*`."""
+    return header.strip() == "*" or etag in (one.strip() for one in header.split(","))
+
+
+def select_range(header: str, size: int) -> tuple[int, int] | None:
+    """Return the start and the end of the part that Range asks for. Raises RangeNotSatisfiable.
+
+    None means the whole file: a server may ignore several ranges, and one that is not valid.
+    """
+    match = _RANGE.fullmatch(header)
+    first, last = match.groups() if match else ("", "")
+    if not (first or last) or (first and last and int(last) < int(first)):
+        return None
+    if first:
+        start, end = int(first), min(int(last) + 1, size) if last else size
+    else:
+        start, end = max(size - int(last), 0), size
+    if start >= end:
+        raise RangeNotSatisfiable(size)
+    return start, end
