@@ -45,6 +45,8 @@ class ActionResult(Struct, frozen=True):
     result: ActionStatus
     detail: str | None
     took: float
+    changed: bool = False
+    """False if all is as before, as after a start of a running service."""
 
 
 class ServiceResult(Struct, frozen=True):
@@ -53,6 +55,10 @@ class ServiceResult(Struct, frozen=True):
     name: str
     status: str
     actions: list[ActionResult]
+    changed: bool = False
+    """One of the actions changed something."""
+    left_out: bool = False
+    """A pattern matches the service, but does not select it. That is no fault."""
 
 
 class ActionRunner:
@@ -81,6 +87,7 @@ class ActionRunner:
         if failed is not None:
             return ActionResult(action, ActionStatus.SKIPPED, f"because {failed.action} was not done", 0.0)
         started_at = self._clock.monotonic()
+        before = await self._observe(action, unit)
         try:
             status, detail = await self._run(action, unit, timeout, replace=replace)
         except TimedOut as err:
@@ -89,7 +96,9 @@ class ActionRunner:
             status, detail = ActionStatus.UNSUPPORTED if err.code == "unsupported" else ActionStatus.FAILED, err.reason
         except AgentError as err:
             status, detail = ActionStatus.FAILED, result_messages.add_unmask_command(err.reason, unit, self._find(unit))
-        result = ActionResult(action, status, detail, round(self._clock.monotonic() - started_at, 3))
+        took = round(self._clock.monotonic() - started_at, 3)
+        changed = _has_changed(action, status, before, await self._observe(action, unit))
+        result = ActionResult(action, status, detail, took, changed)
         self.result_counts[action, status] += 1
         fields = {"action": str(action), "result": str(status), "detail": detail, "took": result.took}
         if status is ActionStatus.DONE:
@@ -97,6 +106,15 @@ class ActionRunner:
         else:
             log.warning("Service action", unit=unit, **fields)
         return result
+
+    async def _observe(self, action: ServiceAction, unit: str) -> str | int | None:
+        """What an action can change: the state of the unit file, or `since` of a unit that runs. Otherwise None."""
+        if action not in _JOB_TYPES:
+            with suppress(AgentError):
+                return await self._manager.file_state(unit)
+            return None
+        known = self._find(unit)
+        return None if known is None or known.active_state in ("inactive", "failed") else known.since
 
     async def _run(
         self, action: ServiceAction, unit: str, timeout: float, *, replace: bool
@@ -163,6 +181,17 @@ class ActionRunner:
             ActionStatus.FAILED,
             f"its unit file is still {state or 'missing'}. Run: systemctl {action} {quoted}",
         )
+
+
+def _has_changed(action: ServiceAction, status: ActionStatus, before: object, after: object) -> bool:
+    """Return whether an action changed something, from what `_observe` saw before and after it."""
+    if status is ActionStatus.DONE and action in (ServiceAction.RESTART, ServiceAction.RELOAD):
+        return True
+    if status is ActionStatus.DONE and action is ServiceAction.START:
+        return before is None  # A one-shot has run, although it is down again.
+    if action is ServiceAction.RELOAD:
+        return (before is None) != (after is None)
+    return before != after
 
 
 _CANNOT_ENABLE_REASONS = {

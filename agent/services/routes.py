@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import msgspec
 
-from agent.base.errors import DependencyFailed, NotFound, TimedOut
+from agent.base.errors import DependencyFailed, TimedOut
 from agent.config.values import duration
 from agent.services.actions import ActionStatus, ServiceResult
 from agent.services.supervisor import Supervisor
-from agent.services.unit_status import Service, full_name, is_up, to_service
+from agent.services.unit_status import Service, is_up, to_service
 from agent.systemd.units import Unit
 from agent.web.event_streams import EVENT_STREAM_TYPE, encode_event, event_stream
 from agent.web.request_context import RequestContext, Result, parse_duration
@@ -18,7 +18,7 @@ PAUSE_DURATION = duration(1, 31 * 86400)
 
 
 class ServicesRequest(msgspec.Struct):
-    """`status` is a comma-separated list of actions. `services` are names that GET /head/services shows."""
+    """`status` is a comma-separated list of actions. `services` are names, aliases or shell patterns."""
 
     status: str
     services: list[str]
@@ -104,10 +104,7 @@ async def act_on_services(request: RequestContext, supervisor: Supervisor) -> Re
 @Route("GET", "/head/service/{name}", RouteAccess.KNOWN_HEAD, data=ServiceDetails)
 async def show_service(request: RequestContext, supervisor: Supervisor) -> Result:
     """Show a service with the reasons for its state, and the decision of the restart policy."""
-    name = request.path_param("name")
-    unit_name = (await supervisor.resolve_names([name])).get(full_name(name))
-    if unit_name is None:
-        raise NotFound(f"this head has no service {name[:80]!r}. To list the services: cw-headctl services")
+    unit_name = await supervisor.find_unit(request.path_param("name"))
     details = await supervisor.details(unit_name)
     await supervisor.wait_until_current()
     unit = supervisor.unit(unit_name) or Unit(unit_name)

@@ -12,12 +12,13 @@ import msgspec
 import structlog
 
 from agent.base.environment import Clock
-from agent.base.errors import AgentError, Conflict, FieldError, InvalidValue, Unavailable
+from agent.base.errors import AgentError, Conflict, InvalidValue, NotFound, Unavailable
 from agent.base.formatting import rfc3339
 from agent.base.loops import Loops, run_forever, run_periodically
 from agent.base.persistent_state import PersistentState
+from agent.base.service_names import describe_unknown, find_units, full_name, short_name
 from agent.config import ConfigError, LiveConfig
-from agent.services.action_requests import ActionRequest, ServiceAction, parse_request, unknown_names
+from agent.services.action_requests import ActionRequest, ServiceAction, parse_request, parse_services, unknown_names
 from agent.services.actions import ActionResult, ActionRunner, ActionStatus, ServiceResult
 from agent.services.crash_loops import CrashLoopDetector
 from agent.services.request_runner import RequestRunner
@@ -25,7 +26,7 @@ from agent.services.restart_policy import DecisionType
 from agent.services.restarter import Restarter
 from agent.services.saved_state import ALL_SERVICES, PersistentStateFile
 from agent.services.service_events import ServiceEvents
-from agent.services.unit_status import OWN_UNIT, full_name, is_up, short_name, status
+from agent.services.unit_status import OWN_UNIT, is_up, status
 from agent.systemd.units import (
     JobEnded,
     ServiceManager,
@@ -152,10 +153,21 @@ class Supervisor:
 
     async def parse_request(self, body: Mapping[str, Any]) -> ActionRequest:
         """Parse and check a request for actions. Raises InvalidValue, or Unavailable without systemd."""
-        return parse_request(body, await self.resolve_names(body.get("services")))
+        return parse_request(body, await self._resolve_names(body.get("services")), self.unit)
 
-    async def resolve_names(self, services: Any) -> Mapping[str, str]:
+    async def find_unit(self, name: str) -> str:
+        """The primary name of the one unit that a name means. Raises NotFound, InvalidValue, Unavailable."""
+        names = await self._resolve_names([name])
+        units = find_units(name, names)
+        if not units:
+            raise NotFound(describe_unknown(name, names))
+        if len(units) > 1:
+            raise InvalidValue(f"the pattern matches {len(units)} services. Name one, such as {short_name(units[0])}")
+        return units[0]
+
+    async def _resolve_names(self, services: Any) -> Mapping[str, str]:
         """Map names to primary names of units. For unknown names, this asks systemd."""
+        await self.wait_until_current(ask_systemd=True)
         if (problem := self.problem) is not None:
             raise Unavailable(problem, code="systemd-away")
         unknown = unknown_names(services, self._primary_names)
@@ -175,8 +187,19 @@ class Supervisor:
         if request.includes_agent:
             result = ActionStatus.DONE if succeeded else ActionStatus.SKIPPED
             detail = "it starts after this answer" if succeeded else "because an action on another service failed"
-            results[OWN_UNIT] = [ActionResult(action, result, detail, 0.0) for action in request.actions]
-        return [ServiceResult(short_name(name), self._status(name), results[name]) for name in request.units]
+            results[OWN_UNIT] = [ActionResult(action, result, detail, 0.0, succeeded) for action in request.actions]
+        for name, reason in request.left_out.items():
+            results[name] = [ActionResult(action, ActionStatus.SKIPPED, reason, 0.0) for action in request.actions]
+        return [
+            ServiceResult(
+                short_name(name),
+                self._status(name),
+                results[name],
+                changed=any(result.changed for result in results[name]),
+                left_out=name in request.left_out,
+            )
+            for name in (*request.units, *request.left_out)
+        ]
 
     async def _check_own_config(self) -> None:
         try:
@@ -205,13 +228,9 @@ class Supervisor:
 
         Raises InvalidValue for an unknown service, and Unavailable if the pause cannot be saved.
         """
-        units_by_name = await self.resolve_names(list(names))
-        unknown = [name for name in names if full_name(name) not in units_by_name]
-        if unknown:
-            fault = FieldError("services", f"{unknown[0][:80]!r} is not a service of this head")
-            raise InvalidValue(f"cannot do that: {fault.field}: {fault.reason}", fields=[fault])
+        known = await self._resolve_names(list(names))
+        units = parse_services(names, known) if names else [ALL_SERVICES]
         until = self._clock.now().timestamp() + seconds
-        units = [units_by_name[full_name(name)] for name in names] or [ALL_SERVICES]
         before = self._saved.state.paused
         if seconds:
             self._saved.state.paused = before | dict.fromkeys(units, until)

@@ -8,6 +8,8 @@ from datetime import UTC, datetime, timedelta
 from msgspec import Struct
 
 from agent.base.formatting import rfc3339
+from agent.base.service_names import full_name as full_name
+from agent.base.service_names import short_name as short_name
 from agent.base.shell import shell_quote
 from agent.systemd.units import Unit
 
@@ -20,7 +22,6 @@ ENABLED_STATES = frozenset({"enabled", "enabled-runtime"})
 ONE_SHOT = "oneshot"
 """The type of services that run once and end (systemd.service(5))."""
 
-_SUFFIX = ".service"
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 
 
@@ -45,16 +46,6 @@ class Service(Struct, frozen=True):
     """systemd has a queued start job."""
     should_run: bool = False
     """It is a fault if the service does not run: it is enabled, and is neither a finished one-shot nor waiting."""
-
-
-def full_name(name: str) -> str:
-    """The name of a unit with its suffix. The argument can be a pattern."""
-    return name if name.endswith(_SUFFIX) else name + _SUFFIX
-
-
-def short_name(unit: str) -> str:
-    """The name of a unit as the API shows it."""
-    return unit.removesuffix(_SUFFIX)
 
 
 def join_short_names(units: Iterable[str]) -> str:

@@ -128,6 +128,10 @@ class SystemdUnitManager:
         """See ServiceManager."""
         return await self._run_job(f"{verb} {unit}", verb, unit, timeout, "replace" if replace else "fail")
 
+    async def file_state(self, unit: str) -> str:
+        """See ServiceManager."""
+        return await self._query(f"examine {unit}", lambda systemd: systemd.file_state(unit))
+
     async def resolve_names(self, names: Sequence[str]) -> dict[str, str]:
         """See ServiceManager."""
         return await self._query("find a service", lambda systemd: systemd.find(names, self._selection))

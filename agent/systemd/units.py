@@ -181,6 +181,10 @@ class ServiceManager(UnitManager, Protocol):
         """Disable a unit. Returns the new state of its unit file."""
         ...
 
+    async def file_state(self, unit: str) -> str:
+        """Read the state of a unit file from the disk. Empty without a file."""
+        ...
+
     async def resolve_names(self, names: Sequence[str]) -> dict[str, str]:
         """The primary names of those selected units that systemd can load."""
         ...

@@ -74,7 +74,7 @@ async def test_services_are_started_and_restarted(operator: Operator) -> None:
     assert "chronyd  up" in await operator.run("services")
     refused = await asyncio.to_thread(ctl, operator.daemon.unix, "services", "start", "nonesuch")
     assert refused.returncode == ExitStatus.USAGE
-    assert "is not a service" in refused.stderr
+    assert "there is no service" in refused.stderr
 
 
 async def test_files_are_removed_and_restored(operator: Operator) -> None:

@@ -12,6 +12,7 @@ from hypothesis import strategies as st
 from agent.base.errors import InvalidValue
 from agent.services.action_requests import ActionRequest, ServiceAction, parse_request
 from agent.services.unit_status import OWN_UNIT
+from agent.systemd.units import Unit
 
 A, B = "clusterware-a.service", "clusterware-b.service"
 NAMES = {A: A, B: B, "chronyd.service": "chrony.service", "chrony.service": "chrony.service", OWN_UNIT: OWN_UNIT}
@@ -56,8 +57,10 @@ def test_an_alias_selects_its_unit() -> None:
         ({"status": "start", "services": "clusterware-a"}, "services", "must be a list"),
         ({"status": "start", "services": {"clusterware-a": 1}}, "services", "must be a list"),
         ({"status": "start", "services": [None]}, "services[0]", "must be text"),
-        ({"status": "start", "services": ["clusterware-a", "sshd"]}, "services[1]", "'sshd' is not a service"),
-        ({"status": "start", "services": [""]}, "services[0]", "is not a service"),
+        ({"status": "start", "services": ["clusterware-a", "sshd"]}, "services[1]", "no service sshd"),
+        ({"status": "start", "services": [""]}, "services[0]", "no service ''"),
+        ({"status": "start", "services": ["clusterware-a", "x*"]}, "services[1]", "no service matches 'x*'"),
+        ({"status": "start", "services": ["*"] * 101}, "services", "more than 100 patterns"),
         ({"status": "start", "services": ["clusterware-a", A]}, "services[1]", "named twice"),
         ({"status": "start", "services": ["chrony", "chronyd"]}, "services[1]", "named twice"),
         ({"status": "start", "services": ["clusterware-a"], "force": True}, "force", "unknown"),
@@ -81,6 +84,38 @@ def test_all_errors_are_reported_at_once() -> None:
 def test_the_agent_allows_restart_and_reload() -> None:
     request = read("reload,restart", ["clusterware-head-agent", "clusterware-a"])
     assert request.includes_agent
+
+
+def test_a_pattern_leaves_out_the_units_of_the_agent() -> None:
+    etcd = "clusterware-head-agent-etcd.service"
+    request = parse_request({"status": "stop", "services": ["clusterware-*", "*-a"]}, NAMES | {etcd: etcd})
+    assert (request.units, set(request.left_out)) == ((A, B), {OWN_UNIT, etcd})
+
+
+@pytest.mark.parametrize(
+    ("status", "unit", "is_selected"),
+    [
+        ("restart", Unit(A, active_state="active"), True),
+        ("restart", Unit(A, active_state="activating"), True),
+        ("restart", Unit(A, active_state="failed"), True),
+        ("restart", Unit(A, active_state="failed", stop_requested=True), False),
+        ("restart", Unit(A, active_state="failed", type="oneshot"), False),
+        ("restart", Unit(A, active_state="deactivating"), False),
+        ("restart", Unit(A), False),
+        ("enable,restart", Unit(A), False),
+        ("reload", Unit(A, active_state="failed"), False),
+        ("start,reload", Unit(A), True),
+        ("enable", Unit(A), True),
+    ],
+)
+def test_a_restart_by_pattern_starts_no_stopped_service(status: str, unit: Unit, *, is_selected: bool) -> None:
+    request = parse_request({"status": status, "services": ["*-a"]}, NAMES, lambda _: unit)
+    assert (A in request.units, A in request.left_out) == (is_selected, not is_selected)
+
+
+@pytest.mark.parametrize("services", [["*-a", "clusterware-a"], ["clusterware-a", "*-a"]])
+def test_a_name_selects_what_a_pattern_leaves_out(services: list[str]) -> None:
+    assert read("restart", services) == ActionRequest((ServiceAction.RESTART,), (A,))
 
 
 def test_the_list_of_errors_is_limited() -> None:

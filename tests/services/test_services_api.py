@@ -164,6 +164,49 @@ async def test_actions_run_in_order_with_one_result_each(setting: Setting) -> No
     assert first["took"] >= 0
 
 
+async def test_an_action_says_whether_it_changed_something(setting: Setting) -> None:
+    setting.systemd.install("clusterware-w@.service", Spec())
+    setting.systemd.reload()
+    steps = [("stop,disable", False), ("enable,start", True), ("enable,start", False), ("restart", True)]
+    for words, changed in [*steps, ("stop,disable", True), ("stop,disable", False)]:
+        _, body = await setting.act(words, "httpd", "clusterware-w@1")
+        seen = {one["changed"] for service in body["data"] for one in (service, *service["actions"])}
+        assert seen == {changed}, body
+
+
+async def test_a_pattern_says_what_it_left_out(setting: Setting) -> None:
+    await setting.act("start", "clusterware-a")
+    status, body = await setting.act("restart", "clusterware-*")
+    assert status == 200
+    assert [(one["name"], one["status"], one["left_out"], one["changed"]) for one in body["data"]] == [
+        ("clusterware-a", "up", False, True),
+        ("clusterware-b", "down", True, False),
+        (AGENT, "down", True, False),
+    ]
+    assert body["data"][1]["actions"][0]["detail"] == "it is stopped"
+
+
+async def test_all_routes_read_names_alike(setting: Setting) -> None:
+    async def ask(name: str) -> list[Any]:
+        requests = (
+            setting.session.get(f"/head/service/{name}"),
+            setting.session.post(PATH, json={"status": "stop", "services": [name]}),
+            setting.session.post(f"{PATH}/pause", json={"duration": "1h", "services": [name]}),
+            setting.session.post(f"{PATH}/resume", json={"services": [name]}),
+        )
+        return [await (await request).json() for request in requests]
+
+    for name in ("httpd", "httpd.service", "ht*"):
+        shown, stopped, paused, resumed = (body["data"] for body in await ask(name))
+        assert (shown["service"]["name"], stopped[0]["name"], list(paused), resumed) == (
+            "httpd",
+            "httpd",
+            ["httpd"],
+            {},
+        )
+    assert all(body["reason"].endswith("no service htpd. Did you mean httpd?") for body in await ask("htpd"))
+
+
 async def test_a_failed_action_skips_the_following_ones(setting: Setting) -> None:
     setting.systemd.install("clusterware-fixed.service", Spec(install=False))
     setting.systemd.reload()
