@@ -7,8 +7,9 @@ import signal
 import sys
 
 from agent.ctl.dispatch import run_command
+from agent.ctl.json_output import asks_for_json, print_failure
 from agent.ctl.output import discard_output, eprint
-from agent.ctl.parser import parse_arguments
+from agent.ctl.parser import UsageExit, parse_arguments
 from agent.ctl.result import CliError, ExitStatus
 
 
@@ -22,7 +23,22 @@ def main(words: list[str]) -> int:
         return run_command(parse_arguments(words))
     except CliError as err:
         eprint(f"cw-headctl: {err}")
+        _print_if_json(words, err)
         return err.exit_status
+    except UsageExit as end:
+        _print_if_json(words, CliError(end.reason, ExitStatus.USAGE))
+        raise
+    except Exception as err:
+        _print_if_json(words, CliError(str(err) or repr(err)))
+        raise
+
+
+def _print_if_json(words: list[str], err: CliError) -> None:
+    if asks_for_json(words):
+        try:
+            print_failure(err)
+        except OSError:  # The exit status stays that of the failure.
+            discard_output(sys.stdout)
 
 
 def _open_closed_streams() -> None:

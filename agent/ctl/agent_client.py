@@ -15,7 +15,7 @@ from typing import Any
 from agent.base.unix_socket import call_with_address
 from agent.ctl.compat import add_missing_fields
 from agent.ctl.output import eprint
-from agent.ctl.result import CliError, ExitStatus
+from agent.ctl.result import CliError, ExitStatus, after_changes
 
 DEFAULT_TIMEOUT = 300.0
 """Seconds for an answer, unless the command or --timeout sets another time."""
@@ -77,6 +77,8 @@ class ApiResponse:
         self.data: Any = envelope.get("data")
         self.envelope = envelope
         self.meta: dict[str, Any] = envelope.get("meta") or {}
+        self.changed = bool(self.meta.get("changed", True))
+        """False if the agent says that the request had nothing to change."""
         self.stale_seconds = float(stale) if stale else None
         """The age of the data if the database has no quorum."""
 
@@ -181,6 +183,7 @@ def get_cluster_info(agent: AgentEndpoint, doing: str) -> dict[str, Any]:
     return dict(request(agent, "GET", "/head/peerurl", doing=doing, timeout=10.0).data)
 
 
+@after_changes()
 def wait_for_restart(agent: AgentEndpoint, run: str | None, doing: str) -> None:
     """Wait until the agent has another `run` and can write. Raises CliError after 90 s, or if the head is removed."""
     if run is None:  # An agent without this id makes its changes without a restart.

@@ -9,6 +9,7 @@ from typing import Any
 
 from agent.ctl.agent_client import AgentEndpoint, request
 from agent.ctl.head_lookup import head_label
+from agent.ctl.json_output import describe_failure
 from agent.ctl.output import confirm, eprint, format_count
 from agent.ctl.result import CliError, CommandResult, ExitStatus, degraded_if
 from agent.ctl.screen import Table
@@ -56,10 +57,10 @@ def merge_results(results: Mapping[str, CommandResult | CliError], labels: Mappi
     for uid, result in results.items():
         label = labels[uid]
         if isinstance(result, CliError):
-            data[uid] = {"ok": False, "error": str(result)}
+            data[uid] = describe_failure(result)
             eprint(f"cw-headctl: {label}: {result}")
             continue
-        data[uid] = {"ok": True, "data": result.data}
+        data[uid] = {"ok": True, "data": result.data, "changed": bool(result.changed)}
         if result.rows:
             columns = ("head", *result.columns)
         rows += [(label, *row) for row in result.rows]
@@ -67,7 +68,7 @@ def merge_results(results: Mapping[str, CommandResult | CliError], labels: Mappi
             screen = Table(("head", *table.columns), [*screen.rows, *((label, *row) for row in table.rows)])
         lines += [f"{label}: {line}" for line in result.lines if line]
     exit_status = _merge_exit_statuses([result.exit_status for result in results.values()])
-    return CommandResult(data, columns, rows, lines, exit_status, screen=screen)
+    return CommandResult(data, columns, rows, lines, exit_status, screen=screen, is_keyed=True)
 
 
 def _merge_exit_statuses(statuses: list[ExitStatus]) -> ExitStatus:

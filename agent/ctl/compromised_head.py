@@ -17,7 +17,7 @@ from agent.config.system_files import AGENT_UNIT
 from agent.ctl.agent_client import request
 from agent.ctl.head_lookup import with_witnesses
 from agent.ctl.output import eprint, format_count, sanitize
-from agent.ctl.result import CliError, CommandResult, ExitStatus, degraded_if
+from agent.ctl.result import CliError, CommandResult, ExitStatus, after_changes, degraded_if
 from agent.log.message_ids import MESSAGE_IDS
 
 _KEY_CHANGED_EVENT = "Head key changed"
@@ -40,17 +40,21 @@ def evict_compromised(arguments: Namespace, head: dict[str, Any]) -> CommandResu
 
     Degraded if a head was not confirmed or a token not revoked.
     """
-    uid = head["uid"]
+    uid, is_removed_now = head["uid"], False
     try:
         request(arguments.agent, "DELETE", f"/head/{uid}", doing=f"remove head {uid}")
         eprint(f"Removed {uid}")
+        is_removed_now = True
     except CliError as err:
         if err.http_status != 404:  # Otherwise an earlier command has removed it.
             eprint(f"No token is revoked yet. Run again: cw-headctl heads evict {uid} --compromised")
             raise
-    revoked, failed = _revoke_tokens(arguments, uid)
+    with after_changes(is_removed_now):
+        revoked, failed, has_revoked = _revoke_tokens(arguments, uid)
     eprint(f"Revoked {format_count(len(revoked), 'token')}")
-    unconfirmed = list(_confirm_changed_heads(arguments, head))
+    changed = is_removed_now or has_revoked
+    with after_changes(changed):
+        unconfirmed = list(_confirm_changed_heads(arguments, head))
     secrets = _list_shared_secrets(arguments.config)
     lines = [f"Not revoked: token {token}. Run: cw-headctl token revoke {shell_quote(token)}" for token in failed]
     lines += [
@@ -63,12 +67,15 @@ def evict_compromised(arguments: Namespace, head: dict[str, Any]) -> CommandResu
         "It could forge dates. Check that you know every head and token: cw-headctl heads; cw-headctl token ls"
     )
     data = {"removed": uid, "revoked": revoked, "not_revoked": failed, "unconfirmed": unconfirmed, "known": secrets}
-    return CommandResult(data, lines=lines, exit_status=degraded_if(failed or unconfirmed))
+    return CommandResult(data, lines=lines, exit_status=degraded_if(failed or unconfirmed), changed=changed)
 
 
-def _revoke_tokens(arguments: Namespace, uid: str) -> tuple[list[str], list[str]]:
-    """Revoke the tokens that the head issued, and all unused join tokens. Return the revoked and the failed ones."""
-    revoked, failed = [], []
+def _revoke_tokens(arguments: Namespace, uid: str) -> tuple[list[str], list[str], bool]:
+    """Revoke the tokens that the head issued, and all unused join tokens.
+
+    Return the revoked ones, the failed ones, and whether one was valid until now.
+    """
+    revoked, failed, has_revoked = [], [], False
     for token_id, token in request(arguments.agent, "GET", "/tokens", doing="list the tokens").data.items():
         unused_join = "HeadsJoin" in token["permissions"] and not (token.get("head") or token.get("revoked"))
         if token["issuer"] != uid and not unused_join:
@@ -76,11 +83,12 @@ def _revoke_tokens(arguments: Namespace, uid: str) -> tuple[list[str], list[str]
         try:
             if not token.get("revoked"):  # The removal has revoked the tokens of the head.
                 request(arguments.agent, "DELETE", f"/token/{token_id}", doing=f"revoke token {token_id}")
+                has_revoked = True
             revoked.append(token_id)
         except CliError as err:
             eprint(f"cw-headctl: {err}")
             failed.append(token_id)
-    return revoked, failed
+    return revoked, failed, has_revoked
 
 
 def _confirm_changed_heads(arguments: Namespace, removed: dict[str, Any]) -> Iterator[str]:

@@ -15,10 +15,11 @@ from agent.ctl.agent_client import AgentEndpoint, get_cluster_info, request
 from agent.ctl.all_heads import run_on_all_heads
 from agent.ctl.dev_agent import adapt_arguments
 from agent.ctl.head_lookup import find_head
+from agent.ctl.json_output import with_changed
 from agent.ctl.output import print_result
 from agent.ctl.parser import DEFAULT_SOCKET
 from agent.ctl.result import CliError, CommandResult, ExitStatus
-from agent.ctl.watch import check_watchable, watch
+from agent.ctl.watch import WATCHABLE, check_watchable, watch
 
 
 def run_command(arguments: Namespace) -> ExitStatus:
@@ -61,7 +62,8 @@ def run_on_head(arguments: Namespace, agent: AgentEndpoint) -> CommandResult | N
             f"cannot run `{arguments.command}`: the answer of head {agent.head} has an unknown form. "
             f"Its agent may have another version. Run: cw-headctl heads show {shell_quote(agent.head)}"
         ) from None
-    return result
+    only_reads = arguments.command in WATCHABLE or getattr(arguments, "dry_run", False)
+    return result and with_changed(result, only_reads=only_reads)
 
 
 def _check_options(arguments: Namespace) -> None:

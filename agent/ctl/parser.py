@@ -4,7 +4,8 @@ There is one module in `agent/ctl/commands` for each name in `COMMANDS`. Its fun
 and subcommands. Only the module of the given command is imported: all of them would add a tenth of a second.
 
 To add a command, write a function that takes the parsed arguments and returns a CommandResult, and add it with
-`add_command`. Describe its `--json` in docs/cw-headctl.md.
+`add_command`. If it can change something, each of its results says whether it has `changed`.
+Describe its `--json` in docs/cw-headctl.md.
 """
 
 from __future__ import annotations
@@ -13,10 +14,11 @@ import argparse
 import os
 from collections.abc import Callable, Collection, Iterator, Sequence
 from importlib import import_module
+from typing import NoReturn
 
 from agent import __version__
 from agent.base.forms import FormError, parse_duration
-from agent.ctl.result import CommandResult
+from agent.ctl.result import CommandResult, ExitStatus
 
 COMMANDS = {
     "status": "Show this head and the cluster on one screen, the worst first",
@@ -50,6 +52,22 @@ DEFAULT_SOCKET = "/run/clusterware-head-agent.sock"
 _WATCH_INTERVAL = 2
 
 
+class UsageExit(SystemExit):
+    """The end of the process after argparse has printed what is wrong with the command line."""
+
+    def __init__(self, reason: str) -> None:
+        super().__init__(ExitStatus.USAGE.value)
+        self.reason = reason
+
+
+class _Parser(argparse.ArgumentParser):
+    def error(self, message: str) -> NoReturn:  # type: ignore[explicit-override]
+        try:
+            super().error(message)
+        except SystemExit:
+            raise UsageExit(message) from None
+
+
 def parse_arguments(words: Sequence[str]) -> argparse.Namespace:
     """Parse a command line. Ends the process with status 2 if it is wrong."""
     words = list(words)
@@ -76,7 +94,7 @@ def parse_arguments(words: Sequence[str]) -> argparse.Namespace:
 
 def build_parser(words: Collection[str] = ()) -> argparse.ArgumentParser:
     """Make the parser for a command line. It has only the commands among `words`, or all if there is none."""
-    parser = argparse.ArgumentParser(
+    parser: argparse.ArgumentParser = _Parser(
         prog="cw-headctl",
         description="Operate the ClusterWare head agent.",
         epilog=f"Exit status: {', '.join(f'{status} {meaning}' for status, meaning in EXIT_STATUSES.items())}.",

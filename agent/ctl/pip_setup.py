@@ -69,7 +69,7 @@ def give_way() -> list[str]:
     written = pip_files.read_written()
     if not written:
         return []
-    enabled = [unit for unit in (SOCKET_UNIT, SERVICE_UNIT) if _is_enabled(unit)]
+    enabled = [unit for unit in (SOCKET_UNIT, SERVICE_UNIT) if is_enabled(unit)]
     _remove_files(written)
     if enabled:  # Their links lead to the removed files.
         _run("systemctl", "reenable", "--quiet", "--no-reload", *enabled)
@@ -106,7 +106,8 @@ def _load_files() -> None:
         _run("systemctl", "daemon-reload")
 
 
-def _is_enabled(unit: str) -> bool:
+def is_enabled(unit: str) -> bool:
+    """Return whether a unit is enabled."""
     return subprocess.run(["systemctl", "is-enabled", unit], capture_output=True, check=False).returncode == 0
 
 

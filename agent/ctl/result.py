@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from dataclasses import dataclass
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass, field
 from enum import IntEnum
 from typing import Any
 
@@ -45,6 +46,18 @@ class CliError(Exception):
         self.code = code
         """The code of the agent's error."""
         self.exit_status = exit_status
+        self.changed = False
+        """Whether the command changed something before it failed."""
+
+
+@contextmanager
+def after_changes(changes: object = True) -> Iterator[None]:  # noqa: FBT002
+    """Mark a failure in the block as one after a change, if `changes` is true at the time of the failure."""
+    try:
+        yield
+    except CliError as err:
+        err.changed = err.changed or bool(changes)
+        raise
 
 
 @dataclass
@@ -57,5 +70,9 @@ class CommandResult:
     lines: Sequence[str] = ()
     exit_status: ExitStatus = ExitStatus.OK
     header_lines: Sequence[str] = ()
+    changed: bool | None = field(default=None, kw_only=True)
+    """Whether something has really changed. A command in WATCHABLE and a --dry-run can leave it out."""
+    is_keyed: bool = field(default=False, kw_only=True)
+    """The keys of `data` are uids or names, not fields. So --json does not add `changed` to them."""
     screen: Table | None = None
     """The table for a terminal, if that needs other columns than a pipe."""

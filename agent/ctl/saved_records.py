@@ -32,7 +32,7 @@ def save(arguments: Namespace) -> CommandResult | None:
     _write(path, text)
     amounts = Counter(record["kind"] for record in data["records"])
     line = f"Saved to {path}, {format_bytes(len(text))}: {_format_amounts(amounts)}."
-    return CommandResult({"file": path, "bytes": len(text), "records": amounts}, lines=[line])
+    return CommandResult({"file": path, "bytes": len(text), "records": amounts}, lines=[line], changed=True)
 
 
 def load(arguments: Namespace) -> CommandResult:
@@ -48,14 +48,16 @@ def load(arguments: Namespace) -> CommandResult:
         f"{data['kept']} only here and kept."
     )
     if not data["steps"]:
-        return CommandResult({"plan": data, "written": 0, "backup": None}, lines=[*lines, "Nothing to do."])
+        return CommandResult(
+            {"plan": data, "written": 0, "backup": None}, lines=[*lines, "Nothing to do."], changed=False
+        )
     plan = show_changes(data, lines)
     if arguments.dry_run:
         return plan
     confirm(arguments, doing, plan, word="load")
     data = request(agent, "POST", "/database/load", {**body, "plan": data["plan"]}, doing=doing, timeout=_TIMEOUT).data
     line = f"Loaded {format_count(data['written'], 'record')}; the backup is {data['backup']['name']}."
-    return CommandResult(data, lines=[line])
+    return CommandResult(data, lines=[line], changed=bool(data["written"]))
 
 
 def show_changes(plan: Mapping[str, Any], lines: Sequence[str]) -> CommandResult:

@@ -69,6 +69,7 @@ def run_action(arguments: Namespace) -> CommandResult:
         ],
         lines,
         ExitStatus.FAILED if failed else degraded_if(down_again or "skipped" in results),
+        changed=any(step.get("changed", step["result"] != "skipped") for _, step in steps),
     )
 
 
@@ -106,6 +107,14 @@ def _change_pause(arguments: Namespace, verb: str, body: dict[str, Any]) -> Comm
     if bool(arguments.service) == arguments.all:
         raise CliError(f"cannot {verb} restarts: name the services, or add --all for all of them", ExitStatus.USAGE)
     body["services"] = arguments.service
-    until = request(arguments.agent, "POST", f"/head/services/{verb}", body, doing=f"{verb} restarts").data
+    reply = request(arguments.agent, "POST", f"/head/services/{verb}", body, doing=f"{verb} restarts")
+    until = reply.data
     rows = [("all services" if name == "*" else name, time) for name, time in until.items()]
-    return CommandResult(until, ("service", "paused until"), rows, [] if rows else ["No restarts are paused."])
+    return CommandResult(
+        until,
+        ("service", "paused until"),
+        rows,
+        [] if rows else ["No restarts are paused."],
+        changed=reply.changed,
+        is_keyed=True,
+    )

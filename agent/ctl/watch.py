@@ -9,6 +9,7 @@ import time
 from argparse import Namespace
 from collections.abc import Callable
 
+from agent.ctl.json_output import print_failure
 from agent.ctl.output import can_redraw, eprint, format_result
 from agent.ctl.result import CliError, CommandResult, ExitStatus
 
@@ -19,6 +20,7 @@ WATCHABLE = frozenset(
         *("services", "services ls", "services status", "services show"),
         *("files unused", "files references", "files missing", "files trash"),
         *("database check", "database backups"),
+        *("images", "images ls", "bootconfigs", "bootconfigs ls", "repos", "repos ls"),
     ]
 )
 """The commands that only read, and that end by themselves."""
@@ -53,6 +55,8 @@ def watch(run: Callable[[], CommandResult | None], interval: float, *, as_json: 
                     _draw(format_result(CommandResult(None, lines=[f"cw-headctl: {err}"]), sys.stdout), interval)
                 else:
                     eprint(f"cw-headctl: {err}")
+                if as_json:
+                    print_failure(err)
             else:
                 status = result.exit_status
                 _show(result, interval, as_json=as_json, is_screen=is_screen)

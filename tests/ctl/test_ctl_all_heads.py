@@ -16,7 +16,10 @@ GONE, DENIED = CliError("no", ExitStatus.UNREACHABLE), CliError("no", ExitStatus
 def test_merged_rows_and_lines_name_their_head() -> None:
     merged = merge_results({ONE: FINE, TWO: GONE}, {ONE: "a", TWO: "b"})
     assert (merged.columns, merged.rows, merged.lines) == (("head", "name"), [("a", "x")], ["a: A line."])
-    assert merged.data == {ONE: {"ok": True, "data": [1]}, TWO: {"ok": False, "error": "no"}}
+    assert merged.data == {
+        ONE: {"ok": True, "data": [1], "changed": False},
+        TWO: {"ok": False, "error": "no", "code": "unreachable", "exit_status": 4, "changed": False},
+    }
 
 
 @pytest.mark.parametrize(

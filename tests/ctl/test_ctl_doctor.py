@@ -25,7 +25,13 @@ def test_another_head_is_examined_by_its_own_agent(tmp_path: Path) -> None:
     with scripted(tmp_path, {"GET /head/doctor": ok(REPORT)}) as agent:
         done = ctl(agent.socket, "--json", "doctor", "--head", TWO)
     assert done.returncode == ExitStatus.DEGRADED
-    assert json.loads(done.stdout) == {"uid": TWO, "answers": True, "level": "warning", "findings": [FINDING]}
+    assert json.loads(done.stdout) == {
+        "uid": TWO,
+        "answers": True,
+        "level": "warning",
+        "findings": [FINDING],
+        "changed": False,
+    }
 
 
 def test_without_an_agent_the_doctor_checks_the_machine(tmp_path: Path) -> None:

@@ -33,7 +33,7 @@ def test_a_thousand_kept_files_leave_the_list_readable(tmp_path: Path) -> None:
     # The answer is that of an agent of 0.2, which has the command only in the text.
     commands = [file.pop("command") for file in (*data["kept"], *data["skipped"])]
     assert commands == [*[None] * 1000, "chmod g+w old", "chmod g+rx secret"]
-    assert data == {"unused": [FILE], "kept": kept, "skipped": skipped}
+    assert data == {"unused": [FILE], "kept": kept, "skipped": skipped, "changed": False}
 
 
 def test_a_suspicious_removal_needs_force(tmp_path: Path) -> None:
@@ -43,7 +43,7 @@ def test_a_suspicious_removal_needs_force(tmp_path: Path) -> None:
         plan = ctl(agent.socket, "files", "rm", "--dry-run", "--json")
     assert refused.returncode == ExitStatus.FAILED
     assert f"cannot remove the unused files: {doubt} To see the files, add --dry-run" in refused.stderr
-    assert json.loads(plan.stdout) == {"removed": [FILE], "kept": [], "refused": doubt}
+    assert json.loads(plan.stdout) == {"removed": [FILE], "kept": [], "refused": doubt, "changed": False}
     assert agent.routes == [PLAN] * 2
 
 

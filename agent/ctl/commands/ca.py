@@ -5,12 +5,12 @@ from __future__ import annotations
 import time
 from argparse import ArgumentParser, Namespace
 
-from agent.ctl.agent_client import get_cluster_info, request, wait_for_restart
+from agent.ctl.agent_client import AgentEndpoint, get_cluster_info, request, wait_for_restart
 from agent.ctl.commands.token import read_ca_sha256
 from agent.ctl.head_lookup import with_witnesses
 from agent.ctl.parser import add_command, add_subcommands, set_command
 from agent.ctl.progress import show_progress
-from agent.ctl.result import CliError, CommandResult, ExitStatus
+from agent.ctl.result import CliError, CommandResult, ExitStatus, after_changes
 
 ROTATION_TIMEOUT = 120.0
 """Seconds for the request, and again for the return of this head's member of the database."""
@@ -56,6 +56,16 @@ def rotate(arguments: Namespace) -> CommandResult:
     with show_progress(agent, path, "rotate"):
         data = request(agent, "POST", path, doing=doing, timeout=ROTATION_TIMEOUT).data
     wait_for_restart(agent, run, doing)
+    _wait_for_member(agent, path, doing)
+    lines = [
+        f"This head has a new CA: {data['ca_sha256']}",
+        "Clients that check its certificate need the new one. To print the CAs of all heads: cw-headctl ca",
+    ]
+    return CommandResult(data, lines=lines, changed=True)
+
+
+@after_changes()
+def _wait_for_member(agent: AgentEndpoint, path: str, doing: str) -> None:
     deadline = time.monotonic() + ROTATION_TIMEOUT
     while request(agent, "GET", path, doing=doing).data is not None:
         if time.monotonic() > deadline:
@@ -64,8 +74,3 @@ def rotate(arguments: Namespace) -> CommandResult:
                 "itself. Run: cw-headctl status"
             )
         time.sleep(0.5)
-    lines = [
-        f"This head has a new CA: {data['ca_sha256']}",
-        "Clients that check its certificate need the new one. To print the CAs of all heads: cw-headctl ca",
-    ]
-    return CommandResult(data, lines=lines)

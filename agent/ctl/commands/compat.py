@@ -14,10 +14,10 @@ def migrate_database(arguments: Namespace) -> CommandResult:
     info = get_cluster_info(arguments.agent, "migrate the database")
     if info["store"] == "etcd":
         data = request(arguments.agent, "POST", "/database/migrate", {}, doing="migrate the database").data
-        return CommandResult(data, lines=["Nothing to do: the records are in etcd."])
+        return CommandResult(data, lines=["Nothing to do: the records are in etcd."], changed=False)
     data = form_cluster(arguments, info["run"])
     lines = [
         f"The records are in etcd now. The backup is {data['backup']['name']}.",
         "To add a head, run: cw-headctl token --join",
     ]
-    return CommandResult(data, lines=lines)
+    return CommandResult(data, lines=lines, changed=True)

@@ -22,7 +22,7 @@ from agent.ctl.applied_config import describe_differences, find_differences, loa
 from agent.ctl.command_journal import CommandJournal
 from agent.ctl.findings import read_findings
 from agent.ctl.parser import DEFAULT_CONFIG, add_command, add_config_option, add_subcommands, set_command
-from agent.ctl.result import CliError, CommandResult, degraded_if
+from agent.ctl.result import CliError, CommandResult, after_changes, degraded_if
 from agent.doctor.finding import THIS_HEAD, Cause, Finding, Level, warning
 
 log = CommandJournal()
@@ -111,7 +111,8 @@ def apply(arguments: Namespace) -> CommandResult:
     todo = [*(finding.command or finding.todo for finding in pending), *problems]
     lines = written.done or ["Nothing to write: the configuration is applied."]
     lines = [*lines, *(f"To do: {line}" for line in todo)]
-    return CommandResult({"done": written.done, "todo": todo}, lines=lines, exit_status=degraded_if(problems))
+    data = {"done": written.done, "todo": todo}
+    return CommandResult(data, lines=lines, exit_status=degraded_if(problems), changed=bool(written.done))
 
 
 def write_files(config: Config) -> WrittenFiles:
@@ -134,7 +135,8 @@ def write_files(config: Config) -> WrittenFiles:
         if isinstance(err, LookupError):
             why += ". Run: cw-headctl setup" if IS_PIP else ". Run: systemd-sysusers"
         log.warning("Configuration not applied", audit=1, result="failed", head_uid=uid, reason=why, done=done)
-        raise CliError(f"cannot apply the configuration: {why}") from err
+        with after_changes(done):
+            raise CliError(f"cannot apply the configuration: {why}") from err
     if done:
         log.info("Configuration applied", audit=1, result="done", head_uid=config.head.uid, done=done)
     units = [unit for path, unit in _DROP_IN_UNITS.items() if path in changed]
@@ -155,6 +157,7 @@ def replace_file(path: Path, text: str) -> None:
         raise CliError(err.reason) from err
 
 
+@after_changes()
 def _reload_units() -> None:
     """Load the drop-ins into systemd. Raises CliError."""
     if not system_files.is_booted():

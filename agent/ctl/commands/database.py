@@ -71,7 +71,7 @@ def list_backups(arguments: Namespace) -> CommandResult:
 def make_backup(arguments: Namespace) -> CommandResult:
     """Make a backup now."""
     data = request(arguments.agent, "POST", "/database/backups", {}, doing="make a backup").data
-    return CommandResult(data, lines=[data["path"]])
+    return CommandResult(data, lines=[data["path"]], changed=True)
 
 
 def remove_backup(arguments: Namespace) -> CommandResult:
@@ -84,7 +84,7 @@ def remove_backup(arguments: Namespace) -> CommandResult:
     confirm(arguments, doing, CommandResult(backup, lines=[line]))
     query = "?force=1" if arguments.force else ""
     data = request(arguments.agent, "DELETE", f"/database/backups/{quote(backup['name'])}{query}", doing=doing).data
-    return CommandResult(data, lines=[f"Removed {data['name']}, {format_bytes(data['bytes'])}."])
+    return CommandResult(data, lines=[f"Removed {data['name']}, {format_bytes(data['bytes'])}."], changed=True)
 
 
 def _find_backup(agent: AgentEndpoint, file: str) -> dict[str, Any] | None:
@@ -128,7 +128,7 @@ def restore(arguments: Namespace) -> CommandResult:
             f"Only the former database refers to {', '.join(data['names'][:_MAX_LINES])}{more}. "
             f"These files count as referenced until {data['until']}."
         )
-    return CommandResult(data, lines=lines)
+    return CommandResult(data, lines=lines, changed=True)
 
 
 def _describe_restore(plan: dict[str, Any]) -> CommandResult:
@@ -175,7 +175,7 @@ def clean(arguments: Namespace) -> CommandResult:
         lines.append(f"and {more} more findings. To list them: cw-headctl database check")
     if not data["actions"]:
         lines.append("Nothing to do: the database is clean.")
-        return CommandResult({**data, "performed": [], "skipped": [], "backup": None}, lines=lines)
+        return CommandResult({**data, "performed": [], "skipped": [], "backup": None}, lines=lines, changed=False)
     lines.append(f"{_format_actions(data['actions'])}, in this order, after a backup.")
     plan = CommandResult(
         data,
@@ -201,7 +201,9 @@ def clean(arguments: Namespace) -> CommandResult:
     lines = [f"Skipped: {skip['action']} {skip['target']}: {skip['reason']}" for skip in data["skipped"]]
     backup = f"; the backup is {data['backup']['name']}" if data["backup"] else ""
     lines.append(f"Done: {_format_actions(data['performed'])}{backup}.")
-    return CommandResult(data, lines=lines, exit_status=degraded_if(data["skipped"]))
+    return CommandResult(
+        data, lines=lines, exit_status=degraded_if(data["skipped"]), changed=bool(data["performed"] or data["backup"])
+    )
 
 
 def _format_actions(actions: list[dict[str, Any]]) -> str:
@@ -273,4 +275,4 @@ def recover(arguments: Namespace) -> CommandResult:
         f"The backup is {data['backup']['name']}.",
     ]
     lines += [f"Left behind: {uid}. To add it again, run here: cw-headctl token --join" for uid in data["others"]]
-    return CommandResult(data, lines=lines)
+    return CommandResult(data, lines=lines, changed=True)

@@ -87,7 +87,9 @@ def remove(arguments: Namespace) -> CommandResult:
     elif not arguments.filename:
         lines.append("Nothing to remove.")
     stays = kept if arguments.filename else due & {file["filename"] for file in kept}
-    return CommandResult({"removed": reply.data, "kept": kept}, lines=lines, exit_status=degraded_if(stays))
+    return CommandResult(
+        {"removed": reply.data, "kept": kept}, lines=lines, exit_status=degraded_if(stays), changed=bool(reply.data)
+    )
 
 
 def _request_removal(arguments: Namespace, doing: str, query: str) -> ApiResponse:
@@ -157,9 +159,9 @@ def list_missing(arguments: Namespace) -> CommandResult:
 def accept_empty(arguments: Namespace) -> CommandResult:
     """Confirm that the platform has no files of one kind on purpose."""
     body = {"kind": arguments.kind}
-    data = request(arguments.agent, "POST", "/head/files/accept-empty", body, doing="confirm this").data
-    line = f"Confirmed: no {data} of the platform refer to a file. This ends when one does."
-    return CommandResult(data, lines=[line])
+    reply = request(arguments.agent, "POST", "/head/files/accept-empty", body, doing="confirm this")
+    line = f"Confirmed: no {reply.data} of the platform refer to a file. This ends when one does."
+    return CommandResult(reply.data, lines=[line], changed=reply.changed)
 
 
 def list_trash(arguments: Namespace) -> CommandResult:
@@ -176,14 +178,16 @@ def restore(arguments: Namespace) -> CommandResult:
     kept = reply.envelope["kept"]
     lines = [f"Restored {file['filename']}" for file in reply.data]
     lines += [f"Not restored: {file['filename']}: {file['reason']}" for file in kept]
-    return CommandResult({"restored": reply.data, "kept": kept}, lines=lines, exit_status=degraded_if(kept))
+    return CommandResult(
+        {"restored": reply.data, "kept": kept}, lines=lines, exit_status=degraded_if(kept), changed=bool(reply.data)
+    )
 
 
 def empty_trash(arguments: Namespace) -> CommandResult:
     """Delete everything in the trash permanently."""
     files = request(arguments.agent, "GET", "/head/files/trash", doing="list the trash").data
     if not files:
-        return CommandResult({"removed": []}, lines=["The trash is empty."])
+        return CommandResult({"removed": []}, lines=["The trash is empty."], changed=False)
     lines = [f"{_format_sum(files)} would be removed permanently. They cannot be restored."]
     plan = CommandResult({"removed": files}, _TRASH_COLUMNS, _trash_rows(files), lines)
     if arguments.dry_run:
@@ -195,7 +199,7 @@ def empty_trash(arguments: Namespace) -> CommandResult:
     reply = request(arguments.agent, "DELETE", f"/head/files/trash{query}", doing="empty the trash")
     lines = [f"Deleted permanently: {_format_sum(reply.data)}."]
     lines += [f"Not removed: {file['filename']}: {file['reason']}" for file in reply.envelope["kept"]]
-    return CommandResult({"removed": reply.data}, lines=lines)
+    return CommandResult({"removed": reply.data}, lines=lines, changed=bool(reply.data))
 
 
 def _format_kept(reply: ApiResponse, *, named: bool = False) -> list[str]:

@@ -78,6 +78,7 @@ def list_heads(arguments: Namespace) -> CommandResult:
         [_head_row(head, reply) for head in heads],
         lines,
         degraded_if(problem or reply.stale_seconds is not None or not _all_up(reply.data | witnesses)),
+        is_keyed=True,
     )
 
 
@@ -87,7 +88,7 @@ def show_head(arguments: Namespace) -> CommandResult:
     rows = [
         (name, _format_value(value)) for head in heads.values() for name, value in head.items() if name not in _HIDDEN
     ]
-    return CommandResult(heads, ("field", "value"), rows, exit_status=degraded_if(not _all_up(heads)))
+    return CommandResult(heads, ("field", "value"), rows, exit_status=degraded_if(not _all_up(heads)), is_keyed=True)
 
 
 def list_down(arguments: Namespace) -> CommandResult:
@@ -148,9 +149,10 @@ def set_maintenance(arguments: Namespace) -> CommandResult:
     uid = _find_uid(arguments)
     doing = f"{'begin' if duration else 'end'} the maintenance of head {arguments.uid}"
     method, body = ("PUT", {"duration": duration}) if duration else ("DELETE", None)
-    data = request(arguments.agent, method, f"/head/{uid}/maintenance", body, doing=doing).data
+    reply = request(arguments.agent, method, f"/head/{uid}/maintenance", body, doing=doing)
+    data = reply.data
     state = f"in maintenance until {data['maintenance']}" if data["maintenance"] else "not in maintenance"
-    return CommandResult(data, lines=[f"{data['uid']} is {state}"])
+    return CommandResult(data, lines=[f"{data['uid']} is {state}"], changed=reply.changed)
 
 
 def evict(arguments: Namespace) -> CommandResult:
@@ -180,7 +182,7 @@ def evict(arguments: Namespace) -> CommandResult:
     if arguments.compromised:
         return evict_compromised(arguments, head)
     request(arguments.agent, "DELETE", f"/head/{uid}", doing=doing)
-    return CommandResult(uid, lines=[f"Removed {uid}"])
+    return CommandResult(uid, lines=[f"Removed {uid}"], changed=True)
 
 
 def _evict_down(arguments: Namespace) -> CommandResult:
@@ -211,7 +213,9 @@ def _evict_down(arguments: Namespace) -> CommandResult:
     lines += [f"Kept {head['uid']}: {head['reason']}" for head in kept]
     lines += describe_source(reply.meta.get("records", {}))
     data = {"removed": reply.data, "kept": kept}
-    return CommandResult(data, lines=lines or ["No head is down."], exit_status=degraded_if(kept))
+    return CommandResult(
+        data, lines=lines or ["No head is down."], exit_status=degraded_if(kept), changed=bool(reply.data)
+    )
 
 
 def _find_uid(arguments: Namespace) -> str:

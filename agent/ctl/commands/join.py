@@ -35,9 +35,8 @@ def join(arguments: Namespace) -> CommandResult:
     agent = arguments.agent
     if arguments.abort:
         ended = request(agent, "DELETE", "/head/join", doing="end the join").data
-        return CommandResult(
-            ended, lines=["Ended. This head stays as it was." if ended else "There is no join to end."]
-        )
+        line = "Ended. This head stays as it was." if ended else "There is no join to end."
+        return CommandResult(ended, lines=[line], changed=bool(ended))
     token = arguments.token or agent.token
     if not (arguments.url and arguments.ca_sha256 and token):
         reason = "run the whole command that `cw-headctl token --join` prints on a head of the cluster"
@@ -56,9 +55,11 @@ def join(arguments: Namespace) -> CommandResult:
     with show_progress(agent, "/head/join", "join"):
         data = request(agent, "POST", "/head/join", body, doing="join", timeout=JOIN_TIMEOUT).data
     if data["already"]:
-        return CommandResult(data, lines=[f"This head already is a member of the cluster {data['cluster']}."])
+        return CommandResult(
+            data, lines=[f"This head already is a member of the cluster {data['cluster']}."], changed=False
+        )
     wait_for_restart(agent, run, "join")
-    return CommandResult(data, lines=[f"This head is a member of the cluster {data['cluster']} now."])
+    return CommandResult(data, lines=[f"This head is a member of the cluster {data['cluster']} now."], changed=True)
 
 
 def _complete_url(text: str) -> str:

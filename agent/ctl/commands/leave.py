@@ -32,7 +32,7 @@ def leave(arguments: Namespace) -> CommandResult:
     lines = [f"{step['step']}: {step['result']}" for step in data["steps"]]
     remaining = format_count(len(data["remaining"]), "other head")
     lines.append(f"Head {data['left']} has left {remaining}, and continues alone.")
-    return CommandResult(data, lines=lines)
+    return CommandResult(data, lines=lines, changed=True)
 
 
 def _count_heads(arguments: Namespace) -> int | None:

@@ -53,7 +53,9 @@ def write_report(arguments: Namespace) -> CommandResult:
         f"Wrote {path}, {format_bytes(size)}.",
         "Tokens, keys and passwords are masked. Look through the files before you send them.",
     ]
-    return CommandResult(data, ("head", "files", "missing"), rows, lines, degraded_if(any(row[2] for row in rows)))
+    return CommandResult(
+        data, ("head", "files", "missing"), rows, lines, degraded_if(any(row[2] for row in rows)), changed=True
+    )
 
 
 def _collect_files(arguments: Namespace) -> Iterator[tuple[str, dict[str, str], str | None]]:

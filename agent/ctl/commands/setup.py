@@ -23,7 +23,7 @@ from agent.ctl.commands.doctor import run_doctor
 from agent.ctl.findings import format_findings, read_findings, summarize
 from agent.ctl.output import confirm, eprint
 from agent.ctl.parser import add_config_option, set_command
-from agent.ctl.result import CliError, CommandResult, ExitStatus
+from agent.ctl.result import CliError, CommandResult, ExitStatus, after_changes
 from agent.doctor.finding import Level
 
 _OPTION_KEYS = {
@@ -60,14 +60,20 @@ def add_arguments(parser: ArgumentParser) -> None:
 
 def setup(arguments: Namespace) -> CommandResult:
     """Write the configuration, apply it, start the agent, and check the head."""
-    path = Path(arguments.config)
     if arguments.remove:
         return _remove(arguments)
     if IS_PIP and (problem := pip_checks.find_problem()):
         raise CliError(f"cannot set up this installation: {problem}")
+    done: list[str] = []
+    with after_changes(done):
+        return _set_up(arguments, done)
+
+
+def _set_up(arguments: Namespace, done: list[str]) -> CommandResult:
+    """Add a line to `done` for each change."""
+    path = Path(arguments.config)
     before = _read_config_text(path)
     text = _edit_config(arguments, path, before)
-    done = []
     os.umask(0o022)  # With a stricter one, the agent could not read new directories.
     if IS_PIP:
         pip_setup.create_accounts()
@@ -81,10 +87,12 @@ def setup(arguments: Namespace) -> CommandResult:
         done.append(f"Wrote the units and the commands of {sys.prefix} to {pip_files.PREFIX}")
         has_new_code = pip_files.UNITS / system_files.SERVICE_UNIT in installed
     units = system_files.SOCKET_UNIT, system_files.SERVICE_UNIT
-    _run_command("systemctl", "enable", "--quiet", *units)
-    if not system_files.is_booted():
+    was_enabled = all(map(pip_setup.is_enabled, units))
+    if _run_command("systemctl", "enable", "--quiet", *units) and not was_enabled:
         done.append("Enabled the agent. It starts when this system boots")
-        return CommandResult({"done": done, "findings": []}, lines=done)
+    if not system_files.is_booted():
+        lines = done or ["Nothing to do. The agent starts when this system boots"]
+        return CommandResult({"done": done, "findings": []}, lines=lines, changed=bool(done))
     if config_command.is_active(system_files.SERVICE_UNIT):
         pending = config_command.find_pending(arguments.agent, written.units, has_new_code=has_new_code)
         commands = [finding.command for finding in pending if finding.command]
@@ -102,6 +110,7 @@ def setup(arguments: Namespace) -> CommandResult:
         lines=[*done, *format_findings(problems), summarize(findings)],
         # The setup succeeded if the agent answers, even if the head has other problems.
         exit_status=ExitStatus.OK if checked.data["answers"] else checked.exit_status,
+        changed=bool(done),
     )
 
 
@@ -112,7 +121,9 @@ def _remove(arguments: Namespace) -> CommandResult:
     if unit := pip_files.find_packaged_unit():
         raise CliError(f"cannot remove the agent: pip has not installed {unit}. Remove the package that has it")
     if not pip_files.read_written():
-        return CommandResult({"done": [], "findings": []}, lines=["Nothing to remove: the agent is not set up."])
+        return CommandResult(
+            {"done": [], "findings": []}, lines=["Nothing to remove: the agent is not set up."], changed=False
+        )
     try:
         config = load(Path(arguments.config), {})
     except ConfigError:
@@ -123,7 +134,7 @@ def _remove(arguments: Namespace) -> CommandResult:
     confirm(arguments, "remove the agent", CommandResult(None, lines=plan))
     done = [f"Removed {path}" for path in pip_setup.remove(config.api.socket)]
     kept = f"Kept {arguments.config}, {config.state.directory}, {config.files.root}, the user and the groups"
-    return CommandResult({"done": done, "findings": []}, lines=[*done, kept])
+    return CommandResult({"done": done, "findings": []}, lines=[*done, kept], changed=True)
 
 
 def _edit_config(arguments: Namespace, path: Path, text: str) -> str:

@@ -13,7 +13,7 @@ from agent.ctl.agent_client import DOCTOR_TIMEOUT, get_doctor_report, request
 from agent.ctl.findings import format_findings, read_findings
 from agent.ctl.output import format_count
 from agent.ctl.parser import set_command
-from agent.ctl.result import CommandResult, degraded_if
+from agent.ctl.result import CommandResult, after_changes, degraded_if
 from agent.doctor.finding import Finding, Level, sort_findings
 
 _STATE_ORDER = ("down", "unknown", "suspect", "maintenance", "up")
@@ -28,12 +28,18 @@ def add_arguments(parser: ArgumentParser) -> None:
 
 def show_status(arguments: Namespace) -> CommandResult:
     """Show this head, the findings, and the cluster. Degraded if there are findings that are not ignored."""
+    changed = False
     for method, finding_id, verb in (("PUT", arguments.ignore, "ignore"), ("DELETE", arguments.unignore, "unignore")):
         if finding_id:
             path = f"/head/doctor/ignored/{quote(finding_id, safe='')}"
-            request(arguments.agent, method, path, doing=f"{verb} finding {finding_id}", timeout=DOCTOR_TIMEOUT)
-    report = get_doctor_report(arguments.agent, "show the status")
-    return format_report_row(report, time.time()) if arguments.all_heads else format_report(report, time.time())
+            doing = f"{verb} finding {finding_id}"
+            with after_changes(changed):
+                changed |= request(arguments.agent, method, path, doing=doing, timeout=DOCTOR_TIMEOUT).changed
+    with after_changes(changed):
+        report = get_doctor_report(arguments.agent, "show the status")
+    result = format_report_row(report, time.time()) if arguments.all_heads else format_report(report, time.time())
+    result.changed = changed
+    return result
 
 
 def format_report(report: dict[str, Any], now: float) -> CommandResult:

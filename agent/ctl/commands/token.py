@@ -13,7 +13,9 @@ from urllib.parse import quote
 from agent.ctl.agent_client import AgentEndpoint, get_cluster_info, request, wait_for_restart
 from agent.ctl.output import confirm, eprint
 from agent.ctl.parser import add_command, add_subcommands, set_command
-from agent.ctl.result import CliError, CommandResult, ExitStatus
+from agent.ctl.result import CliError, CommandResult, ExitStatus, after_changes
+
+_JOIN_COMMAND = "make the join command"
 
 
 def add_arguments(parser: ArgumentParser) -> None:
@@ -39,7 +41,11 @@ def add_arguments(parser: ArgumentParser) -> None:
 def make_token(arguments: Namespace) -> CommandResult:
     """Make a token and print it, and nothing else, so that a script can capture it."""
     if arguments.join:
-        return _make_join_command(arguments)
+        info = get_cluster_info(arguments.agent, _JOIN_COMMAND)
+        if is_single := info["store"] != "etcd":
+            form_cluster(arguments, info["run"])
+        with after_changes(is_single):
+            return _make_join_command(arguments)
     if not (arguments.lifespan and arguments.permissions):
         raise CliError(
             "cannot make a token: add --join, or --lifespan and --permissions. "
@@ -50,15 +56,12 @@ def make_token(arguments: Namespace) -> CommandResult:
     if arguments.subject:
         body["subject"] = arguments.subject
     data = request(arguments.agent, "POST", "/head/token", body, doing="make a token").data
-    return CommandResult(data, lines=[data["token"]])
+    return CommandResult(data, lines=[data["token"]], changed=True)
 
 
 def _make_join_command(arguments: Namespace) -> CommandResult:
-    """Print the command that has another head join this one's cluster. A single head forms one first."""
-    agent, doing = arguments.agent, "make the join command"
-    info = get_cluster_info(agent, doing)
-    if info["store"] != "etcd":
-        form_cluster(arguments, info["run"])
+    """Print the command that has another head join this one's cluster."""
+    agent, doing = arguments.agent, _JOIN_COMMAND
     reply = request(agent, "GET", "/head/self", doing=doing)
     (head,) = reply.data.values()
     if not head["url"]:
@@ -76,7 +79,7 @@ def _make_join_command(arguments: Namespace) -> CommandResult:
     }
     join = f"cw-headctl join {shlex.quote(data['url'])} --ca-sha256 {data['ca_sha256']} --token-file -"
     # `echo` is no process, so other users cannot see the token in the process list.
-    return CommandResult(data, lines=[f"echo {shlex.quote(data['token'])} | {join}"])
+    return CommandResult(data, lines=[f"echo {shlex.quote(data['token'])} | {join}"], changed=True)
 
 
 def form_cluster(arguments: Namespace, run: str) -> dict[str, Any]:
@@ -123,14 +126,17 @@ def list_tokens(arguments: Namespace) -> CommandResult:
             f"Tokens from before the upgrade are not listed, and may be valid until {until[:10]}.",
             "To revoke one by its claim jti: cw-headctl token revoke ID",
         ]
-    return CommandResult(data, columns, rows, lines)
+    return CommandResult(data, columns, rows, lines, is_keyed=True)
 
 
 def revoke_token(arguments: Namespace) -> CommandResult:
     """Revoke a token."""
     path = f"/token/{quote(arguments.id, safe='')}"
-    data = request(arguments.agent, "DELETE", path, doing=f"revoke token {arguments.id}").data
+    reply = request(arguments.agent, "DELETE", path, doing=f"revoke token {arguments.id}")
+    data = reply.data
     if not data["issuer"]:
         line = f"{arguments.id} is not listed. If a token from before the upgrade has this id, it is refused now."
-        return CommandResult(data, lines=[line])
-    return CommandResult(data, lines=[f"Revoked {arguments.id}, of {data['subject']}: all heads refuse it."])
+        return CommandResult(data, lines=[line], changed=reply.changed)
+    return CommandResult(
+        data, lines=[f"Revoked {arguments.id}, of {data['subject']}: all heads refuse it."], changed=reply.changed
+    )
