@@ -88,7 +88,7 @@ async def build_agent(
     upgrade = await build_upgrade(runtime, database, registry)
     tokens = build_tokens(runtime, store, registry, ssh_key_path, upgrade.records.unlisted_tokens_end)
     files = build_files(runtime, store, registry, heads, upgrade.records, services.units.clock_is_synchronized)
-    images = build_images(runtime, store, files.service)
+    images = build_images(runtime, store, registry, peers, heads, files)
     maintenance = build_maintenance(
         runtime,
         store,

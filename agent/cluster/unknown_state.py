@@ -11,6 +11,7 @@ from agent.base.shell import shell_quote
 _WITHOUT_RECORDS = (
     *(".*", "lost+found", "*.damaged", "backups", "backups.kept"),
     *("uid", "address", "services.json", "platform.json", "ignored-findings.json", "text-files.json"),
+    "holders.json",
     *("*.key", "*.pem", "*.crl", "issued"),
     *("etcd.yaml", "etcd.data", "etcd.begins", "etcd.needs-reload"),
     *("current", "memberships"),

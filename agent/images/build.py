@@ -4,10 +4,17 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
+from agent.base.state_file import JsonStateFile
 from agent.feature import Feature, Runtime
-from agent.files.file_service import FileService
+from agent.files.build import Files
+from agent.heads.build import Heads
+from agent.images import holder_routes
+from agent.images.holders import STATE_FILE, Holders
+from agent.images.inventory import OwnFiles
 from agent.images.object_types import object_records
 from agent.images.routes import routes
+from agent.peers.client import HttpPeerClient
+from agent.peers.head_registry import HeadRegistry
 from agent.records.record import Kind
 from agent.records.record_schema import RecordSchema
 from agent.records.record_store import RecordStore
@@ -17,12 +24,31 @@ class Images(Feature, frozen=True, kw_only=True):
     """The objects that refer to files."""
 
     schemas: Mapping[Kind, RecordSchema]
+    holders: Holders
 
 
-def build_images(runtime: Runtime, store: RecordStore, files: FileService) -> Images:
-    """`files` tells whether the files of a changed object exist."""
+def build_images(
+    runtime: Runtime, store: RecordStore, registry: HeadRegistry, peers: HttpPeerClient, heads: Heads, files: Files
+) -> Images:
+    """Build the objects, and the view of their files on all heads."""
+    live, clock, state = runtime.live, runtime.clock, runtime.live.config.state.directory
     objects = object_records(store)
+    own_files = OwnFiles(files.references, files.service.missing)
+    holders = Holders(
+        own_files,
+        lambda: registry.members,
+        heads.service.observed_view,
+        peers,
+        JsonStateFile(state / STATE_FILE),
+        clock,
+    )
+    store.on_change(holders.on_change)
     return Images(
         schemas={kind: records.schema for kind, records in objects.items()},
-        routes=routes(objects, files, runtime.live),
+        holders=holders,
+        routes=[
+            *routes(objects, files.service, live),
+            *holder_routes.routes(own_files, holders),
+        ],
+        tasks=[holders.run_surveys, holders.run_saving],
     )

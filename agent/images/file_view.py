@@ -1,0 +1,107 @@
+"""Which head has which of the files that objects name. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from enum import StrEnum
+
+from msgspec import Struct
+
+from agent.heads.sole_files import MAX_SOLE_FILES, SoleFiles
+
+
+class Holding(StrEnum):
+    """What a head says about its copy of a file."""
+
+    PRESENT = "present"
+    FETCHING = "fetching"
+    """It is not there yet. A transfer runs, or starts without a command."""
+    MISSING = "missing"
+    DAMAGED = "damaged"
+    """It is empty, shorter than its object says, or has failed the check of its checksum."""
+
+
+class Inventory(Struct, frozen=True):
+    """What one head has. It says nothing about a file that is not in `files`."""
+
+    files: dict[str, Holding] = {}
+    failures: dict[str, str] = {}
+    """Why the last fetch of a file failed, for some of the missing files."""
+
+
+class HeadAnswer(Struct, frozen=True):
+    """Whether a head has just told what it has, and if not, the `reason`. `as_of` is when it last did, or null."""
+
+    name: str
+    answered: bool
+    reason: str | None = None
+    as_of: str | None = None
+
+
+class FileHolders(Struct, frozen=True):
+    """The uids of the heads by the state of their copy. `last_had`: those of `unknown` that had it when last asked."""
+
+    filename: str
+    present: tuple[str, ...] = ()
+    fetching: tuple[str, ...] = ()
+    missing: tuple[str, ...] = ()
+    damaged: tuple[str, ...] = ()
+    unknown: tuple[str, ...] = ()
+    last_had: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class FileView:
+    """The files of all heads at one moment. `heads` has no witness, and `inventories` the last answer of each head."""
+
+    self_uid: str
+    filenames: Sequence[str] = ()
+    heads: Mapping[str, HeadAnswer] = field(default_factory=dict)
+    inventories: Mapping[str, Inventory] = field(default_factory=dict)
+
+    def __iter__(self) -> Iterator[FileHolders]:
+        """Yield the holders of each file."""
+        return map(self.of, self.filenames)
+
+    def of(self, filename: str) -> FileHolders:
+        """Return the holders of a file. A head that did not answer is unknown, whatever it said before."""
+        uids: dict[str, tuple[str, ...]] = {}
+        for uid, head in self.heads.items():
+            holding = self._last_said(uid, filename)
+            if head.answered and holding is not None:
+                groups = [holding.value]
+            else:
+                groups = ["unknown", "last_had"] if holding is Holding.PRESENT else ["unknown"]
+            for group in groups:
+                uids[group] = (*uids.get(group, ()), uid)
+        return FileHolders(filename, **uids)
+
+    def sole_files(self, uid: str, also_going: Collection[str] = ()) -> SoleFiles:
+        """Return the files that are at risk without the head `uid`. Copies on the heads `also_going` do not count."""
+        staying = [other for other in self.heads if other != uid and other not in also_going]
+        if uid not in self.heads or len(self.heads) == 1:
+            return SoleFiles()
+        files, possible = [], []
+        for file in self:
+            if not set(file.present).isdisjoint(staying):
+                continue
+            holding = self._last_said(uid, file.filename)
+            if holding is Holding.PRESENT:
+                files.append(file.filename)
+            elif uid in file.unknown and holding in (None, Holding.FETCHING):
+                possible.append(file.filename)
+        head = self.heads[uid]
+        return SoleFiles(
+            files=files[:MAX_SOLE_FILES],
+            total=len(files),
+            possible=possible[:MAX_SOLE_FILES],
+            possible_total=len(possible),
+            answered=head.answered,
+            as_of=head.as_of,
+            unasked=[other for other in staying if not self.heads[other].answered],
+        )
+
+    def _last_said(self, uid: str, filename: str) -> Holding | None:
+        inventory = self.inventories.get(uid)
+        return inventory.files.get(filename) if inventory is not None else None

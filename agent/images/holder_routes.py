@@ -1,0 +1,44 @@
+"""Which head has which file: the route on which heads tell each other, and the one with the answers of all."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import TypedDict
+
+from agent.images.file_view import FileHolders, HeadAnswer
+from agent.images.holders import INVENTORY_PATH, Holders
+from agent.images.inventory import InventoryAnswer, OwnFiles
+from agent.web.request_context import RequestContext, Result
+from agent.web.router import Route, RouteAccess
+
+
+class HoldersMeta(TypedDict):
+    """The heads that store files, by uid. `self` is the head that answers."""
+
+    self: str
+    heads: dict[str, HeadAnswer]
+
+
+@Route(
+    "GET",
+    INVENTORY_PATH,
+    RouteAccess.OTHER_HEAD,
+    parameters=("known",),
+    data=InventoryAnswer,
+    has_transient_refusals=True,
+)
+async def read_inventory(request: RequestContext, own: OwnFiles) -> Result:
+    """Tell another head which of the files that objects name this head has."""
+    return Result(await own.answer(request.query_param("known")))
+
+
+@Route("GET", "/images/holders", RouteAccess.TOKEN, "ImagesRead", data=list[FileHolders], meta=HoldersMeta)
+async def list_holders(request: RequestContext, holders: Holders) -> Result:
+    """List the files that objects name, each with the heads that have it, lack it, or could not be asked."""
+    view = await holders.survey()
+    return Result(await asyncio.to_thread(list, view), meta=HoldersMeta(self=view.self_uid, heads=dict(view.heads)))
+
+
+def routes(own: OwnFiles, holders: Holders) -> list[Route]:
+    """Return the routes about the holders of files."""
+    return [read_inventory.bind(own), list_holders.bind(holders)]

@@ -1,0 +1,198 @@
+"""Asks the heads which files they have. It keeps their last answers on the disk, for the time when one is down."""
+
+from __future__ import annotations
+
+import asyncio
+from collections import Counter
+from collections.abc import Callable, Collection, Mapping
+from contextlib import suppress
+from datetime import datetime, timedelta
+from urllib.parse import urlencode
+
+import msgspec
+from msgspec import Struct
+
+from agent.base.environment import Clock
+from agent.base.errors import AgentError, Unavailable
+from agent.base.formatting import rfc3339
+from agent.base.persistent_state import PersistentState
+from agent.heads.sole_files import SoleFiles
+from agent.images.file_view import FileView, HeadAnswer, Inventory
+from agent.images.inventory import MAX_INVENTORY_BYTES, InventoryAnswer, OwnFiles
+from agent.peers.head_status import ClusterView, HeadState
+from agent.peers.messages import PeerClient
+from agent.records.record import OBJECT_KINDS, Kind
+from agent.tls.cluster_members import ClusterMembers, Head
+
+STATE_FILE = "holders.json"
+INVENTORY_PATH = "/head/files/inventory"
+QUICK_TIMEOUT, PATIENT_TIMEOUT = 1.2, 8.0
+"""Seconds for the answers of the heads: for a report or a list, and before a head goes."""
+INTERVAL = 60.0
+"""Seconds between two surveys that nobody asked for."""
+MIN_PAUSE, PAUSE_PER_FILE = 1.0, 0.001
+"""Seconds after each of them in which a change of objects starts no other. Each file costs every head a `stat`."""
+SAVE_INTERVAL = timedelta(minutes=10)
+"""An answer that has not changed is written again after this time, for its date."""
+_MAX_NAME_LENGTH = 32
+
+
+class Remembered(Struct, frozen=True):
+    """The last answer of a head."""
+
+    digest: str
+    inventory: Inventory
+    as_of: datetime
+
+
+class Holders:
+    """The cluster's view of the files. `last` is the result of the last survey."""
+
+    def __init__(
+        self,
+        own: OwnFiles,
+        members: Callable[[], ClusterMembers],
+        head_states: Callable[[], ClusterView],
+        peers: PeerClient,
+        state: PersistentState,
+        clock: Clock,
+    ) -> None:
+        self._own = own
+        self._members = members
+        self._head_states = head_states
+        self._peers = peers
+        self._state = state
+        self._clock = clock
+        self._remembered: dict[str, Remembered] = {}
+        self._saved: dict[str, Remembered] | None = None
+        self._must_survey = asyncio.Event()
+        self._must_save = asyncio.Event()
+        self.last = FileView("")
+
+    async def survey(self, timeout: float = QUICK_TIMEOUT) -> FileView:
+        """Ask all heads now. One that does not answer in time is unknown. Raises Unavailable without the members."""
+        members, states = self._members(), self._head_states().statuses
+        await self._load()
+        heads = {  # A head without a version has no agent.
+            uid: head
+            for uid, head in sorted(members.heads.items())
+            if not head.witness and (head.version or uid == members.self_uid)
+        }
+        others = [uid for uid in heads if uid != members.self_uid]
+        (filenames, own, own_reason), answers = await asyncio.gather(
+            self._look_here(timeout, has_store=members.self_uid in heads),
+            asyncio.gather(
+                *(self._ask(uid, heads[uid], states[uid].state if uid in states else None, timeout) for uid in others)
+            ),
+        )
+        reasons = {members.self_uid: own_reason, **dict(zip(others, answers, strict=True))}
+        self._remembered = {uid: last for uid, last in self._remembered.items() if uid in others}
+        if self._is_worth_saving(reasons):
+            self._must_save.set()
+        inventories = {uid: last.inventory for uid, last in self._remembered.items()}
+        dates = {uid: rfc3339(last.as_of) for uid, last in self._remembered.items()}
+        if own is not None:
+            inventories[members.self_uid], dates[members.self_uid] = own, rfc3339(self._clock.now())
+        if filenames is None:
+            filenames = {filename for inventory in inventories.values() for filename in inventory.files}
+        names = _name_heads(members.heads)
+        self.last = FileView(
+            members.self_uid,
+            await asyncio.to_thread(sorted, filenames),
+            {uid: HeadAnswer(names[uid], reasons[uid] is None, reasons[uid], dates.get(uid)) for uid in heads},
+            inventories,
+        )
+        return self.last
+
+    async def sole_files(self, uids: Collection[str]) -> dict[str, SoleFiles]:
+        """Return the files that only these heads have, by uid. Raises Unavailable without the members."""
+        if not uids:
+            return {}
+        view = await self.survey(PATIENT_TIMEOUT)
+        return await asyncio.to_thread(lambda: {uid: view.sole_files(uid, uids) for uid in uids})
+
+    def on_change(self, kinds: frozenset[Kind]) -> None:
+        """Ask again soon if objects or heads have changed."""
+        if Kind.HEAD in kinds or (len(self.last.heads) != 1 and not kinds.isdisjoint(OBJECT_KINDS)):
+            self._must_survey.set()
+
+    async def run_surveys(self) -> None:
+        """Keep `last` and the memory current. Never returns."""
+        while True:
+            self._must_survey.clear()
+            with suppress(Unavailable):  # The database has a finding of its own.
+                await self.survey(PATIENT_TIMEOUT)
+            await asyncio.sleep(MIN_PAUSE + PAUSE_PER_FILE * len(self.last.filenames))
+            with suppress(TimeoutError):
+                async with asyncio.timeout(INTERVAL):
+                    await self._must_survey.wait()
+
+    async def run_saving(self) -> None:
+        """Write the answers to the disk, so that no survey waits for it. Never returns."""
+        while True:
+            await self._must_save.wait()
+            self._must_save.clear()
+            remembered = dict(self._remembered)
+            with suppress(Unavailable):  # The next survey tries again, and a full disk has a finding of its own.
+                await self._state.write(await asyncio.to_thread(msgspec.to_builtins, remembered))
+                self._saved = remembered
+
+    async def _load(self) -> None:
+        if self._saved is not None:
+            return
+        saved: dict[str, Remembered] = {}
+        with suppress(Unavailable, msgspec.ValidationError):  # Then nothing is known of a head until it answers.
+            saved = msgspec.convert(await self._state.read() or {}, dict[str, Remembered])
+        self._saved, self._remembered = saved, saved | self._remembered
+
+    def _is_worth_saving(self, reasons: Mapping[str, str | None]) -> bool:
+        saved = self._saved or {}
+        return saved.keys() != self._remembered.keys() or any(
+            last.digest != saved[uid].digest
+            or abs(last.as_of - saved[uid].as_of) > (SAVE_INTERVAL if reasons[uid] is None else timedelta())
+            for uid, last in self._remembered.items()
+        )
+
+    async def _look_here(
+        self, timeout: float, *, has_store: bool
+    ) -> tuple[set[str] | None, Inventory | None, str | None]:
+        """Return the files that objects name, this head's inventory, and why one of them is unknown."""
+        filenames = None
+        try:
+            async with asyncio.timeout(timeout):
+                uses = await self._own.list_uses()
+                filenames = {use.filename for use in uses}
+                return filenames, await self._own.take_inventory(uses) if has_store else None, None
+        except Unavailable:
+            return filenames, None, "it cannot read its objects or its file store"
+        except TimeoutError:
+            return filenames, None, "it did not answer in time"
+
+    async def _ask(self, uid: str, head: Head, state: HeadState | None, timeout: float) -> str | None:
+        """Ask a head, and remember its answer. Returns why there is none."""
+        if state is HeadState.DOWN or (state is HeadState.SUSPECT and timeout <= QUICK_TIMEOUT):
+            return f"it is {state}"
+        if (head.version or "").startswith("0.2."):
+            return "its agent is older than 0.3.0"
+        last = self._remembered.get(uid)
+        path = f"{INVENTORY_PATH}?{urlencode({'known': last.digest})}" if last else INVENTORY_PATH
+        try:
+            response = await self._peers.request(uid, "GET", path, timeout=timeout, largest=MAX_INVENTORY_BYTES)
+        except AgentError:
+            return "it did not answer"
+        if response.status != 200:
+            return f"it answered with the error {response.code or response.status}"
+        with suppress(msgspec.ValidationError):
+            answer = await asyncio.to_thread(msgspec.convert, response.data, InventoryAnswer)
+            inventory = last.inventory if last and last.digest == answer.digest else answer.inventory
+            if inventory is not None:
+                self._remembered[uid] = Remembered(answer.digest[:64], inventory, self._clock.now())
+                return None
+        return "its answer is not valid"
+
+
+def _name_heads(heads: Mapping[str, Head]) -> dict[str, str]:
+    """Return the description of each head if it is short and no other head has it, otherwise the uid."""
+    counts = Counter(head.description for head in heads.values())
+    usable = {text for text, count in counts.items() if count == 1 and 0 < len(text) <= _MAX_NAME_LENGTH}
+    return {uid: head.description if head.description in usable else uid for uid, head in heads.items()}

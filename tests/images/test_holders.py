@@ -1,0 +1,155 @@
+"""Which head has which file, and what a head remembers of the others."""
+
+from __future__ import annotations
+
+import asyncio
+from pathlib import Path
+
+import pytest
+
+from agent.files.missing_files import MissingFile
+from agent.heads.sole_files import MAX_SOLE_FILES, SoleFiles
+from agent.images.file_view import FileHolders, FileView, HeadAnswer, Holding, Inventory
+from agent.images.inventory import MAX_FILES, MAX_NAME_BYTES, build_inventory
+from agent.peers.head_status import HeadState
+from tests.support.file_holders import ONE, THREE, TWO, ThreeStores
+from tests.support.http import client, served
+from tests.support.peers import answers
+from tests.support.routes import agent_routes
+from tests.support.waiting import wait_for
+
+
+@pytest.fixture
+def heads() -> ThreeStores:
+    return ThreeStores()
+
+
+async def test_each_head_has_lacks_or_has_damaged_a_file(heads: ThreeStores) -> None:
+    heads.add("a", ONE)
+    heads.stores[THREE].put("a", b"")
+    for holders in heads.holders.values():
+        assert list(await holders.survey()) == [FileHolders("a", present=(ONE,), missing=(TWO,), damaged=(THREE,))]
+
+
+@pytest.mark.parametrize(
+    ("trouble", "reason"),
+    [
+        (lambda heads: heads.states.update({TWO: HeadState.DOWN}), "it is down"),
+        (lambda heads: heads.states.update({TWO: HeadState.SUSPECT}), "it is suspect"),
+        (lambda heads: heads.peers.away.update({TWO: "refused"}), "it did not answer"),
+        (lambda heads: heads.change(TWO, version="0.2.0"), "its agent is older than 0.3.0"),
+        (lambda heads: setattr(heads.files[TWO].references, "away", "no"), "it answered with the error unavailable"),
+        (lambda heads: heads.peers.heads.update({TWO: answers([1])}), "its answer is not valid"),
+        (
+            lambda heads: heads.peers.heads.update({TWO: answers({"digest": "other", "inventory": None})}),
+            "its answer is not valid",
+        ),
+    ],
+)
+async def test_a_head_that_cannot_be_asked_neither_has_nor_lacks(heads: ThreeStores, trouble, reason: str) -> None:
+    heads.add("had", TWO)
+    heads.add("lacked", ONE, THREE)
+    before = await heads.holders[ONE].survey()
+    heads.clock.move(60)
+    trouble(heads)
+    view = await heads.holders[ONE].survey()
+    assert list(view) == [
+        FileHolders("had", missing=(ONE, THREE), unknown=(TWO,), last_had=(TWO,)),
+        FileHolders("lacked", present=(ONE, THREE), unknown=(TWO,)),
+    ]
+    assert view.heads[TWO] == HeadAnswer("head2", answered=False, reason=reason, as_of=before.heads[TWO].as_of)
+
+
+async def test_a_head_that_does_not_know_an_object_yet_does_not_lack_its_file(heads: ThreeStores) -> None:
+    heads.add("new", ONE, THREE)
+    heads.files[TWO].references.filenames = set()
+    assert (await heads.holders[ONE].survey()).of("new") == FileHolders("new", (ONE, THREE), unknown=(TWO,))
+
+
+async def test_a_head_that_cannot_read_its_objects_still_knows_the_others(heads: ThreeStores) -> None:
+    heads.add("a", TWO)
+    heads.files[ONE].references.away = "the database is away"
+    assert list(await heads.holders[ONE].survey()) == [FileHolders("a", (TWO,), missing=(THREE,), unknown=(ONE,))]
+
+
+async def test_a_witness_lacks_nothing_and_sees_the_others(heads: ThreeStores) -> None:
+    heads.add("a", ONE)
+    heads.change(THREE, witness=True)
+    for uid in (ONE, THREE):
+        assert list(await heads.holders[uid].survey()) == [FileHolders("a", (ONE,), missing=(TWO,))]
+    assert THREE not in {asked.uid for asked in heads.peers.asked}
+    assert await heads.holders[ONE].sole_files([THREE]) == {THREE: SoleFiles()}
+
+
+async def test_an_inventory_is_sent_again_only_after_a_change(heads: ThreeStores) -> None:
+    heads.add("a")
+    first = await heads.own[TWO].answer("")
+    assert (await heads.own[TWO].answer(first.digest)).inventory is None
+    for _ in range(2):
+        assert TWO in (await heads.holders[ONE].survey()).of("a").missing
+    heads.add("a", TWO)
+    assert (await heads.holders[ONE].survey()).of("a").present == (TWO,)
+
+
+@pytest.mark.parametrize(("count", "length"), [(MAX_FILES + 1, 6), (3000, 4000)])
+def test_an_inventory_is_bounded_and_keeps_the_missing_files(count: int, length: int) -> None:
+    names = [str(number).zfill(length) for number in range(count)]
+    absent = MissingFile(names[-1], "image", "uid", None, "content.filename", found=None)
+    files = build_inventory(names, [absent], (), (), {}).files
+    assert len(files) < count
+    assert sum(map(len, files)) <= MAX_NAME_BYTES
+    assert files[names[-1]] is Holding.MISSING
+
+
+async def test_the_files_of_a_down_head_are_known_after_a_restart(heads: ThreeStores) -> None:
+    heads.add("sole", THREE)
+    heads.add("shared", TWO, THREE)
+    heads.add("lost")
+    saving = asyncio.create_task(heads.holders[ONE].run_saving())
+    then = (await heads.holders[ONE].survey()).heads[THREE].as_of
+    await wait_for(lambda: heads.disks[ONE].content)
+    saving.cancel()
+    heads.clock.move(3600)
+    heads.states[THREE] = HeadState.DOWN
+    heads.add("newer")
+    assert await heads.start(ONE).sole_files([THREE]) == {
+        THREE: SoleFiles(["sole"], 1, ["newer"], 1, answered=False, as_of=then)
+    }
+
+
+async def test_a_damaged_memory_is_no_knowledge(heads: ThreeStores) -> None:
+    heads.add("a", THREE)
+    heads.disks[ONE].content = {THREE: 7}
+    heads.states[THREE] = HeadState.DOWN
+    assert await heads.holders[ONE].sole_files([THREE]) == {THREE: SoleFiles([], 0, ["a"], 1, answered=False)}
+
+
+async def test_only_a_whole_copy_on_a_head_that_stays_and_answers_counts(heads: ThreeStores) -> None:
+    heads.add("both", TWO, THREE)
+    heads.add("damaged elsewhere", TWO)
+    heads.stores[ONE].put("damaged elsewhere", b"")
+    holders = heads.holders[ONE]
+    assert (await holders.sole_files([TWO]))[TWO].files == ["damaged elsewhere"]
+    assert (await holders.sole_files([TWO, THREE]))[THREE].files == ["both"]
+    heads.states[THREE] = HeadState.DOWN
+    sole = (await holders.sole_files([TWO]))[TWO]
+    assert (sole.files, sole.unasked) == (["both", "damaged elsewhere"], [THREE])
+
+
+def test_the_list_of_sole_files_is_bounded() -> None:
+    names = [str(number) for number in range(MAX_SOLE_FILES + 5)]
+    heads = dict.fromkeys((ONE, TWO), HeadAnswer("", answered=True))
+    sole = FileView(ONE, names, heads, {ONE: Inventory(dict.fromkeys(names, Holding.PRESENT))}).sole_files(ONE)
+    assert (len(sole.files), sole.total) == (MAX_SOLE_FILES, len(names))
+
+
+async def test_the_route_lists_the_holders_and_the_heads(heads: ThreeStores, tmp_path: Path) -> None:
+    heads.add("a", ONE)
+    heads.states[THREE] = HeadState.DOWN
+    routes = agent_routes(holders=heads.holders[ONE])
+    async with served(tmp_path / "s", routes), client(tmp_path / "s") as http, http.get("/images/holders") as response:
+        answer = await response.json()
+    lists = {"present": [ONE], "fetching": [], "missing": [TWO], "damaged": [], "unknown": [THREE], "last_had": []}
+    assert answer["data"] == [{"filename": "a", **lists}]
+    assert answer["meta"]["self"] == ONE
+    assert answer["meta"]["heads"][THREE] == {"name": "head3", "answered": False, "reason": "it is down", "as_of": None}
