@@ -65,30 +65,30 @@ async def test_learner_that_etcd_lists_as_a_voter_is_replaced(tmp_path: Path) ->
         for other in others:
             await other.join(first)
         async with asyncio.timeout(LONG):
-            while sorted(one.is_voter for one in await first.members() if one.healthy) != [False, True, True, True]:  # noqa: ASYNC110
+            while sorted(m.is_voter for m in await first.etcd_members() if m.healthy) != [False, True, True, True]:  # noqa: ASYNC110
                 await asyncio.sleep(0.1)
-        learner = next(one for one in await first.members() if not one.is_voter)
+        learner = next(one for one in await first.etcd_members() if not one.is_voter)
         data = next(head.state for head in made if head.uid == learner.head_uid) / "etcd.data"
         before = data.resolve()
 
-        client = first.cluster.database.etcd._client
+        client = first.database.etcd._client
         await client.change_members("update", ID=str(learner.id), peerURLs=[learner.peer_url])
 
         await wait_for(lambda: data.exists() and data.resolve() != before, seconds=LONG)
-        members = await first.members()
+        members = await first.etcd_members()
         assert learner.id not in [one.id for one in members]
         assert sum(one.is_voter for one in members) == 3
 
 
 async def test_certificates_of_an_evicted_head_are_refused(heads: list[ClusterHead]) -> None:
-    leader = next(one.head_uid for one in await heads[0].members() if one.is_leader)
+    leader = next(one.head_uid for one in await heads[0].etcd_members() if one.is_leader)
     gone, *rest = sorted(heads, key=lambda head: head.uid != leader)
     assert {await to_thread(opens_port, one, gone) for one in rest} == {True}
     assert {await ask_for_records(one, gone) for one in rest} == {200}
     assert await ask_for_records(rest[0], None, (await rest[1].invitation()).token) == 403
 
     gone.stop()  # Its etcd still leads.
-    await rest[0].cluster.head_service.remove(gone.uid)
+    await rest[0].heads.remove(gone.uid)
     await rest[0].wait_for_voters(*rest)
 
     assert {await ask_for_records(one, gone) for one in rest} == {None}

@@ -14,7 +14,7 @@ from agent.compat.heartbeat_cipher import HeartbeatCipher
 from agent.compat.heartbeats import accept_old_head
 from agent.heartbeat.message import HeartbeatMessage, decode, encode
 from agent.tls.server_tls import ServerTls
-from tests.support.connected_heads import ConnectedHeads
+from tests.support.local_head import built_heads
 from tests.support.logs import log_lines
 from tests.support.waiting import wait_for
 
@@ -26,12 +26,10 @@ REFUSAL = {"success": False, "reason": "this path needs the header Upgrade: tcp"
 @pytest.fixture
 async def pair(tmp_path):
     """A running head, and one whose agent is the test."""
-    connected = ConnectedHeads(tmp_path)
-    new, old = await connected.head(2), await connected.head(3)
-    await new.know(old)
-    await old.know(new)
-    async with connected.running(new):
-        with old.listener:
+    async with built_heads(tmp_path, 2) as (new, old):
+        await new.know(old)
+        await old.know(new)
+        async with new.serving():
             yield new, old
 
 
@@ -113,7 +111,7 @@ async def test_the_sender_follows_an_upgrade_and_a_downgrade_of_the_other_head(p
     app.router.add_get("/api/v1/head/heartbeat", receive)
     runner = web.AppRunner(app)
     await runner.setup()
-    tls = ServerTls(lambda: other.members, lambda: other.identity)
+    tls = ServerTls(other.members, lambda: other.identity)
     try:
         await web.SockSite(runner, other.listener, ssl_context=tls.listener_context).start()
         await wait_for(lambda: not versions)

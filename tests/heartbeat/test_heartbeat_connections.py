@@ -14,12 +14,13 @@ import pytest
 
 from agent.base.errors import Unavailable
 from agent.compat.heartbeats import connect_to_old_head
+from agent.config.sections import HeartbeatConfig
 from agent.heartbeat.message import HeartbeatMessage, encode
 from agent.heartbeat.sender import open_heartbeat
 from agent.records.record import Kind
 from agent.records.record_store import Delete
 from agent.web.connections import MAX_BYTES_AHEAD
-from tests.support.connected_heads import INTERVAL, SUSPECT, ConnectedHead, ConnectedHeads, connected_heads, uid
+from tests.support.local_head import INTERVAL, SUSPECT, LocalHead, built_heads, connected_heads, uid
 from tests.support.logs import log_lines
 from tests.support.waiting import wait_for
 
@@ -29,7 +30,7 @@ SECOND = round(1 / INTERVAL)
 
 
 @pytest.fixture
-async def heads(tmp_path: Path) -> AsyncIterator[list[ConnectedHead]]:
+async def heads(tmp_path: Path) -> AsyncIterator[list[LocalHead]]:
     """Three heads that hear each other."""
     async with connected_heads(tmp_path, TRIO) as made:
         for one in made:
@@ -39,38 +40,36 @@ async def heads(tmp_path: Path) -> AsyncIterator[list[ConnectedHead]]:
 
 
 @pytest.fixture
-async def visited(tmp_path: Path) -> AsyncIterator[tuple[ConnectedHead, ConnectedHead]]:
+async def visited(tmp_path: Path) -> AsyncIterator[tuple[LocalHead, LocalHead]]:
     """A head, and another that it knows whose agent does not run: each link in its name is the test's.
 
     A link of that agent itself would take the place of the test's, maybe before what it has sent is read.
     """
-    connected = ConnectedHeads(tmp_path)
-    first, visitor = await connected.head(2), await connected.head(3)
-    await first.know(visitor)
-    async with connected.running(first), visitor.ends:
-        with visitor.listener:
+    async with built_heads(tmp_path, 2) as (first, visitor):
+        await first.know(visitor)
+        async with first.serving():
             yield first, visitor
 
 
-def up(one: ConnectedHead, other: ConnectedHead) -> Callable[[], bool]:
+def up(one: LocalHead, other: LocalHead) -> Callable[[], bool]:
     """Return whether a head says of another that it is up."""
     return lambda: one.state_of(other) == "up"
 
 
 @contextlib.asynccontextmanager
-async def within_beats(most: float, of: ConnectedHead, to: ConnectedHead) -> AsyncIterator[None]:
+async def within_beats(most: float, of: LocalHead, to: LocalHead) -> AsyncIterator[None]:
     """Fail if one head beats more often to another before the block ends: a machine without time slows both."""
     before = beats_of(to, of)
     yield
     assert beats_of(to, of) - before <= most
 
 
-def beats_of(here: ConnectedHead, other: ConnectedHead) -> int:
+def beats_of(here: LocalHead, other: LocalHead) -> int:
     """How many beats of another head have come."""
     return sum(beat.head == other.uid for beat in here.beats)
 
 
-async def remove(here: ConnectedHead, gone: ConnectedHead) -> None:
+async def remove(here: LocalHead, gone: LocalHead) -> None:
     """Remove the record of a head."""
     await here.store.commit(Delete(Kind.HEAD, gone.uid))
     await here.registry.load()
@@ -78,7 +77,7 @@ async def remove(here: ConnectedHead, gone: ConnectedHead) -> None:
 
 @contextlib.asynccontextmanager
 async def by_hand(
-    at: ConnectedHead, shown: ConnectedHead, source: str = "127.0.0.1"
+    at: LocalHead, shown: LocalHead, source: str = "127.0.0.1"
 ) -> AsyncIterator[aiohttp.ClientWebSocketResponse]:
     """Connect to a head with another head's certificate."""
     connector = aiohttp.TCPConnector(ssl=shown.client_context(), local_addr=(source, 0))
@@ -94,22 +93,22 @@ async def ended(link: aiohttp.ClientWebSocketResponse) -> None:
     assert (await link.receive(30)).type in (aiohttp.WSMsgType.CLOSE, aiohttp.WSMsgType.CLOSED)
 
 
-def connect(sender: ConnectedHead, to: ConnectedHead):
+def connect(sender: LocalHead, to: LocalHead):
     """Open a connection as the agent of a head does."""
     return open_heartbeat(sender.peers, connect_to_old_head, to.uid)
 
 
-async def test_a_head_that_announces_its_stop_is_down_at_once(heads: list[ConnectedHead]) -> None:
+async def test_a_head_that_announces_its_stop_is_down_at_once(heads: list[LocalHead]) -> None:
     first, second, third = heads
     async with within_beats(SUSPECT / INTERVAL, first, second):
-        third.heartbeat.announce_stop(restarting=False)
+        third.heartbeats.service.announce_stop(restarting=False)
         await wait_for(lambda: first.state_of(third) == second.state_of(third) == "down")
     count = beats_of(first, third)
     await wait_for(lambda: beats_of(first, second) > count + 2)
     assert beats_of(first, third) == count
 
 
-async def test_the_connection_of_a_removed_head_is_closed(visited: tuple[ConnectedHead, ConnectedHead]) -> None:
+async def test_the_connection_of_a_removed_head_is_closed(visited: tuple[LocalHead, LocalHead]) -> None:
     first, third = visited
     with log_lines() as lines:
         async with by_hand(first, third) as link:
@@ -119,7 +118,7 @@ async def test_the_connection_of_a_removed_head_is_closed(visited: tuple[Connect
             await ended(link)
 
 
-async def test_invalid_heartbeats_are_logged_once(visited: tuple[ConnectedHead, ConnectedHead]) -> None:
+async def test_invalid_heartbeats_are_logged_once(visited: tuple[LocalHead, LocalHead]) -> None:
     first, second = visited
     sent = 0
 
@@ -143,7 +142,7 @@ async def test_invalid_heartbeats_are_logged_once(visited: tuple[ConnectedHead, 
     assert closed().count("warning") == 1
 
 
-async def test_a_head_with_a_newer_protocol_is_up(visited: tuple[ConnectedHead, ConnectedHead]) -> None:
+async def test_a_head_with_a_newer_protocol_is_up(visited: tuple[LocalHead, LocalHead]) -> None:
     first, newer = visited
     frame = '{"head":"%s","boot":"b","seq":%d,"protocol":2,"version":"9.0","heard":"in words now","stopped":7}'
     with log_lines() as lines:
@@ -156,7 +155,7 @@ async def test_a_head_with_a_newer_protocol_is_up(visited: tuple[ConnectedHead, 
     assert [(line["head_uid"], line["version"], line["protocol"]) for line in output] == [(newer.uid, "9.0", 2)]
 
 
-async def test_a_heartbeat_in_another_heads_name_is_refused(visited: tuple[ConnectedHead, ConnectedHead]) -> None:
+async def test_a_heartbeat_in_another_heads_name_is_refused(visited: tuple[LocalHead, LocalHead]) -> None:
     first, second = visited
     with log_lines() as lines:
         async with by_hand(first, second) as link:
@@ -171,7 +170,7 @@ async def test_a_heartbeat_in_another_heads_name_is_refused(visited: tuple[Conne
     [b"\xff", b'{"head":"\xff"}', b"{}", b'{"head":7}', b"[" * 5000, b"x" * 65_000, b" " * 70_000],
     ids=lambda frame: f"{frame[:12]}",
 )
-async def test_invalid_frames_close_only_their_connection(heads: list[ConnectedHead], frame: bytes) -> None:
+async def test_invalid_frames_close_only_their_connection(heads: list[LocalHead], frame: bytes) -> None:
     first, second, third = heads
     async with by_hand(first, third) as link:
         await link.send_bytes(frame)
@@ -181,7 +180,7 @@ async def test_invalid_frames_close_only_their_connection(heads: list[ConnectedH
     assert first.state_of(second) == "up"
 
 
-async def test_a_bug_in_the_receiver_closes_the_connection(visited: tuple[ConnectedHead, ConnectedHead]) -> None:
+async def test_a_bug_in_the_receiver_closes_the_connection(visited: tuple[LocalHead, LocalHead]) -> None:
     """Otherwise the unread records would fill the memory."""
     first, other = visited
 
@@ -190,7 +189,7 @@ async def test_a_bug_in_the_receiver_closes_the_connection(visited: tuple[Connec
 
     with log_lines() as lines:
         async with by_hand(first, other) as link:
-            first.detector.on_change(fail)
+            first.heartbeats.detector.on_change(fail)
             await link.send_bytes(encode(HeartbeatMessage(other.uid, "boot", 1, stopping=True)))
             await wait_for(lambda: "Connection raised an exception" in warnings(lines))
             assert not first.links
@@ -208,9 +207,9 @@ async def test_heartbeats_do_not_count_as_bytes_ahead_of_a_request(visited) -> N
 async def test_the_last_heartbeat_arrives_although_the_sender_ends_at_once(visited) -> None:
     first, other = visited
     await other.know(first)
-    sending = asyncio.create_task(other.heartbeat.run())
+    sending = asyncio.create_task(other.heartbeats.service.run())
     await wait_for(lambda: first.beats)
-    other.heartbeat.announce_stop(restarting=True)
+    other.heartbeats.service.announce_stop(restarting=True)
     sending.cancel()
     await asyncio.wait([sending])
     await wait_for(lambda: not first.links)
@@ -226,7 +225,7 @@ async def test_a_heartbeat_of_the_first_release_is_understood(visited) -> None:
         await wait_for(lambda: first.beats == [HeartbeatMessage(old.uid, "b", 1, version="0.2.0")])
 
 
-async def test_a_head_that_reads_nothing_loses_its_connection(visited: tuple[ConnectedHead, ConnectedHead]) -> None:
+async def test_a_head_that_reads_nothing_loses_its_connection(visited: tuple[LocalHead, LocalHead]) -> None:
     first, other = visited
     await other.know(first)
     async with connect(other, first) as connection:
@@ -235,7 +234,7 @@ async def test_a_head_that_reads_nothing_loses_its_connection(visited: tuple[Con
         assert "does not read the heartbeats" in (await connection.run()).reason
 
 
-async def test_a_new_connection_replaces_the_old_one(visited: tuple[ConnectedHead, ConnectedHead]) -> None:
+async def test_a_new_connection_replaces_the_old_one(visited: tuple[LocalHead, LocalHead]) -> None:
     first, third = visited
     async with by_hand(first, third) as older, by_hand(first, third) as newer:
         await ended(older)
@@ -243,7 +242,7 @@ async def test_a_new_connection_replaces_the_old_one(visited: tuple[ConnectedHea
         await wait_for(lambda: any(beat.boot == "newer" for beat in first.beats))
 
 
-async def test_two_machines_with_one_uid_are_reported(visited: tuple[ConnectedHead, ConnectedHead]) -> None:
+async def test_two_machines_with_one_uid_are_reported(visited: tuple[LocalHead, LocalHead]) -> None:
     """A copy that cannot reach its original does not stop itself. Their connections replace each other."""
     first, copied = visited
     with log_lines() as lines:
@@ -255,7 +254,7 @@ async def test_two_machines_with_one_uid_are_reported(visited: tuple[ConnectedHe
     assert (line["head_uid"], line["addresses"]) == (copied.uid, ["127.0.0.8", "127.0.0.9"])
 
 
-async def test_an_idle_connection_is_closed(visited: tuple[ConnectedHead, ConnectedHead]) -> None:
+async def test_an_idle_connection_is_closed(visited: tuple[LocalHead, LocalHead]) -> None:
     first, silent = visited
     with log_lines() as lines:
         async with by_hand(first, silent) as link:
@@ -264,7 +263,7 @@ async def test_an_idle_connection_is_closed(visited: tuple[ConnectedHead, Connec
     assert "no heartbeat arrived" in [line.get("reason") for line in lines]
 
 
-async def test_a_request_without_an_upgrade_is_refused(heads: list[ConnectedHead]) -> None:
+async def test_a_request_without_an_upgrade_is_refused(heads: list[LocalHead]) -> None:
     first, second, _ = heads
     answer = await first.peers.request(second.uid, "GET", "/head/heartbeat")
     assert (answer.status, answer.envelope["code"]) == (400, "no-upgrade")
@@ -272,7 +271,7 @@ async def test_a_request_without_an_upgrade_is_refused(heads: list[ConnectedHead
     assert (status, envelope["code"]) == (403, "heads-only")
 
 
-async def test_a_stopping_agent_accepts_no_connections(heads: list[ConnectedHead]) -> None:
+async def test_a_stopping_agent_accepts_no_connections(heads: list[LocalHead]) -> None:
     first, second, third = heads
     async with by_hand(first, third) as link:
         first.links.close()
@@ -282,10 +281,10 @@ async def test_a_stopping_agent_accepts_no_connections(heads: list[ConnectedHead
             raise AssertionError("a stopping agent took a link")
 
 
-async def test_a_new_certificate_does_not_interrupt_heartbeats(heads: list[ConnectedHead]) -> None:
+async def test_a_new_certificate_does_not_interrupt_heartbeats(heads: list[LocalHead]) -> None:
     first, second, third = heads
     before = second.identity.fingerprint
-    second.reissue()
+    await second.reissue()
     assert second.identity.fingerprint != before
     count = beats_of(first, second)
     await wait_for(lambda: beats_of(first, second) > count + 5)
@@ -296,17 +295,15 @@ async def test_a_new_certificate_does_not_interrupt_heartbeats(heads: list[Conne
 
 async def test_a_hung_head_does_not_delay_the_others(tmp_path: Path) -> None:
     """Its kernel takes connections, and nobody answers them."""
-    connected = ConnectedHeads(tmp_path)
-    first, second, hung = [await connected.head(number) for number in (2, 3, 4)]
-    for head in (first, second):
-        await head.know(*(other for other in (first, second, hung) if other is not head))
-    async with connected.running(first), connected.running(second), hung.ends:
-        with hung.listener:
+    async with built_heads(tmp_path, 3) as (first, second, hung):
+        await first.know(second, hung)
+        await second.know(first, hung)
+        async with first.serving(), second.serving():
             await wait_for(up(first, second))
             assert first.state_of(hung) != "up"
 
 
-async def test_a_closed_connection_is_opened_again(heads: list[ConnectedHead]) -> None:
+async def test_a_closed_connection_is_opened_again(heads: list[LocalHead]) -> None:
     first, _, third = heads
     async with connect(third, first) as connection, asyncio.timeout(5):
         first.links._connections[third.uid].close()
@@ -318,10 +315,11 @@ async def test_a_closed_connection_is_opened_again(heads: list[ConnectedHead]) -
 
 async def test_reconnections_cause_no_warnings(tmp_path: Path) -> None:
     """Certificates that are exchanged, records that change, connections that are cut at either end or by both."""
-    async with connected_heads(tmp_path, TRIO, timeout=60) as (first, second, third):  # it would be told of at last
+    patient = HeartbeatConfig(INTERVAL, SUSPECT, 60)  # A failed connection is logged after the timeout.
+    async with connected_heads(tmp_path, TRIO, patient) as (first, second, third):
         with log_lines() as lines:
             for turn in range(12):
-                second.reissue()
+                await second.reissue()
                 await first.know(third, description=f"turn {turn}")
                 for link in list(first.links._connections.values()):
                     link._socket.shutdown(socket.SHUT_RDWR) if turn % 2 else link.close()
@@ -337,10 +335,8 @@ async def test_reconnections_cause_no_warnings(tmp_path: Path) -> None:
 async def test_an_unknown_head_warns_once_until_it_is_known(
     tmp_path: Path,
 ) -> None:
-    connected = ConnectedHeads(tmp_path)
-    first, second = await connected.head(2), await connected.head(3)
-    await second.know(first)
-    async with connected.running(first), connected.running(second):
+    async with built_heads(tmp_path, 2) as (first, second), first.serving(), second.serving():
+        await second.know(first)
         with log_lines() as lines:
             await wait_for(lambda: "Heartbeats do not reach a head" in warnings(lines))
             await first.know(second)

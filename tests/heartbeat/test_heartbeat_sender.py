@@ -15,7 +15,7 @@ from agent.base.errors import Unavailable
 from agent.compat.heartbeats import connect_to_old_head
 from agent.heartbeat.sender import SYN_TIMEOUT, open_channel
 from agent.tls.client_contexts import pinned_ca_context, unverified_context
-from tests.support.connected_heads import TIMEOUT
+from tests.support.local_head import TIMEOUT
 from tests.support.pki import authority
 from tests.support.waiting import wait_for
 

@@ -12,9 +12,9 @@ from agent.base.clock import SystemClock
 from agent.base.errors import Unavailable
 from agent.peers.messages import PeerResponse
 from agent.peers.pinned_ca_client import PinnedCaClient
-from tests.support.cluster_members import CLUSTER, PEER
-from tests.support.connected_heads import connected_heads
+from tests.support.cluster_members import PEER
 from tests.support.fake_server import fake_server, http_answer
+from tests.support.local_head import connected_heads
 from tests.support.pki import around_now, authority, certificate
 
 TOLD = http_answer(
@@ -42,7 +42,7 @@ async def test_requests_after_a_probe_trust_the_servers_ca(pinned_ca_client: Pin
         answer, clock = await pinned_ca_client.probe(head.url)
         assert clock is not None
         assert abs(clock - datetime.now(UTC)) < timedelta(seconds=5)
-        assert (answer.data["uid"], answer.data["cluster"]) == (head.uid, CLUSTER)
+        assert (answer.data["uid"], answer.data["cluster"]) == (head.uid, head.members().cluster)
         refused = await pinned_ca_client.request(
             head.url, answer.data["ca_pem"], "no.such.token", "GET", "/heads", None
         )

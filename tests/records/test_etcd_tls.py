@@ -9,14 +9,14 @@ import pytest
 
 from agent.base.clock import SystemClock
 from agent.records.etcd.tls import HeadsTlsProvider, proxy_url
-from tests.support.connected_heads import ConnectedHead, connected_heads
+from tests.support.local_head import LocalHead, connected_heads
 
 
 async def test_each_head_must_prove_its_present_record(tmp_path: Path) -> None:
     async with connected_heads(tmp_path, 3) as (first, second, third), aiohttp.ClientSession() as session:
-        tls = HeadsTlsProvider(lambda: first.identity, lambda: first.members, SystemClock().now)
+        tls = HeadsTlsProvider(lambda: first.identity, first.members, SystemClock().now)
 
-        async def ask(server: ConnectedHead, expected: ConnectedHead) -> None:
+        async def ask(server: LocalHead, expected: LocalHead) -> None:
             async with session.get(f"{server.url}/test/known-head", **tls(proxy_url(expected.url))) as response:
                 assert (await response.json())["data"]["head"] == first.uid
 

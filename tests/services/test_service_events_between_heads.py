@@ -14,23 +14,23 @@ import pytest
 from agent.systemd.units import Unit, UnitChanged, UnitSnapshot
 from agent.web.event_streams import KEEP_ALIVE_INTERVAL
 from tests.heartbeat.test_heartbeat_connections import remove
-from tests.support.connected_heads import ConnectedHead, connected_heads
 from tests.support.events import PATH, events, next_of, rest_of
 from tests.support.http import client
+from tests.support.local_head import LocalHead, connected_heads
 from tests.support.waiting import wait_for
 
 UNIT = Unit("clusterware-a.service", active_state="active", main_pid=7)
 
 
 @pytest.fixture
-async def heads(tmp_path: Path) -> AsyncIterator[list[ConnectedHead]]:
+async def heads(tmp_path: Path) -> AsyncIterator[list[LocalHead]]:
     async with connected_heads(tmp_path, 2) as made:
         for head in made:
-            head.changes.on_event(UnitSnapshot((UNIT,)))
+            head.service_events.on_event(UnitSnapshot((UNIT,)))
         yield made
 
 
-async def test_the_stream_of_a_removed_head_ends_at_once(heads: list[ConnectedHead]) -> None:
+async def test_the_stream_of_a_removed_head_ends_at_once(heads: list[LocalHead]) -> None:
     first, second = heads
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
@@ -49,13 +49,13 @@ async def test_the_stream_of_a_removed_head_ends_at_once(heads: list[ConnectedHe
         assert not len(first.streams)
 
 
-async def test_events_of_another_head_are_forwarded(heads: list[ConnectedHead]) -> None:
+async def test_events_of_another_head_are_forwarded(heads: list[LocalHead]) -> None:
     first, second = heads
     async with client(first.socket) as http, http.get(PATH, headers={"X-Head": second.uid}) as response:
         stream = events(response)
         assert (await next_of(stream)).names == ["clusterware-a"]
-        first.changes.on_event(UnitChanged(replace(UNIT, main_pid=1)))
-        second.changes.on_event(UnitChanged(replace(UNIT, main_pid=2)))
+        first.service_events.on_event(UnitChanged(replace(UNIT, main_pid=1)))
+        second.service_events.on_event(UnitChanged(replace(UNIT, main_pid=2)))
         assert (await next_of(stream)).data["pid"] == 2
         assert (len(first.streams), len(second.streams)) == (1, 1)
         second.streams.close()
@@ -64,14 +64,14 @@ async def test_events_of_another_head_are_forwarded(heads: list[ConnectedHead]) 
         assert (refused.status, (await refused.json())["code"]) == (503, "stopping")
 
 
-async def test_a_forwarded_stream_ends_on_both_heads(heads: list[ConnectedHead]) -> None:
+async def test_a_forwarded_stream_ends_on_both_heads(heads: list[LocalHead]) -> None:
     first, second = heads
     async with client(first.socket) as http, http.get(PATH, headers={"X-Head": second.uid}) as response:
         await next_of(events(response))
     await wait_for(lambda: not len(first.streams) and not len(second.streams))
 
 
-async def test_an_unknown_head_is_an_error(heads: list[ConnectedHead]) -> None:
+async def test_an_unknown_head_is_an_error(heads: list[LocalHead]) -> None:
     first, _ = heads
     async with client(first.socket) as http, http.get(PATH, headers={"X-Head": "x" * 32}) as refused:
         assert (refused.status, (await refused.json())["code"]) == (404, "not-found")

@@ -10,7 +10,7 @@ import ssl
 import warnings
 from collections.abc import AsyncIterator
 from dataclasses import dataclass, replace
-from datetime import UTC, datetime, timedelta
+from datetime import timedelta
 from pathlib import Path
 
 import aiohttp
@@ -19,33 +19,44 @@ import pytest
 from agent.base.errors import Unavailable
 from agent.tls.server_tls import ServerTls
 from tests.support.cluster_members import OTHER, PEER, head
+from tests.support.local_head import LocalHead
 from tests.support.pki import Holder, around_now, authority, certificate, client_context
-from tests.support.tls_head import Head, ask, running_head
+from tests.support.tls_sessions import TlsSessions, ask, tls_sessions
 
 ROUTE = "/test/known-head"
 
 
 @pytest.fixture
-async def here(tmp_path: Path) -> AsyncIterator[Head]:
-    """A head that knows nobody yet."""
-    async with running_head(tmp_path) as running:
-        yield running
+async def here(tmp_path: Path) -> AsyncIterator[LocalHead]:
+    """A head that knows nobody."""
+    listener = socket.create_server(("::", 0), family=socket.AF_INET6, dualstack_ipv6=True)
+    async with (
+        LocalHead(tmp_path, 1, addresses=("127.0.0.1", "::1"), listener=listener).built() as head,
+        head.serving(),
+    ):
+        yield head
 
 
-def among(here: Head, **changes: object) -> None:
+@pytest.fixture
+async def tls(here: LocalHead) -> AsyncIterator[TlsSessions]:
+    async with tls_sessions(here) as sessions:
+        yield sessions
+
+
+def among(here: LocalHead, **changes: object) -> None:
     """Change the members."""
-    mine = here.roster()
-    here.roster.now = replace(mine, revision=mine.revision + 1, **changes)  # type: ignore[arg-type]
+    mine = here.members()
+    here.assumed_members = replace(mine, revision=mine.revision + 1, **changes)  # type: ignore[arg-type]
 
 
-def know(here: Head, uid: str, ca: Holder, *, key_sha256: str | None = None) -> None:
+def know(here: LocalHead, uid: str, ca: Holder, *, key_sha256: str | None = None) -> None:
     """Write a record with this CA."""
-    among(here, heads={**here.roster().heads, uid: head(ca.pem, key_sha256=key_sha256)})
+    among(here, heads={**here.members().heads, uid: head(ca.pem, key_sha256=key_sha256)})
 
 
-def forget(here: Head, uid: str, *, evicted: bool = False) -> None:
+def forget(here: LocalHead, uid: str, *, evicted: bool = False) -> None:
     """Remove the record of a head. `evicted`: its etcd member is still being removed."""
-    heads = dict(here.roster().heads)
+    heads = dict(here.members().heads)
     gone = heads.pop(uid)
     among(here, heads=heads, evicted={uid: gone} if evicted else {})
 
@@ -57,81 +68,87 @@ async def refusal(client: aiohttp.ClientSession) -> str:
     return f"{body['code']}: {body['reason']}"
 
 
-async def test_head_with_a_ca_in_its_record_is_accepted(here: Head) -> None:
+async def test_head_with_a_ca_in_its_record_is_accepted(here: LocalHead, tls: TlsSessions) -> None:
     ca = authority("the peer's own CA")
     know(here, PEER, ca)
     data = {"local": False, "subject": None, "head": PEER, "uid": None}
-    assert await ask(await here.over_tls(certificate(ca, PEER)), ROUTE) == (200, {"success": True, "data": data})
+    assert await ask(await tls.open(certificate(ca, PEER)), ROUTE) == (200, {"success": True, "data": data})
 
 
 @pytest.mark.parametrize(
     ("evicted", "reason"), [(True, "was removed from this cluster"), (False, "has no record here")]
 )
-async def test_removed_head_is_refused_on_an_open_connection(here: Head, *, evicted: bool, reason: str) -> None:
+async def test_removed_head_is_refused_on_an_open_connection(
+    here: LocalHead, tls: TlsSessions, *, evicted: bool, reason: str
+) -> None:
     ca = authority()
     know(here, PEER, ca)
-    client = await here.over_tls(certificate(ca, PEER))
+    client = await tls.open(certificate(ca, PEER))
     assert (await ask(client, ROUTE))[0] == 200
     forget(here, PEER, evicted=evicted)
     assert reason in await refusal(client)
-    assert here.connected == 1
+    assert tls.connections == 1
     know(here, PEER, ca)
     assert (await ask(client, ROUTE))[0] == 200
 
 
 @pytest.mark.parametrize("host", ["127.0.0.1", "localhost", "[::1]"])
-async def test_server_follows_changes_of_the_cas(here: Head, host: str) -> None:
+async def test_server_follows_changes_of_the_cas(here: LocalHead, tls: TlsSessions, host: str) -> None:
     """With a server name in the handshake and without one: clients send none for an address."""
     ca, later = authority("one"), authority("two")
     know(here, PEER, ca)
-    assert (await ask(await here.over_tls(certificate(ca, PEER), host=host.strip("[]")), ROUTE))[0] == 200
+    assert (await ask(await tls.open(certificate(ca, PEER), host=host.strip("[]")), ROUTE))[0] == 200
     know(here, PEER, later)
-    assert (await ask(await here.over_tls(certificate(later, PEER), host=host.strip("[]")), ROUTE))[0] == 200
+    assert (await ask(await tls.open(certificate(later, PEER), host=host.strip("[]")), ROUTE))[0] == 200
     with pytest.raises((aiohttp.ClientError, ConnectionError)):
-        await ask(await here.over_tls(certificate(ca, PEER), host=host.strip("[]")), ROUTE)
+        await ask(await tls.open(certificate(ca, PEER), host=host.strip("[]")), ROUTE)
 
 
-async def test_open_connection_survives_a_change_of_another_head(here: Head) -> None:
+async def test_open_connection_survives_a_change_of_another_head(here: LocalHead, tls: TlsSessions) -> None:
     ca = authority()
     know(here, PEER, ca)
-    client = await here.over_tls(certificate(ca, PEER))
+    client = await tls.open(certificate(ca, PEER))
     for _ in range(3):
         assert (await ask(client, ROUTE))[1]["data"]["head"] == PEER
         know(here, OTHER, authority())
-    assert here.connected == 1
+    assert tls.connections == 1
 
 
-async def test_two_cas_may_have_the_same_name(here: Head) -> None:
+async def test_two_cas_may_have_the_same_name(here: LocalHead, tls: TlsSessions) -> None:
     one, two = authority("the same name"), authority("the same name")
     know(here, PEER, one)
     know(here, OTHER, two)
     for ca, uid, wrong in ((one, PEER, OTHER), (two, OTHER, PEER)):
-        assert (await ask(await here.over_tls(certificate(ca, uid)), ROUTE))[1]["data"]["head"] == uid
-        assert "not issued directly" in await refusal(await here.over_tls(certificate(ca, wrong)))
+        assert (await ask(await tls.open(certificate(ca, uid)), ROUTE))[1]["data"]["head"] == uid
+        assert "not issued directly" in await refusal(await tls.open(certificate(ca, wrong)))
 
 
 @pytest.mark.parametrize("name", [f"clusterware head {PEER} 01", f" Clusterware  HEAD {PEER} 01"])
-async def test_a_ca_with_the_name_of_another_heads_ca_does_not_hide_it(here: Head, name: str) -> None:
+async def test_a_ca_with_the_name_of_another_heads_ca_does_not_hide_it(
+    here: LocalHead, tls: TlsSessions, name: str
+) -> None:
     """OpenSSL tries only the first CA with the right name and key identifier."""
     ca = authority(f"clusterware head {PEER} 01")
     know(here, OTHER, authority(name, key_id_of=ca))
-    await ask(await here.over_tls(), "/test/public")
+    await ask(await tls.open(), "/test/public")
     know(here, PEER, ca)
-    assert (await ask(await here.over_tls(certificate(ca, PEER)), ROUTE))[1]["data"]["head"] == PEER
+    assert (await ask(await tls.open(certificate(ca, PEER)), ROUTE))[1]["data"]["head"] == PEER
 
 
 @pytest.mark.parametrize("days", [(-3, -1), (1, 3)])
-async def test_refusal_of_an_expired_certificate_says_so(here: Head, days: tuple[int, int]) -> None:
+async def test_refusal_of_an_expired_certificate_says_so(
+    here: LocalHead, tls: TlsSessions, days: tuple[int, int]
+) -> None:
     ca = authority(valid=around_now(timedelta(days=-9), timedelta(days=9)))
     know(here, PEER, ca)
     shown = certificate(ca, PEER, valid=around_now(timedelta(days=days[0]), timedelta(days=days[1])))
-    client = await here.over_tls(shown)
+    client = await tls.open(shown)
     assert "has expired or is not valid yet (compare the clocks)" in await refusal(client)
     assert (await ask(client, "/test/public"))[0] == 200
 
 
 @pytest.mark.parametrize("version", [ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3])
-async def test_unknown_ca_gets_a_tls_alert(here: Head, version: ssl.TLSVersion) -> None:
+async def test_unknown_ca_gets_a_tls_alert(here: LocalHead, version: ssl.TLSVersion) -> None:
     file = certificate(authority(), PEER).write(here.directory / "unknown.pem")
     context = client_context(here.identity.ca_pem, file)
     context.minimum_version = context.maximum_version = version
@@ -139,7 +156,7 @@ async def test_unknown_ca_gets_a_tls_alert(here: Head, version: ssl.TLSVersion) 
         await asyncio.to_thread(_exchange, here.port, context)
 
 
-async def test_connection_without_tls_is_closed(here: Head) -> None:
+async def test_connection_without_tls_is_closed(here: LocalHead) -> None:
     reader, writer = await asyncio.open_connection("127.0.0.1", here.port)
     writer.write(b"GET / HTTP/1.1\r\nHost: head\r\n\r\n")
     with contextlib.suppress(ConnectionResetError):
@@ -147,47 +164,47 @@ async def test_connection_without_tls_is_closed(here: Head) -> None:
     writer.close()
 
 
-async def test_invalid_cas_in_a_record_do_not_affect_other_heads(here: Head) -> None:
+async def test_invalid_cas_in_a_record_do_not_affect_other_heads(here: LocalHead, tls: TlsSessions) -> None:
     ca = authority()
     junk = "-----BEGIN CERTIFICATE-----\n" + "A" * 400 + "\n-----END CERTIFICATE-----\n"
     among(
         here,
-        heads={**here.roster().heads, PEER: head(ca.pem), OTHER: head(junk + ca.pem + ca.pem), "9" * 32: head("junk")},
+        heads={**here.members().heads, PEER: head(ca.pem), OTHER: head(junk + ca.pem + ca.pem), "9" * 32: head("junk")},
     )
     for uid in (PEER, OTHER):
-        assert (await ask(await here.over_tls(certificate(ca, uid)), ROUTE))[0] == 200
+        assert (await ask(await tls.open(certificate(ca, uid)), ROUTE))[0] == 200
 
 
-async def test_heads_get_a_503_while_the_database_is_unavailable(here: Head) -> None:
+async def test_heads_get_a_503_while_the_database_is_unavailable(here: LocalHead, tls: TlsSessions) -> None:
     ca = authority()
     know(here, PEER, ca)
-    client, before = await here.over_tls(certificate(ca, PEER)), here.roster.now
+    client, before = await tls.open(certificate(ca, PEER)), here.assumed_members
     assert (await ask(client, ROUTE))[0] == 200
-    here.roster.now = Unavailable("the database is damaged")
+    here.assumed_members = Unavailable("the database is damaged")
     assert (await ask(client, ROUTE))[0] == 503
-    assert (await ask(await here.over_tls(certificate(ca, PEER)), ROUTE))[0] == 503
+    assert (await ask(await tls.open(certificate(ca, PEER)), ROUTE))[0] == 503
     assert (await ask(client, "/test/public"))[0] == 200
-    here.roster.now = before
+    here.assumed_members = before
     assert (await ask(client, ROUTE))[0] == 200
 
 
-async def test_renewed_certificate_is_used_without_a_restart(here: Head) -> None:
+async def test_renewed_certificate_is_used_without_a_restart(here: LocalHead) -> None:
     context = client_context(here.identity.ca_pem)
     first = await asyncio.to_thread(_exchange, here.port, context)
-    (here.directory / "state" / "head.pem").unlink()
-    here.identity = here.files.load_or_issue(datetime.now(UTC))
+    (here.state / "head.pem").unlink()
+    await here.certificate.renewer.check()
     second = await asyncio.to_thread(_exchange, here.port, context)
     assert first.shown != second.shown == here.identity.fingerprint
 
 
-async def test_former_certificate_stays_if_the_new_one_is_invalid(here: Head) -> None:
-    here.identity = replace(here.identity, certificate_path=Path("/nowhere/head.pem"))
-    assert (await ask(await here.over_tls(), "/test/public"))[0] == 200
+async def test_former_certificate_stays_if_the_new_one_is_invalid(here: LocalHead, tls: TlsSessions) -> None:
+    here.certificate.renewer.identity = replace(here.identity, certificate_path=Path("/nowhere/head.pem"))
+    assert (await ask(await tls.open(), "/test/public"))[0] == 200
     with pytest.raises(Unavailable, match="cannot load /nowhere"):
-        ServerTls(here.roster, lambda: here.identity)
+        ServerTls(here.members, lambda: here.identity)
 
 
-async def test_removed_head_cannot_resume_a_session(here: Head) -> None:
+async def test_removed_head_cannot_resume_a_session(here: LocalHead) -> None:
     """TLS 1.3 resumes none. In TLS 1.2 the client keeps the tickets, and the certificate is not checked again."""
     ca = authority()
     know(here, PEER, ca)
@@ -199,7 +216,7 @@ async def test_removed_head_cannot_resume_a_session(here: Head) -> None:
     assert (first.status, last.status, last.resumed) == (200, 403, True)
 
 
-async def test_old_versions_of_tls_are_refused(here: Head) -> None:
+async def test_old_versions_of_tls_are_refused(here: LocalHead) -> None:
     context = client_context(here.identity.ca_pem)
     context.set_ciphers("DEFAULT:@SECLEVEL=0")
     with warnings.catch_warnings(action="ignore", category=DeprecationWarning):

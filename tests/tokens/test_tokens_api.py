@@ -14,29 +14,34 @@ from typing import Any
 import pytest
 
 from agent.base.errors import Unavailable
-from tests.support.cluster_members import CLUSTER, ME, head, members
+from tests.support.cluster_members import head
+from tests.support.local_head import LocalHead
 from tests.support.logs import log_lines
 from tests.support.ssh import pair
-from tests.support.tls_head import Head, ask, running_head
+from tests.support.tls_sessions import TlsSessions, ask, tls_sessions
 
 pytestmark = pytest.mark.root
 
 
 @pytest.fixture
-async def here(tmp_path: Path) -> AsyncIterator[Head]:
-    """A head."""
-    async with running_head(tmp_path) as running:
-        yield running
+async def here(tmp_path: Path) -> AsyncIterator[LocalHead]:
+    """A head that knows nobody."""
+    async with LocalHead(tmp_path, 1).built() as head, head.serving():
+        yield head
 
 
-async def make(here: Head, **body: Any) -> tuple[int, dict[str, Any]]:
+@pytest.fixture
+async def tls(here: LocalHead) -> AsyncIterator[TlsSessions]:
+    async with tls_sessions(here) as sessions:
+        yield sessions
+
+
+async def make(here: LocalHead, **body: Any) -> tuple[int, dict[str, Any]]:
     """POST /head/token over the socket."""
-    client = await here.over_socket()
-    async with client.post("/api/v1/head/token", json=body) as response:
-        return response.status, await response.json()
+    return await here.over_socket("POST", "/api/v1/head/token", body)
 
 
-async def test_a_token_is_valid_until_the_heads_key_changes(here: Head) -> None:
+async def test_a_token_is_valid_until_the_heads_key_changes(here: LocalHead, tls: TlsSessions) -> None:
     status, body = await make(
         here, lifespan="7d", permissions=["HeadsWrite", "HeadsRead", "HeadsRead"], subject="alice"
     )
@@ -45,15 +50,15 @@ async def test_a_token_is_valid_until_the_heads_key_changes(here: Head) -> None:
     assert (data["permissions"], data["subject"]) == (["HeadsRead", "HeadsWrite"], "alice")
     expires = datetime.fromisoformat(data["expires"])
     assert timedelta(days=7) - timedelta(minutes=1) < expires - datetime.now(UTC) <= timedelta(days=7)
-    client = await here.over_tls()
+    client = await tls.open()
     status, body = await ask(client, "/test/token", token=data["token"])
     assert (status, body["data"]["subject"]) == (200, "alice")
-    here.roster.now = members(me=head(ssh_public=pair("ed25519", 1).public))
+    here.assumed_members = replace(here.members(), heads={here.uid: head(ssh_public=pair("ed25519", 2).public)})
     assert (await ask(client, "/test/token", token=data["token"]))[0] == 401
 
 
-async def test_an_invalid_token_is_refused(here: Head) -> None:
-    client = await here.over_tls()
+async def test_an_invalid_token_is_refused(here: LocalHead, tls: TlsSessions) -> None:
+    client = await tls.open()
     _, body = await make(here, permissions=["ImagesRead"])
     good = body["data"]["token"]
     async with client.get("/test/token") as response:
@@ -68,8 +73,8 @@ async def test_an_invalid_token_is_refused(here: Head) -> None:
         assert (await ask(client, route, token=good))[1]["code"] == ("local-only")
 
 
-async def test_a_huge_token_is_refused(here: Head) -> None:
-    client = await here.over_tls()
+async def test_a_huge_token_is_refused(tls: TlsSessions) -> None:
+    client = await tls.open()
     assert (await ask(client, "/test/token", token="A" * 8150))[0] == 401
     assert (await ask(client, "/test/token", token="A" * 100_000))[0] == 400
     assert (await ask(client, "/test/public"))[0] == 200
@@ -99,21 +104,21 @@ async def test_a_huge_token_is_refused(here: Head) -> None:
         ("iss", {"permissions": ["HeadsRead"], "iss": "x"}),
     ],
 )
-async def test_an_invalid_field_makes_no_token(here: Head, field: str, body: dict[str, Any]) -> None:
+async def test_an_invalid_field_makes_no_token(here: LocalHead, field: str, body: dict[str, Any]) -> None:
     status, answer = await make(here, **body)
     assert status == 422
     assert field in answer["reason"]
 
 
 @pytest.mark.parametrize("lifespan", [3600, "3600", 3600.0, "1h", "60min"])
-async def test_a_lifespan_is_a_duration_or_seconds(here: Head, lifespan: object) -> None:
+async def test_a_lifespan_is_a_duration_or_seconds(here: LocalHead, lifespan: object) -> None:
     status, body = await make(here, permissions=["HeadsRead"], lifespan=lifespan)
     assert status == 201
     left = datetime.fromisoformat(body["data"]["expires"]) - datetime.now(UTC)
     assert timedelta(minutes=59) < left <= timedelta(hours=1)
 
 
-async def test_the_token_is_not_logged(here: Head) -> None:
+async def test_the_token_is_not_logged(here: LocalHead) -> None:
     with log_lines() as lines:
         _, body = await make(here, permissions=["HeadsWrite"], subject="alice")
     audit = [line for line in lines if line["event"] == "Token issued"]
@@ -124,18 +129,18 @@ async def test_the_token_is_not_logged(here: Head) -> None:
     assert body["data"]["token"].rsplit(".", 1)[1] not in str(lines)
 
 
-async def test_a_token_needs_the_socket_a_database_and_a_key(here: Head) -> None:
-    client = await here.over_tls()
+async def test_a_token_needs_the_socket_a_database_and_a_key(here: LocalHead, tls: TlsSessions) -> None:
+    client = await tls.open()
     async with client.post("/head/token", json={"permissions": ["HeadsRead"]}) as response:
         assert response.status == 403
-    (here.directory / "ssh_key").unlink()
+    here.key.unlink()
     status, body = await make(here, permissions=["HeadsRead"])
     assert (status, body["code"]) == (503, "ssh-key")
-    here.roster.now = Unavailable("the database is damaged")
+    here.assumed_members = Unavailable("the database is damaged")
     assert (await make(here, permissions=["HeadsRead"]))[0] == 503
 
 
-async def test_the_caller_on_the_socket_has_its_uid(here: Head) -> None:
+async def test_the_caller_on_the_socket_has_its_uid(here: LocalHead) -> None:
     here.directory.chmod(0o711)
     here.socket.chmod(0o666)
     answers = {}
@@ -149,14 +154,14 @@ async def test_the_caller_on_the_socket_has_its_uid(here: Head) -> None:
     assert answers[0, "root"]["data"]["uid"] == 0
 
 
-async def test_peerurl_has_no_secret(here: Head) -> None:
-    client = await here.over_tls()
+async def test_peerurl_has_no_secret(here: LocalHead, tls: TlsSessions) -> None:
+    client = await tls.open()
     status, body = await ask(client, "/api/v1/head/peerurl")
     assert status == 200
     data = body["data"]
     assert data.pop("etcd_peer_url") is None
     assert set(data) == {"peer_url", "uid", "cluster", "store", "version", "ca_pem", "run", "signature", "signed_by"}
-    assert (data["uid"], data["cluster"], data["store"]) == (ME, CLUSTER, "sqlite")
+    assert (data["uid"], data["cluster"], data["store"]) == (here.uid, here.members().cluster, "sqlite")
     assert data["ca_pem"] == here.identity.ca_pem
     assert "PRIVATE" not in str(body)
     assert data["peer_url"] == here.identity.url

@@ -15,16 +15,14 @@ from typing import Any
 import aiohttp
 import pytest
 
-from agent.base.clock import SystemClock
 from agent.base.errors import Conflict, Unavailable
 from agent.log.setup import CALLER
-from agent.tokens.jwt import JwtMaker
 from agent.web.request_context import RequestContext, Result
 from agent.web.request_log import UserNames
 from agent.web.router import Route, RouteAccess
 from tests.support.cluster_members import OTHER
-from tests.support.connected_heads import ConnectedHead, ConnectedHeads, connected_heads
 from tests.support.http import client, served
+from tests.support.local_head import LocalHead, connected_heads
 from tests.support.logs import log_lines
 from tests.support.ssh import pair
 from tests.support.waiting import wait_for
@@ -136,17 +134,16 @@ async def test_requests_of_one_connection_are_logged_separately(local: aiohttp.C
 
 
 @pytest.fixture
-async def heads(tmp_path: Path) -> AsyncIterator[list[ConnectedHead]]:
+async def heads(tmp_path: Path) -> AsyncIterator[list[LocalHead]]:
     async with connected_heads(tmp_path, 2) as made:
         yield made
 
 
-async def token(head: ConnectedHead, *permissions: str) -> str:
-    maker = JwtMaker(pair("ed25519").write(head.directory / "key"), lambda: head.members, SystemClock())
-    return (await maker.make("alice", permissions, timedelta(minutes=1))).token
+async def token(head: LocalHead, *permissions: str) -> str:
+    return (await head.token_maker.make("alice", permissions, timedelta(minutes=1))).token
 
 
-async def over_tls(head: ConnectedHead, method: str, path: str, bearer: str, body: Any = None) -> int:
+async def over_tls(head: LocalHead, method: str, path: str, bearer: str, body: Any = None) -> int:
     headers = {"Authorization": f"Bearer {bearer}"}
     async with (
         aiohttp.ClientSession(head.url) as session,
@@ -155,7 +152,7 @@ async def over_tls(head: ConnectedHead, method: str, path: str, bearer: str, bod
         return answer.status
 
 
-async def test_a_change_is_audited_with_the_id_of_the_token(heads: list[ConnectedHead]) -> None:
+async def test_a_change_is_audited_with_the_id_of_the_token(heads: list[LocalHead]) -> None:
     first, second = heads
     bearer = await token(first, "HeadsWrite")
     with log_lines() as lines:
@@ -173,7 +170,7 @@ async def test_a_change_is_audited_with_the_id_of_the_token(heads: list[Connecte
     assert bearer not in str(lines)
 
 
-async def test_denied_reads_are_audited(heads: list[ConnectedHead]) -> None:
+async def test_denied_reads_are_audited(heads: list[LocalHead]) -> None:
     first, _ = heads
     reader = await token(first, "HeadsRead")
     with log_lines() as lines:
@@ -187,7 +184,7 @@ async def test_denied_reads_are_audited(heads: list[ConnectedHead]) -> None:
     ]
 
 
-async def test_a_denied_local_user_is_named(heads: list[ConnectedHead]) -> None:
+async def test_a_denied_local_user_is_named(heads: list[LocalHead]) -> None:
     first, second = heads
     with log_lines() as lines:
         denied, _ = await first.over_socket("GET", "/test/other-head")
@@ -200,11 +197,8 @@ async def test_a_denied_local_user_is_named(heads: list[ConnectedHead]) -> None:
 
 
 async def test_an_ipv4_address_is_logged_in_its_normal_form(tmp_path: Path) -> None:
-    connected = ConnectedHeads(tmp_path)
-    head = await connected.head(
-        1, listener=socket.create_server(("::", 0), family=socket.AF_INET6, dualstack_ipv6=True)
-    )
-    async with connected.running(head):
+    listener = socket.create_server(("::", 0), family=socket.AF_INET6, dualstack_ipv6=True)
+    async with LocalHead(tmp_path, 1, listener=listener).built() as head, head.serving():
         reader = await token(head, "HeadsRead")
         with log_lines() as lines:
             assert await over_tls(head, "GET", "/heads", "no-token") == 401
@@ -212,7 +206,7 @@ async def test_an_ipv4_address_is_logged_in_its_normal_form(tmp_path: Path) -> N
     assert [line["peer"] for line in audit(lines)] == ["127.0.0.1", "127.0.0.1"]
 
 
-async def test_a_forwarded_request_has_one_id_on_both_heads(heads: list[ConnectedHead]) -> None:
+async def test_a_forwarded_request_has_one_id_on_both_heads(heads: list[LocalHead]) -> None:
     first, second = heads
     bearer = {"X-Head": second.uid, "Authorization": f"Bearer {await token(first, 'HeadsWrite')}"}
     with log_lines() as lines:
@@ -224,12 +218,12 @@ async def test_a_forwarded_request_has_one_id_on_both_heads(heads: list[Connecte
     assert (there["subject"], there["peer"]) == ("alice", "127.0.0.1")
 
 
-async def test_the_agents_own_work_is_not_audited(heads: list[ConnectedHead]) -> None:
+async def test_the_agents_own_work_is_not_audited(heads: list[LocalHead]) -> None:
     first, second = heads
     assert CALLER.get() == {}
     with log_lines() as lines:
         await first.know(second, description="by itself", ssh_public=pair("ed25519", 8).public)
-        await wait_for(lambda: first.members.heads[second.uid].description == "by itself")
+        await wait_for(lambda: first.members().heads[second.uid].description == "by itself")
     assert audit(lines) == []
 
 

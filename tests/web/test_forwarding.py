@@ -10,24 +10,21 @@ from pathlib import Path
 import aiohttp
 import pytest
 
-from agent.base.clock import SystemClock
-from agent.tokens.jwt import JwtMaker
 from tests.support.cluster_members import UNKNOWN_UID
-from tests.support.connected_heads import ConnectedHead, connected_heads
 from tests.support.fake_server import fake_server, http_answer
 from tests.support.http import raw
+from tests.support.local_head import LocalHead, connected_heads
 from tests.support.logs import log_lines
 from tests.support.pki import authority, certificate
-from tests.support.ssh import pair
 
 
 @pytest.fixture
-async def heads(tmp_path: Path) -> AsyncIterator[list[ConnectedHead]]:
+async def heads(tmp_path: Path) -> AsyncIterator[list[LocalHead]]:
     async with connected_heads(tmp_path, 2) as made:
         yield made
 
 
-async def test_a_request_is_forwarded_with_the_heads_certificate(heads: list[ConnectedHead]) -> None:
+async def test_a_request_is_forwarded_with_the_heads_certificate(heads: list[LocalHead]) -> None:
     first, second = heads
     status, envelope = await first.over_socket("GET", "/test/known-head", headers={"X-Head": second.uid})
     assert (status, envelope["data"]["head"]) == (200, first.uid)
@@ -36,19 +33,18 @@ async def test_a_request_is_forwarded_with_the_heads_certificate(heads: list[Con
 
 
 @pytest.mark.parametrize("this", ["self", "uid"])
-async def test_x_head_with_this_head_is_not_forwarded(heads: list[ConnectedHead], this: str) -> None:
+async def test_x_head_with_this_head_is_not_forwarded(heads: list[LocalHead], this: str) -> None:
     first, _ = heads
     named = first.uid if this == "uid" else this
     status, envelope = await first.over_socket("GET", "/test/known-head", headers={"X-Head": named})
     assert (status, envelope["data"]["local"]) == (200, True)
 
 
-async def test_a_forwarded_token_route_needs_the_callers_token(heads: list[ConnectedHead]) -> None:
+async def test_a_forwarded_token_route_needs_the_callers_token(heads: list[LocalHead]) -> None:
     first, second = heads
     status, envelope = await first.over_socket("GET", "/heads", headers={"X-Head": second.uid})
     assert (status, envelope["code"]) == (401, "unauthenticated")
-    token = JwtMaker(pair("ed25519").write(first.directory / "key"), lambda: first.members, SystemClock())
-    made = await token.make("operator", ("HeadsRead",), timedelta(minutes=1))
+    made = await first.token_maker.make("operator", ("HeadsRead",), timedelta(minutes=1))
     headers = {"X-Head": second.uid, "Authorization": f"Bearer {made.token}"}
     status, envelope = await first.over_socket("GET", f"/head/{first.uid}", headers=headers)
     assert (status, envelope["self"]) == (200, second.uid)
@@ -56,34 +52,34 @@ async def test_a_forwarded_token_route_needs_the_callers_token(heads: list[Conne
 
 @pytest.mark.parametrize("path", ["/test/local", "/test/root", "/database/backups"])
 @pytest.mark.root
-async def test_local_routes_are_not_forwarded(heads: list[ConnectedHead], path: str) -> None:
+async def test_local_routes_are_not_forwarded(heads: list[LocalHead], path: str) -> None:
     first, second = heads
     status, envelope = await first.over_socket("GET", path, headers={"X-Head": second.uid})
     assert (status, envelope["code"]) == (403, "local-only")
     assert second.uid in envelope["reason"]
 
 
-async def test_a_heartbeat_cannot_be_forwarded(heads: list[ConnectedHead]) -> None:
+async def test_a_heartbeat_cannot_be_forwarded(heads: list[LocalHead]) -> None:
     first, second = heads
     upgrade = {"X-Head": second.uid, "Upgrade": "websocket", "Connection": "upgrade"}
     status, envelope = await first.over_socket("GET", "/test/known-head", headers=upgrade)
     assert (status, envelope["code"]) == (422, "another-head")
 
 
-async def test_routes_for_other_heads_are_not_forwarded(heads: list[ConnectedHead]) -> None:
+async def test_routes_for_other_heads_are_not_forwarded(heads: list[LocalHead]) -> None:
     first, second = heads
     for there in ({}, {"X-Head": second.uid}):
         status, envelope = await first.over_socket("GET", "/test/other-head", headers=there)
         assert (status, envelope["code"]) == (403, "heads-only")
 
 
-async def test_x_head_is_refused_over_tls(heads: list[ConnectedHead]) -> None:
+async def test_x_head_is_refused_over_tls(heads: list[LocalHead]) -> None:
     first, second = heads
     answer = await second.peers.request(first.uid, "GET", "/test/known-head", headers={"X-Head": second.uid})
     assert (answer.status, answer.envelope["code"]) == (422, "another-head")
 
 
-async def test_an_unknown_or_unreachable_head_is_an_error(heads: list[ConnectedHead]) -> None:
+async def test_an_unknown_or_unreachable_head_is_an_error(heads: list[LocalHead]) -> None:
     first, second = heads
     status, envelope = await first.over_socket("GET", "/test/known-head", headers={"X-Head": UNKNOWN_UID})
     assert (status, envelope["code"]) == (404, "not-found")
@@ -95,7 +91,7 @@ async def test_an_unknown_or_unreachable_head_is_an_error(heads: list[ConnectedH
     assert "nothing listens there" in envelope["reason"]
 
 
-async def test_the_response_is_returned_unchanged(heads: list[ConnectedHead], tmp_path: Path) -> None:
+async def test_the_response_is_returned_unchanged(heads: list[LocalHead], tmp_path: Path) -> None:
     first, second = heads
     answer = http_answer(
         b'{"success":false,"reason":"no","code":"odd","kept":[1]}',
@@ -120,7 +116,7 @@ async def test_the_response_is_returned_unchanged(heads: list[ConnectedHead], tm
         assert b"X-Request-Id: mine\r\n" in there.received
 
 
-async def test_an_invalid_response_header_is_left_out(heads: list[ConnectedHead], tmp_path: Path) -> None:
+async def test_an_invalid_response_header_is_left_out(heads: list[LocalHead], tmp_path: Path) -> None:
     first, second = heads
     ca = authority()
     answer = http_answer(b'{"success":true,"data":1}', "200 OK", "Location: a\x1bb", 'ETag: "7"')
@@ -130,7 +126,7 @@ async def test_an_invalid_response_header_is_left_out(heads: list[ConnectedHead]
     assert (status, envelope["data"]) == (200, 1)
 
 
-async def test_both_heads_log_the_operator(heads: list[ConnectedHead]) -> None:
+async def test_both_heads_log_the_operator(heads: list[LocalHead]) -> None:
     first, second = heads
     with log_lines() as lines:
         await first.over_socket("GET", "/test/known-head", headers={"X-Head": second.uid})
@@ -140,14 +136,14 @@ async def test_both_heads_log_the_operator(heads: list[ConnectedHead]) -> None:
     assert (there["peer"], there["on_behalf_of"]) == (first.uid, f"uid {os.getuid()} on head {first.uid}")
 
 
-async def test_an_invalid_operator_header_is_not_logged(heads: list[ConnectedHead]) -> None:
+async def test_an_invalid_operator_header_is_not_logged(heads: list[LocalHead]) -> None:
     first, second = heads
     with log_lines() as lines:
         await first.peers.request(second.uid, "GET", "/test/known-head", headers={"X-Operator": 'root" peer="nobody'})
     assert not [line for line in lines if "on_behalf_of" in line]
 
 
-async def test_only_other_heads_can_name_an_operator(heads: list[ConnectedHead]) -> None:
+async def test_only_other_heads_can_name_an_operator(heads: list[LocalHead]) -> None:
     first, second = heads
     pretended = {"X-Operator": f"uid 0 on head {second.uid}"}
     with log_lines() as lines:
@@ -157,9 +153,9 @@ async def test_only_other_heads_can_name_an_operator(heads: list[ConnectedHead])
     assert not [line for line in lines if "on_behalf_of" in line]
 
 
-async def test_a_stale_response_has_its_age(heads: list[ConnectedHead]) -> None:
+async def test_a_stale_response_has_its_age(heads: list[LocalHead]) -> None:
     first, second = heads
-    second.age.append(12.7)
+    second.assumed_staleness = 12.7
     answer = await first.peers.request(second.uid, "GET", "/test/known-head")
     assert answer.headers["X-Stale"] == "12"
     output = await raw(
@@ -169,6 +165,6 @@ async def test_a_stale_response_has_its_age(heads: list[ConnectedHead]) -> None:
     assert b"X-Stale: 12\r\n" in output
     output = await raw(second.socket, b"HEAD /test/known-head HTTP/1.1\r\nHost: h\r\nConnection: close\r\n\r\n")
     assert b"X-Stale: 12\r\n" in output
-    second.age.append(None)
+    second.assumed_staleness = None
     answer = await first.peers.request(second.uid, "GET", "/test/known-head")
     assert "X-Stale" not in answer.headers
