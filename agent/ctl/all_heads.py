@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import threading
 from argparse import Namespace
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
 from agent.ctl.agent_client import AgentEndpoint, request
@@ -12,7 +12,7 @@ from agent.ctl.head_lookup import head_label
 from agent.ctl.json_output import describe_failure
 from agent.ctl.output import confirm, eprint, format_count
 from agent.ctl.result import CliError, CommandResult, ExitStatus, degraded_if
-from agent.ctl.screen import Table
+from agent.ctl.screen import Table, Variant
 
 
 def run_on_all_heads(
@@ -65,10 +65,18 @@ def merge_results(results: Mapping[str, CommandResult | CliError], labels: Mappi
             columns = ("head", *result.columns)
         rows += [(label, *row) for row in result.rows]
         if (table := result.screen or Table(result.columns, result.rows)).rows:
-            screen = Table(("head", *table.columns), [*screen.rows, *((label, *row) for row in table.rows)])
-        lines += [f"{label}: {line}" for line in result.lines if line]
+            screen = Table(("head", *table.columns), [*screen.rows, *((uid, *row) for row in table.rows)])
+        lines += _label_lines(uid, label, result.lines)
     exit_status = _merge_exit_statuses([result.exit_status for result in results.values()])
     return CommandResult(data, columns, rows, lines, exit_status, screen=screen, is_keyed=True)
+
+
+def _label_lines(uid: str, label: str, lines: Sequence[str]) -> list[str]:
+    """Put the head before each line. A terminal shows it once, above several lines."""
+    labelled = [f"{label}: {line}" for line in lines if line]
+    if len(lines) == 1 and lines[0] and type(lines[0]) is str:
+        return [Variant(labelled[0], f"{uid}: {lines[0]}")]
+    return [Variant(None, "", f"{uid}:", *lines), *map(Variant, labelled)] if lines else []
 
 
 def _merge_exit_statuses(statuses: list[ExitStatus]) -> ExitStatus:

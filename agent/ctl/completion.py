@@ -10,7 +10,7 @@ from argcomplete.completers import BaseCompleter
 from typing_extensions import override
 
 from agent.ctl.agent_client import AgentEndpoint, request
-from agent.ctl.head_lookup import find_head
+from agent.ctl.head_lookup import find_head, name_heads
 from agent.ctl.parser import DEFAULT_SOCKET, build_parser
 from agent.ctl.result import CliError
 
@@ -46,8 +46,7 @@ def _list_values(options: Mapping[str, str], command: str, metavar: str) -> list
     agent = AgentEndpoint(options.get("socket", DEFAULT_SOCKET), timeout=_TIMEOUT)
     if metavar in ("HEAD", "UID"):
         heads = request(agent, "GET", "/heads", doing="list the heads").data
-        names = [head["description"] for head in heads.values() if metavar == "HEAD"]
-        return [*heads, *(name for name in names if name and names.count(name) == 1)]
+        return list(dict.fromkeys([*heads, *(name_heads(heads).values() if metavar == "HEAD" else ())]))
     key = command if metavar == "FILE" else metavar
     if key not in _LISTS:
         return []

@@ -14,10 +14,11 @@ from agent.base.token_file import MAX_BYTES, find_token
 from agent.ctl.agent_client import AgentEndpoint, get_cluster_info, request
 from agent.ctl.all_heads import run_on_all_heads
 from agent.ctl.dev_agent import adapt_arguments
-from agent.ctl.head_lookup import find_head
+from agent.ctl.head_lookup import HeadNamer, find_head
 from agent.ctl.json_output import with_changed
-from agent.ctl.output import print_result
+from agent.ctl.output import print_result, set_head_namer
 from agent.ctl.parser import DEFAULT_SOCKET
+from agent.ctl.remote_advice import add_head_option, direct_to_head
 from agent.ctl.result import CliError, CommandResult, ExitStatus
 from agent.ctl.watch import WATCHABLE, check_watchable, watch
 
@@ -28,6 +29,9 @@ def run_command(arguments: Namespace) -> ExitStatus:
         adapt_arguments(arguments)
     _check_options(arguments)
     agent = AgentEndpoint(arguments.socket, token=_read_token(arguments.token_file), timeout=arguments.timeout)
+    # A join speaks of another cluster, and a compromised head could have changed the names.
+    if arguments.command != "join" and not vars(arguments).get("compromised"):
+        set_head_namer(HeadNamer(agent))
     if arguments.head:
         agent = _select_head(arguments, agent)
 
@@ -62,6 +66,12 @@ def run_on_head(arguments: Namespace, agent: AgentEndpoint) -> CommandResult | N
             f"cannot run `{arguments.command}`: the answer of head {agent.head} has an unknown form. "
             f"Its agent may have another version. Run: cw-headctl heads show {shell_quote(agent.head)}"
         ) from None
+    except CliError as err:
+        if agent.head:
+            err.args = (add_head_option(str(err), agent.head),)
+        raise
+    if result and agent.head:
+        result = direct_to_head(result, agent.head)
     only_reads = arguments.command in WATCHABLE or getattr(arguments, "dry_run", False)
     return result and with_changed(result, only_reads=only_reads)
 

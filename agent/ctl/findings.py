@@ -7,7 +7,11 @@ from dataclasses import fields
 from typing import Any
 
 from agent.ctl.output import format_count
+from agent.ctl.prose import split_commands
+from agent.ctl.screen import Command, Variant
 from agent.doctor.finding import Finding, FindingAction, Level
+
+_INDENT = " " * 9
 
 
 def read_findings(report: Mapping[str, Any]) -> list[Finding]:
@@ -31,8 +35,18 @@ def format_findings(findings: Iterable[Finding]) -> list[str]:
         id_ = f" [{finding.id}]" if finding.id else ""
         lines.append(f"{level:<8} {finding.check}, {finding.subject}: {finding.detail}{id_}")
         if finding.todo:
-            lines.append(f"         -> {finding.todo}")
+            lines.append(_format_advice(f"{_INDENT}-> {finding.todo}", finding.command))
     return lines
+
+
+def _format_advice(line: str, command: str | None) -> str:
+    """Make sure that a terminal shows the command of a finding on a line of its own."""
+    if not command or command in split_commands(line):
+        return line
+    before, _, after = line.partition(command)
+    after = after.removeprefix("`").lstrip(".,;: ")
+    rest = [f"{_INDENT}   {after}"] if after else []
+    return Variant(line, before.removesuffix("`"), Command(f"{_INDENT}     {command}"), *rest)
 
 
 def summarize(findings: Sequence[Finding]) -> str:

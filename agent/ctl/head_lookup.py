@@ -2,14 +2,27 @@
 
 from __future__ import annotations
 
+import contextlib
+import math
 import re
+import time
 from collections.abc import Mapping
 from typing import Any
 from urllib.parse import urlsplit
 
 from agent.base.forms import normalize_uid
+from agent.base.shell import shell_quote
 from agent.ctl.agent_client import AgentEndpoint, ApiResponse, request
 from agent.ctl.result import CliError, ExitStatus
+from agent.ctl.screen import Command
+
+_NAME = re.compile(r"(?!(?i:self|this head|[a-z0-9]{32})$)(?=.{1,32}$)\w[\w.-]*(?: [\w.-]+)*", re.ASCII)
+"""A name that cannot pass for an option, a part of a message, or another name."""
+_UID_IN_TEXT = re.compile(r"(?<![\w/.=@-])(?<!uid )()([a-z0-9]{32})(?![\w/-]|\.\w)")
+"""A uid as a word of its own, unless the text speaks of the uid itself."""
+_UID_ARGUMENT = re.compile(r"(?<=^cw-headctl )(--head |heads [a-z-]+ )([a-z0-9]{32})(?!\S)")
+_NAMES_TIMEOUT = 2.0
+"""Seconds for the list of heads, and for which it is used."""
 
 
 def find_head(agent: AgentEndpoint, name: str) -> str:
@@ -26,13 +39,24 @@ def with_witnesses(reply: ApiResponse) -> dict[str, Any]:
 
 def select_head(heads: Mapping[str, Mapping[str, Any]], name: str) -> str:
     """Return the uid of the one head that `name` can mean. Raises CliError if there is none, or more than one."""
-    name = name.lower()
-    found = [uid for uid, head in heads.items() if name in _head_names(head)]
-    found = found or [uid for uid in heads if uid.startswith(normalize_uid(name))]
+    found = _find_candidates(heads, name)
     if len(found) == 1:
         return found[0]
     reason = f"it may be {' or '.join(sorted(found))}" if found else "there is no such head"
     raise CliError(f"cannot find head {name}: {reason}. To list the heads: cw-headctl heads", ExitStatus.USAGE)
+
+
+def _find_candidates(heads: Mapping[str, Mapping[str, Any]], name: str) -> list[str]:
+    name = name.lower()
+    return (
+        [uid for uid, head in heads.items() if name in _head_names(head)]
+        or [uid for uid in heads if uid.startswith(normalize_uid(name))]
+        or [uid for uid, head in heads.items() if name == _without_domain(head.get("description") or "").lower()]
+    )
+
+
+def _without_domain(name: str) -> str:
+    return name.partition(".")[0] if re.fullmatch(r"[^\W\d][\w.-]*", name) else name
 
 
 def _head_names(head: Mapping[str, Any]) -> set[str]:
@@ -45,7 +69,54 @@ def _head_names(head: Mapping[str, Any]) -> set[str]:
 
 
 def head_label(uid: str, heads: Mapping[str, Mapping[str, Any]]) -> str:
-    """Return the description if it is short and no other head has it, otherwise the uid."""
+    """Return the head of a row in a pipe: the description if it is short and unique, otherwise the uid."""
     descriptions = [head.get("description") for head in heads.values()]
     own = heads[uid].get("description")
     return own if own and len(own) <= 32 and descriptions.count(own) == 1 else uid
+
+
+def name_heads(heads: Mapping[str, Mapping[str, Any]]) -> dict[str, str]:
+    """Return a short name for each head, by uid, that `select_head` takes for this head and no other.
+
+    It is the description or else the host name, without its domain if possible, or else the beginning of the uid.
+    """
+    names = {}
+    for uid, head in heads.items():
+        description, host = head.get("description") or "", urlsplit(head.get("url") or "").hostname or ""
+        hosts = () if re.match(r"[\d.:]+$", host) else (_without_domain(host), host)
+        choices = (_without_domain(description), description, *hosts, *(uid[:size] for size in range(8, 31, 4)))
+        usable = (name for name in choices if _NAME.fullmatch(name) and _find_candidates(heads, name) == [uid])
+        names[uid] = next(usable, uid)
+    return names
+
+
+def find_roles(members: Mapping[str, Any] | None) -> dict[str, str]:
+    """Return the role in the database of each head that has one, by uid, from the `members` of a report."""
+    return {
+        member["head"]: "leader" if member.get("leader") else "voter" if member["voter"] else "learner"
+        for member in (members or {}).get("all", ())
+    }
+
+
+class HeadNamer:
+    """Replaces the uids of heads in a text by their names. It asks the agent only for a text that has a uid."""
+
+    def __init__(self, agent: AgentEndpoint) -> None:
+        self._agent = agent
+        self._names: dict[str, str] = {}
+        """Heads that are gone stay here, for the message that they were removed."""
+        self._asked = -math.inf
+
+    def __call__(self, text: str) -> str:
+        """Return the text with names. In a `Command`, replace only the arguments that take a name."""
+        is_command = isinstance(text, Command)
+        pattern = _UID_ARGUMENT if is_command else _UID_IN_TEXT
+        if not pattern.search(text):
+            return text
+        if time.monotonic() - self._asked > _NAMES_TIMEOUT:
+            with contextlib.suppress(CliError):
+                reply = request(self._agent, "GET", "/heads", doing="list the heads", timeout=_NAMES_TIMEOUT)
+                self._names |= name_heads(with_witnesses(reply))
+            self._asked = time.monotonic()
+        quote = shell_quote if is_command else str
+        return pattern.sub(lambda match: match[1] + quote(self._names.get(match[2], match[2])), text)

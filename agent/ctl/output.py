@@ -7,15 +7,17 @@ import os
 import sys
 import time
 from argparse import Namespace
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Any, TextIO
 
 from agent.ctl.result import CliError, CommandResult, ExitStatus
-from agent.ctl.screen import Table
+from agent.ctl.screen import Table, Variant, Verbatim
 from agent.ctl.screen import sanitize as sanitize
 
 if TYPE_CHECKING:
     from agent.ctl.terminal import Terminal
+
+_name_heads: Callable[[str], str] = str
 
 
 def print_result(result: CommandResult, *, as_json: bool) -> None:
@@ -28,19 +30,31 @@ def format_result(result: CommandResult, stream: TextIO) -> list[str]:
     """Return the lines of a result for that stream: a screen for a terminal, otherwise the whole table."""
     if terminal := open_terminal(stream):
         table = result.screen or Table(result.columns, result.rows)
-        return terminal.render([*result.header_lines, table, *result.lines])
-    return [*map(sanitize, result.header_lines), *_format_table(result), *map(sanitize, result.lines)]
+        return terminal.render([*result.header_lines, table, *result.lines, *result.footer])
+    lines = []
+    for block in (*result.header_lines, Table(result.columns, result.rows), *result.lines, *result.footer):
+        if isinstance(block, Table):
+            lines += _format_table(block)
+        elif not (isinstance(block, Variant) and block.is_only_for_screen):
+            lines.append(sanitize(block))
+    return lines
 
 
-def _format_table(result: CommandResult) -> list[str]:
-    if not result.rows:
+def _format_table(table: Table) -> list[str]:
+    if not table.rows:
         return []
     cells = [
-        [name.upper() for name in result.columns],
-        *(["-" if value is None else sanitize(str(value)) for value in row] for row in result.rows),
+        [sanitize(name) if isinstance(name, Verbatim) else name.upper() for name in table.columns],
+        *(["-" if value is None else sanitize(str(value)) for value in row] for row in table.rows),
     ]
     widths = [max(map(len, column)) for column in zip(*cells, strict=True)]
     return ["  ".join(cell.ljust(size) for cell, size in zip(row, widths, strict=True)).rstrip() for row in cells]
+
+
+def set_head_namer(namer: Callable[[str], str]) -> None:
+    """Set the function with which a terminal replaces the uids of heads by their names."""
+    global _name_heads  # A message can come from anywhere in a command.
+    _name_heads = namer
 
 
 def open_terminal(stream: TextIO) -> Terminal | None:
@@ -54,7 +68,12 @@ def open_terminal(stream: TextIO) -> Terminal | None:
     columns = os.environ.get("COLUMNS", "")
     width = (int(columns) if columns.isdecimal() else 0) or os.get_terminal_size(stream.fileno()).columns or 80
     coloured = can_redraw(stream) and not os.environ.get("NO_COLOR")
-    return Terminal(width, time.time(), coloured, stream.encoding)
+    return Terminal(width, time.time(), coloured, stream.encoding, _name_heads)
+
+
+def is_for_screen(arguments: Namespace) -> bool:
+    """Return whether the result goes to a terminal, so that requests for its `screen` are of use."""
+    return sys.stdout.isatty() and not arguments.json
 
 
 def can_redraw(stream: TextIO) -> bool:

@@ -1,4 +1,4 @@
-"""Finds the commands in a message, so that a terminal can show each on its own line.
+"""Finds the commands and the times in a message, so that a terminal can show them in its own way.
 
 Messages mark a command in one of two ways: it stands in backquotes, or it follows a colon and ends its sentence.
 """
@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import re
 
-from agent.ctl.screen import Command
+from agent.ctl.screen import Command, format_age
 
 _PROGRAM = (
     r"(?:/[\w/.-]+/)?(?:cw-headctl|systemctl|journalctl|systemd-sysusers|timedatectl|chronyc|findmnt|firewall-cmd|ufw"
@@ -20,6 +20,21 @@ _COMMAND = re.compile(
 )
 _AFTER_NAME = re.compile(r"\S+ (?:is|has|does|cannot|failed|of|would|will)\b")
 """A sentence about a program, such as `systemctl does not answer`."""
+_TIME = re.compile(r"(?<![^ (])(?:(since|until|at) )?(\d{4}-\d\d-\d\dT\d\d:\d\d(?::\d\d(?:\.\d+)?)?Z)(?![\w/-]|\.\w)")
+
+
+def with_ages(text: str, now: float) -> str:
+    """Replace the times in a message by ages. `now` is a Unix time."""
+
+    def replace(match: re.Match[str]) -> str:
+        word, span = match[1], format_age(match[2], now)
+        if span == match[2]:
+            return match[0]
+        if span.startswith("in "):
+            return f"for another {span.removeprefix('in ')}" if word == "until" else span
+        return f"for {span}" if word == "since" else f"{'until ' * (word == 'until')}{span} ago"
+
+    return _TIME.sub(replace, text)
 
 
 def split_commands(text: str) -> list[str]:

@@ -76,3 +76,5 @@ class CommandResult:
     """The keys of `data` are uids or names, not fields. So --json does not add `changed` to them."""
     screen: Table | None = None
     """The table for a terminal, if that needs other columns than a pipe."""
+    footer: Sequence[str | Table] = ()
+    """More lines and tables, below `lines`."""

@@ -15,6 +15,7 @@ from agent.base.formatting import format_bytes
 from agent.ctl.agent_client import request
 from agent.ctl.output import confirm, format_count
 from agent.ctl.result import CliError, CommandResult, ExitStatus
+from agent.ctl.screen import Prose
 
 _TIMEOUT = 900.0
 
@@ -66,7 +67,7 @@ def show_changes(plan: Mapping[str, Any], lines: Sequence[str]) -> CommandResult
         (step["action"], step["kind"], step["name"] or step["uid"], ", ".join(step["fields"]) or None)
         for step in plan["steps"]
     ]
-    return CommandResult(plan, ("action", "kind", "name", "fields"), rows, lines)
+    return CommandResult(plan, ("action", "kind", "name", Prose("fields")), rows, lines)
 
 
 def _format_amounts(amounts: Mapping[str, int]) -> str:

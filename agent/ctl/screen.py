@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import datetime
-from typing import Any
+from typing import Any, Self
 
 
 @dataclass(frozen=True)
@@ -17,6 +17,8 @@ class Table:
 
     columns: Sequence[str]
     rows: Sequence[Sequence[Any]]
+    narrow: Sequence[str | Table] = ()
+    """What a terminal shows in its place, if the table is too wide."""
 
 
 class Prose(str):
@@ -26,7 +28,7 @@ class Prose(str):
 
 
 class Extra(str):
-    """The name of a column that people can do without. It is cut, or left out if there is no room."""
+    """The name of a column that people can do without. It is left out if there is no room; sentences are cut first."""
 
     __slots__ = ()
 
@@ -41,6 +43,19 @@ class Command(Verbatim):
     """A line that is a command to copy."""
 
     __slots__ = ()
+
+
+class Variant(str):
+    """A line for which a terminal shows other lines, or none. Without a text, only a terminal shows something."""
+
+    __slots__ = ("is_only_for_screen", "on_screen")
+    is_only_for_screen: bool
+    on_screen: tuple[str, ...]
+
+    def __new__(cls, text: str | None, *on_screen: str) -> Self:
+        line = super().__new__(cls, text or "")
+        line.is_only_for_screen, line.on_screen = text is None, on_screen
+        return line
 
 
 class Time(str):
@@ -60,7 +75,8 @@ def format_age(time: str, now: float) -> str:
         seconds = now - datetime.fromisoformat(time).timestamp()
     except (ValueError, OverflowError):
         return time
-    return f"in {format_span(-seconds)}" if seconds <= -2 else format_span(max(seconds, 0))
+    # The factor keeps a time that was just set to 4 h from being 3 h.
+    return f"in {format_span(-seconds * 1.01)}" if seconds <= -2 else format_span(max(seconds, 0))
 
 
 def format_span(seconds: float) -> str:

@@ -17,17 +17,18 @@ from rich.console import Console
 from rich.table import Table as RichTable
 from rich.text import Text
 
-from agent.ctl.prose import split_commands
-from agent.ctl.screen import Command, Extra, Prose, Table, Time, Verbatim, format_age, sanitize
+from agent.ctl.prose import split_commands, with_ages
+from agent.ctl.screen import Command, Extra, Prose, Table, Time, Variant, Verbatim, format_age, sanitize
 
 _STYLES = {
-    **dict.fromkeys(("up", "ok", "ready", "done"), "green"),
-    **dict.fromkeys(("down", "failed", "unhealthy", "missing", "damaged"), "red"),
-    **dict.fromkeys(("suspect", "unknown", "warning", "starting", "maintenance", "skipped"), "yellow"),
+    **dict.fromkeys(("up", "ok", "ready", "done", "+"), "green"),
+    **dict.fromkeys(("down", "failed", "unhealthy", "missing", "damaged", "X"), "red"),
+    **dict.fromkeys(("suspect", "unknown", "warning", "starting", "maintenance", "skipped", "~", "?"), "yellow"),
 }
 _GAP = 2
 _LEAST_PROSE, _LEAST_EXTRA, _LEAST_WHOLE = 24, 12, 8
 """The widths below which a column is of no use."""
+_QUOTED = re.compile(r"`[^`]{1,60}`")
 _LABEL = re.compile(r" *-> |.{0,22}?\S {2,}| *")
 """The beginning of a line, below which its other lines stay empty: an arrow, a label, or the indentation."""
 
@@ -53,26 +54,39 @@ class Terminal:
             color_system="standard" if self.coloured else None,
             force_terminal=self.coloured,
         )
-        for block in blocks:
-            for part in self._table(block) if isinstance(block, Table) else self._line(block):
-                console.print(part, soft_wrap=isinstance(part, Text))
+        for part in self._blocks(blocks):
+            console.print(part, soft_wrap=isinstance(part, Text))
         return [line.rstrip(" ") for line in output.getvalue().split("\n")[:-1]]
+
+    def _blocks(self, blocks: Iterable[str | Table]) -> Iterator[Text | RichTable]:
+        for block in blocks:
+            if isinstance(block, Variant):
+                yield from self._blocks(block.on_screen)
+            else:
+                yield from self._table(block) if isinstance(block, Table) else self._line(block)
+
+    def _command(self, command: str, indent: str) -> Text:
+        """A command that is too long for its indentation begins at the edge."""
+        command = self._printable(self.name_heads(Command(command)))
+        return Text.assemble(indent if len(indent) + cell_len(command) <= self.width else "", (command, "bold"))
 
     def _printable(self, text: str) -> str:
         return sanitize(text).encode(self.encoding, "replace").decode(self.encoding)
 
     def _line(self, line: str) -> Iterator[Text]:
         """Wrap a line between words, and give each command in it a line of its own."""
+        if isinstance(line, Command):
+            yield self._command(line.lstrip(" "), line.removesuffix(line.lstrip(" ")))
+            return
         if isinstance(line, Verbatim):
-            yield Text(self._printable(line), "bold" if isinstance(line, Command) else "")
+            yield Text(self._printable(line))
             return
         line = self._printable(line)
         label = next(_LABEL.finditer(line))[0]
         margin = " " * cell_len(label)
         for number, part in enumerate(split_commands(line)):
             if isinstance(part, Command):
-                indent = f"{margin}  " if len(margin) + 2 + cell_len(part) <= self.width else ""
-                yield Text.assemble(indent, (part, "bold"))
+                yield self._command(part, f"{margin}  ")
             elif number:
                 yield from (Text(margin + one) for one in self._wrap(part, len(margin)))
             elif part.strip() != "->":
@@ -83,12 +97,16 @@ class Terminal:
 
     def _wrap(self, text: str, margin: int) -> list[str]:
         width = max(self.width - margin, _LEAST_WHOLE)
-        return textwrap.wrap(self.name_heads(text), width, break_long_words=False, break_on_hyphens=False) or [""]
+        text = self._printable(self.name_heads(with_ages(text, self.now)))
+        text = _QUOTED.sub(lambda match: match[0].replace(" ", "\0"), text)  # No line ends within quotes.
+        lines = textwrap.wrap(text, width, break_long_words=False, break_on_hyphens=False)
+        return [line.replace("\0", " ") for line in lines] or [""]
 
     def _cell(self, column: str, value: Any) -> str:
         text = format_age(value, self.now) if isinstance(value, Time) else "-" if value is None else str(value)
-        is_about_heads = isinstance(column, Prose) or column in ("head", "heads")
-        return self._printable(self.name_heads(text) if is_about_heads else text)
+        if isinstance(column, Prose) and split_commands(text) == [text]:
+            text = self.name_heads(with_ages(text, self.now))
+        return self._printable(self.name_heads(text) if column in ("head", "heads") else text)
 
     def _table(self, table: Table) -> Iterator[Text | RichTable]:
         """Yield the table. A value that does not fit its column gets a line of its own, as in df(1)."""
@@ -97,6 +115,12 @@ class Terminal:
         columns = table.columns
         titles = [self._printable(name if isinstance(name, Verbatim) else name.upper()) for name in columns]
         rows = [[self._cell(*pair) for pair in zip(columns, row, strict=True)] for row in table.rows]
+        if (
+            table.narrow
+            and sum(max(map(cell_len, one)) + _GAP for one in zip(titles, *rows, strict=True)) > self.width + _GAP
+        ):
+            yield from self._blocks(table.narrow)
+            return
         widths = _fit(columns, titles, rows, self.width)
         grid = _grid(widths)
         grid.add_row(*(Text(title, "bold") for title, width in zip(titles, widths, strict=True) if width))
@@ -164,6 +188,8 @@ def _fit(columns: Sequence[str], titles: Sequence[str], rows: Sequence[Sequence[
             widths[max(number for number, width in enumerate(widths) if width)] = 0
     for number in flexible:
         least_width = _LEAST_PROSE if isinstance(columns[number], Prose) else _LEAST_EXTRA
+        if isinstance(columns[number], Extra) and not any(" " in row[number] for row in rows):
+            least_width = sizes[number][-1]  # A part of a name is of no use.
         if spare() - _GAP >= min(least_width, sizes[number][-1]):
             widths[number] = min(spare() - _GAP, sizes[number][-1])
     return widths

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import re
 import sys
 import time
 from argparse import Namespace
@@ -19,7 +20,7 @@ WATCHABLE = frozenset(
         *("heads", "heads ls", "heads show", "heads down", "heads ok-to-stop"),
         *("services", "services ls", "services status", "services show"),
         *("files unused", "files references", "files missing", "files trash"),
-        *("database check", "database backups"),
+        *("database", "database check", "database backups"),
         *("images", "images ls", "bootconfigs", "bootconfigs ls", "repos", "repos ls"),
     ]
 )
@@ -27,6 +28,7 @@ WATCHABLE = frozenset(
 _FINAL = (ExitStatus.USAGE, ExitStatus.DENIED)
 """Failures that a repetition cannot fix. Others may pass, as while the agent restarts."""
 _HOME, _CLEAR_LINE, _CLEAR_BELOW = "\x1b[H", "\x1b[K", "\x1b[J"
+_STYLE = re.compile(r"\x1b\[[\d;]*m")
 
 
 def check_watchable(arguments: Namespace) -> None:
@@ -82,7 +84,7 @@ def _draw(lines: list[str], interval: float) -> None:
     room = (rows or 24) - 4
     shown = [f"Every {interval:g} s, until Ctrl-C. {time.strftime('%H:%M:%S')}", ""]
     for number, line in enumerate(lines):
-        room -= 1 + len(line) // ((columns or 80) + 1)  # A long line wraps.
+        room -= 1 + max(len(_STYLE.sub("", line)) - 1, 0) // (columns or 80)  # A long line wraps.
         if room < 0:
             shown.append(f"... and {len(lines) - number} more")
             break

@@ -36,7 +36,7 @@ def test_another_head_is_examined_by_its_own_agent(tmp_path: Path) -> None:
 
 def test_without_an_agent_the_doctor_checks_the_machine(tmp_path: Path) -> None:
     status = ctl(tmp_path / "none", "status")
-    doctor = ctl(tmp_path / "none", "doctor", "--config", str(tmp_path / "none.ini"))
+    doctor = ctl(tmp_path / "none", "doctor", "--verbose", "--config", str(tmp_path / "none.ini"))
     assert status.returncode == doctor.returncode == ExitStatus.UNREACHABLE
     assert "cw-headctl doctor" in status.stderr
     assert "failed   connection, this head: cannot examine the head: no agent answers" in doctor.stdout

@@ -26,13 +26,13 @@ def test_a_pipe_gets_whole_cells_and_times(monkeypatch: pytest.MonkeyPatch) -> N
 @pytest.mark.parametrize(
     ("width", "lines"),
     [
-        (80, ["NAME   AGE    NOTE", f"alpha  3 min  {'d' * 30}"]),
-        (30, ["NAME   AGE    NOTE", f"alpha  3 min  {'d' * 13}..."]),
+        (80, ["NAME   AGE    NOTE", "alpha  3 min  it is a long sentence"]),
+        (30, ["NAME   AGE    NOTE", "alpha  3 min  it is a long ..."]),
         (20, ["NAME   AGE", "alpha  3 min"]),
     ],
 )
 def test_an_extra_column_is_cut_or_left_out(width: int, lines: list[str]) -> None:
-    table = Table(("name", "age", Extra("note")), [("alpha", age(NOON), "d" * 30)])
+    table = Table(("name", "age", Extra("note")), [("alpha", age(NOON), "it is a long sentence")])
     assert Terminal(width, NOW + 200).render([table]) == lines
 
 

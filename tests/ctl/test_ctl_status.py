@@ -55,7 +55,7 @@ def test_a_healthy_cluster_fits_a_terminal() -> None:
     assert len(lines) <= 24
     assert max(map(len, lines)) <= 80
     assert {"Everything is well.", "services     14 of 16 up"} <= {*lines}
-    assert "database     etcd, 1.0 MiB, 3 of 3 members, 1 may fail" in lines
+    assert "database     etcd, 1.0 MiB, 3 of 3 voters, 1 may fail" in lines
     assert "last backup  68.4 KiB, 3 days ago" in lines
     assert result.exit_status is ExitStatus.OK
 
@@ -97,4 +97,4 @@ def test_the_heads_that_hold_the_database_are_named() -> None:
     roles = {"head1": (True, True), "head2": (True, False), "head3": (False, True)}
     members = [{"head": head(name)["uid"], "voter": votes, "answers": well} for name, (votes, well) in roles.items()]
     lines = shown(format_report(report(members={"voters": 2, "well": 1, "all": members}), NOW))
-    assert "held by      head1, head2 (no answer)" in lines
+    assert "voters       head1, head2 (no answer)" in lines

@@ -122,7 +122,7 @@ def test_join_and_recover(boot, bare, current, commit):
 
     command = first.run(NEW, "token", "--join", timeout=120).stdout.strip()
     second.run("sh", "-c", command.replace("cw-headctl", NEW), timeout=120)
-    wait_for(lambda: "2 of 2 members" in first.run("cw-headctl", "status", check=False).stdout, "two voters", 60, 0.5)
+    wait_for(lambda: "2 of 2 voters" in first.run(NEW, "status", check=False).stdout, "two voters", 60, 0.5)
     bare.power_off(second)
     wait_for(lambda: "X-Stale" in first.api("GET", "/heads").headers, "the quorum to be lost", 60, 0.5)
 

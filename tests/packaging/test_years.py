@@ -113,7 +113,7 @@ def test_without_its_configuration_file_the_agent_runs_on_defaults(head: Head) -
 
     assert head.run("cw-headctl", "config", "apply").returncode == 0
     assert head.run(NAME, "--check-config").returncode == 0
-    assert f"ok       configuration, {CONFIG}" in head.run("cw-headctl", "doctor", check=False).stdout
+    assert f"ok       configuration, {CONFIG}" in head.run("cw-headctl", "doctor", "-v", check=False).stdout
 
 
 def test_a_linked_state_directory_is_reported_with_the_command(head: Head) -> None:

@@ -11,6 +11,7 @@ from agent.ctl.head_lookup import with_witnesses
 from agent.ctl.parser import add_command, add_subcommands, set_command
 from agent.ctl.progress import show_progress
 from agent.ctl.result import CliError, CommandResult, ExitStatus, after_changes
+from agent.ctl.screen import Verbatim
 
 ROTATION_TIMEOUT = 120.0
 """Seconds for the request, and again for the return of this head's member of the database."""
@@ -33,7 +34,7 @@ def show_cas(arguments: Namespace) -> CommandResult:
     heads = with_witnesses(request(arguments.agent, "GET", "/heads", doing="read the CAs of the heads"))
     trusted = select_trusted_cas((uid, head["ca_pem"] or "") for uid, head in heads.items())
     cas = [ca.strip() for ca in sorted(trusted)]
-    return CommandResult(cas, lines="\n".join(cas).splitlines())
+    return CommandResult(cas, lines=[Verbatim(line) for line in "\n".join(cas).splitlines()])
 
 
 def show_hashes(arguments: Namespace) -> CommandResult:

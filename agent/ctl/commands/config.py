@@ -23,6 +23,7 @@ from agent.ctl.command_journal import CommandJournal
 from agent.ctl.findings import read_findings
 from agent.ctl.parser import DEFAULT_CONFIG, add_command, add_config_option, add_subcommands, set_command
 from agent.ctl.result import CliError, CommandResult, after_changes, degraded_if
+from agent.ctl.screen import Table, Variant
 from agent.doctor.finding import THIS_HEAD, Cause, Finding, Level, warning
 
 log = CommandJournal()
@@ -70,7 +71,9 @@ def show(arguments: Namespace) -> CommandResult:
             lines = [f"These are the values of {path}. A running agent may use others: {err}"]
     shown = settings or describe(load_config(path))
     rows = [(f"[{one['section']}] {one['key']}", one["value"], one["origin"]) for one in shown]
-    return CommandResult({"in_force": settings is not None, "settings": shown}, ("key", "value", "from"), rows, lines)
+    origins = [(key, value, origin.replace(f"{path.parent}/", "")) for key, value, origin in rows]
+    data, columns = {"in_force": settings is not None, "settings": shown}, ("key", "value", "from")
+    return CommandResult(data, columns, rows, lines, screen=Table(columns, origins))
 
 
 def _describe_pending(path: Path, in_force: Sequence[Setting]) -> list[str]:
@@ -97,7 +100,11 @@ def check(arguments: Namespace) -> CommandResult:
         todo.append("`cw-headctl config apply` writes what is missing or differs")
     todo += storage_directories.find_problems(config)
     data = {"config": str(arguments.config), "uid": config.head.uid, "todo": todo}
-    lines = [f"Configuration OK: {arguments.config}. This head is {config.head.uid}", *(f"  {line}" for line in todo)]
+    file, uid = f"Configuration OK: {arguments.config}.", config.head.uid
+    lines = [
+        Variant(f"{file} This head is {uid}", file, f"This head has the uid {uid}"),
+        *(f"  {line}" for line in todo),
+    ]
     lines += [f"Warning: {warning}" for warning in config.retired.warnings()]
     return CommandResult(data, lines=lines, exit_status=degraded_if(todo))
 

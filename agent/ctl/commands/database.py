@@ -14,9 +14,10 @@ from agent.ctl import saved_records
 from agent.ctl.agent_client import AgentEndpoint, get_cluster_info, request, wait_for_restart
 from agent.ctl.commands.compat import migrate_database
 from agent.ctl.output import confirm, format_count
-from agent.ctl.parser import add_command, add_subcommands
+from agent.ctl.parser import add_command, add_subcommands, set_command
 from agent.ctl.progress import show_progress
 from agent.ctl.result import CliError, CommandResult, degraded_if
+from agent.ctl.screen import Prose, Table, Variant, Verbatim, age
 
 _CLEAN_TIMEOUT = 900.0
 """Seconds for a clean: etcd's members are defragmented one after the other."""
@@ -25,8 +26,9 @@ _MAX_LINES = 20
 
 
 def add_arguments(parser: ArgumentParser) -> None:
-    """Add the subcommands."""
-    commands = add_subcommands(parser)
+    """Add the subcommands. `cw-headctl database` alone lists the backups."""
+    set_command(parser, list_backups, scope="this head")
+    commands = add_subcommands(parser, required=False)
     summary = (
         "Remove leftovers of heads, uploads and old backups, and compact the database; status 3 if some are skipped"
     )
@@ -65,13 +67,19 @@ def list_backups(arguments: Namespace) -> CommandResult:
         (backup["path"], format_bytes(backup["bytes"]), backup["made"], backup.get("kept_until")) for backup in data
     ]
     empty = "There are no backups yet. The agent makes one a day. To make one now: cw-headctl database backup"
-    return CommandResult(data, ("file", "size", "made", "kept until"), rows, [] if rows else [empty])
+    screen = Table(
+        ("backup", "size", "age", "expires"),
+        [(one["name"], format_bytes(one["bytes"]), age(one["made"]), age(one.get("kept_until"))) for one in data],
+    )
+    places = sorted({os.path.dirname(backup["path"]) for backup in data} - {""})
+    lines = [Variant(None, *(f"They are in {place}" for place in places))] if rows else [empty]
+    return CommandResult(data, ("file", "size", "made", "kept until"), rows, lines, screen=screen)
 
 
 def make_backup(arguments: Namespace) -> CommandResult:
     """Make a backup now."""
     data = request(arguments.agent, "POST", "/database/backups", {}, doing="make a backup").data
-    return CommandResult(data, lines=[data["path"]], changed=True)
+    return CommandResult(data, lines=[Verbatim(data["path"])], changed=True)
 
 
 def remove_backup(arguments: Namespace) -> CommandResult:
@@ -160,7 +168,7 @@ def check(arguments: Namespace) -> CommandResult:
     lines = [f"Problem: {problem}" for problem in data["problems"]]
     lines.append(f"Records in {data['engine']}: {amounts}. {format_count(data['total'], 'finding')}.")
     problem = data["total"] or data["problems"]
-    return CommandResult(data, ("kind", "uid", "field", "target", "finding"), rows, lines, degraded_if(problem))
+    return CommandResult(data, ("kind", "uid", "field", "target", Prose("finding")), rows, lines, degraded_if(problem))
 
 
 def clean(arguments: Namespace) -> CommandResult:
@@ -179,7 +187,7 @@ def clean(arguments: Namespace) -> CommandResult:
     lines.append(f"{_format_actions(data['actions'])}, in this order, after a backup.")
     plan = CommandResult(
         data,
-        ("action", "kind", "target", "size", "reason"),
+        ("action", "kind", "target", "size", Prose("reason")),
         [
             (
                 action["action"],

@@ -24,6 +24,7 @@ def add_arguments(parser: ArgumentParser) -> None:
     """Add the options."""
     set_command(parser, run_doctor)
     add_config_option(parser)
+    parser.add_argument("--verbose", "-v", action="store_true", help="also show the checks that found no problem")
 
 
 def run_doctor(arguments: Namespace) -> CommandResult:
@@ -61,7 +62,7 @@ def run_doctor(arguments: Namespace) -> CommandResult:
         "level": level,
         "findings": [asdict(finding) for finding in findings],
     }
-    lines = [*format_findings(problems if arguments.all_heads else findings), summarize(findings)]
+    lines = [*format_findings(findings if vars(arguments).get("verbose") else problems), summarize(findings)]
     if report and not is_scanned:
         lines.insert(-1, "The scan of the file store has not ended. For its result, run: cw-headctl files unused")
     return CommandResult(data, lines=lines, exit_status=ExitStatus.OK if level is Level.OK else problem_status)

@@ -2,21 +2,26 @@
 
 from __future__ import annotations
 
+import contextlib
 import time
 from argparse import ArgumentParser, Namespace
 from typing import Any
+from urllib.parse import urlsplit
 
 from agent.ctl.agent_client import ApiResponse, get_cluster_info, request, wait_for_restart
 from agent.ctl.commands.database import describe_recovery, describe_source
 from agent.ctl.compromised_head import check_options, evict_compromised
-from agent.ctl.head_lookup import find_head
-from agent.ctl.output import check_plan_not_grown, confirm, format_count
+from agent.ctl.head_lookup import find_head, find_roles, name_heads, with_witnesses
+from agent.ctl.output import check_plan_not_grown, confirm, format_count, is_for_screen
 from agent.ctl.parser import add_command, add_config_option, add_subcommands, parse_seconds, set_command
 from agent.ctl.result import CliError, CommandResult, ExitStatus, degraded_if
+from agent.ctl.screen import Extra, Table, Variant, Verbatim, age
 
 _STATE_ORDER = ("down", "unknown", "suspect", "maintenance", "up")
 _HIDDEN = ("ca_pem", "generation", "edition", "joined_with")
 """Fields of a head that only --json shows: a long one, and three constants."""
+_EXACT = ("uid", "description", "ssh_public")
+"""Fields that a terminal shows as they are."""
 _POLL_INTERVAL = 0.5
 """Seconds between two requests of --wait."""
 _NO_MAJORITY = "The database has no quorum here. This head itself may be cut off from the others."
@@ -65,7 +70,9 @@ def list_heads(arguments: Namespace) -> CommandResult:
     reply = request(arguments.agent, "GET", "/heads", doing="list the heads")
     heads = sorted(reply.data.values(), key=lambda head: (_STATE_ORDER.index(head["state"]), head["uid"]))
     witnesses = reply.meta.get("witnesses", {})
-    lines = [f"Witness {uid}, {one['description']}: {one['state']}" for uid, one in witnesses.items()]
+    lines: list[str] = [
+        Variant(f"Witness {uid}, {one['description']}: {one['state']}") for uid, one in witnesses.items()
+    ]
     if problem := reply.meta.get("problem"):
         lines.append(f"{problem[0].upper()}{problem[1:]}")
     elif reply.meta.get("standing") == "minority":
@@ -79,6 +86,7 @@ def list_heads(arguments: Namespace) -> CommandResult:
         lines,
         degraded_if(problem or reply.stale_seconds is not None or not _all_up(reply.data | witnesses)),
         is_keyed=True,
+        screen=_head_table(arguments, reply) if is_for_screen(arguments) else None,
     )
 
 
@@ -88,7 +96,16 @@ def show_head(arguments: Namespace) -> CommandResult:
     rows = [
         (name, _format_value(value)) for head in heads.values() for name, value in head.items() if name not in _HIDDEN
     ]
-    return CommandResult(heads, ("field", "value"), rows, exit_status=degraded_if(not _all_up(heads)), is_keyed=True)
+    lines = [(Verbatim if name in _EXACT else str)(f"{name:<12}  {value or '-'}") for name, value in rows]
+    return CommandResult(
+        heads,
+        ("field", "value"),
+        rows,
+        [Variant(None, *lines)],
+        degraded_if(not _all_up(heads)),
+        is_keyed=True,
+        screen=Table((), ()),
+    )
 
 
 def list_down(arguments: Namespace) -> CommandResult:
@@ -110,6 +127,7 @@ def list_down(arguments: Namespace) -> CommandResult:
         [(head["uid"], head["down_since"], head["last_seen"], head["description"]) for head in reply.data],
         lines,
         degraded_if(reply.data or unknown or reply.stale_seconds is not None),
+        screen=_down_table(reply.data),
     )
 
 
@@ -170,7 +188,10 @@ def evict(arguments: Namespace) -> CommandResult:
         uid, head = arguments.uid, {"uid": arguments.uid, "description": "", "state": "not in the cluster any more"}
     name = head["description"] or "without a description"
     lines = [
-        f"1 head leaves the cluster permanently: {uid}, {name}, {head['state']}.",
+        Variant(
+            f"1 head leaves the cluster permanently: {uid}, {name}, {head['state']}.",
+            f"1 head leaves the cluster permanently: {name}, {head['state']}, uid {uid}.",
+        ),
         "Its certificate and its tokens are refused from then on.",
     ]
     if arguments.compromised:
@@ -198,7 +219,10 @@ def _evict_down(arguments: Namespace) -> CommandResult:
             if reply.meta.get("alone"):
                 lines += describe_recovery(agent)
         rows = [(head["uid"], head.get("last_seen"), head["description"]) for head in reply.data]
-        plan = CommandResult({"removed": reply.data, "kept": kept}, ("uid", "last seen", "description"), rows, lines)
+        columns = ("uid", "last seen", "description")
+        plan = CommandResult(
+            {"removed": reply.data, "kept": kept}, columns, rows, lines, screen=_down_table(reply.data)
+        )
         if arguments.dry_run:
             return plan
         confirm(arguments, doing, plan)
@@ -209,7 +233,7 @@ def _evict_down(arguments: Namespace) -> CommandResult:
         if reply.meta.get("alone"):
             wait_for_restart(agent, run, doing)
     kept = reply.envelope["kept"]
-    lines = [f"Removed {head['uid']}  {head['description']}" for head in reply.data]
+    lines = [Variant(f"Removed {head['uid']}  {head['description']}", f"Removed {head['uid']}") for head in reply.data]
     lines += [f"Kept {head['uid']}: {head['reason']}" for head in kept]
     lines += describe_source(reply.meta.get("records", {}))
     data = {"removed": reply.data, "kept": kept}
@@ -232,6 +256,42 @@ def _get_head(arguments: Namespace, doing: str) -> dict[str, dict[str, Any]]:
     if not heads:
         raise CliError(f"cannot {doing}: there is no such head. To list the heads: cw-headctl heads")
     return heads
+
+
+def _head_table(arguments: Namespace, reply: ApiResponse) -> Table:
+    heads, members = with_witnesses(reply), None
+    if len(heads) > 1:
+        with contextlib.suppress(CliError):  # Only the report knows the roles.
+            members = request(arguments.agent, "GET", "/head/doctor", doing="get the roles", timeout=3.0).data.get(
+                "members"
+            )
+    names, roles, rows = name_heads(heads), find_roles(members), []
+    for uid, head in sorted(heads.items(), key=lambda item: (_STATE_ORDER.index(item[1]["state"]), names[item[0]])):
+        ages = head.get("heard_by") or {}
+        recent = sum(seconds < reply.meta.get("timeout", 10.0) for seconds in ages.values())
+        heard = f"{recent} of {len(reply.data.keys() | ages.keys()) - 1}" if ages else None
+        role = roles.get(uid, "unknown" if len(heads) > 1 and not members else None)
+        if uid not in reply.data:
+            role = "witness, leader" if role == "leader" else "witness"
+        address = urlsplit(head["url"] or "").hostname
+        rows.append(
+            (
+                names[uid],
+                head["state"],
+                age(head.get("since")),
+                role,
+                heard,
+                age(head.get("last_seen")),
+                head.get("version"),
+                address,
+            )
+        )
+    return Table(("name", "state", "for", "role", "heard by", "last seen", Extra("version"), Extra("address")), rows)
+
+
+def _down_table(heads: list[dict[str, Any]]) -> Table:
+    rows = [(head["uid"], age(head.get("down_since")), age(head.get("last_seen")), head["uid"]) for head in heads]
+    return Table(("head", "down for", "last seen", Extra("uid")), rows)
 
 
 def _head_row(head: dict[str, Any], reply: ApiResponse) -> tuple[Any, ...]:

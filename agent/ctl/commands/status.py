@@ -9,11 +9,14 @@ from typing import Any
 from urllib.parse import quote
 
 from agent.base.formatting import format_bytes
-from agent.ctl.agent_client import DOCTOR_TIMEOUT, get_doctor_report, request
+from agent.ctl.agent_client import DOCTOR_TIMEOUT, AgentEndpoint, get_doctor_report, request
 from agent.ctl.findings import format_findings, read_findings
+from agent.ctl.head_lookup import find_roles, name_heads
 from agent.ctl.output import format_count
 from agent.ctl.parser import set_command
 from agent.ctl.result import CommandResult, after_changes, degraded_if
+from agent.ctl.screen import Extra, Table, Variant
+from agent.ctl.service_grid import ask_heads, format_grid
 from agent.doctor.finding import Finding, Level, sort_findings
 
 _STATE_ORDER = ("down", "unknown", "suspect", "maintenance", "up")
@@ -39,36 +42,61 @@ def show_status(arguments: Namespace) -> CommandResult:
         report = get_doctor_report(arguments.agent, "show the status")
     result = format_report_row(report, time.time()) if arguments.all_heads else format_report(report, time.time())
     result.changed = changed
+    if not (arguments.all_heads or arguments.json):
+        result.footer = _list_services(arguments.agent, report)
     return result
+
+
+def _list_services(agent: AgentEndpoint, report: dict[str, Any]) -> list[str | Table]:
+    heads = report.get("heads") or []
+    uids = [head["uid"] for head in heads if head["state"] != "down" or head["uid"] == report["uid"]]
+    names = dict(sorted(_name_heads(heads).items(), key=lambda item: item[1]))
+    grid = format_grid(names, ask_heads(agent, uids, report["uid"]))
+    return ["", *grid] if grid else []
+
+
+def _name_heads(heads: list[dict[str, Any]]) -> dict[str, str]:
+    return name_heads({head["uid"]: head for head in heads})
 
 
 def format_report(report: dict[str, Any], now: float) -> CommandResult:
     """Format the report of one head. `now` is a Unix time."""
     problems, ignored = _find_problems(report)
-    header = [f"{report.get('description') or 'this head'}  {report.get('uid')}  version {report.get('version')}"]
+    heads, uid, version = report.get("heads") or [], report.get("uid"), f"version {report.get('version')}"
+    title = [uid if heads else "this head", version]
+    if len(heads) > 1:
+        title += [f"cluster of {len(heads)}", report.get("standing")]
+    first = f"{report.get('description') or 'this head'}  {uid}  {version}"
+    header: list[str] = [Variant(first, ", ".join(filter(None, title)))]
     if report.get("cluster"):
-        header.append(", ".join(filter(None, (f"cluster {report['cluster']}", report.get("standing")))))
+        header.append(Variant(", ".join(filter(None, (f"cluster {report['cluster']}", report.get("standing"))))))
     count = f"{format_count(len(problems), 'thing')} to act on:" if problems else "Everything is well."
     header += ["", count, *format_findings(problems)]
     if ignored:
-        header += ["", "Ignored (to count one again: cw-headctl status --unignore ID):", *format_findings(ignored)]
+        header += ["", "Ignored (--unignore ID counts one again):", *format_findings(ignored)]
     details = {
         "services": _format_services(report.get("services")),
         "database": _format_database(report.get("database"), report.get("members")),
-        "held by": _format_voters(report.get("members") or {}, report.get("heads") or []),
+        "voters": _format_voters(report.get("members") or {}, heads),
         "file store": _format_store(report.get("store")),
         "trash": _format_trash(report.get("store")),
         "certificate": _format_certificate(report.get("certificate")),
         "last backup": _format_backup(report.get("backup"), now),
-        "": (report.get("backup") or {}).get("path"),
     }
+    lines = ["", *(f"{name:<12} {text}" for name, text in details.items() if text)]
+    if path := (report.get("backup") or {}).get("path"):
+        lines.append(Variant(f"{'':<12} {path}"))
+    roles = find_roles(report.get("members"))
+    rows = _head_rows(heads)
+    screen = [(uid, state, roles.get(uid), heard, version) for _, state, heard, version, uid in rows]
     return CommandResult(
         report,
         ("head", "state", "heard by", "version", "uid"),
-        _head_rows(report.get("heads") or []),
-        ["", *(f"{name:<12} {text}" for name, text in details.items() if text)],
+        rows,
+        lines,
         degraded_if(problems),
         [*header, ""],
+        screen=Table(("head", "state", "role", "heard by", Extra("version")), screen),
     )
 
 
@@ -86,7 +114,9 @@ def format_report_row(report: dict[str, Any], now: float) -> CommandResult:
         _format_backup(report.get("backup"), now).rpartition(", ")[2],
     )
     columns = ("status", "services", "database", "store", "certificate", "last backup")
-    return CommandResult(report, columns, [row], format_findings([*problems, *ignored]), degraded_if(problems))
+    screen = Table((*columns[:4], Extra("cert"), Extra("backup")), [row])
+    lines = format_findings([*problems, *ignored])
+    return CommandResult(report, columns, [row], lines, degraded_if(problems), screen=screen)
 
 
 def _find_problems(report: dict[str, Any]) -> tuple[list[Finding], list[Finding]]:
@@ -123,7 +153,7 @@ def _format_database(database: dict[str, Any] | None, members: dict[str, Any] | 
     parts = [database["kind"] + (" of the site" if database["adopted"] else ""), format_bytes(database["size"])]
     if members:
         spare = members["well"] - members["voters"] // 2 - 1
-        parts.append(f"{members['well']} of {format_count(members['voters'], 'member')}")
+        parts.append(f"{members['well']} of {format_count(members['voters'], 'voter')}")
         parts.append(f"{spare} may fail" if spare > 0 else "none may fail")
     if database["age"] is not None:
         parts.append(f"read {database['age']:.0f} s ago")
@@ -131,7 +161,7 @@ def _format_database(database: dict[str, Any] | None, members: dict[str, Any] | 
 
 
 def _format_voters(members: dict[str, Any], heads: list[dict[str, Any]]) -> str:
-    names = {head["uid"]: head["description"] for head in heads}
+    names = _name_heads(heads)
     voters = [
         (names.get(member["head"]) or member["head"]) + ("" if member["answers"] else " (no answer)")
         for member in members.get("all", [])

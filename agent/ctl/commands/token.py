@@ -14,6 +14,7 @@ from agent.ctl.agent_client import AgentEndpoint, get_cluster_info, request, wai
 from agent.ctl.output import confirm, eprint
 from agent.ctl.parser import add_command, add_subcommands, set_command
 from agent.ctl.result import CliError, CommandResult, ExitStatus, after_changes
+from agent.ctl.screen import Command, Prose, Verbatim, age
 
 _JOIN_COMMAND = "make the join command"
 
@@ -56,7 +57,7 @@ def make_token(arguments: Namespace) -> CommandResult:
     if arguments.subject:
         body["subject"] = arguments.subject
     data = request(arguments.agent, "POST", "/head/token", body, doing="make a token").data
-    return CommandResult(data, lines=[data["token"]], changed=True)
+    return CommandResult(data, lines=[Verbatim(data["token"])], changed=True)
 
 
 def _make_join_command(arguments: Namespace) -> CommandResult:
@@ -79,7 +80,7 @@ def _make_join_command(arguments: Namespace) -> CommandResult:
     }
     join = f"cw-headctl join {shlex.quote(data['url'])} --ca-sha256 {data['ca_sha256']} --token-file -"
     # `echo` is no process, so other users cannot see the token in the process list.
-    return CommandResult(data, lines=[f"echo {shlex.quote(data['token'])} | {join}"], changed=True)
+    return CommandResult(data, lines=[Command(f"echo {shlex.quote(data['token'])} | {join}")], changed=True)
 
 
 def form_cluster(arguments: Namespace, run: str) -> dict[str, Any]:
@@ -115,11 +116,11 @@ def list_tokens(arguments: Namespace) -> CommandResult:
             "revoked" if token.get("revoked") else "used" if token.get("head") else "valid",
             token["subject"],
             ", ".join(token["permissions"]),
-            token["expires"],
+            age(token["expires"]),
         )
         for token_id, token in sorted(data.items(), key=lambda item: item[1]["expires"])
     ]
-    columns = ("id", "state", "subject", "permissions", "expires")
+    columns = ("id", "state", "subject", Prose("permissions"), "expires")
     lines = [] if rows else ["There are no tokens."]
     if until:
         lines = [
