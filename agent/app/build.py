@@ -34,7 +34,7 @@ from agent.heads.findings import describe_head, name_checks
 from agent.heads.own_certificate import CertificateService, find_addresses
 from agent.heartbeat.build import Heartbeats, build_heartbeats
 from agent.heartbeat.service import HeartbeatService
-from agent.images.build import build_images
+from agent.images.build import Images, build_images
 from agent.peers.client import HttpPeerClient
 from agent.services.build import Services, build_services
 from agent.tls.server_tls import ServerTls
@@ -84,11 +84,12 @@ async def build_agent(
         etcd_members=etcd.cluster.members if etcd is not None else None,
         has_etcd_member=etcd.cluster.has_member if etcd is not None else None,
         recover=lambda: cluster.membership.recover(),
+        find_sole_files=lambda uids: images.holders.sole_files(uids),
     )  # fmt: skip
     upgrade = await build_upgrade(runtime, database, registry)
     tokens = build_tokens(runtime, store, registry, ssh_key_path, upgrade.records.unlisted_tokens_end)
     files = build_files(runtime, store, registry, heads, upgrade.records, services.units.clock_is_synchronized)
-    images = build_images(runtime, store, registry, peers, heads, files)
+    images: Images = build_images(runtime, store, registry, peers, heads, files)
     maintenance = build_maintenance(
         runtime,
         store,

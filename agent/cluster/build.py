@@ -95,7 +95,17 @@ def build_cluster(
         join_server=join_server,
         clock_check=clock_check,
         routes=[
-            *routes(membership, join_server, etcd, store, database.identity, members, runtime.run_id, runtime.live),
+            *routes(
+                membership,
+                heads.service,
+                join_server,
+                etcd,
+                store,
+                database.identity,
+                members,
+                runtime.run_id,
+                runtime.live,
+            ),
             *ca_routes.routes(rotation),
             *peer_routes.routes(etcd, store),
         ],

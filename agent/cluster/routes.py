@@ -20,6 +20,8 @@ from agent.cluster.member_supervisor import MemberSupervisor
 from agent.cluster.membership_manager import MembershipManager
 from agent.cluster.results import JoinResult, LeaveResult, MigrationResult, RecoveryPlan, RecoveryResult, Step
 from agent.config import LiveConfig
+from agent.heads.service import HeadService
+from agent.heads.sole_files import RemovalMeta, removal_meta
 from agent.records.record_store import RecordStore
 from agent.tls.cluster_members import ClusterMembers
 from agent.tls.identity import HeadIdentity
@@ -115,10 +117,11 @@ async def abort_join(request: RequestContext, membership: MembershipManager) -> 
     return Result(await membership.abort_join())
 
 
-@Route("POST", "/database/leave", RouteAccess.KNOWN_HEAD, data=LeaveResult)
-async def leave(request: RequestContext, membership: MembershipManager) -> Result:
+@Route("POST", "/database/leave", RouteAccess.KNOWN_HEAD, data=LeaveResult, meta=RemovalMeta)
+async def leave(request: RequestContext, membership: MembershipManager, heads: HeadService) -> Result:
     """Leave the cluster. This head continues alone with a copy of the records."""
-    return Result(await membership.leave())
+    sole_files = await heads.sole_files([heads.self_uid])
+    return Result(await membership.leave(), meta=removal_meta(sole_files) or None)
 
 
 @Route("POST", "/database/migrate", RouteAccess.ROOT, data=MigrationResult)
@@ -141,6 +144,7 @@ async def recover(request: RequestContext, membership: MembershipManager) -> Res
 
 def routes(
     membership: MembershipManager,
+    heads: HeadService,
     join_server: JoinServer,
     etcd: MemberSupervisor | None,
     store: RecordStore,
@@ -157,7 +161,7 @@ def routes(
         join.bind(membership),
         show_join_progress.bind(membership),
         abort_join.bind(membership),
-        leave.bind(membership),
+        leave.bind(membership, heads),
         migrate.bind(membership),
         plan_recovery.bind(membership),
         recover.bind(membership),

@@ -20,6 +20,7 @@ from agent.heads.own_certificate import CertificateService
 from agent.heads.peer_status import PeerStatus
 from agent.heads.routes import routes
 from agent.heads.service import HeadService
+from agent.heads.sole_files import FindSoleFiles
 from agent.heartbeat.build import Heartbeats
 from agent.peers.client import HttpPeerClient
 from agent.peers.head_registry import HeadRegistry
@@ -54,6 +55,7 @@ def build_heads(
     etcd_members: Callable[[], Awaitable[Sequence[EtcdMemberStatus]]] | None,
     has_etcd_member: Callable[[str], Awaitable[bool]] | None,
     recover: Callable[[], Awaitable[RecordSource]],
+    find_sole_files: FindSoleFiles,
 ) -> Heads:
     """The two functions about etcd are None unless the agents run it. `recover` makes this head continue alone."""
     live, clock, members = runtime.live, runtime.clock, lambda: registry.members
@@ -66,6 +68,7 @@ def build_heads(
         etcd_members,
         has_etcd_member,
         heartbeats.firewall,
+        find_sole_files,
     )
     registry.on_change(write_ca_file)
     with contextlib.suppress(Unavailable):

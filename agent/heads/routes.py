@@ -12,6 +12,7 @@ from agent.config import LiveConfig
 from agent.config.values import duration
 from agent.heads.eviction import DownHead, KeptHead, RecordSource
 from agent.heads.service import HeadService
+from agent.heads.sole_files import RemovalMeta, SoleFiles, removal_meta
 from agent.heads.stop_check import StopCheck
 from agent.peers.head_record import HEADS, HeadNew, check_identity_unchanged
 from agent.peers.head_status import ClusterView, HeadState, QuorumState
@@ -45,7 +46,7 @@ class HeadsMeta(ClusterViewMeta):
     witnesses: NotRequired[dict[str, dict[str, Any]]]
 
 
-class EvictionMeta(ClusterViewMeta):
+class EvictionMeta(ClusterViewMeta, RemovalMeta):
     """`alone` is true if this head left the other one of a cluster of two. `records` then says what it kept."""
 
     dry_run: bool
@@ -147,6 +148,7 @@ async def delete_down_heads(
     recovery = {}
     if force and not request.caller.has_root_rights:
         raise Forbidden("?force=1 needs root on this head's Unix socket. Use sudo", code="root-only")
+    sole_files = await heads.sole_files([head["uid"] for head in heads.list_down()])
     try:
         removed, kept = await heads.remove_down(dry_run=dry_run)
         alone = False
@@ -157,8 +159,9 @@ async def delete_down_heads(
         if not dry_run:
             done = await recover()
             recovery["records"] = RecordSource(done.source, done.reason)
-    request.audit_fields["head_uid"] = [head["uid"] for head in removed]
+    uids = request.audit_fields["head_uid"] = [head["uid"] for head in removed]
     meta = {"dry_run": dry_run, "alone": alone, **recovery, **_cluster_view_meta(heads.cluster_view())}
+    meta |= removal_meta({uid: sole for uid, sole in sole_files.items() if uid in uids})
     return Result(removed, extra_fields={"kept": kept}, meta=meta)
 
 
@@ -215,10 +218,12 @@ async def replace_head(request: RequestContext, heads: HeadService) -> Result:
     return _head_result(heads, record)
 
 
-@Route("DELETE", "/head/{uid}", RouteAccess.TOKEN, "HeadsWrite", data=str, has_etag=True)
+@Route("DELETE", "/head/{uid}", RouteAccess.TOKEN, "HeadsWrite", data=str, meta=RemovalMeta, has_etag=True)
 async def delete_head(request: RequestContext, heads: HeadService) -> Result:
     """Remove another head from the cluster, whether it is up or down."""
-    return Result((await heads.remove(request.path_param("uid"), request.if_match)).uid)
+    uid, expect = request.path_param("uid"), request.if_match
+    sole_files = await heads.sole_files([uid])
+    return Result((await heads.remove(uid, expect)).uid, meta=removal_meta(sole_files) or None)
 
 
 @Route(
@@ -246,6 +251,12 @@ async def end_maintenance(request: RequestContext, heads: HeadService) -> Result
 async def check_stop(request: RequestContext, heads: HeadService) -> Result:
     """Tell whether the other heads still accept changes if this head is shut down now."""
     return Result(await heads.check_stop(request.path_param("uid")))
+
+
+@Route("GET", "/head/{uid}/sole-files", RouteAccess.TOKEN, "HeadsRead", data=dict[str, SoleFiles])
+async def list_sole_files(request: RequestContext, heads: HeadService) -> Result:
+    """List the files that objects name and that only this head has."""
+    return Result(await heads.sole_files([(await heads.get(request.path_param("uid"))).uid]))
 
 
 async def _read_heads(heads: HeadService, live: LiveConfig) -> tuple[dict[str, Any], dict[str, Any]]:
@@ -309,4 +320,5 @@ def routes(heads: HeadService, live: LiveConfig, recover: Callable[[], Awaitable
         begin_maintenance.bind(heads),
         end_maintenance.bind(heads),
         check_stop.bind(heads),
+        list_sole_files.bind(heads),
     ]

@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Collection, Sequence
 from datetime import timedelta
+
+from msgspec.structs import replace
 
 from agent.base.environment import Clock
 from agent.base.errors import Conflict, NotFound, TimedOut, Unavailable
@@ -21,6 +23,7 @@ from agent.heads.eviction import (
     check_quorum,
     reason_to_keep,
 )
+from agent.heads.sole_files import FindSoleFiles, SoleFiles
 from agent.heads.stop_check import StopCheck, check_stop
 from agent.heads.voters import removal_refusal
 from agent.heartbeat.firewall_check import FirewallCheck
@@ -62,6 +65,7 @@ class HeadService:
         get_etcd_members: Callable[[], Awaitable[Sequence[EtcdMemberStatus]]] | None = None,
         has_etcd_member: Callable[[str], Awaitable[bool]] | None = None,
         firewall: FirewallCheck | None = None,
+        find_sole_files: FindSoleFiles | None = None,
     ) -> None:
         """`get_etcd_members` and `has_etcd_member` ask the heads' own etcd. They are None if there is no such etcd."""
         self._store = store
@@ -72,6 +76,7 @@ class HeadService:
         self._get_etcd_members = get_etcd_members
         self._has_etcd_member = has_etcd_member
         self._firewall = firewall
+        self._find_sole_files = find_sole_files
         self._tokens = TokenStore(store, registry, clock)
         self._records = RecordCollection(store, HEADS, audit_log.log_changed)
 
@@ -132,13 +137,25 @@ class HeadService:
     async def check_stop(self, uid: str) -> StopCheck:
         """Return whether a head may be shut down now. Raises NotFound, Unavailable."""
         uid, members = self._resolve_uid(uid), None
+        sole_files = await self.sole_files([uid])  # First, because it takes time and the verdict must be current.
         if self._store.has_quorum:
             with contextlib.suppress(Unavailable):
                 members = await self._get_etcd_members() if self._get_etcd_members is not None else ()
         heads = self._registry.members.heads
         if uid not in heads:
             raise NotFound(f"there is no head {uid} in the cluster")
-        return check_stop(uid, heads, self.observed_view().heads_in_state(HeadState.UP), members)
+        verdict = check_stop(uid, heads, self.observed_view().heads_in_state(HeadState.UP), members)
+        return replace(verdict, sole_files=sole_files[uid])
+
+    async def sole_files(self, uids: Collection[str]) -> dict[str, SoleFiles]:
+        """Return the files that only these heads have, by uid. Never fails, so that it keeps no head from going."""
+        uids = [self._resolve_uid(uid) for uid in uids]
+        if self._find_sole_files is None or not uids:
+            return dict.fromkeys(uids, SoleFiles())
+        try:
+            return dict(await self._find_sole_files(uids))
+        except Unavailable:
+            return dict.fromkeys(uids, SoleFiles(answered=False, is_complete=False))
 
     async def all(self, *, witnesses: bool = False) -> dict[str, Body]:
         """Return the heads, or the witnesses, with their states by uid. Those that are being removed are left out."""

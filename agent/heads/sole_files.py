@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Collection, Mapping
+from typing import Any, NotRequired, TypedDict
 
 from msgspec import Struct
 
@@ -14,7 +15,8 @@ class SoleFiles(Struct, frozen=True):
     """`files` are on this head, and on no remaining head that answered. `total` counts them.
 
     If the head has not `answered`, they are from its answer at `as_of`, and it may also have those in `possible`.
-    `unasked` are the remaining heads that did not answer: they may have copies.
+    `unasked` are the remaining heads that did not answer: they may have copies. `can_sync` is false on the platform's
+    store, to which the agent adds no file. `is_complete` is false if the objects could not be read.
     """
 
     files: list[str] = []
@@ -24,6 +26,20 @@ class SoleFiles(Struct, frozen=True):
     answered: bool = True
     as_of: str | None = None
     unasked: list[str] = []
+    can_sync: bool = True
+    is_complete: bool = True
+
+
+class RemovalMeta(TypedDict):
+    """The files that only the heads that go have, by uid. A head that surely has none is left out."""
+
+    sole_files: NotRequired[dict[str, SoleFiles]]
+
+
+def removal_meta(by_head: Mapping[str, SoleFiles]) -> dict[str, Any]:
+    """Return the `RemovalMeta` for these heads."""
+    at_risk = {uid: sole for uid, sole in by_head.items() if sole.total or sole.possible_total or not sole.is_complete}
+    return {"sole_files": at_risk} if at_risk else {}
 
 
 FindSoleFiles = Callable[[Collection[str]], Awaitable[Mapping[str, SoleFiles]]]

@@ -8,6 +8,7 @@ from enum import StrEnum
 from msgspec import Struct
 
 from agent.heads.etcd_member import EtcdMemberStatus
+from agent.heads.sole_files import SoleFiles
 from agent.heads.voters import quorum_size
 from agent.tls.cluster_members import Head
 
@@ -23,12 +24,16 @@ class StopObstacle(StrEnum):
 
 
 class StopCheck(Struct, frozen=True):
-    """`ok` is true if the other heads accept changes after a shutdown of this head. Otherwise `obstacle` is set."""
+    """`ok` is true if the other heads accept changes after a shutdown of this head. Otherwise `obstacle` is set.
+
+    `sole_files` are no obstacle: they return with the head.
+    """
 
     uid: str
     ok: bool
     obstacle: StopObstacle | None
     reason: str
+    sole_files: SoleFiles = SoleFiles()
 
 
 def check_stop(

@@ -40,6 +40,7 @@ def build_images(
         heads.service.observed_view,
         peers,
         JsonStateFile(state / STATE_FILE),
+        live,
         clock,
     )
     store.on_change(holders.on_change)

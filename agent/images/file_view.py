@@ -59,6 +59,10 @@ class FileView:
     filenames: Sequence[str] = ()
     heads: Mapping[str, HeadAnswer] = field(default_factory=dict)
     inventories: Mapping[str, Inventory] = field(default_factory=dict)
+    can_sync: bool = True
+    """False on the platform's store, to which the agent adds no file."""
+    is_complete: bool = True
+    """False if the objects could not be read. Then `filenames` are those that other heads have named."""
 
     def __iter__(self) -> Iterator[FileHolders]:
         """Yield the holders of each file."""
@@ -100,6 +104,8 @@ class FileView:
             answered=head.answered,
             as_of=head.as_of,
             unasked=[other for other in staying if not self.heads[other].answered],
+            can_sync=self.can_sync,
+            is_complete=self.is_complete,
         )
 
     def _last_said(self, uid: str, filename: str) -> Holding | None:

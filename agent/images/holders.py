@@ -16,6 +16,7 @@ from agent.base.environment import Clock
 from agent.base.errors import AgentError, Unavailable
 from agent.base.formatting import rfc3339
 from agent.base.persistent_state import PersistentState
+from agent.config import LiveConfig
 from agent.heads.sole_files import SoleFiles
 from agent.images.file_view import FileView, HeadAnswer, Inventory
 from agent.images.inventory import MAX_INVENTORY_BYTES, InventoryAnswer, OwnFiles
@@ -26,7 +27,7 @@ from agent.tls.cluster_members import ClusterMembers, Head
 
 STATE_FILE = "holders.json"
 INVENTORY_PATH = "/head/files/inventory"
-QUICK_TIMEOUT, PATIENT_TIMEOUT = 1.2, 8.0
+QUICK_TIMEOUT, PATIENT_TIMEOUT = 1.2, 5.0
 """Seconds for the answers of the heads: for a report or a list, and before a head goes."""
 INTERVAL = 60.0
 """Seconds between two surveys that nobody asked for."""
@@ -55,6 +56,7 @@ class Holders:
         head_states: Callable[[], ClusterView],
         peers: PeerClient,
         state: PersistentState,
+        live: LiveConfig,
         clock: Clock,
     ) -> None:
         self._own = own
@@ -62,6 +64,7 @@ class Holders:
         self._head_states = head_states
         self._peers = peers
         self._state = state
+        self._live = live
         self._clock = clock
         self._remembered: dict[str, Remembered] = {}
         self._saved: dict[str, Remembered] | None = None
@@ -93,6 +96,7 @@ class Holders:
         dates = {uid: rfc3339(last.as_of) for uid, last in self._remembered.items()}
         if own is not None:
             inventories[members.self_uid], dates[members.self_uid] = own, rfc3339(self._clock.now())
+        is_complete = filenames is not None
         if filenames is None:
             filenames = {filename for inventory in inventories.values() for filename in inventory.files}
         names = _name_heads(members.heads)
@@ -101,13 +105,13 @@ class Holders:
             await asyncio.to_thread(sorted, filenames),
             {uid: HeadAnswer(names[uid], reasons[uid] is None, reasons[uid], dates.get(uid)) for uid in heads},
             inventories,
+            can_sync=not self._live.config.store_from_platform,
+            is_complete=is_complete,
         )
         return self.last
 
     async def sole_files(self, uids: Collection[str]) -> dict[str, SoleFiles]:
         """Return the files that only these heads have, by uid. Raises Unavailable without the members."""
-        if not uids:
-            return {}
         view = await self.survey(PATIENT_TIMEOUT)
         return await asyncio.to_thread(lambda: {uid: view.sole_files(uid, uids) for uid in uids})
 

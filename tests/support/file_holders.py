@@ -48,6 +48,7 @@ class ThreeStores:
             lambda: ClusterView(QuorumState.MAJORITY, "agreed", {u: HeadStatus(s) for u, s in self.states.items()}),
             self.peers,
             self.disks[uid],
+            self.files[uid].live,
             self.clock,
         )
 

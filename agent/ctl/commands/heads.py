@@ -16,6 +16,7 @@ from agent.ctl.output import check_plan_not_grown, confirm, format_count, is_for
 from agent.ctl.parser import add_command, add_config_option, add_subcommands, parse_seconds, set_command
 from agent.ctl.result import CliError, CommandResult, ExitStatus, degraded_if
 from agent.ctl.screen import Extra, Table, Variant, Verbatim, age
+from agent.ctl.sole_files import KEEP_ITS_DISK, describe_sole_files, request_sole_files
 
 _STATE_ORDER = ("down", "unknown", "suspect", "maintenance", "up")
 _HIDDEN = ("ca_pem", "generation", "edition", "joined_with")
@@ -24,6 +25,7 @@ _EXACT = ("uid", "description", "ssh_public")
 """Fields that a terminal shows as they are."""
 _POLL_INTERVAL = 0.5
 """Seconds between two requests of --wait."""
+_DISTRUST = "Do not trust its copies. Upload these files again."
 _NO_MAJORITY = "The database has no quorum here. This head itself may be cut off from the others."
 
 
@@ -142,11 +144,12 @@ def check_stop(arguments: Namespace) -> CommandResult:
             if is_last or not (err.exit_status is ExitStatus.UNREACHABLE or err.http_status == 503):
                 raise
         else:
+            files = describe_sole_files({data["uid"]: data["sole_files"]})
             if data["ok"]:
-                return CommandResult(data, lines=[f"{data['uid']} may be stopped: {data['reason']}."])
+                return CommandResult(data, lines=[f"{data['uid']} may be stopped: {data['reason']}.", *files])
             if is_last:
                 line = f"{data['uid']} must keep running: {data['reason']}. To see why: cw-headctl status"
-                return CommandResult(data, lines=[line], exit_status=ExitStatus.DEGRADED)
+                return CommandResult(data, lines=[line, *files], exit_status=ExitStatus.DEGRADED)
         time.sleep(_POLL_INTERVAL)
 
 
@@ -196,14 +199,16 @@ def evict(arguments: Namespace) -> CommandResult:
     ]
     if arguments.compromised:
         lines.append("All unused join tokens are revoked. Then confirm the heads that it could have added or changed.")
-    plan = CommandResult({"removed": [head], "kept": []}, lines=lines)
+    sole_files = request_sole_files(arguments.agent, uid)
+    lines += describe_sole_files(sole_files, _DISTRUST if arguments.compromised else "")
+    plan = CommandResult({"removed": [head], "kept": [], "sole_files": sole_files}, lines=lines)
     if arguments.dry_run:
         return plan
     confirm(arguments, doing, plan)
     if arguments.compromised:
         return evict_compromised(arguments, head)
-    request(arguments.agent, "DELETE", f"/head/{uid}", doing=doing)
-    return CommandResult(uid, lines=[f"Removed {uid}"], changed=True)
+    sole_files = request(arguments.agent, "DELETE", f"/head/{uid}", doing=doing).meta.get("sole_files", {})
+    return CommandResult(uid, lines=[f"Removed {uid}", *describe_sole_files(sole_files, KEEP_ITS_DISK)], changed=True)
 
 
 def _evict_down(arguments: Namespace) -> CommandResult:
@@ -214,15 +219,16 @@ def _evict_down(arguments: Namespace) -> CommandResult:
         kept = reply.envelope["kept"]
         lines = [f"Kept {head['uid']}: {head['reason']}" for head in kept]
         lines.append(f"{format_count(len(reply.data), 'head')} would be removed permanently.")
+        sole_files = reply.meta.get("sole_files", {})
+        lines += describe_sole_files(sole_files)
         if arguments.force:
             lines.append("If this head cannot write to the database, it continues alone. Keep the other head off.")
             if reply.meta.get("alone"):
                 lines += describe_recovery(agent)
         rows = [(head["uid"], head.get("last_seen"), head["description"]) for head in reply.data]
         columns = ("uid", "last seen", "description")
-        plan = CommandResult(
-            {"removed": reply.data, "kept": kept}, columns, rows, lines, screen=_down_table(reply.data)
-        )
+        data = {"removed": reply.data, "kept": kept, "sole_files": sole_files}
+        plan = CommandResult(data, columns, rows, lines, screen=_down_table(reply.data))
         if arguments.dry_run:
             return plan
         confirm(arguments, doing, plan)
@@ -236,7 +242,9 @@ def _evict_down(arguments: Namespace) -> CommandResult:
     lines = [Variant(f"Removed {head['uid']}  {head['description']}", f"Removed {head['uid']}") for head in reply.data]
     lines += [f"Kept {head['uid']}: {head['reason']}" for head in kept]
     lines += describe_source(reply.meta.get("records", {}))
-    data = {"removed": reply.data, "kept": kept}
+    sole_files = reply.meta.get("sole_files", {})
+    lines += describe_sole_files(sole_files)
+    data = {"removed": reply.data, "kept": kept, "sole_files": sole_files}
     return CommandResult(
         data, lines=lines or ["No head is down."], exit_status=degraded_if(kept), changed=bool(reply.data)
     )

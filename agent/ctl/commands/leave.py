@@ -10,6 +10,7 @@ from agent.ctl.head_lookup import with_witnesses
 from agent.ctl.output import confirm, format_count
 from agent.ctl.parser import set_command
 from agent.ctl.result import CliError, CommandResult, ExitStatus
+from agent.ctl.sole_files import KEEP_ITS_DISK, describe_sole_files, request_sole_files
 
 
 def add_arguments(parser: ArgumentParser) -> None:
@@ -24,14 +25,17 @@ def leave(arguments: Namespace) -> CommandResult:
         cluster = f"its cluster of {heads}" if heads else "its cluster"
         name = agent.head_name
         line = f"{name[0].upper()}{name[1:]} leaves {cluster} and continues alone, with its own copy of the objects."
-        confirm(arguments, "leave", CommandResult(None, lines=[line]), word="leave")
+        files = describe_sole_files(request_sole_files(agent, "self"))
+        confirm(arguments, "leave", CommandResult(None, lines=[line, *files]), word="leave")
     run = get_cluster_info(agent, "leave")["run"]
-    data = request(agent, "POST", "/database/leave", doing="leave", timeout=JOIN_TIMEOUT).data
+    reply = request(agent, "POST", "/database/leave", doing="leave", timeout=JOIN_TIMEOUT)
+    data = reply.data | {"sole_files": reply.meta.get("sole_files", {})}
     if not agent.head:  # This head's agent cannot reach a head that has left.
         wait_for_restart(agent, run, "leave")
     lines = [f"{step['step']}: {step['result']}" for step in data["steps"]]
     remaining = format_count(len(data["remaining"]), "other head")
     lines.append(f"Head {data['left']} has left {remaining}, and continues alone.")
+    lines += describe_sole_files(data["sole_files"], KEEP_ITS_DISK)
     return CommandResult(data, lines=lines, changed=True)
 
 
