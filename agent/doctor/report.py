@@ -57,6 +57,10 @@ class ServicesLine(Struct, frozen=True):
     all: int
     paused: dict[str, str] = {}
     """The time (RFC 3339 UTC) until which restarts are paused, by service. `*` means all services."""
+    ready: int = 0
+    """How many of the `expected` are ready or idle."""
+    expected: int = 0
+    """How many services run or should run."""
 
 
 class ScanLine(Struct, frozen=True):

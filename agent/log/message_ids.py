@@ -123,6 +123,7 @@ MESSAGE_IDS = {
     "Service action": "79ae575d54cd5e618b71e24b871ac0d1",
     "Service is down": "b1afd88794075012a124e3ff924ac02f",
     "Service is up": "beb6238e0485516fa9723adb03e0f574",
+    "Service state changed": "4889142332744506bd032c0b39bf43be",
     "Service vanished": "3ebb0a6a975954fd97098d1dec504e28",
     "Services read": "9f6c09fe85455e518011e3f2938671f1",
     "Site certificate not used": "5fa70c5641c851c5a2029b2b888b54dc",

@@ -15,8 +15,9 @@ from agent.base.errors import AgentError, Conflict, DependencyFailed, Forbidden,
 from agent.base.shell import shell_quote
 from agent.services import result_messages
 from agent.services.action_requests import ServiceAction
-from agent.services.unit_status import ENABLED_STATES
-from agent.systemd.units import JobType, ServiceManager, Unit, UnitDetails
+from agent.services.permissions import Permissions
+from agent.services.service_state import ServiceState
+from agent.systemd.units import ENABLED_STATES, JobType, ServiceManager, Unit, UnitDetails
 
 log = structlog.get_logger()
 
@@ -59,12 +60,19 @@ class ServiceResult(Struct, frozen=True):
     """One of the actions changed something."""
     left_out: bool = False
     """A pattern matches the service, but does not select it. That is no fault."""
+    state: ServiceState = ServiceState.STOPPED
+    reason: str = ""
+    command: str | None = None
+    """These three are as in GET /head/services."""
 
 
 class ActionRunner:
     """Runs actions on units. `find` returns the current state of a unit."""
 
-    def __init__(self, manager: ServiceManager, find: Callable[[str], Unit | None], clock: Clock) -> None:
+    def __init__(
+        self, manager: ServiceManager, find: Callable[[str], Unit | None], clock: Clock, permissions: Permissions
+    ) -> None:
+        self._permissions = permissions
         self._manager = manager
         self._find = find
         self._clock = clock
@@ -94,6 +102,9 @@ class ActionRunner:
             status, detail = ActionStatus.TIMEOUT, err.reason
         except Conflict as err:
             status, detail = ActionStatus.UNSUPPORTED if err.code == "unsupported" else ActionStatus.FAILED, err.reason
+        except Forbidden as err:
+            self._permissions.record(unit, is_refused=True)
+            status, detail = ActionStatus.FAILED, err.reason
         except AgentError as err:
             status, detail = ActionStatus.FAILED, result_messages.add_unmask_command(err.reason, unit, self._find(unit))
         took = round(self._clock.monotonic() - started_at, 3)
@@ -128,6 +139,7 @@ class ActionRunner:
                 await self._manager.reset_failed(unit, timeout)
         before = await self._details(unit)  # a start stops conflicting units, so read them before
         job_result = await self._manager.run_job(_JOB_TYPES[action], unit, timeout, replace=replace)
+        self._permissions.record(unit, is_refused=False)
         now = self._find(unit)
         has_failed = now is not None and now.active_state == "failed"
         if job_result == "done" and starts and has_failed:
@@ -156,6 +168,11 @@ class ActionRunner:
         """Enable or disable a unit. The new state of its unit file decides whether that succeeded."""
         await self._manager.wait_until_current()  # `systemctl daemon-reload` is often the previous command.
         known = self._find(unit)  # None for an instance that does not run
+        if known is not None and known.is_init_script:
+            command = f"systemctl {action} {shell_quote(unit)}"
+            if known.is_wanted == (action is ServiceAction.ENABLE):
+                return ActionStatus.DONE, None
+            return ActionStatus.UNSUPPORTED, f"the agent cannot {action} an init script. Run: {command}"
         if known is not None and (why := _CANNOT_ENABLE_REASONS.get(known.file_state)):
             return ActionStatus.UNSUPPORTED, f"cannot {action} it: {why}"
         if action is ServiceAction.ENABLE:

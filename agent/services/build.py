@@ -40,6 +40,7 @@ def build_services(runtime: Runtime, config_path: Path, head_pause_reason: Calla
         state_file=JsonStateFile(live.config.state.directory / "services.json"),
         restart_wanted=lambda unit: health_checker.needs_restart(unit),
         head_pause_reason=lambda: mode.no_restart_reason or head_pause_reason(),
+        health=lambda unit: health_checker.health(unit),
     )
     health_checker: HealthChecker = HealthChecker(
         live,
@@ -47,13 +48,14 @@ def build_services(runtime: Runtime, config_path: Path, head_pause_reason: Calla
         clock,
         paused=lambda unit: bool(supervisor.restarter.pause_reason(unit)),
         on_failure=supervisor.restarter.wake.set,
+        on_result=supervisor.states.refresh,
     )
     return Services(
         units=units,
         supervisor=supervisor,
         health_checker=health_checker,
         routes=routes(supervisor),
-        checks=service_checks(supervisor, health_checker, live, clock),
+        checks=service_checks(supervisor, health_checker, live),
         metrics=[partial(service_metrics, supervisor, health_checker)],
         tasks=[supervisor.run, partial(health_checker.run, supervisor.unit)],
     )

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from agent.services.saved_state import PersistentStateFile
-from agent.services.unit_status import ENABLED_STATES, ONE_SHOT
+from agent.services.unit_status import ONE_SHOT, is_enabled
 from agent.systemd.units import ServiceManager, Unit
 
 _SERVICE = ".service"
@@ -101,9 +101,4 @@ class DependencyFailures:
 
 
 def _is_down_and_enabled(unit: Unit) -> bool:
-    return (
-        unit.active_state == "inactive"
-        and unit.file_state in ENABLED_STATES
-        and not unit.job_id
-        and unit.type != ONE_SHOT
-    )
+    return unit.active_state == "inactive" and is_enabled(unit) and not unit.job_id and unit.type != ONE_SHOT

@@ -9,12 +9,16 @@ import structlog
 
 from agent.base.environment import Clock
 from agent.base.loops import run_forever
+from agent.base.service_names import full_name, short_name
 from agent.config import CheckConfig, LiveConfig
 from agent.services.check_state import CheckState, ProbeResult, add_result, initial_state, is_checked
-from agent.services.unit_status import full_name, short_name
+from agent.services.service_facts import Health
 from agent.systemd.units import Unit
 
 log = structlog.get_logger()
+
+READY_INTERVAL = 1.0
+"""Seconds between extra attempts until a service answers for the first time. Their failures do not count."""
 
 
 class HealthChecker:
@@ -28,11 +32,13 @@ class HealthChecker:
         *,
         paused: Callable[[str], bool] = lambda _: False,
         on_failure: Callable[[], None] = lambda: None,
+        on_result: Callable[[str], None] = lambda _: None,
     ) -> None:
         """`connect` makes one attempt. `paused` returns whether the restarts of a unit are paused.
 
-        `on_failure` is called after each attempt while a check fails.
+        `on_failure` is called after each attempt while a check fails. `on_result` gets the unit after each attempt.
         """
+        self._on_result = on_result
         self._on_failure = on_failure
         self._live = live
         self._connect = connect
@@ -48,6 +54,22 @@ class HealthChecker:
         if state is None or state.since != unit.since or not self._is_checked(unit):
             return None
         return state
+
+    def health(self, unit: Unit) -> Health | None:
+        """What the check of a unit has shown since the unit's start. None if the unit has no check."""
+        name, now = short_name(unit.name), self._clock.monotonic()
+        if (check := self._live.config.checks.get(name)) is None:
+            return None
+        state = self._state_since_start(name, unit)
+        failure = state.last_result if state.failed else None
+        return Health(
+            target=check.http or check.tcp,
+            has_passed=state.has_answered,
+            error=failure.error if failure else None,
+            restart_may_help=failure is None or failure.restart_may_help,
+            in_start_period=now < state.started_at + check.start_period,
+            is_paused=self._is_paused(unit.name),
+        )
 
     def is_conclusive(self, unit: Unit) -> bool:
         """Return whether the results are conclusive. True for a unit that is not checked now."""
@@ -81,28 +103,41 @@ class HealthChecker:
                 self.config_changed.clear()
 
     async def _run_check(self, name: str, check: CheckConfig, find: Callable[[str], Unit | None]) -> None:
+        now = asyncio.get_running_loop().time
+        due = now()
         while True:
-            before = find(full_name(name))
-            if before is not None and self._is_checked(before):
+            is_due, before = now() >= due, find(full_name(name))
+            if before is not None and self._is_checked(before) and (is_due or self._is_awaited(name, before)):
                 attempt = await self._connect(check)
                 unit = find(full_name(name))
                 # Ignore the result if the service stopped or restarted during the attempt.
-                if unit is not None and unit.since == before.since and self._is_checked(unit):
+                is_current = unit is not None and unit.since == before.since and self._is_checked(unit)
+                if unit is not None and is_current and (is_due or attempt.error is None):
                     self._record_result(name, unit, attempt, check)
-            await asyncio.sleep(check.interval)
+            if is_due:
+                due = now() + check.interval
+            await asyncio.sleep(min(READY_INTERVAL, due - now()))
+
+    def _is_awaited(self, name: str, unit: Unit) -> bool:
+        state = self._state_since_start(name, unit)
+        return not state.has_answered and not state.failed
+
+    def _state_since_start(self, name: str, unit: Unit) -> CheckState:
+        state = self._states.get(name)
+        if state is None or state.since != unit.since:
+            return initial_state(unit, self._clock.monotonic(), self._clock.now().timestamp())
+        return state
 
     def _is_checked(self, unit: Unit) -> bool:
         return is_checked(unit, paused=self._is_paused(unit.name))
 
     def _record_result(self, name: str, unit: Unit, attempt: ProbeResult, check: CheckConfig) -> None:
-        now = self._clock.monotonic()
-        old = self._states.get(name)
-        if old is None or old.since != unit.since:
-            old = initial_state(unit, now, self._clock.now().timestamp())
-        new = self._states[name] = add_result(old, attempt, now, check)
+        old = self._state_since_start(name, unit)
+        new = self._states[name] = add_result(old, attempt, self._clock.monotonic(), check)
         if new.failed and not old.failed:
             log.warning("Health check failed", unit=unit.name, reason=attempt.error, failures=new.failures)
         elif old.failed and not new.failed:
             log.info("Health check passed again", unit=unit.name)
+        self._on_result(unit.name)
         if new.failed:
             self._on_failure()

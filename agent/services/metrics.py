@@ -6,10 +6,11 @@ from collections.abc import AsyncIterator
 
 from prometheus_client.metrics_core import Metric
 
+from agent.base.service_names import short_name
 from agent.services.health_checker import HealthChecker
 from agent.services.restarter import RestartCount
 from agent.services.supervisor import Supervisor
-from agent.services.unit_status import ENABLED_STATES, is_up, short_name, should_run
+from agent.services.unit_status import is_enabled, is_up
 from agent.web.exposition import counter, gauge
 
 
@@ -19,6 +20,24 @@ async def service_metrics(supervisor: Supervisor, checker: HealthChecker) -> Asy
     units = {short_name(unit.name): unit for unit in supervisor.units}
     restarts = {name: restarter.restart_counts.get(unit.name, RestartCount()) for name, unit in units.items()}
     checks = {name: checker.state(unit) for name, unit in units.items()}
+    states = {name: supervisor.states.assess(unit) for name, unit in units.items()}
+    problems = [(name, problem) for name, state in states.items() for problem in state.problems]
+    problems += supervisor.states.find_lone_problems().items() if supervisor.problem is None else ()
+    yield gauge(
+        "service_state",
+        "1 for the state of the service, as `cw-headctl services` shows it. Other states have no series.",
+        {(name, str(state.state)): 1 for name, state in states.items()},
+        "unit",
+        "state",
+    )
+    yield gauge(
+        "service_problem",
+        "1 for each problem of a service, or of a socket, timer or path, with the cause and level of its finding.",
+        {(name, problem.cause, str(problem.level)): 1 for name, problem in problems},
+        "unit",
+        "cause",
+        "level",
+    )
     yield gauge("unit_up", "1 if the service is up.", {name: is_up(unit) for name, unit in units.items()}, "unit")
     yield gauge(
         "unit_state",
@@ -30,13 +49,13 @@ async def service_metrics(supervisor: Supervisor, checker: HealthChecker) -> Asy
     yield gauge(
         "unit_enabled",
         "1 if the service is enabled.",
-        {name: unit.file_state in ENABLED_STATES for name, unit in units.items()},
+        {name: is_enabled(unit) for name, unit in units.items()},
         "unit",
     )
     yield gauge(
         "unit_should_run",
         "1 if the service should be up: it is enabled, not paused, not waiting, and not a finished one-shot.",
-        {name: should_run(unit) and not restarter.pause_reason(unit.name) for name, unit in units.items()},
+        {name: states[name].should_run and not restarter.pause_reason(unit.name) for name, unit in units.items()},
         "unit",
     )
     yield counter(

@@ -18,7 +18,7 @@ from dataclasses import dataclass, field
 from enum import StrEnum
 
 from agent.config import ServicesConfig
-from agent.services.unit_status import ENABLED_STATES, ONE_SHOT, OWN_UNIT, join_short_names
+from agent.services.unit_status import ONE_SHOT, OWN_UNIT, is_enabled, join_short_names
 from agent.systemd.units import Unit, UnitDetails
 
 HOUR = 3600.0
@@ -112,7 +112,7 @@ def _unsupervised_reason(unit: Unit) -> str:
         return "it is this agent, which systemd restarts"
     if unit.load_state != "loaded":
         return f"its unit file is {unit.load_state}"
-    if unit.file_state not in ENABLED_STATES:
+    if not is_enabled(unit):
         return f"it is not enabled ({unit.file_state or 'no unit file'})"
     if unit.type == ONE_SHOT:
         return "it is a one-shot service"

@@ -12,10 +12,12 @@ import structlog
 from agent.base.environment import Clock
 from agent.base.formatting import rfc3339
 from agent.config import LiveConfig
+from agent.services.advice import advise_start
 from agent.services.dependency_failures import DependencyFailures
+from agent.services.permissions import Permissions
 from agent.services.restart_policy import HOUR, DecisionType, RestartContext, RestartDecision, decide_restart
 from agent.services.saved_state import ALL_SERVICES, PersistentStateFile
-from agent.services.unit_status import journal_command, start_command
+from agent.services.service_facts import Permission, ServiceFacts
 from agent.systemd.units import ServiceManager, Unit
 
 log = structlog.get_logger()
@@ -49,6 +51,7 @@ class Restarter:
         start_restart: Callable[[str, str], None],
         needs_restart: Callable[[Unit], bool],
         head_pause_reason: Callable[[], str],
+        permissions: Permissions,
     ) -> None:
         """`find` returns the current state of a unit. `start_restart(unit, cause)` does not wait for the restart."""
         self._manager = manager
@@ -58,6 +61,7 @@ class Restarter:
         self._find = find
         self._start_restart = start_restart
         self._head_pause_reason = head_pause_reason
+        self._permissions = permissions
         self._needs_restart = needs_restart
         self._down_since: dict[str, float] = {}
         self._restart_times: dict[str, list[float]] = {}
@@ -207,10 +211,11 @@ class Restarter:
             return
         if decision.type is DecisionType.LIMIT_REACHED:
             self.restart_counts.setdefault(unit.name, RestartCount()).limits_reached += 1
-        _log_decision(unit, decision, self._clock.monotonic(), len(self._restart_times.get(unit.name, ())))
+        earlier = len(self._restart_times.get(unit.name, ()))
+        _log_decision(unit, decision, self._clock.monotonic(), earlier, self._permissions.of(unit))
 
 
-def _log_decision(unit: Unit, decision: RestartDecision, now: float, earlier: int) -> None:
+def _log_decision(unit: Unit, decision: RestartDecision, now: float, earlier: int, permission: Permission) -> None:
     wait = round(max(0.0, (decision.restart_at or now) - now), 1)
     match decision.type:
         case DecisionType.NO_RESTART:
@@ -223,7 +228,7 @@ def _log_decision(unit: Unit, decision: RestartDecision, now: float, earlier: in
                 unit=unit.name,
                 reason=decision.reason,
                 next_start=wait,
-                todo=f"run {journal_command(unit.name)}, fix the cause, then {start_command(unit.name)}",
+                todo=advise_start(ServiceFacts(unit, permission=permission)).todo,
             )
         case DecisionType.RESTART if unit.active_state == "active":
             log.warning("Restarting service that fails its health check", unit=unit.name)

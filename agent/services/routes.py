@@ -7,8 +7,9 @@ import msgspec
 from agent.base.errors import DependencyFailed, TimedOut
 from agent.config.values import duration
 from agent.services.actions import ActionStatus, ServiceResult
+from agent.services.service_row import Service
 from agent.services.supervisor import Supervisor
-from agent.services.unit_status import Service, is_up, to_service
+from agent.services.unit_status import is_up
 from agent.systemd.units import Unit
 from agent.web.event_streams import EVENT_STREAM_TYPE, encode_event, event_stream
 from agent.web.request_context import RequestContext, Result, parse_duration
@@ -65,7 +66,7 @@ class ServiceDetails(msgspec.Struct, frozen=True):
 
 @Route("GET", "/head/services", RouteAccess.KNOWN_HEAD, data=list[Service])
 async def list_services(request: RequestContext, supervisor: Supervisor) -> Result:
-    """List the services of this head, each up or down."""
+    """List the services of this head, each up or down, with its state and the next command."""
     await supervisor.wait_until_current()
     return Result(msgspec.Raw(supervisor.table_json))
 
@@ -111,7 +112,7 @@ async def show_service(request: RequestContext, supervisor: Supervisor) -> Resul
     decision = supervisor.restarter.decisions.get(unit_name)
     return Result(
         ServiceDetails(
-            service=to_service(unit),
+            service=supervisor.states.service(unit),
             exit=details.exit_description or None,
             decision=decision.reason if decision else None,
             next_restart=supervisor.restarter.next_restart(unit_name),

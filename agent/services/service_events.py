@@ -3,11 +3,23 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Callable
 from enum import StrEnum
 from typing import Any, NamedTuple
 
-from agent.services.unit_status import Service, short_name, to_service
-from agent.systemd.units import JobEnded, SystemdDisconnected, Unit, UnitChanged, UnitEvent, UnitRemoved, UnitSnapshot
+from agent.base.service_names import short_name
+from agent.services.service_facts import ServiceFacts
+from agent.services.service_row import Service, to_service
+from agent.systemd.units import (
+    JobEnded,
+    SystemdDisconnected,
+    TriggersChanged,
+    Unit,
+    UnitChanged,
+    UnitEvent,
+    UnitRemoved,
+    UnitSnapshot,
+)
 
 MAX_PENDING = 1000
 """A subscriber with more pending changes gets the whole table again."""
@@ -37,7 +49,14 @@ class ServiceEvent(NamedTuple):
 class ServiceEvents:
     """The table of services, and its subscribers."""
 
-    def __init__(self) -> None:
+    def __init__(
+        self,
+        describe: Callable[[Unit], Service] = lambda unit: to_service(ServiceFacts(unit)),
+        on_change: Callable[[Service | None, Service], None] = lambda _old, _new: None,
+    ) -> None:
+        """`describe` returns the row of a unit. `on_change` gets each changed row, except those of the first table."""
+        self._describe = describe
+        self._on_change = on_change
         self._services: dict[str, Service] = {}
         self._subscriptions: set[ServiceSubscription] = set()
         self.unavailable_reason: str | None = "systemd's units have not been read yet"
@@ -66,25 +85,30 @@ class ServiceEvents:
     def on_event(self, event: UnitEvent) -> None:
         """Apply an event of systemd. This never waits for a subscriber."""
         match event:
-            case UnitSnapshot(units, _):
-                self._services = {unit.name: to_service(unit) for unit in units}
+            case UnitSnapshot(units):
+                old, self._services = self._services, {unit.name: self._describe(unit) for unit in units}
+                for name, service in self._services.items():
+                    if self.revision and service != old.get(name):
+                        self._on_change(old.get(name), service)
                 self.unavailable_reason = None
                 self._resend_table()
             case UnitChanged(unit):
-                self._update(unit)
+                self.update(unit)
             case UnitRemoved(name):
                 if self._services.pop(name, None) is not None:
                     self._publish(name, ServiceEventType.REMOVED)
-            case JobEnded():
+            case JobEnded() | TriggersChanged():
                 pass
             case SystemdDisconnected(reason):
                 if self.unavailable_reason is None:
                     self.unavailable_reason = reason
                     self._resend_table()
 
-    def _update(self, unit: Unit) -> None:
-        old, new = self._services.get(unit.name), to_service(unit)
+    def update(self, unit: Unit) -> None:
+        """Publish the row of a unit if it has changed."""
+        old, new = self._services.get(unit.name), self._describe(unit)
         if new != old:
+            self._on_change(old, new)
             self._services[unit.name] = new
             self._publish(unit.name, ServiceEventType.ADDED if old is None else ServiceEventType.CHANGED)
 

@@ -20,17 +20,19 @@ from agent.base.service_names import describe_unknown, find_units, full_name, sh
 from agent.config import ConfigError, LiveConfig
 from agent.services.action_requests import ActionRequest, ServiceAction, parse_request, parse_services, unknown_names
 from agent.services.actions import ActionResult, ActionRunner, ActionStatus, ServiceResult
-from agent.services.crash_loops import CrashLoopDetector
+from agent.services.permissions import Permissions
 from agent.services.request_runner import RequestRunner
 from agent.services.restart_policy import DecisionType
 from agent.services.restarter import Restarter
 from agent.services.saved_state import ALL_SERVICES, PersistentStateFile
-from agent.services.service_events import ServiceEvents
-from agent.services.unit_status import OWN_UNIT, is_up, status
+from agent.services.service_facts import Health
+from agent.services.service_states import ServiceStates
+from agent.services.unit_status import OWN_UNIT, is_up
 from agent.systemd.units import (
     JobEnded,
     ServiceManager,
     SystemdDisconnected,
+    TriggersChanged,
     Unit,
     UnitChanged,
     UnitDetails,
@@ -60,11 +62,13 @@ class Supervisor:
         state_file: PersistentState | None = None,
         restart_wanted: Callable[[Unit], bool] = lambda _: False,
         head_pause_reason: Callable[[], str] = lambda: "",
+        health: Callable[[Unit], Health | None] = lambda _: None,
     ) -> None:
         """`check_config` raises ConfigError if the agent could not start with the configuration on disk.
 
         `state_file` survives a restart of the agent. `restart_wanted` returns whether a running unit
         needs a restart because it fails its health check. `head_pause_reason` returns why the head restarts nothing.
+        `health` returns the results of a unit's health check.
         """
         self._manager = manager
         self._live = live
@@ -72,21 +76,29 @@ class Supervisor:
         self._clock = clock
         self._loop = loops.add("services", _INTERVAL)
         self._saved = PersistentStateFile(state_file)
+        self._permissions = Permissions(live)
         self.restarter = Restarter(
-            manager, live, clock, self._saved, self.unit, self._start_restart, restart_wanted, head_pause_reason
+            manager,
+            live,
+            clock,
+            self._saved,
+            self.unit,
+            self._start_restart,
+            restart_wanted,
+            head_pause_reason,
+            self._permissions,
         )
-        self.action_runner = ActionRunner(manager, self.unit, clock)
-        self.crash_loops = CrashLoopDetector(clock)
+        self.action_runner = ActionRunner(manager, self.unit, clock, self._permissions)
         self._request_runner = RequestRunner(self.action_runner, live, clock, self._saved)
         self._units: dict[str, Unit] = {}
-        self.events = ServiceEvents()
+        self.states = ServiceStates(self._units, self.restarter, self._permissions, clock, health)
+        self.events = self.states.events
         self._primary_names: dict[str, str] = {}
-        self._table_json: bytes | None = None
+        self._table_json = (-1, b"")
+        """The revision of the table, and its JSON."""
         self._first_snapshot = asyncio.Event()
         self._outage: tuple[float, str] | None = (float("-inf"), "systemd's units have not been read yet")
         self._outage_logged = False
-        self.start_errors: dict[str, str] = {}
-        """Unit -> why the agent could not restart it. Removed when the unit is up."""
 
     @property
     def problem(self) -> str | None:
@@ -100,9 +112,9 @@ class Supervisor:
         """All services as a JSON list, cached until the next change. Raises Unavailable."""
         if self._outage is not None and (problem := self.problem) is not None:
             raise Unavailable(problem, code="systemd-away")
-        if self._table_json is None:
-            self._table_json = msgspec.json.encode(self.events.services)
-        return self._table_json
+        if self._table_json[0] != self.events.revision:
+            self._table_json = (self.events.revision, msgspec.json.encode(self.events.services))
+        return self._table_json[1]
 
     def unit(self, name: str) -> Unit | None:
         """The state of a unit, by its primary name."""
@@ -191,15 +203,15 @@ class Supervisor:
         for name, reason in request.left_out.items():
             results[name] = [ActionResult(action, ActionStatus.SKIPPED, reason, 0.0) for action in request.actions]
         return [
-            ServiceResult(
-                short_name(name),
-                self._status(name),
-                results[name],
-                changed=any(result.changed for result in results[name]),
-                left_out=name in request.left_out,
-            )
+            self._service_result(name, results[name], left_out=name in request.left_out)
             for name in (*request.units, *request.left_out)
         ]
+
+    def _service_result(self, name: str, results: list[ActionResult], *, left_out: bool) -> ServiceResult:
+        self.states.refresh(name)
+        row = self.states.service(Unit(name))
+        changed = any(result.changed for result in results)
+        return ServiceResult(row.name, row.status, results, changed, left_out, row.state, row.reason, row.command)
 
     async def _check_own_config(self) -> None:
         try:
@@ -244,6 +256,7 @@ class Supervisor:
             self._saved.state.paused = before
             raise
         log.info("Restarts paused" if seconds else "Restarts resumed", unit=units, seconds=seconds)
+        self.states.refresh()
         self.restarter.wake.set()
         if seconds:
             self.restarter.wake_within(seconds)
@@ -259,13 +272,12 @@ class Supervisor:
         """Read the details of a unit from systemd."""
         return await self._manager.read_details(unit)
 
-    def _status(self, name: str) -> str:
-        unit = self._units.get(name)
-        return status(unit) if unit is not None else "down"
-
     async def _run_once(self) -> None:
         if self._outage is None:
-            await self.restarter.run_once(self._units)
+            try:
+                await self.restarter.run_once(self._units)
+            finally:
+                self.states.refresh()
 
     def _start_restart(self, name: str, cause: str) -> None:
         self._request_runner.start_restart(name, self._restart(name, cause))
@@ -287,13 +299,18 @@ class Supervisor:
         if result.result is ActionStatus.DONE:
             log.info("Unit started again", unit=name, took=result.took)
         else:
-            self.start_errors[name] = result.detail or str(result.result)
+            self.states.start_errors[name] = result.detail or str(result.result)
             log.warning("Unit could not be started again", unit=name, reason=result.detail)
+        self.states.refresh(name)
 
     def _on_event(self, event: UnitEvent) -> None:
         match event:
-            case UnitSnapshot(units, boot):
+            case UnitSnapshot(units, boot, triggers):
+                self.states.triggers = triggers
                 self._on_snapshot(units, boot)
+            case TriggersChanged(triggers):
+                self.states.triggers = triggers
+                self.states.refresh()
             case UnitChanged(unit):
                 self._update_unit(unit)
             case UnitRemoved(name):
@@ -302,8 +319,6 @@ class Supervisor:
                 self._on_disconnected(reason, todo)
             case JobEnded(name, result):
                 self._on_job_ended(name, result)
-                return
-        self._table_json = None
         self.events.on_event(event)
 
     def _on_job_ended(self, name: str, result: str) -> None:
@@ -332,23 +347,22 @@ class Supervisor:
         if first:
             self._request_runner.resume_interrupted(self._units.get)
         self._first_snapshot.set()
+        self.restarter.wake.set()
 
     def _update_unit(self, unit: Unit) -> None:
         old, unit = self._units.get(unit.name), self._saved.restore_stopped(unit)
         self._units[unit.name] = unit
         self._update_names(old, unit)
         if is_up(unit):
-            self.start_errors.pop(unit.name, None)
-        if self._first_snapshot.is_set() and (old is None or is_up(old) != is_up(unit)):
-            _log_status(unit)
+            self.states.start_errors.pop(unit.name, None)
         self.restarter.on_change(old, unit)
-        self.crash_loops.on_change(old, unit)
+        self.states.crash_loops.on_change(old, unit)
 
     def _remove_unit(self, name: str) -> None:
         self._update_names(self._units.pop(name), None)
         self.restarter.forget(name)
         self._saved.forget(name)
-        self.crash_loops.forget(name)
+        self.states.crash_loops.forget(name)
         log.info("Service vanished", unit=name)
 
     def _update_names(self, old: Unit | None, new: Unit | None) -> None:
@@ -371,12 +385,3 @@ class Supervisor:
                 reason=reason,
                 todo=todo or "run `systemctl status dbus`. The agent reconnects automatically",
             )
-
-
-def _log_status(unit: Unit) -> None:
-    if is_up(unit):
-        log.info("Service is up", unit=unit.name, state=unit.active_state, sub_state=unit.sub_state)
-    else:
-        log.info(
-            "Service is down", unit=unit.name, state=unit.active_state, sub_state=unit.sub_state, result=unit.result
-        )

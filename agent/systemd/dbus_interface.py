@@ -26,6 +26,9 @@ NAME_HAS_NO_OWNER = "org.freedesktop.DBus.Error.NameHasNoOwner"
 HELPER_TEMPLATES = {"enable": "clusterware-head-agent-enable@", "disable": "clusterware-head-agent-disable@"}
 """Templates of one-shot units that run as root, and enable or disable the unit that is their instance name."""
 
+CLD_EXITED = 1
+"""CLD_EXITED of waitid(2): the status is an exit status. With a greater code it is a signal."""
+
 _UNIT_PATH_PREFIX = f"{SYSTEMD_PATH}/unit/"
 _ESCAPED = re.compile(r"_([0-9a-f]{2})")
 _UNSAFE = re.compile(r"[^A-Za-z0-9]|^[0-9]")
@@ -50,7 +53,7 @@ _PROPERTY_FIELDS = {
 }
 """Property -> field of Unit."""
 _SIGNALLED_PROPERTIES = {
-    SERVICE_INTERFACE: ("MainPID", "NRestarts", "Result"),
+    SERVICE_INTERFACE: ("MainPID", "NRestarts", "Result", "ExecMainCode"),
     UNIT_INTERFACE: (
         "ActiveState",
         "SubState",
@@ -62,6 +65,8 @@ _SIGNALLED_PROPERTIES = {
     ),
 }
 """Interface -> the properties that are read from its PropertiesChanged signals."""
+
+_FIELDS_OF_LOADED = ("condition_met", "refuses_start", "refuses_stop", "is_init_script", "is_wanted")
 
 UnitFields = Mapping[str, Any]
 """New values of the fields of a Unit."""
@@ -130,6 +135,10 @@ def parse_properties_changed(path: str, arguments: Any) -> tuple[str, UnitFields
     fields = {field: values[name] for name, field in _PROPERTY_FIELDS.items() if name in values}
     if not values.get("ConditionTimestamp") and not fields.get("condition_met"):
         fields.pop("condition_met", None)  # systemd has not tested the conditions yet
+    if "ExecMainCode" in values:
+        fields["was_killed"] = values["ExecMainCode"] > CLD_EXITED
+    if fields.get("sub_state") == "running":
+        fields["had_process"] = True
     if "Job" in values:
         fields["job_id"] = values["Job"][0]
     if "active_state" in fields:
@@ -152,7 +161,9 @@ def apply_fields(unit: Unit | None, fields: UnitFields) -> Unit | None:
 def keep_known_fields(old: Unit | None, read: Unit) -> Unit | None:
     """The unit as it was read, with the old fields that systemd has forgotten: the end time, and who stopped it."""
     if old is not None and not read.type:  # not loaded, so its properties were not read
-        read = replace(read, condition_met=old.condition_met)
+        read = replace(read, **{name: getattr(old, name) for name in _FIELDS_OF_LOADED})
+    if old is not None and old.type:  # The signals are more exact than the timestamps.
+        read = replace(read, had_process=old.had_process or read.sub_state == "running")
     if old is not None and old.active_state == read.active_state and read.since in (old.since, 0):
         read = replace(read, since=old.since, stop_requested=old.stop_requested)
     return apply_fields(read, {})
@@ -184,6 +195,15 @@ def was_stopped_on_request(result: str, run: RunTimestamps) -> bool:
     if result == "timeout" and run.active_exit - run.active_enter >= run.runtime_max:
         return False
     return run.main_start <= run.active_exit < run.main_exit
+
+
+def has_run_before_exit(active_enter: int, state_change: int, reloads: Sequence[Sequence[Any]]) -> bool:
+    """Return whether a unit that is `active (exited)` was `active (running)` before. Times are monotonic.
+
+    A unit that left no process has not changed since it became active, except by a reload. `reloads` is ExecReload=:
+    the fourth field from the end of each command is the time of its exit.
+    """
+    return bool(state_change > max([active_enter, *(command[-4] + 1_000_000 for command in reloads if command[-4])]))
 
 
 def to_agent_error(err: BusError, doing: str) -> AgentError:

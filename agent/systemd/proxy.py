@@ -102,7 +102,10 @@ class SystemdProxy:
                 unloaded[row[0]] = row
         units = await asyncio.gather(
             *(self._read_unit(row, installed, with_fields=True) for row in loaded.values()),
-            *(self._read_unit(row, installed, with_fields=row[3] != "inactive") for row in unloaded.values()),
+            *(
+                self._read_unit(row, installed, with_fields=row[3] != "inactive" or states.get(name) == "generated")
+                for name, row in unloaded.items()
+            ),
         )
         by_name = {unit.name: replace(unit, aliases=frozenset(aliases.get(unit.name, ()))) for unit in units}
         return UnitListing(by_name, installed)
@@ -140,7 +143,7 @@ class SystemdProxy:
 
     async def system_state(self) -> str:
         """The state of the system, such as `running` or `degraded`."""
-        return str(await self._get(SYSTEMD_PATH, MANAGER_INTERFACE, "SystemState"))
+        return str(await self.get(SYSTEMD_PATH, MANAGER_INTERFACE, "SystemState"))
 
     async def is_shutting_down(self) -> bool:
         """Return whether the machine shuts down or reboots."""
@@ -148,7 +151,7 @@ class SystemdProxy:
 
     async def boot_time(self) -> int:
         """The time at which systemd started, in microseconds since 1970."""
-        return int(await self._get(SYSTEMD_PATH, MANAGER_INTERFACE, "UserspaceTimestamp"))
+        return int(await self.get(SYSTEMD_PATH, MANAGER_INTERFACE, "UserspaceTimestamp"))
 
     async def file_state(self, name: str) -> str:
         """The state of a unit file on disk. Empty without a file."""
@@ -191,7 +194,8 @@ class SystemdProxy:
             row for row in await self._call_for_list("ListUnitsByPatterns", "(asas)", [], patterns) if row[0] in wanted
         ]
 
-    async def _get(self, path: str, interface: str, name: str) -> Any:
+    async def get(self, path: str, interface: str, name: str) -> Any:
+        """Read one property of an object."""
         arguments = pack_values("(ss)", interface, name)
         (value,) = await self._bus.call(
             SYSTEMD_NAME, path, PROPERTIES_INTERFACE, "Get", arguments, timeout=CALL_TIMEOUT
@@ -201,36 +205,52 @@ class SystemdProxy:
     async def _read_unit(self, row: Any, files: Mapping[str, str], *, with_fields: bool) -> Unit:
         """Make a Unit from a row of ListUnits. `with_fields` reads the other fields too, which loads the unit."""
         name, description, load_state, active_state, sub_state, _following, path, job_id, *_ = row
+        file_state = files[name] if name in files else await self.file_state(name)
         fields = {}
         if with_fields:
             try:
                 fields = await self._read_unit_fields(path, active_state)
+                fields |= await self._read_process_fields(path, sub_state)
+                if file_state == "generated":
+                    fields |= await self._read_generated_fields(path)
             except BusError as err:
                 if err.name in (CLOSED, NO_REPLY):
                     raise
                 log.debug("Unit not readable", unit=name, reason=err.message)
-        state = files.get(name)
-        return Unit(
-            name,
-            description,
-            load_state,
-            active_state,
-            sub_state,
-            file_state=state if state is not None else await self.file_state(name),
-            job_id=job_id,
-            **fields,
+        return Unit(name, description, load_state, active_state, sub_state, file_state, job_id=job_id, **fields)
+
+    async def _read_process_fields(self, path: str, sub_state: str) -> dict[str, Any]:
+        if sub_state != "exited":
+            return {"had_process": sub_state == "running"}
+        code, *times = await asyncio.gather(
+            self.get(path, SERVICE_INTERFACE, "ExecMainCode"),
+            self.get(path, UNIT_INTERFACE, "ActiveEnterTimestampMonotonic"),
+            self.get(path, UNIT_INTERFACE, "StateChangeTimestampMonotonic"),
+            self.get(path, SERVICE_INTERFACE, "ExecReload"),
         )
+        had_process = dbus_interface.has_run_before_exit(*times)
+        return {"had_process": had_process, "was_killed": code > dbus_interface.CLD_EXITED}
+
+    async def _read_generated_fields(self, path: str) -> dict[str, Any]:
+        source, wanted_by, required_by = await asyncio.gather(
+            *(self.get(path, UNIT_INTERFACE, name) for name in ("SourcePath", "WantedBy", "RequiredBy"))
+        )
+        is_wanted = any(unit.endswith(".target") for unit in (*wanted_by, *required_by))
+        return {"is_init_script": "/init.d/" in source, "is_wanted": is_wanted}
 
     async def _read_unit_fields(self, path: str, active_state: str) -> dict[str, Any]:
-        unit, service = partial(self._get, path, UNIT_INTERFACE), partial(self._get, path, SERVICE_INTERFACE)
-        main_pid, restarts, result, kind, since = await asyncio.gather(
+        unit, service = partial(self.get, path, UNIT_INTERFACE), partial(self.get, path, SERVICE_INTERFACE)
+        main_pid, restarts, result, kind, since, refuses_start, refuses_stop = await asyncio.gather(
             service("MainPID"),
             service("NRestarts"),
             service("Result"),
             service("Type"),
             unit(dbus_interface.since_property(active_state)),
+            unit("RefuseManualStart"),
+            unit("RefuseManualStop"),
         )
         fields = {"main_pid": main_pid, "restarts": restarts, "result": result, "type": kind, "since": since}
+        fields |= {"refuses_start": refuses_start, "refuses_stop": refuses_stop}
         if active_state == "inactive":
             tested, met = await asyncio.gather(unit("ConditionTimestamp"), unit("ConditionResult"))
             fields["condition_met"] = not tested or bool(met)

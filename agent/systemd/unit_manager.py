@@ -34,10 +34,13 @@ from agent.systemd.dbus_interface import (
 )
 from agent.systemd.jobs import UNKNOWN_RESULT, JobResults
 from agent.systemd.proxy import CALL_TIMEOUT, SystemdProxy
+from agent.systemd.triggers import is_trigger, read_triggers
 from agent.systemd.units import (
     JobEnded,
     JobType,
     SystemdDisconnected,
+    Trigger,
+    TriggersChanged,
     Unit,
     UnitChanged,
     UnitDetails,
@@ -88,6 +91,8 @@ class SystemdUnitManager:
         self._full_read_due = False
         self._newly_loaded: set[str] = set()
         """Units that systemd has loaded and the agent has not read yet."""
+        self._triggers: tuple[Trigger, ...] = ()
+        self._triggers_due = False
         self._reloading = False
         """True during a daemon-reload. systemd then signals that all units disappear and come back."""
         self._up_to_date = asyncio.Event()
@@ -249,7 +254,7 @@ class SystemdUnitManager:
             else:
                 self._on_event(SystemdDisconnected("systemd is not on the system bus"))
             while not bus.closed:
-                if not self._full_read_due and not self._newly_loaded:
+                if not self._is_read_due:
                     await self._wake.wait()
                 self._wake.clear()
                 if self._full_read_due:
@@ -257,7 +262,9 @@ class SystemdUnitManager:
                     listed = True
                 elif self._newly_loaded:
                     await self._read_newly_loaded(systemd)
-                if not self._full_read_due and not self._newly_loaded:
+                elif self._triggers_due:
+                    await self._read_changed_triggers(systemd)
+                if not self._is_read_due:
                     self._up_to_date.set()
             self._on_event(SystemdDisconnected("the system bus closed the connection"))
         except BusError as err:
@@ -267,21 +274,32 @@ class SystemdUnitManager:
             await bus.close()
         return listed
 
+    @property
+    def _is_read_due(self) -> bool:
+        return self._full_read_due or bool(self._newly_loaded) or self._triggers_due
+
+    async def _read_changed_triggers(self, systemd: SystemdProxy) -> None:
+        self._triggers_due = False
+        if (triggers := await read_triggers(systemd, self._units, self._selection)) != self._triggers:
+            self._triggers = triggers
+            self._on_event(TriggersChanged(triggers))
+
     async def _read_all_units(self, systemd: SystemdProxy) -> None:
-        self._full_read_due, self._changes_during_read = False, []
+        self._full_read_due, self._triggers_due, self._changes_during_read = False, False, []
         self._newly_loaded.clear()
         try:
             await systemd.subscribe()
             if not self._full_read_due:
                 self._reloading = False  # the signal for its end was lost: systemd answers no calls during a reload
             boot, listing = await asyncio.gather(systemd.boot_time(), systemd.list_units(self._selection))
+            self._triggers = await read_triggers(systemd, listing.units, self._selection)
         finally:
             meanwhile, self._changes_during_read = self._changes_during_read, None
         self._file_states = listing.file_states
         self._units = self._merge_changes(listing.units, meanwhile)
         self._systemd = systemd
         self._connected.set()
-        self._on_event(UnitSnapshot(tuple(self._units.values()), boot))
+        self._on_event(UnitSnapshot(tuple(self._units.values()), boot, self._triggers))
         await self._job_results.end_missing(systemd.job_exists)
 
     async def _read_newly_loaded(self, systemd: SystemdProxy) -> None:
@@ -320,6 +338,8 @@ class SystemdUnitManager:
         else:
             self._units[name] = new
             self._on_event(UnitChanged(new))
+            if old is not None and old.has_ended and not new.has_ended and not new.type:
+                self._on_loaded(name)  # It was inactive when systemd loaded it, so its properties were not read.
 
     def _updated_unit(self, unit: Unit | None, name: str, fields: UnitFields) -> Unit | None:
         """The unit after a change. A unit that systemd unloads still exists if it is installed."""
@@ -333,6 +353,9 @@ class SystemdUnitManager:
 
         def decode_change(path: str, arguments: Any) -> tuple[str, UnitFields] | None:
             return parse_properties_changed(path, arguments) if is_followed(unit_name(path)) else None
+
+        def decode_trigger(path: str, _arguments: Any) -> str | None:
+            return name if is_trigger(name := unit_name(path)) else None
 
         def decode_first(_path: str, arguments: Any) -> Any:
             return arguments.unpack()[0]
@@ -357,6 +380,9 @@ class SystemdUnitManager:
             bus.on_signal(
                 SYSTEMD_NAME, PROPERTIES_INTERFACE, "PropertiesChanged", interface, decode_change, self._on_changed
             )
+        bus.on_signal(
+            SYSTEMD_NAME, PROPERTIES_INTERFACE, "PropertiesChanged", UNIT_INTERFACE, decode_trigger, self._on_trigger
+        )
         on_manager_signal("UnitNew", decode_unit, self._on_loaded)
         on_manager_signal("UnitRemoved", decode_unit, self._on_unloaded)
         on_manager_signal("JobRemoved", decode_job, self._on_job_ended)
@@ -387,6 +413,11 @@ class SystemdUnitManager:
     def _on_changed(self, change: tuple[str, UnitFields]) -> None:
         if not self._reloading:
             self._apply_change(*change)
+
+    def _on_trigger(self, _name: str) -> None:
+        self._triggers_due = True
+        self._up_to_date.clear()
+        self._wake.set()
 
     def _on_loaded(self, name: str) -> None:
         if not self._reloading:

@@ -9,6 +9,9 @@ from typing import Protocol
 
 from typing_extensions import override
 
+ENABLED_STATES = frozenset({"enabled", "enabled-runtime"})
+"""Unit file states in which a unit starts at boot (is-enabled in systemctl(1))."""
+
 
 @dataclass(frozen=True, slots=True)
 class Unit:
@@ -38,6 +41,43 @@ class Unit:
     """simple, notify, oneshot, ... Empty if the unit is not loaded."""
     condition_met: bool = True
     """False if a condition failed at the last start."""
+    had_process: bool = False
+    """True if it has been `active (running)` since the boot, as far as the agent can tell."""
+    was_killed: bool = False
+    """A signal ended its last main process."""
+    refuses_start: bool = False
+    """RefuseManualStart=."""
+    refuses_stop: bool = False
+    """RefuseManualStop=."""
+    is_init_script: bool = False
+    """systemd has generated it from a script in init.d."""
+    is_wanted: bool = False
+    """It is generated, and a target starts it. That is how a generator enables a unit."""
+
+    @property
+    def has_ended(self) -> bool:
+        """True if it is inactive or has failed."""
+        return self.active_state in ("inactive", "failed")
+
+
+@dataclass(frozen=True, slots=True)
+class Trigger:
+    """A socket, timer or path, in systemd's words."""
+
+    name: str
+    starts: tuple[str, ...]
+    """The units that it starts. A socket with Accept=yes may have none."""
+    load_state: str = "loaded"
+    active_state: str = "active"
+    file_state: str = "enabled"
+    result: str = "success"
+    refuses_start: bool = False
+    condition_met: bool = True
+
+    @property
+    def is_enabled(self) -> bool:
+        """True if it starts at boot."""
+        return self.file_state in ENABLED_STATES
 
 
 @dataclass(frozen=True, slots=True)
@@ -89,6 +129,14 @@ class UnitSnapshot:
     units: tuple[Unit, ...]
     booted_at: int = 0
     """When systemd started, in microseconds since 1970. It changes only with a reboot."""
+    triggers: tuple[Trigger, ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class TriggersChanged:
+    """All triggers of the units, after a change of one."""
+
+    triggers: tuple[Trigger, ...]
 
 
 @dataclass(frozen=True, slots=True)
@@ -122,7 +170,7 @@ class JobEnded:
     result: str
 
 
-UnitEvent = UnitSnapshot | UnitChanged | UnitRemoved | SystemdDisconnected | JobEnded
+UnitEvent = UnitSnapshot | UnitChanged | UnitRemoved | TriggersChanged | SystemdDisconnected | JobEnded
 
 
 class JobType(StrEnum):

@@ -19,14 +19,19 @@ from agent.heads.certificate_findings import check_certificate, check_site_certi
 from agent.heads.clock_findings import check_clocks
 from agent.heads.etcd_member import EtcdMemberStatus
 from agent.heads.findings import HeadFacts, check_head_states, check_names, check_signing_keys, check_versions
-from agent.services.findings import HealthCheckFacts, ServiceFacts, check_health_checks, check_services
-from agent.services.unit_status import to_service
+from agent.services.findings import to_finding
+from agent.services.service_facts import Health, ServiceFacts
+from agent.services.service_state import assess
 from agent.systemd.units import Unit
 from agent.tokens.findings import check_signing_key
 from tests.support.clock import StillClock
 
 NOW = datetime(2027, 1, 1, tzinfo=UTC)
-DOWN = to_service(Unit("dhcpd.service", active_state="failed", result="exit-code", file_state="enabled"))
+DOWN = Unit("dhcpd.service", active_state="failed", result="exit-code", file_state="enabled")
+
+
+def about_service(unit=DOWN, **facts):
+    return to_finding("dhcpd", assess(ServiceFacts(unit, **facts)).problems[0])
 
 
 def member(uid, *, healthy=True):
@@ -59,11 +64,16 @@ RELEASED = [
     ("99b5b3", check_clocks("a", {"b": 20.0})[0]),
     ("dc7cdf", check_certificate("this head", NOW + timedelta(days=20), NOW)),
     ("35e7d8", check_site_certificate(None, NOW + timedelta(days=2), NOW)[0]),
-    ("8eb687", check_services([ServiceFacts(DOWN)])[0]),
-    ("341f37", check_services([ServiceFacts(DOWN, reached_limit=True)])[0]),
-    ("a8a88e", check_services([ServiceFacts(DOWN, crash_loop=True)])[0]),
-    ("4e8f30", check_services([ServiceFacts(DOWN, pause_reason="restarts are paused")])[0]),
-    ("477b05", check_health_checks([HealthCheckFacts(name="dhcpd", target="localhost:67", error="no answer")])[0]),
+    ("8eb687", about_service()),
+    ("341f37", about_service(reached_limit=True)),
+    ("a8a88e", about_service(crash_loop=True)),
+    ("4e8f30", about_service(pause_reason="restarts are paused")),
+    (
+        "477b05",
+        about_service(
+            Unit("dhcpd.service", active_state="active"), health=Health(target="localhost:67", error="no answer")
+        ),
+    ),
 ]
 
 

@@ -7,15 +7,11 @@ from typing import Any
 
 import pytest
 
-from agent.services.unit_status import (
-    full_name,
-    journal_command,
-    short_name,
-    should_run,
-    start_command,
-    status,
-    to_service,
-)
+from agent.base.service_names import full_name, short_name
+from agent.services.advice import advise_start
+from agent.services.service_facts import ServiceFacts
+from agent.services.service_row import to_service
+from agent.services.unit_status import status
 from agent.systemd.units import Unit
 
 FAILED = Unit("clusterware-x.service", active_state="failed", sub_state="failed", file_state="enabled", result="signal")
@@ -41,7 +37,7 @@ def test_up_is_active_reloading_or_activating_with_a_process(active_state: str, 
 
 
 def test_a_failed_service_has_a_time_and_no_pid() -> None:
-    made = to_service(replace(FAILED, since=1_795_459_113_933_700, restarts=3))
+    made = to_service(ServiceFacts(replace(FAILED, since=1_795_459_113_933_700, restarts=3)))
     assert (made.name, made.unit, made.status) == ("clusterware-x", "clusterware-x.service", "down")
     assert made.since == "2026-11-23T18:38:33.933Z"
     assert made.pid is None
@@ -49,11 +45,11 @@ def test_a_failed_service_has_a_time_and_no_pid() -> None:
 
 
 def test_times_always_have_milliseconds() -> None:
-    assert to_service(replace(FAILED, since=1_795_459_113_000_000)).since == "2026-11-23T18:38:33.000Z"
+    assert to_service(ServiceFacts(replace(FAILED, since=1_795_459_113_000_000))).since == "2026-11-23T18:38:33.000Z"
 
 
 def test_an_unknown_time_is_null() -> None:
-    assert to_service(FAILED).since is None
+    assert to_service(ServiceFacts(FAILED)).since is None
 
 
 @pytest.mark.parametrize("name", ["httpd", "clusterware-*", "x@1", "a.b"])
@@ -76,9 +72,10 @@ def test_names_and_patterns_get_their_suffix_once(name: str) -> None:
     ],
 )
 def test_being_down_is_a_fault_only_for_some_units(changes: dict[str, Any], *, expected: bool) -> None:
-    assert should_run(replace(FAILED, **changes)) is expected
+    assert to_service(ServiceFacts(replace(FAILED, **changes))).should_run is expected
 
 
 def test_commands_are_quoted_for_a_shell() -> None:
-    assert journal_command(r"a\x2db.service") == r"`journalctl -n 50 -u 'a\x2db.service'`"
-    assert start_command(r"a\x2db.service") == r"`cw-headctl services start 'a\x2db'`"
+    todo = advise_start(ServiceFacts(replace(FAILED, name=r"a\x2db.service"))).todo
+    assert r"`journalctl -n 50 -u 'a\x2db.service'`" in todo
+    assert r"`cw-headctl services start 'a\x2db'`" in todo

@@ -96,6 +96,8 @@ class FakeUnit:
             "Type": Variant("s", "simple"),
             "ConditionTimestamp": Variant("t", self.since.get("InactiveExit", 0)),
             "ConditionResult": Variant("b", True),  # noqa: FBT003  a value, no switch
+            "RefuseManualStart": Variant("b", False),  # noqa: FBT003
+            "RefuseManualStop": Variant("b", False),  # noqa: FBT003
             "RuntimeMaxUSec": Variant("t", 2**64 - 1),
             "ExecMainStartTimestampMonotonic": Variant("t", self.main_start),
             "ExecMainExitTimestampMonotonic": Variant("t", self.main_exit),

@@ -1,0 +1,57 @@
+"""What the agent knows about a service: the input of `service_state.assess`."""
+
+from __future__ import annotations
+
+from enum import StrEnum
+
+from msgspec import Struct
+
+from agent.systemd.units import Trigger, Unit
+
+
+class Permission(StrEnum):
+    """Whether the agent may start and stop a service."""
+
+    GRANTED = "granted"
+    NOT_APPLIED = "not-applied"
+    """polkit's rule does not have the service until `cw-headctl config apply`."""
+    NEVER = "never"
+
+
+class Health(Struct, frozen=True, kw_only=True):
+    """The health check of a service that runs."""
+
+    target: str
+    """What the agent connects to."""
+    has_passed: bool = False
+    """The service has answered since its start."""
+    error: str | None = None
+    """Why the check has failed. None until enough attempts in a row have failed."""
+    restart_may_help: bool = True
+    in_start_period: bool = False
+    """The service may still take its time to answer for the first time."""
+    is_paused: bool = False
+
+
+class ServiceFacts(Struct, frozen=True):
+    """A unit, and what the agent has seen and decided about it."""
+
+    unit: Unit
+    triggers: tuple[Trigger, ...] = ()
+    health: Health | None = None
+    """None without a health check."""
+    permission: Permission = Permission.GRANTED
+    no_restart_reason: str = ""
+    """Why the agent does not restart the service, or not yet."""
+    will_restart: bool = False
+    """The agent restarts the service after a delay."""
+    reached_limit: bool = False
+    """The agent has restarted the service as often as it may within an hour."""
+    crash_loop: bool = False
+    """systemd restarts the service again and again."""
+    starting_for: float = 0.0
+    """Seconds since the start began, if it has not finished."""
+    pause_reason: str = ""
+    """Why restarts of the service are paused, and until when."""
+    start_error: str = ""
+    """Why the agent's last attempt to start the service failed."""

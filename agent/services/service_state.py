@@ -1,0 +1,262 @@
+"""The one state of a service, with its reason and the next command. Every view shows the result of `assess`. Pure.
+
+The ID of a finding is made from its detail up to the first colon or semicolon, without parentheses. Operators have
+stored these IDs, so that part of a `Problem.detail` must not change.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from enum import StrEnum
+
+from msgspec import Struct
+
+from agent.base.formatting import format_duration
+from agent.base.service_names import short_name
+from agent.doctor.finding import Level
+from agent.services.advice import (
+    Advice,
+    advise_reading,
+    advise_repair,
+    advise_reset,
+    advise_start,
+    advise_trigger,
+)
+from agent.services.service_facts import ServiceFacts
+from agent.services.unit_status import ONE_SHOT, is_enabled, is_starting, is_up
+from agent.systemd.units import Trigger, Unit
+
+LONG_START = 300.0
+"""Seconds after which a start that has not finished is a problem."""
+HEALTH_CHECK_FAILED = "health-check-failed"
+_DAEMON_TYPES = ("forking", "notify", "notify-reload", "dbus")
+_LOAD_FAULTS = {"masked": "it is masked", "not-found": "its unit file is gone"}
+
+
+class ServiceState(StrEnum):
+    """The states of a service. docs/services.md explains each."""
+
+    READY = "ready"
+    STARTING = "starting"
+    UNCHECKED = "unchecked"
+    UNHEALTHY = "unhealthy"
+    NO_PROCESS = "no-process"
+    CRASHING = "crashing"
+    FAILED = "failed"
+    IDLE = "idle"
+    FINISHED = "finished"
+    SKIPPED = "skipped"
+    STOPPING = "stopping"
+    STOPPED = "stopped"
+    MASKED = "masked"
+    BROKEN = "broken"
+    NOT_INSTALLED = "not-installed"
+    UNKNOWN = "unknown"
+
+
+class Problem(Struct, frozen=True):
+    """Something to act on. Each problem is one finding."""
+
+    cause: str
+    level: Level
+    detail: str
+    advice: Advice
+
+
+class Assessment(Struct, frozen=True):
+    """The state of a service."""
+
+    state: ServiceState
+    reason: str
+    problems: tuple[Problem, ...]
+    """The worst first."""
+    should_run: bool
+    """It is a fault if the service is down."""
+
+    @property
+    def level(self) -> Level:
+        """The level of the worst problem."""
+        return self.problems[0].level if self.problems else Level.OK
+
+    @property
+    def command(self) -> str | None:
+        """The next command. None if there is nothing to do."""
+        return self.problems[0].advice.command if self.problems else None
+
+    @property
+    def is_available(self) -> bool:
+        """The service does its work now, or on demand."""
+        return self.state in (ServiceState.READY, ServiceState.IDLE)
+
+    @property
+    def is_expected(self) -> bool:
+        """The service counts among those that should be available."""
+        is_under_way = self.state in (ServiceState.STARTING, ServiceState.UNCHECKED)
+        return self.should_run or self.is_available or is_under_way or self.level is Level.FAILED
+
+
+def assess(facts: ServiceFacts) -> Assessment:
+    """Return the state of a service, its reason, and its problems with their next commands."""
+    state, reason = _find_state(facts)
+    should_run = _should_run(facts.unit, state)
+    problems = sorted(_find_problems(facts, state, should_run=should_run), key=lambda problem: -problem.level.severity)
+    return Assessment(state, problems[0].detail if problems else reason, tuple(problems), should_run)
+
+
+def assess_trigger(trigger: Trigger, service: Unit | None = None) -> Problem | None:
+    """Return the problem of a socket, timer or path. `service` is the unit that it starts, if the agent follows it."""
+    is_needed = service is None or service.has_ended
+    subject = "it" if service is None else f"{trigger.name}, which starts it,"
+    if trigger.active_state == "failed":
+        level = Level.FAILED if trigger.is_enabled and is_needed else Level.WARNING
+        detail = f"{subject} has failed ({trigger.result})"
+        return Problem("trigger-failed", level, detail, advise_trigger(trigger, service))
+    if trigger.active_state == "inactive" and trigger.is_enabled and trigger.condition_met and is_needed:
+        detail = f"{subject} is enabled and stopped"
+        return Problem("trigger-stopped", Level.FAILED, detail, advise_trigger(trigger, service))
+    return None
+
+
+def _should_run(unit: Unit, state: ServiceState) -> bool:
+    if not is_enabled(unit) or is_starting(unit) or state is ServiceState.IDLE:
+        return False
+    return unit.active_state != "inactive" or (unit.type != ONE_SHOT and unit.condition_met)
+
+
+def _find_state(facts: ServiceFacts) -> tuple[ServiceState, str]:
+    """Return the state, and its reason for the case that there is no problem."""
+    unit = facts.unit
+    if is_starting(unit):
+        return ServiceState.STARTING, "systemd has queued its start"
+    if unit.has_ended:
+        return _find_ended_state(facts)
+    if unit.active_state == "deactivating":
+        return ServiceState.STOPPING, "systemd is stopping it"
+    if facts.crash_loop or unit.sub_state.startswith("auto-restart"):
+        return ServiceState.CRASHING, f"it has ended ({unit.result}), and systemd starts it again"
+    if unit.active_state == "activating":
+        is_one_shot = unit.type == ONE_SHOT
+        return ServiceState.STARTING, "it is doing its work" if is_one_shot else "it has not reported that it is ready"
+    if is_up(unit):
+        return _find_active_state(facts)
+    return ServiceState.UNKNOWN, f"systemd calls it {unit.active_state} ({unit.sub_state})"
+
+
+def _find_active_state(facts: ServiceFacts) -> tuple[ServiceState, str]:
+    unit, health = facts.unit, facts.health
+    has_exited = unit.sub_state == "exited"
+    if has_exited and unit.type != ONE_SHOT and (unit.was_killed or (unit.had_process and unit.type in _DAEMON_TYPES)):
+        return ServiceState.NO_PROCESS, "its process has ended"
+    runs = "it has done its work, and left no process" if has_exited else "it runs"
+    if health is None:
+        return ServiceState.READY, runs
+    if health.is_paused:
+        return ServiceState.READY, f"{runs}; its health check is paused"
+    if health.error is not None:
+        return ServiceState.UNHEALTHY, health.error
+    if health.has_passed:
+        return ServiceState.READY, f"{runs}, and passes its health check"
+    state = ServiceState.STARTING if health.in_start_period else ServiceState.UNCHECKED
+    return state, f"{runs}, but has not passed its health check yet ({health.target})"
+
+
+def _find_ended_state(facts: ServiceFacts) -> tuple[ServiceState, str]:
+    unit = facts.unit
+    if unit.load_state == "masked":
+        return ServiceState.MASKED, _describe_load_fault(unit)
+    if unit.load_state == "not-found":
+        return ServiceState.NOT_INSTALLED, _describe_load_fault(unit)
+    if unit.load_state != "loaded":
+        return ServiceState.BROKEN, _describe_load_fault(unit)
+    if unit.active_state == "failed":
+        return ServiceState.FAILED, f"it failed ({unit.result})"
+    if any(trigger.active_state == "failed" for trigger in facts.triggers):
+        return ServiceState.FAILED, "a unit that starts it has failed"
+    if not unit.condition_met:
+        return ServiceState.SKIPPED, "a condition of its unit file is not met"
+    if waiting := [trigger.name for trigger in facts.triggers if trigger.active_state == "active"]:
+        return ServiceState.IDLE, f"it waits to be started by {', '.join(waiting)}"
+    if unit.type == ONE_SHOT and unit.since:
+        return ServiceState.FINISHED, "it has done its work"
+    return ServiceState.STOPPED, "it does not run, and need not"
+
+
+def _find_problems(facts: ServiceFacts, state: ServiceState, *, should_run: bool) -> Iterator[Problem]:
+    unit = facts.unit
+    # A trigger comes first: a start of the service alone would hide that it is missing.
+    yield from filter(None, (assess_trigger(trigger, unit) for trigger in facts.triggers))
+    if problem := _find_run_problem(facts, state, should_run=should_run):
+        suffix = f"; the agent could not start it: {facts.start_error}" if facts.start_error else ""
+        yield Problem(problem.cause, problem.level, problem.detail + suffix, problem.advice)
+    if state is not ServiceState.NO_PROCESS and (problem := _find_health_problem(facts)):
+        yield problem
+    if unit.load_state != "loaded" and is_up(unit):
+        detail = f"it runs, but will not start again: {_describe_load_fault(unit)}"
+        yield Problem("unit-not-loadable", Level.WARNING, detail, advise_repair(unit))
+
+
+def _find_run_problem(facts: ServiceFacts, state: ServiceState, *, should_run: bool) -> Problem | None:
+    unit = facts.unit
+    if facts.crash_loop:
+        now = "up now" if unit.active_state == "active" else f"{unit.active_state} ({unit.sub_state})"
+        detail = f"it keeps failing: systemd restarted it {unit.restarts} times; it is {now}"
+        advice = advise_start(facts) if unit.has_ended else advise_reading(unit.name, ", and fix the cause")
+        return Problem("crash-loop", Level.FAILED, detail, advice)
+    if unit.active_state == "activating" and facts.starting_for > LONG_START:
+        took = format_duration(facts.starting_for)
+        detail = f"it has been starting for {took}, and has not reported that it is ready"
+        return Problem("start-slow", Level.WARNING, detail, advise_reading(unit.name))
+    if state is ServiceState.NO_PROCESS:
+        detail = "its process has ended, but systemd still calls it active (exited)"
+        level = Level.WARNING if facts.pause_reason else Level.FAILED
+        return Problem("no-process", level, detail, advise_start(facts))
+    if is_starting(unit):
+        advice = Advice("wait; `systemctl list-jobs` shows which jobs come first", "systemctl list-jobs")
+        return Problem("start-queued", Level.WARNING, "it is starting: systemd has queued its start", advice)
+    if is_up(unit) or state is ServiceState.STARTING:
+        return None
+    return _find_down_problem(facts, should_run=should_run)
+
+
+def _find_down_problem(facts: ServiceFacts, *, should_run: bool) -> Problem | None:
+    unit = facts.unit
+    if facts.reached_limit:
+        detail = f"it failed ({unit.result}), and has reached the limit of restarts: {facts.no_restart_reason}"
+        return Problem("restart-limit", Level.FAILED, detail, advise_start(facts))
+    words = f"{unit.active_state}, {unit.result}" if unit.result != "success" else unit.active_state
+    if should_run and facts.pause_reason:
+        detail = f"it is down ({words}): {facts.pause_reason}"
+        return Problem("restarts-paused", Level.WARNING, detail, advise_start(facts))
+    if should_run:
+        why = "the agent restarts it after a delay" if facts.will_restart else facts.no_restart_reason
+        why = _describe_load_fault(unit) if unit.load_state != "loaded" else why
+        detail = f"it is enabled and down ({words}){f': {why}' if why else ''}"
+        return Problem("service-down", Level.FAILED, detail, advise_start(facts, or_disable=True))
+    if unit.active_state == "failed":
+        detail = f"it failed ({unit.result}), and is not enabled"
+        is_on_demand = any(trigger.active_state == "active" for trigger in facts.triggers)
+        if is_on_demand:
+            detail += f": {', '.join(trigger.name for trigger in facts.triggers)} starts it"
+        return Problem("service-failed", Level.WARNING, detail, advise_reset(unit))
+    if unit.load_state not in ("loaded", *_LOAD_FAULTS):
+        return Problem("unit-not-loadable", Level.WARNING, _describe_load_fault(unit), advise_repair(unit))
+    return None
+
+
+def _find_health_problem(facts: ServiceFacts) -> Problem | None:
+    health, unit = facts.health, facts.unit
+    if health is None or health.error is None or health.is_paused or unit.active_state not in ("active", "reloading"):
+        return None
+    detail = f"it runs, but fails its health check ({health.target}): {health.error}"
+    if facts.start_error:
+        detail += f"; the agent could not restart it: {facts.start_error}"
+    correct = (
+        f"; if the service is right, correct [check {short_name(unit.name)}], "
+        "then run `systemctl reload clusterware-head-agent`"
+    )
+    advice = advise_start(facts) if health.restart_may_help else advise_reading(unit.name, correct)
+    return Problem(HEALTH_CHECK_FAILED, Level.FAILED, detail, advice)
+
+
+def _describe_load_fault(unit: Unit) -> str:
+    return _LOAD_FAULTS.get(unit.load_state, f"systemd cannot load its unit file ({unit.load_state})")
