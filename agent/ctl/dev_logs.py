@@ -11,6 +11,8 @@ from typing import Any, TextIO
 
 from agent.config.mode import DEV_LOG
 from agent.ctl.result import CliError, ExitStatus
+from agent.ctl.service_names import find_logged_units
+from agent.log.journal_query import DEFAULT_LINES, is_line_count
 
 _LEVELS = ("error", "warning", "info", "debug")
 _JOURNAL_OPTIONS = ("since", "explain", "engine")
@@ -22,8 +24,15 @@ def show_logs(arguments: Namespace) -> None:
     """Print the lines since the start of the agent."""
     count = _check_options(arguments)
     with open(arguments.dev_directory / DEV_LOG, encoding="utf-8", errors="replace") as file:
+
+        def has_lines(unit: str) -> bool:
+            file.seek(0)
+            return any(unit in _units(line) for line in _read_lines(file))
+
+        units = set(find_logged_units(arguments.agent, [] if arguments.unit is None else [arguments.unit], has_lines))
+        file.seek(0)
         while True:
-            for line in deque((line for line in _read_lines(file) if _matches(line, arguments)), count):
+            for line in deque((line for line in _read_lines(file) if _matches(line, arguments, units)), count):
                 print(json.dumps(line) if arguments.json else _format_line(line), flush=True)
             if not arguments.follow:
                 return
@@ -33,12 +42,12 @@ def show_logs(arguments: Namespace) -> None:
 
 def _check_options(arguments: Namespace) -> int | None:
     """Return the number of lines to show, None for all. Raises CliError."""
-    lines = arguments.lines or "100"
+    lines = arguments.lines or DEFAULT_LINES
     if option := next((name for name in _JOURNAL_OPTIONS if getattr(arguments, name)), None):
         problem = f"--{option} needs the journal, and an agent with --dev does not log to it"
     elif arguments.priority not in (None, "err", *_LEVELS):
         problem = f"--priority must be one of {', '.join(_LEVELS)}"
-    elif lines != "all" and not (lines.isdecimal() and len(lines) < 10):
+    elif not is_line_count(lines):
         problem = "--lines must be a number, or all"
     else:
         return None if lines == "all" else int(lines)
@@ -53,10 +62,15 @@ def _read_lines(file: TextIO) -> Iterator[dict[str, Any]]:
             continue
 
 
-def _matches(line: dict[str, Any], arguments: Namespace) -> bool:
-    unit = arguments.unit
+def _units(line: dict[str, Any]) -> list[str | None]:
+    unit = line.get("unit")
+    return unit if isinstance(unit, list) else [unit]
+
+
+def _matches(line: dict[str, Any], arguments: Namespace, units: set[str]) -> bool:
+    if units and units.isdisjoint(_units(line)):
+        return False
     wanted = {
-        "unit": unit if unit is None or "." in unit else f"{unit}.service",
         "request_id": arguments.request,
         "peer": arguments.peer,
         "head_uid": arguments.head_uid,

@@ -36,7 +36,7 @@ def run_command(arguments: Namespace) -> ExitStatus:
         agent = _select_head(arguments, agent)
 
     def run() -> CommandResult | None:
-        if not arguments.all_heads:
+        if not arguments.all_heads or vars(arguments).get("rolling"):  # A rolling restart takes the heads itself.
             return run_on_head(arguments, agent)
         return run_on_all_heads(arguments, agent, lambda head: run_on_head(arguments, head))
 

@@ -3,13 +3,17 @@
 from __future__ import annotations
 
 from argparse import ArgumentParser, Namespace, _SubParsersAction
+from collections.abc import Iterator
+from contextlib import contextmanager
 from typing import Any
 
-from agent.base.shell import shell_quote
-from agent.ctl.agent_client import request
-from agent.ctl.parser import add_command
+from agent.base.service_names import is_pattern
+from agent.ctl.agent_client import get_cluster_info, request
+from agent.ctl.parser import add_command, parse_seconds
 from agent.ctl.result import CliError, CommandResult, ExitStatus, degraded_if
-from agent.ctl.service_names import SERVICE_HELP, ServiceNames
+from agent.ctl.rolling_restart import DEFAULT_SETTLE, DEFAULT_WAIT, restart_rolling
+from agent.ctl.screen import Extra, Prose
+from agent.ctl.service_names import SERVICE_HELP, ServiceNames, is_old_version, logs_command
 
 _ACTIONS = {"start": "", "stop": "", "restart": "", "reload": "", "enable": "start", "disable": "stop"}
 """The actions on services, each with the action that --now adds."""
@@ -26,36 +30,56 @@ def add_action_commands(commands: _SubParsersAction[ArgumentParser]) -> None:
 
     for name, now in _ACTIONS.items():
         summary = f"{name.capitalize()} services, and wait for the result"
-        action = add_command(commands, name, run_action, summary, changes=True)
+        action = add_command(commands, name, restart if name == "restart" else run_action, summary, changes=True)
         action.add_argument("service", metavar="SERVICE", nargs="+", action=ServiceNames, help=SERVICE_HELP)
         action.set_defaults(action=name, now=False)
         if now:
             action.add_argument("--now", action="store_true", help=f"also {now} them")
+        if name == "restart":
+            _add_rolling_options(action)
+
+
+def _add_rolling_options(parser: ArgumentParser) -> None:
+    text = "with --all-heads: go on to the next head only when the services are ready, and stop at the first failure"
+    parser.add_argument("--rolling", action="store_true", help=text)
+    text = f"with --rolling: how long a service may take to be ready (default: {DEFAULT_WAIT:g})"
+    parser.add_argument("--wait", metavar="SECONDS", type=parse_seconds, help=text)
+    text = f"with --rolling: how long it must stay ready (default: {DEFAULT_SETTLE:g})"
+    parser.add_argument("--settle", metavar="SECONDS", type=parse_seconds, help=text)
+
+
+def restart(arguments: Namespace) -> CommandResult:
+    """Restart services: on one head, or with --rolling on all."""
+    if arguments.rolling and not arguments.all_heads:
+        raise CliError("--rolling takes one head after the other. Add --all-heads", ExitStatus.USAGE)
+    if not arguments.rolling and (arguments.wait, arguments.settle) != (None, None):
+        raise CliError("--wait and --settle work only with --rolling", ExitStatus.USAGE)
+    return restart_rolling(arguments) if arguments.rolling else run_action(arguments)
 
 
 def run_action(arguments: Namespace) -> CommandResult:
     """Start, stop, restart, reload, enable or disable services.
 
-    Failed if systemd's job failed. Degraded if a service was started and did not stay up.
+    Failed if systemd's job failed. Degraded if a service was started and did not stay up, or if the
+    patterns select nothing.
     """
     action = arguments.action
     words = f"{action},{_ACTIONS[action]}" if arguments.now else action
     doing = f"{action} {', '.join(arguments.service)}"
     body = {"status": words, "services": arguments.service}
-    services = request(arguments.agent, "POST", "/head/services", body, doing=doing, partial=(502, 504)).data
+    with _explain_patterns(arguments, doing):
+        services = request(arguments.agent, "POST", "/head/services", body, doing=doing, partial=(502, 504)).data
     steps = [(service, step) for service in services for step in service["actions"]]
-    results = {step["result"] for _, step in steps}
-    lines = []
-    if failed := results - {"done", "skipped"}:
-        units = " ".join(f"-u {shell_quote(service['name'])}" for service in services)
-        lines.append(f"To see why: journalctl -n 20 {units}")
+    results = {step["result"] for service, step in steps if not service.get("left_out")}
+    failed = {service["name"]: None for service, step in steps if step["result"] not in ("done", "skipped")}
+    lines = [] if results else ["Nothing was done. To include a service that was skipped, name it."]
     down_again = _find_down_again(arguments, services)
-    lines += [
-        f"{name} was started, and is down again. Run: journalctl -n 20 -u {shell_quote(name)}" for name in down_again
-    ]
+    lines += [f"{name} was started, and is down again." for name in down_again]
+    if names := [*failed, *down_again]:
+        lines.append(f"To see why: {logs_command(names)}")
     return CommandResult(
         services,
-        ("name", "status", "action", "result", "took", "detail"),
+        ("name", "status", "action", "result", Extra("took"), Prose("detail")),
         [
             (
                 service["name"],
@@ -68,9 +92,22 @@ def run_action(arguments: Namespace) -> CommandResult:
             for service, step in steps
         ],
         lines,
-        ExitStatus.FAILED if failed else degraded_if(down_again or "skipped" in results),
+        ExitStatus.FAILED if failed else degraded_if(down_again or "skipped" in results or not results),
         changed=any(step.get("changed", step["result"] != "skipped") for _, step in steps),
     )
+
+
+@contextmanager
+def _explain_patterns(arguments: Namespace, doing: str) -> Iterator[None]:
+    """An agent of 0.2 takes a pattern for a wrong name."""
+    try:
+        yield
+    except CliError as err:
+        has_patterns = err.http_status == 422 and any(map(is_pattern, arguments.service))
+        if has_patterns and is_old_version(get_cluster_info(arguments.agent, doing).get("version")):
+            reason = "the agent is older than 0.3.0, and takes no patterns. Name each service"
+            raise CliError(f"cannot {doing}: {reason}", ExitStatus.USAGE) from None
+        raise
 
 
 def _find_down_again(arguments: Namespace, services: list[dict[str, Any]]) -> list[str]:
@@ -107,7 +144,8 @@ def _change_pause(arguments: Namespace, verb: str, body: dict[str, Any]) -> Comm
     if bool(arguments.service) == arguments.all:
         raise CliError(f"cannot {verb} restarts: name the services, or add --all for all of them", ExitStatus.USAGE)
     body["services"] = arguments.service
-    reply = request(arguments.agent, "POST", f"/head/services/{verb}", body, doing=f"{verb} restarts")
+    with _explain_patterns(arguments, f"{verb} restarts"):
+        reply = request(arguments.agent, "POST", f"/head/services/{verb}", body, doing=f"{verb} restarts")
     until = reply.data
     rows = [("all services" if name == "*" else name, time) for name, time in until.items()]
     return CommandResult(

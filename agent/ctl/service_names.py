@@ -1,13 +1,26 @@
-"""The names of services on the command line."""
+"""The names of services on the command line. The agent knows what they mean."""
 
 from __future__ import annotations
 
 from argparse import Action, ArgumentParser, Namespace
+from collections.abc import Callable, Sequence
+from dataclasses import replace
 from typing import Any
+from urllib.parse import quote
 
 from agent.base.forms import split_list
+from agent.base.service_names import describe_unknown, find_units, full_name, is_pattern, short_name
+from agent.base.shell import shell_quote
+from agent.ctl.agent_client import AgentEndpoint, request
+from agent.ctl.result import CliError, ExitStatus
 
-SERVICE_HELP = "a name as `cw-headctl services` lists it"
+SERVICE_HELP = "a name as `cw-headctl services` lists it, an alias, or a pattern such as 'clusterware-*'"
+_LOOKUP_TIMEOUT = 10.0
+"""Seconds. The journal is also needed while the agent hangs."""
+
+
+class UnknownServiceError(CliError):
+    """A name or a pattern means no service of the head."""
 
 
 class ServiceNames(Action):
@@ -18,3 +31,60 @@ class ServiceNames(Action):
     ) -> None:
         names = [name for value in values for name in split_list(value)]
         setattr(namespace, self.dest, list(dict.fromkeys(names or values)))
+
+
+def service_route(name: str) -> str:
+    """The path of one service."""
+    return f"/head/service/{quote(name, safe='')}"
+
+
+def logs_command(names: Sequence[str]) -> str:
+    """The command that shows the journal of services."""
+    return f"cw-headctl services logs {' '.join(map(shell_quote, names))}"
+
+
+def is_old_version(version: str | None) -> bool:
+    """Return whether an agent of this version takes no patterns. The first release does not tell its version."""
+    return version is None or version.startswith("0.2.")
+
+
+def get_services(agent: AgentEndpoint, names: Sequence[str], verb: str) -> list[dict[str, Any]]:
+    """The data of GET /head/service/NAME for each service that the names mean. Raises CliError: "cannot VERB ..."."""
+    found: dict[str, dict[str, Any]] = {}
+    for name in names:
+        doing = f"{verb} {name}"
+        for one in _match_services(agent, name, doing) if is_pattern(name) or not name else [name]:
+            try:
+                details = request(agent, "GET", service_route(one), doing=doing).data
+            except CliError as err:
+                if err.code != "not-found":
+                    raise
+                raise UnknownServiceError(str(err), err.exit_status, err.http_status, err.code) from None
+            found.setdefault(details["service"]["unit"], details)
+    return list(found.values())
+
+
+def _match_services(agent: AgentEndpoint, pattern: str, doing: str) -> list[str]:
+    names = {row["unit"]: row["unit"] for row in request(agent, "GET", "/head/services", doing=doing).data}
+    if units := find_units(pattern, names):
+        return [short_name(unit) for unit in units]
+    raise UnknownServiceError(f"cannot {doing}: {describe_unknown(pattern, names)}", code="not-found")
+
+
+def find_logged_units(agent: AgentEndpoint, names: Sequence[str], has_lines: Callable[[str], bool]) -> list[str]:
+    """The units that names mean in a log. Raises CliError.
+
+    A unit that is gone has lines too, and the agent may not answer. Then a name counts as it is, if it `has_lines`.
+    """
+    agent, units = replace(agent, timeout=agent.timeout or _LOOKUP_TIMEOUT), []
+    for name in names:
+        try:
+            units += [details["service"]["unit"] for details in get_services(agent, [name], "show the lines of")]
+        except CliError as err:
+            if unit := next(filter(has_lines, (full_name(name), name) if name else ()), None):
+                units.append(unit)
+            elif isinstance(err, UnknownServiceError):
+                raise CliError(str(err), ExitStatus.USAGE, code=err.code) from None
+            else:
+                raise
+    return list(dict.fromkeys(units))

@@ -2,20 +2,17 @@
 
 from __future__ import annotations
 
-import http.client
 import json
 import time
 from argparse import Namespace
-from collections.abc import Iterator
 from typing import Any
 
-from agent.ctl.agent_client import AgentEndpoint, connection_error, parse_envelope, send_request
+from agent.ctl.event_stream import read_events
 from agent.ctl.output import eprint, sanitize
 from agent.ctl.result import CliError, ExitStatus
+from agent.ctl.service_names import UnknownServiceError, get_services
 
 _ACTION = "watch the services"
-_READ_TIMEOUT = 45.0
-"""Seconds without data after which the connection counts as broken. The agent sends a comment every 15 s."""
 
 
 def print_events(arguments: Namespace) -> None:
@@ -23,23 +20,20 @@ def print_events(arguments: Namespace) -> None:
 
     Raises CliError if the first connection fails.
     """
-    has_started = is_connected = has_table = False
-    names = {name.removesuffix(".service") for name in arguments.service}
+    has_started = is_connected = False
+    names: set[str] = set()
     try:
         while True:
             try:
-                for event, data in _read_events(arguments.agent):
+                for event, data in read_events(arguments.agent, "/head/services/events", _ACTION):
                     if has_started and not is_connected:
                         eprint("cw-headctl: connected again")
                     has_started = is_connected = True
                     if event == "table":
-                        missing = sorted(names - {service["name"] for service in data})
-                        if missing and not has_table:
-                            reason = f"this head has no service {missing[0]}. To list the services: cw-headctl services"
-                            raise CliError(f"cannot {_ACTION}: {reason}", ExitStatus.USAGE)
-                        for name in missing:  # An upgrade can remove a unit file for a moment.
+                        listed = {service["name"] for service in data}
+                        names = names or _find_names(arguments, listed)
+                        for name in sorted(names - listed):  # An upgrade can remove a unit file for a moment.
                             _print_event(arguments, names, "removed", {"name": name, "unit": f"{name}.service"})
-                        has_table = True
                     _print_event(arguments, names, event, data)
             except CliError as err:
                 if not has_started or err.exit_status in (ExitStatus.USAGE, ExitStatus.DENIED):
@@ -52,27 +46,13 @@ def print_events(arguments: Namespace) -> None:
         return
 
 
-def _read_events(agent: AgentEndpoint) -> Iterator[tuple[str, Any]]:
-    """Yield the events of one connection, each with its data. Raises CliError when it ends."""
-    connection = http.client.HTTPConnection("localhost")
+def _find_names(arguments: Namespace, listed: set[str]) -> set[str]:
+    """Return the names of the services that the arguments mean. Raises CliError."""
     try:
-        response = send_request(connection, agent, "GET", "/head/services/events", timeout=_READ_TIMEOUT)
-        if response.status != 200:
-            parse_envelope(response.status, response.read(), agent, _ACTION)
-        name = ""
-        while line := response.readline():
-            field, _, value = line.decode().rstrip("\n").partition(": ")
-            if field == "event":
-                name = value
-            elif field == "data" and name == "end":
-                raise CliError(f"cannot {_ACTION}: {json.loads(value)['reason']}")
-            elif field == "data":
-                yield name, json.loads(value)
-        raise http.client.RemoteDisconnected("the agent closed the connection")
-    except (OSError, http.client.HTTPException) as err:
-        raise connection_error(err, agent, _ACTION, _READ_TIMEOUT) from None
-    finally:
-        connection.close()
+        found = get_services(arguments.agent, [name for name in arguments.service if name not in listed], "watch")
+    except UnknownServiceError as err:
+        raise CliError(str(err), ExitStatus.USAGE, code=err.code) from None
+    return listed.intersection(arguments.service) | {details["service"]["name"] for details in found}
 
 
 def _print_event(arguments: Namespace, names: set[str], event: str, data: Any) -> None:

@@ -9,6 +9,7 @@ from pathlib import Path
 
 from agent.config.mode import DEV_LOG, DEV_MARKER
 from agent.config.system_files import AGENT_UNIT, ETCD_UNIT
+from agent.log.journal_query import journalctl_environment
 
 _MAX_JOURNAL_BYTES = 2 * 2**20
 """The newest lines are kept."""
@@ -87,11 +88,9 @@ def _read_end(log: Path) -> str:
 
 def _read_journal() -> str:
     """Return the lines of the agent and its etcd, the newest first."""
-    # journalctl 257 would send its exit status to systemd in the agent's name.
-    environment = {name: value for name, value in os.environ.items() if name != "NOTIFY_SOCKET"}
     try:
         with subprocess.Popen(
-            _JOURNALCTL, env=environment, stdout=subprocess.PIPE, stderr=subprocess.STDOUT
+            _JOURNALCTL, env=journalctl_environment(), stdout=subprocess.PIPE, stderr=subprocess.STDOUT
         ) as process:
             assert process.stdout is not None
             text = process.stdout.read(_MAX_JOURNAL_BYTES)

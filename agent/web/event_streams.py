@@ -37,7 +37,7 @@ RETRY_MILLISECONDS = 1000
 POLL_INTERVAL = 1.0
 """Seconds between two reads of a value that `snapshot_stream` follows."""
 _EVENT_END = b"\n\n"
-_KEEP_ALIVE_COMMENT = b": still here\n\n"
+KEEP_ALIVE_COMMENT = b": still here\n\n"
 _END_EVENT_TIMEOUT = 0.2
 _TCP_USER_TIMEOUT = 30_000
 """Milliseconds without an acknowledgement after which the kernel closes the connection."""
@@ -184,7 +184,7 @@ async def event_stream(
             async with asyncio.timeout(keep_alive):
                 await has_events.wait()
         except TimeoutError:
-            yield _KEEP_ALIVE_COMMENT
+            yield KEEP_ALIVE_COMMENT
         else:
             yield b"".join(map(encode, take_events()))
 
@@ -208,7 +208,7 @@ async def snapshot_stream(
             yield encode_event(name, value)
         elif now() - sent_at >= keep_alive:
             sent_at = now()
-            yield _KEEP_ALIVE_COMMENT
+            yield KEEP_ALIVE_COMMENT
         await asyncio.sleep(interval)
 
 

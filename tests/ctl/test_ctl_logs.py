@@ -8,8 +8,8 @@ from agent.ctl.commands.logs import journalctl_command
 from agent.ctl.parser import parse_arguments
 
 
-def command(*words: str) -> str:
-    return " ".join(journalctl_command(parse_arguments(["logs", *words])))
+def command(*words: str, units: tuple[str, ...] = ()) -> str:
+    return " ".join(journalctl_command(parse_arguments(["logs", *words]), units))
 
 
 @pytest.mark.parametrize(
@@ -35,7 +35,7 @@ def test_logs_trusts_only_lines_of_the_agent_systemd_and_root() -> None:
         f"_PID=1 UNIT={unit}-etcd.service",
         f"_SYSTEMD_UNIT={unit}-etcd.service",
     ]
-    assert command("--unit", "dhcpd", "--peer", "p").partition("--no-pager ")[2].split(" + ") == [
+    assert command("--peer", "p", units=("dhcpd.service",)).partition("--no-pager ")[2].split(" + ") == [
         f"_SYSTEMD_UNIT={unit}.service UNIT=dhcpd.service PEER=p",
         "SYSLOG_IDENTIFIER=cw-headctl _UID=0 UNIT=dhcpd.service PEER=p",
     ]

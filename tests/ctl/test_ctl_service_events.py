@@ -139,7 +139,7 @@ async def test_a_broken_connection_is_made_again(path: Path, events: ServiceEven
 async def test_an_unknown_service_is_a_wrong_argument(path: Path, events: ServiceEvents) -> None:
     streams = EventStreams()
     async with served(path, routes(events), streams=streams), watching(path, "sshd") as watch:
-        assert "this head has no service sshd" in await watch.error_line()
+        assert "there is no service sshd" in await watch.error_line()
         assert await watch.process.wait() == 2
         await wait_for(lambda: not len(streams))
 

@@ -37,7 +37,7 @@ def test_a_failed_action_is_a_table_and_a_failure(tmp_path: Path) -> None:
         done = ctl(agent.socket, "services", "enable", "--now", odd)
     assert done.returncode == ExitStatus.FAILED
     assert done.stdout.splitlines()[1].split() == [odd, "down", "start", "failed", "1.2", "s", "-"]
-    assert f"journalctl -n 20 -u {shlex.quote(odd)}" in done.stdout
+    assert f"cw-headctl services logs {shlex.quote(odd)}" in done.stdout
     assert agent.requests[0].body == {"status": "enable,start", "services": [odd]}
 
 
@@ -84,7 +84,7 @@ def test_the_status_shows_the_decision_about_restarts(tmp_path: Path) -> None:
     assert status.returncode == ExitStatus.DEGRADED
     assert "  conflicts     its start would stop x.service" in status.stdout.splitlines()
     assert "  agent         does not restart it: it conflicts with x" in status.stdout.splitlines()
-    assert "run on that head: journalctl " in status.stdout
+    assert f"Run on head {TWO}: journalctl -n 10 -u dns.service" in status.stdout
     assert {"name=dns", "restarts=2", "attempted=yes", "conflicts=x.service"} <= {*fields.stdout.splitlines()}
 
 

@@ -5,9 +5,15 @@ from __future__ import annotations
 from types import SimpleNamespace
 from unittest.mock import AsyncMock
 
+from agent.base.errors import NotFound
+from agent.base.service_names import describe_unknown
 from agent.services.service_events import ServiceEvents
 
 
 def supervisor_with(events: ServiceEvents) -> SimpleNamespace:
-    """Return the part of a supervisor that GET /head/services/events uses."""
-    return SimpleNamespace(events=events, wait_until_current=AsyncMock())
+    """Return the part of a supervisor that GET /head/services/events uses. It knows no aliases."""
+
+    async def find_unit(name: str) -> str:
+        raise NotFound(describe_unknown(name, ()))
+
+    return SimpleNamespace(events=events, find_unit=find_unit, wait_until_current=AsyncMock())

@@ -4,13 +4,16 @@ from __future__ import annotations
 
 import os
 from argparse import ArgumentParser, Namespace
-from collections.abc import Iterator
-from typing import NoReturn
+from collections.abc import Iterator, Sequence
 
 from agent.base.forms import normalize_uid
 from agent.config.system_files import ETCD_UNIT, SERVICE_UNIT
 from agent.ctl.command_journal import SYSLOG_IDENTIFIER
+from agent.ctl.journalctl import MAY_NOT_READ, run_journalctl
 from agent.ctl.parser import set_command
+from agent.ctl.result import CliError, ExitStatus
+from agent.ctl.service_names import find_logged_units
+from agent.log.journal_query import DEFAULT_LINES, can_read_journal, has_output
 
 
 def add_arguments(parser: ArgumentParser) -> None:
@@ -19,7 +22,7 @@ def add_arguments(parser: ArgumentParser) -> None:
     parser.add_argument("--follow", "-f", action="store_true", help="show new lines as they come")
     parser.add_argument("--lines", "-n", metavar="N", help="how many, or all (default: 100, and all with --since)")
     parser.add_argument("--since", metavar="TIME", help="such as -1h, today or 2026-11-24")
-    parser.add_argument("--unit", metavar="SERVICE", help="only lines about that service")
+    parser.add_argument("--unit", metavar="SERVICE", help="only lines about that service, or those of a pattern")
     parser.add_argument("--request", metavar="ID", help="only lines of that request, by its X-Request-Id")
     parser.add_argument(
         "--peer", metavar="UID", type=normalize_uid, help="only requests of that head; or an address, or local"
@@ -33,16 +36,25 @@ def add_arguments(parser: ArgumentParser) -> None:
     parser.add_argument("--engine", action="store_true", help="add the lines of the agent's etcd")
 
 
-def show_logs(arguments: Namespace) -> NoReturn:
-    """Replace this process by journalctl."""
-    command = journalctl_command(arguments)
-    os.execvp(command[0], command)
+def show_logs(arguments: Namespace) -> None:
+    """Run journalctl. Raises CliError if it would show nothing only because it may not look."""
+    if not can_read_journal():
+        if os.geteuid() == 0:
+            raise CliError("cannot read the journal: this head has none. Run: systemctl status systemd-journald")
+        raise CliError(f"cannot read the journal: {MAY_NOT_READ}", ExitStatus.DENIED)
+    names = [] if arguments.unit is None else [arguments.unit]
+    units = find_logged_units(arguments.agent, names, _has_lines_about)
+    run_journalctl(journalctl_command(arguments, units), arguments)
 
 
-def journalctl_command(arguments: Namespace) -> list[str]:
-    """Return the command line of journalctl."""
+def _has_lines_about(unit: str) -> bool:
+    return has_output(["journalctl", "--lines=1", f"_SYSTEMD_UNIT={SERVICE_UNIT}", f"UNIT={unit}"])
+
+
+def journalctl_command(arguments: Namespace, units: Sequence[str] = ()) -> list[str]:
+    """Return the command line of journalctl. `units` are those that --unit means."""
     command = ["journalctl", "--no-hostname"]
-    lines = arguments.lines or (None if arguments.since else "100")
+    lines = arguments.lines or (None if arguments.since else DEFAULT_LINES)
     if lines:
         command.append(f"--lines={lines}")
     command.append(f"--since={arguments.since}" if arguments.since else "--no-pager")
@@ -54,22 +66,21 @@ def journalctl_command(arguments: Namespace) -> list[str]:
         command.append("--catalog")
     if arguments.json:
         command += ["--output=json", "--quiet"]  # Otherwise there are lines that are not JSON.
-    for group in _match_groups(arguments):
+    for group in _match_groups(arguments, units):
         command += [*group, "+"]  # + is "or". All matches between two of them must hold.
     return command[:-1]
 
 
-def _match_groups(arguments: Namespace) -> Iterator[list[str]]:
+def _match_groups(arguments: Namespace, units: Sequence[str]) -> Iterator[list[str]]:
     """Yield groups of matches. Each contains a field that only journald or root can set."""
-    unit = arguments.unit
     fields = {
-        "UNIT": unit if unit is None or "." in unit else f"{unit}.service",
         "REQUEST_ID": arguments.request,
         "PEER": arguments.peer,
         "HEAD_UID": arguments.head_uid,
         "AUDIT": "1" if arguments.audit else None,
     }
-    matches = [f"{name}={value}" for name, value in fields.items() if value is not None]
+    matches = [f"UNIT={unit}" for unit in units]  # Matches of the same field are alternatives.
+    matches += [f"{name}={value}" for name, value in fields.items() if value is not None]
     yield [f"_SYSTEMD_UNIT={SERVICE_UNIT}", *matches]
     yield [f"SYSLOG_IDENTIFIER={SYSLOG_IDENTIFIER}", "_UID=0", *matches]
     if matches:

@@ -2,19 +2,17 @@
 
 from __future__ import annotations
 
-import shlex
-import subprocess
 from argparse import ArgumentParser, Namespace
 from collections.abc import Iterator
 from typing import Any
-from urllib.parse import quote
 
 from agent.ctl.agent_client import request
 from agent.ctl.parser import add_command, add_subcommands, set_command
 from agent.ctl.result import CommandResult, degraded_if
 from agent.ctl.screen import Extra, age
 from agent.ctl.service_actions import add_action_commands
-from agent.ctl.service_names import SERVICE_HELP, ServiceNames
+from agent.ctl.service_logs import add_logs_command, last_lines
+from agent.ctl.service_names import SERVICE_HELP, ServiceNames, get_services
 from agent.ctl.service_watch import print_events
 
 
@@ -34,6 +32,7 @@ def add_arguments(parser: ArgumentParser) -> None:
     watch = add_command(commands, "watch", watch_services, summary, scope="one head")
     watch.add_argument("service", metavar="SERVICE", nargs="*", action=ServiceNames, help="only these services")
 
+    add_logs_command(commands)
     add_action_commands(commands)
 
 
@@ -67,30 +66,23 @@ def watch_services(arguments: Namespace) -> None:
 
 def show_status(arguments: Namespace) -> CommandResult:
     """Show each service in some lines, with the end of its journal. Degraded if one is down."""
-    found = _get_services(arguments)
+    found = get_services(arguments.agent, arguments.service, "show")
     lines: list[str] = []
     for details in found:
-        lines += [*_describe_service(details), "", *_read_journal(arguments, details["service"]["unit"]), ""]
+        lines += [*_describe_service(details), "", *last_lines(arguments, details["service"]["unit"]), ""]
     down = any(details["service"]["status"] == "down" for details in found)
     return CommandResult(found, lines=lines[:-1], exit_status=degraded_if(down))
 
 
 def show_properties(arguments: Namespace) -> CommandResult:
     """Show every field as a line, with an empty line between services."""
-    found = _get_services(arguments)
+    found = get_services(arguments.agent, arguments.service, "show")
     lines: list[str] = []
     for details in found:
         fields = {**details["service"], **details}
         del fields["service"]
         lines += [*(f"{name}={_format_value(value)}" for name, value in fields.items()), ""]
     return CommandResult(found, lines=lines[:-1])
-
-
-def _get_services(arguments: Namespace) -> list[dict[str, Any]]:
-    return [
-        request(arguments.agent, "GET", f"/head/service/{quote(name, safe='')}", doing=f"show {name}").data
-        for name in arguments.service
-    ]
 
 
 def _describe_service(details: dict[str, Any]) -> Iterator[str]:
@@ -129,19 +121,6 @@ def _describe_decision(details: dict[str, Any]) -> str | None:
     if details["next_restart"] is None:
         return f"does not restart it: {details['decision']}"
     return f"restarts it in {details['next_restart']:.0f} s: {details['decision']}"
-
-
-def _read_journal(arguments: Namespace, unit: str) -> list[str]:
-    """Return the last lines of a service. For another head, return the command that shows them there."""
-    kind = "user-unit" if arguments.has_user_units else "unit"
-    command = ["journalctl", "--quiet", "--no-pager", "--no-hostname", "--lines=10", f"--{kind}={unit}"]
-    if arguments.agent.head:
-        return [f"To see its journal, run on that head: {shlex.join(command)}"]
-    try:
-        done = subprocess.run(command, capture_output=True, text=True, timeout=5, check=False, errors="replace")
-    except (OSError, subprocess.TimeoutExpired) as err:
-        return [f"Cannot read its journal: {err}"]
-    return done.stdout.splitlines() or ["No lines in the journal."]
 
 
 def _format_value(value: Any) -> str:

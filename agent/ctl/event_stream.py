@@ -1,0 +1,37 @@
+"""Reads a stream of Server-Sent Events from the agent."""
+
+from __future__ import annotations
+
+import http.client
+import json
+from collections.abc import Iterator
+from typing import Any
+
+from agent.ctl.agent_client import AgentEndpoint, connection_error, parse_envelope, send_request
+from agent.ctl.result import CliError
+
+_READ_TIMEOUT = 45.0
+"""Seconds without data after which the connection counts as broken. The agent sends a comment every 15 s."""
+
+
+def read_events(agent: AgentEndpoint, route: str, doing: str) -> Iterator[tuple[str, Any]]:
+    """Yield the events of one connection, each with its data. Raises CliError when it ends."""
+    connection = http.client.HTTPConnection("localhost")
+    try:
+        response = send_request(connection, agent, "GET", route, timeout=_READ_TIMEOUT)
+        if response.status != 200:
+            parse_envelope(response.status, response.read(), agent, doing)
+        name = ""
+        while line := response.readline():
+            field, _, value = line.decode().rstrip("\n").partition(": ")
+            if field == "event":
+                name = value
+            elif field == "data" and name == "end":
+                raise CliError(f"cannot {doing}: {json.loads(value)['reason']}")
+            elif field == "data":
+                yield name, json.loads(value)
+        raise http.client.RemoteDisconnected("the agent closed the connection")
+    except (OSError, http.client.HTTPException) as err:
+        raise connection_error(err, agent, doing, _READ_TIMEOUT) from None
+    finally:
+        connection.close()

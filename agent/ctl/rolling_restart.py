@@ -1,0 +1,195 @@
+"""services restart --rolling: one head after the other, each when the services are ready on the one before."""
+
+from __future__ import annotations
+
+from argparse import Namespace
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Any
+
+from agent.base.service_names import is_pattern
+from agent.ctl.agent_client import AgentEndpoint, get_doctor_report, request
+from agent.ctl.head_lookup import head_label, with_witnesses
+from agent.ctl.output import confirm, eprint
+from agent.ctl.remote_advice import add_head_option
+from agent.ctl.result import CliError, CommandResult, ExitStatus, degraded_if
+from agent.ctl.screen import Prose
+from agent.ctl.service_names import UnknownServiceError, get_services, is_old_version, logs_command
+from agent.ctl.service_readiness import wait_until_ready
+
+READY, FAILED, SKIPPED, UNTOUCHED = "ready", "failed", "skipped", "untouched"
+DEFAULT_WAIT = 120.0
+"""Seconds. It is longer than the default `start_period` of a health check."""
+DEFAULT_SETTLE = 5.0
+
+
+@dataclass
+class _Turn:
+    """One head in a rolling restart."""
+
+    uid: str
+    label: str
+    agent: AgentEndpoint
+    result: str = UNTOUCHED
+    detail: str = ""
+    names: list[str] = field(default_factory=list)
+    """The names and patterns that mean a service of this head."""
+    before: dict[str, Any] = field(default_factory=dict)
+    """Its services before the restart, by name."""
+    answer: list[Any] = field(default_factory=list)
+    """The data of POST /head/services."""
+    changed: bool = False
+    needs_attention: bool = False
+    """It was skipped, although it may run the services."""
+    culprit: str | None = None
+    """The service that failed."""
+
+    @property
+    def is_serving(self) -> bool:
+        """Return whether one of its services worked before the restart."""
+        return any(row["status"] == "up" and row.get("state") != "unhealthy" for row in self.before.values())
+
+    def direct(self, text: str) -> str:
+        """Make the commands in a text run on this head."""
+        return add_head_option(text, self.agent.head) if self.agent.head else text
+
+
+def restart_rolling(arguments: Namespace) -> CommandResult:
+    """Look at all heads, ask, and restart the services until one head fails. Raises CliError before any change."""
+    turns = _plan(arguments)
+    rows = [(turn.label, "skip" if turn.result == SKIPPED else "restart", turn.detail) for turn in turns]
+    line = "One head after the other, in this order. The first failure ends it."
+    confirm(arguments, "restart on all heads", CommandResult(None, ("head", "plan", Prose("now")), rows, [line]))
+    waiting = [turn for turn in turns if turn.result == UNTOUCHED]
+    for turn in waiting:
+        turn.detail = ""
+    while waiting:
+        turn = waiting.pop(0)
+        eprint(f"{turn.label}: restarting {', '.join(turn.names)}")
+        try:
+            _restart(arguments, turn)
+        except CliError as err:
+            turn.result, turn.detail = FAILED, str(err)
+        except KeyboardInterrupt:
+            eprint(f"cw-headctl: interrupted at {turn.label}. Not touched: {_labels(waiting) or 'no head'}")
+            raise
+        if turn.result == FAILED:
+            break
+    return _summarize(turns)
+
+
+def _plan(arguments: Namespace) -> list[_Turn]:
+    """Return all heads. Those whose services do not work come first, so that the others serve meanwhile."""
+    reply = request(arguments.agent, "GET", "/heads", doing="list the heads")
+    heads, turns = with_witnesses(reply), []
+    unknown: dict[str, CliError] = {}
+    for uid in sorted(heads):
+        turn = _Turn(uid, head_label(uid, heads), arguments.agent.on(None if uid == reply.meta["self"] else uid))
+        turns.append(turn)
+        if uid not in reply.data:
+            turn.result, turn.detail = SKIPPED, "it is a witness"
+        elif heads[uid]["state"] == "maintenance":
+            turn.result, turn.detail, turn.needs_attention = SKIPPED, "it is in maintenance", True
+        elif turn.agent.head and not heads[uid].get("url"):
+            turn.result, turn.detail, turn.needs_attention = SKIPPED, "it has no agent", True
+        else:
+            try:
+                _check_head(turn, heads[uid], arguments.service)
+                unknown = _find_services(turn, arguments.service) | unknown
+            except CliError as err:
+                raise _refusal(turn, err) from None
+    for name, error in unknown.items():
+        if not any(name in turn.names for turn in turns):
+            raise CliError(str(error), ExitStatus.USAGE)
+    return sorted(turns, key=lambda turn: (turn.result == SKIPPED, turn.is_serving))
+
+
+def _check_head(turn: _Turn, head: Mapping[str, Any], names: Sequence[str]) -> None:
+    """Raise CliError if the head is down, or cannot say when its services are ready."""
+    if head["state"] == "down":
+        raise CliError("it is down, so it cannot serve while the others restart")
+    if not is_old_version(head.get("version")):
+        return
+    if any(map(is_pattern, names)):
+        raise CliError("its agent is older than 0.3.0, and takes no patterns")
+    if any(one["check"] == "health checks" for one in get_doctor_report(turn.agent, "examine it")["findings"]):
+        raise CliError("it has health checks, and its agent is older than 0.3.0 and cannot run them on request")
+
+
+def _find_services(turn: _Turn, names: Sequence[str]) -> dict[str, CliError]:
+    """Note the services of a head. Returns the errors for the names that it does not have."""
+    unknown: dict[str, CliError] = {}
+    for name in names:
+        try:
+            found = {one["service"]["name"]: one["service"] for one in get_services(turn.agent, [name], "restart")}
+        except UnknownServiceError as err:
+            unknown[name] = err
+        else:
+            turn.names.append(name)
+            turn.before |= found
+    turn.detail = ", ".join(f"{name} is {row.get('state') or row['status']}" for name, row in turn.before.items())
+    if not turn.names:
+        turn.result, turn.detail = SKIPPED, "it has no such service"
+    return unknown
+
+
+def _refusal(turn: _Turn, err: CliError) -> CliError:
+    leave_out = f"cw-headctl heads maintenance {turn.uid} --for 1h"
+    text = f"cannot restart on all heads: {turn.label}: {err.reason}. Nothing was changed. To leave it out: {leave_out}"
+    return CliError(text, err.exit_status, err.http_status, err.code)
+
+
+def _restart(arguments: Namespace, turn: _Turn) -> None:
+    """Restart the services of one head, and wait until they are ready. Raises CliError."""
+    body = {"status": "restart", "services": turn.names}
+    turn.answer = request(turn.agent, "POST", "/head/services", body, doing="restart", partial=(502, 504)).data
+    turn.changed = any(service.get("changed", True) for service in turn.answer)
+    restarted, notes = {}, []
+    for service in turn.answer:
+        name, step, before = service["name"], service["actions"][0], turn.before.get(service["name"], {})
+        if step["detail"]:
+            notes.append(f"{name}: {step['detail']}")
+        if step["result"] == "done":
+            restarted[name] = before
+        elif not service.get("left_out") and (step["result"] != "skipped" or before.get("status") == "up"):
+            turn.result, turn.culprit, turn.detail = FAILED, name, f"{name}: {step['detail'] or step['result']}"
+            return
+    limit = DEFAULT_WAIT if arguments.wait is None else arguments.wait
+    settle = DEFAULT_SETTLE if arguments.settle is None else arguments.settle
+    if restarted and (problem := wait_until_ready(turn.agent, restarted, limit=limit, settle=settle)):
+        turn.result, turn.culprit, turn.detail = FAILED, problem.name, f"{problem.name} is not ready: {problem.reason}"
+    else:
+        turn.result, turn.detail = READY if restarted else SKIPPED, "; ".join(notes)
+
+
+def _summarize(turns: Sequence[_Turn]) -> CommandResult:
+    lines = []
+    failed = next((turn for turn in turns if turn.result == FAILED), None)
+    if failed is not None:
+        untouched = [turn for turn in turns if turn.result == UNTOUCHED]
+        for turn in untouched:
+            turn.detail = f"{failed.label} failed before its turn"
+        lines.append(f"Stopped at {failed.label}." + (f" Not touched: {_labels(untouched)}." if untouched else ""))
+        if failed.culprit:
+            lines.append(failed.direct(f"To see why: {logs_command([failed.culprit])}"))
+    is_incomplete = any(turn.needs_attention for turn in turns) or not any(turn.result == READY for turn in turns)
+    return CommandResult(
+        {turn.uid: _to_data(turn) for turn in turns},
+        ("head", "result", Prose("detail")),
+        [(turn.label, turn.result, turn.direct(turn.detail) or None) for turn in turns],
+        lines,
+        ExitStatus.FAILED if failed else degraded_if(is_incomplete),
+        changed=any(turn.changed for turn in turns),
+        is_keyed=True,
+    )
+
+
+def _to_data(turn: _Turn) -> dict[str, Any]:
+    """The entry of a head, with the fields of every command with --all-heads."""
+    is_ok = turn.result in (READY, SKIPPED)
+    data = {"ok": is_ok, "result": turn.result, "changed": turn.changed, "data": turn.answer}
+    return {**data, "detail" if is_ok else "error": turn.detail or None}
+
+
+def _labels(turns: Sequence[_Turn]) -> str:
+    return ", ".join(turn.label for turn in turns)

@@ -1,0 +1,94 @@
+"""cw-headctl services logs: the journal of services. The agent reads it for those who cannot."""
+
+from __future__ import annotations
+
+import json
+import time
+from argparse import ArgumentParser, ArgumentTypeError, Namespace, _SubParsersAction
+from collections.abc import Iterator, Mapping, Sequence
+from urllib.parse import urlencode
+
+from agent.base.shell import shell_quote
+from agent.ctl.agent_client import AgentEndpoint
+from agent.ctl.event_stream import read_events
+from agent.ctl.journalctl import MAY_NOT_READ, run_journalctl
+from agent.ctl.parser import add_command
+from agent.ctl.result import CliError, ExitStatus
+from agent.ctl.screen import Verbatim, sanitize
+from agent.ctl.service_names import SERVICE_HELP, ServiceNames, find_logged_units
+from agent.log.journal_query import DEFAULT_LINES, can_read_journal, has_output, is_line_count, unit_journal_command
+
+_DOING = "read the journal"
+
+
+def add_logs_command(commands: _SubParsersAction[ArgumentParser]) -> None:
+    """Add `services logs`."""
+    logs = add_command(commands, "logs", show_journal, "Show the newest lines of a service's journal", scope="one head")
+    logs.add_argument("service", metavar="SERVICE", nargs="+", action=ServiceNames, help=SERVICE_HELP)
+    logs.add_argument("--follow", "-f", action="store_true", help="show new lines as they come")
+    text = f"how many, or all (default: {DEFAULT_LINES})"
+    logs.add_argument("--lines", "-n", metavar="N", type=_line_count, default=DEFAULT_LINES, help=text)
+
+
+def show_journal(arguments: Namespace) -> None:
+    """Run journalctl, or print the lines that the agent sends."""
+    agent, user_units = arguments.agent, arguments.has_user_units
+    if not agent.head and can_read_journal(user_units=user_units):
+        units = find_logged_units(
+            agent,
+            arguments.service,
+            lambda unit: has_output(unit_journal_command([unit], "1", follow=False, user_units=user_units)),
+        )
+        command = unit_journal_command(units, arguments.lines, follow=arguments.follow, user_units=user_units)
+        run_journalctl([*command, *["--output=json", "--quiet", "--all"] * arguments.json], arguments)
+        return
+    is_empty = True
+    for entry in request_entries(agent, arguments.service, arguments.lines, follow=arguments.follow):
+        print(*[json.dumps(entry)] if arguments.json else format_entry(entry), sep="\n", flush=True)
+        is_empty = False
+    if is_empty and not arguments.json:
+        print("-- No entries --")
+
+
+def last_lines(arguments: Namespace, unit: str) -> list[str]:
+    """The end of a service's journal for people, or why it cannot be read."""
+    try:
+        entries = list(request_entries(arguments.agent, [unit], "10"))
+    except CliError as err:
+        return [f"{str(err)[0].upper()}{str(err)[1:]}"]
+    return [Verbatim(line) for entry in entries for line in format_entry(entry)] or ["No lines in the journal."]
+
+
+def request_entries(
+    agent: AgentEndpoint, names: Sequence[str], lines: str, *, follow: bool = False
+) -> Iterator[dict[str, str]]:
+    """Yield the lines of services that an agent reads, with journald's fields. Raises CliError."""
+    query = urlencode({"services": ",".join(names), "lines": lines, "follow": int(follow)})
+    try:
+        for event, data in read_events(agent, f"/head/services/journal?{query}", _DOING):
+            if event == "done":
+                return
+            yield data
+    except CliError as err:
+        is_old = err.http_status == 404
+        if (is_old or err.exit_status is ExitStatus.UNREACHABLE) and not agent.head and not can_read_journal():
+            raise CliError(f"cannot {_DOING}: {MAY_NOT_READ}", ExitStatus.DENIED) from None
+        if is_old:
+            units = " ".join(f"-u {shell_quote(name)}" for name in names)
+            reason = f"the agent is older than 0.3.0. Run on {agent.head_name}: journalctl -n {lines} {units}"
+            raise CliError(f"cannot {_DOING}: {reason}") from None
+        raise
+
+
+def format_entry(entry: Mapping[str, str]) -> list[str]:
+    """The lines for one entry, as journalctl prints them."""
+    moment = time.strftime("%b %d %H:%M:%S", time.localtime(int(entry["__REALTIME_TIMESTAMP"]) / 1e6))
+    start = f"{moment} {entry.get('SYSLOG_IDENTIFIER') or entry.get('_COMM', 'unknown')}[{entry.get('_PID', '')}]: "
+    first, *rest = entry["MESSAGE"].expandtabs().splitlines() or [""]
+    return [sanitize(line) for line in (start + first, *(" " * len(start) + line for line in rest))]
+
+
+def _line_count(text: str) -> str:
+    if not is_line_count(text):
+        raise ArgumentTypeError("must be a number, or all")
+    return text

@@ -1,0 +1,105 @@
+"""Waits until services that were restarted are ready, and stay so."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Mapping
+from dataclasses import dataclass
+from typing import Any
+
+from agent.config.system_files import ETCD_UNIT, SERVICE_UNIT
+from agent.ctl.agent_client import AgentEndpoint, request
+from agent.ctl.result import CliError, ExitStatus
+from agent.ctl.service_names import service_route
+
+_POLL_INTERVAL = 0.5
+_ANSWER_TIMEOUT = 15.0
+
+
+@dataclass(frozen=True)
+class NotReady:
+    """Why a service is not ready. `is_final`: to wait longer does not help."""
+
+    name: str
+    reason: str
+    is_final: bool = False
+
+
+def judge_process(details: Mapping[str, Any], since: str | None, *, was_up: bool) -> NotReady | None:
+    """Decide on the data of GET /head/service/NAME, without its health check.
+
+    `since`: when it became active after the restart. `was_up`: it ran before the restart.
+    """
+    service = details["service"]
+    name, state = service["name"], service["active_state"]
+    if state == "failed" or service["sub_state"].startswith("auto-restart"):
+        return NotReady(name, f"it ended after its start, with {details['exit'] or service['result']}", is_final=True)
+    if state == "inactive" and not service.get("starting"):
+        # systemd unloads a unit that has ended and is not enabled. Then its type is unknown.
+        is_one_shot = service["type"] == "oneshot" if service.get("type") else not (was_up or since)
+        return None if is_one_shot or details["triggers"] else NotReady(name, "it ended after its start", is_final=True)
+    if service.get("state") == "no-process":
+        return NotReady(name, "its process ended after its start", is_final=True)
+    if state != "active":
+        return NotReady(name, f"it is {state}")
+    if since not in (None, service["since"]):
+        return NotReady(name, "it ended after its start, and was started again", is_final=True)
+    return None
+
+
+def wait_until_ready(
+    agent: AgentEndpoint, before: Mapping[str, Mapping[str, Any]], *, limit: float, settle: float
+) -> NotReady | None:
+    """Wait until the services have been ready for `settle` seconds. Give up if one is not after `limit` seconds.
+
+    `before` has each service as it was before the restart.
+    """
+    deadline, ready_at = time.monotonic() + limit, None
+    active_since: dict[str, str] = {}
+    while True:
+        asked_at = time.monotonic()
+        problems = [found for name, old in before.items() if (found := _examine(agent, name, old, active_since))]
+        if not problems:
+            if ready_at is None:
+                ready_at = asked_at
+            if asked_at - ready_at >= settle:
+                return None
+        elif final := next((problem for problem in problems if problem.is_final), None):
+            return final
+        elif asked_at >= deadline:
+            return NotReady(problems[0].name, f"after {limit:g} s, {problems[0].reason}", is_final=True)
+        else:
+            ready_at = None
+        time.sleep(_POLL_INTERVAL)
+
+
+def _examine(agent: AgentEndpoint, name: str, old: Mapping[str, Any], active_since: dict[str, str]) -> NotReady | None:
+    """Look at a service once. Notes in `active_since` when its new process became active."""
+    try:
+        details = request(agent, "GET", service_route(name), doing="look at it", timeout=_ANSWER_TIMEOUT).data
+        service = details["service"]
+        if service["unit"] == SERVICE_UNIT and service["since"] == old.get("since"):  # It restarts after its answer.
+            return NotReady(name, "it has not restarted")
+        if problem := judge_process(details, active_since.get(name), was_up=old.get("status") == "up"):
+            return problem
+        if service["active_state"] != "active":
+            return None
+        active_since[name] = service["since"]
+        if service["unit"] in (SERVICE_UNIT, ETCD_UNIT):
+            request(agent, "GET", "/readyz", doing="use the agent", timeout=_ANSWER_TIMEOUT)
+        if error := _run_health_check(agent, name):
+            return NotReady(name, f"it fails its health check: {error}", is_final=service.get("state") == "unhealthy")
+    except CliError as err:
+        return NotReady(name, err.reason, is_final=err.exit_status is ExitStatus.DENIED)
+    return None
+
+
+def _run_health_check(agent: AgentEndpoint, name: str) -> str | None:
+    """Have the service checked now. Returns the error. Raises CliError."""
+    try:
+        error: str | None = request(agent, "POST", f"{service_route(name)}/check", {}, doing="check it").data["error"]
+    except CliError as err:
+        if err.code != "no-such-path":
+            raise
+        return None  # An agent of 0.2. A rolling restart takes only one that has no health checks.
+    return error

@@ -1,0 +1,46 @@
+"""Command lines of journalctl for the lines of services."""
+
+from __future__ import annotations
+
+import os
+import subprocess
+from collections.abc import Iterable, Sequence
+
+DEFAULT_LINES = "100"
+_PROBE_TIMEOUT = 30.0
+
+
+def is_line_count(text: str) -> bool:
+    """Return whether a text is a number of lines, or `all`."""
+    return text == "all" or (text.isascii() and text.isdecimal() and len(text) < 10)
+
+
+def unit_journal_command(units: Iterable[str], lines: str, *, follow: bool, user_units: bool) -> list[str]:
+    """The command that prints the last lines of units, with what systemd says about them."""
+    selection = [f"--{'user-unit' if user_units else 'unit'}={unit}" for unit in units]
+    return ["journalctl", "--no-pager", "--no-hostname", f"--lines={lines}", *["--follow"] * follow, *selection]
+
+
+def journalctl_environment() -> dict[str, str]:
+    """The environment for journalctl. Version 257 would send its exit status to systemd in the agent's name."""
+    return {name: value for name, value in os.environ.items() if name != "NOTIFY_SOCKET"}
+
+
+def can_read_journal(*, user_units: bool = False) -> bool:
+    """Return whether this process sees the system's journal, or the lines of its user. Blocks.
+
+    To a user who may not, journalctl can answer "No entries" and succeed.
+    """
+    return has_output(["journalctl", "--lines=1", f"_UID={os.getuid()}" if user_units else "--system"])
+
+
+def has_output(command: Sequence[str]) -> bool:
+    """Return whether a command line of journalctl finds a line. Blocks."""
+    command = [*command, "--quiet"]
+    try:
+        done = subprocess.run(
+            command, env=journalctl_environment(), capture_output=True, timeout=_PROBE_TIMEOUT, check=False
+        )
+    except (OSError, subprocess.TimeoutExpired):
+        return False
+    return bool(done.stdout)

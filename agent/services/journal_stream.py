@@ -1,0 +1,90 @@
+"""The journal of services as Server-Sent Events, for callers who cannot read it themselves."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Sequence
+from contextlib import suppress
+from typing import Any
+
+import msgspec
+
+from agent.base.errors import DependencyFailed, Unavailable
+from agent.doctor.support_data import redact_secrets
+from agent.log.journal_query import can_read_journal, journalctl_environment, unit_journal_command
+from agent.web.event_streams import KEEP_ALIVE_COMMENT, KEEP_ALIVE_INTERVAL, MAX_EVENT_BYTES, Chunks, encode_event
+
+MAX_READERS = 8
+"""Streams at the same time. Each has a process."""
+_FIELDS = "MESSAGE,PRIORITY,SYSLOG_IDENTIFIER,UNIT,_COMM,_PID,_SYSTEMD_UNIT"
+_TOO_LONG = "[more than 4096 bytes; journalctl on that head shows them]"
+
+
+class JournalStreams:
+    """Runs journalctl for each reader."""
+
+    def __init__(self, *, user_units: bool) -> None:
+        self._user_units = user_units
+        self._slots = asyncio.Semaphore(MAX_READERS)
+
+    async def open(self, units: Sequence[str], lines: str, *, follow: bool) -> Chunks:
+        """Return a `line` event for each line, then `done`. Raises Unavailable."""
+        if self._slots.locked():
+            raise Unavailable(f"{MAX_READERS} readers of the journal are open. Close some", code="readers")
+        async with self._slots:
+            if not await asyncio.to_thread(can_read_journal, user_units=self._user_units):
+                raise Unavailable("there is no journal that the agent may read. Run there as root: journalctl -n 5")
+        return self._stream(unit_journal_command(units, lines, follow=follow, user_units=self._user_units))
+
+    async def _stream(self, command: Sequence[str]) -> Chunks:
+        async with self._slots:
+            try:
+                process = await asyncio.create_subprocess_exec(
+                    *command,
+                    *("--quiet", "--output=json", f"--output-fields={_FIELDS}"),
+                    env=journalctl_environment(),
+                    stdout=asyncio.subprocess.PIPE,
+                    stderr=asyncio.subprocess.DEVNULL,
+                    limit=MAX_EVENT_BYTES // 2,
+                )
+            except OSError as err:
+                raise DependencyFailed(f"cannot run journalctl: {err.strerror}") from err
+            try:
+                assert process.stdout is not None
+                while event := await _next_event(process.stdout):
+                    yield event
+                if status := await process.wait():
+                    raise DependencyFailed(f"journalctl ended with status {status}")
+                yield encode_event("done", {})
+            finally:
+                if process.returncode is None:
+                    with suppress(ProcessLookupError):
+                        process.kill()
+                    await process.communicate()
+
+
+async def _next_event(output: asyncio.StreamReader) -> bytes:
+    """The event for the next line, or a comment if none comes for some time. Empty at the end."""
+    try:
+        async with asyncio.timeout(KEEP_ALIVE_INTERVAL):
+            line = await output.readline()
+        return line and encode_event("line", await asyncio.to_thread(parse_entry, line))
+    except TimeoutError:
+        return KEEP_ALIVE_COMMENT
+    except (ValueError, msgspec.DecodeError) as err:
+        raise DependencyFailed("journalctl printed a line that is too long, or is not JSON") from err
+
+
+def parse_entry(line: bytes) -> dict[str, str]:
+    """The fields of a line of `journalctl --output=json`, as text without secrets."""
+    entry = {name: _to_text(value) for name, value in msgspec.json.decode(line).items()}
+    return {**entry, "MESSAGE": redact_secrets(entry.get("MESSAGE", ""))}
+
+
+def _to_text(value: Any) -> str:
+    """A value is text, null if it is long, a list of bytes, or a list of such values (Journal JSON Format)."""
+    if not isinstance(value, list):
+        return _TOO_LONG if value is None else str(value)
+    if all(isinstance(item, int) for item in value):
+        return bytes(value).decode(errors="replace")
+    return "\n".join(map(_to_text, value))

@@ -1,0 +1,159 @@
+"""services restart --rolling against scripted heads."""
+
+from __future__ import annotations
+
+import json
+from collections import defaultdict
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from agent.ctl.result import ExitStatus
+from agent.ctl.service_readiness import judge_process
+from tests.support.ctl import ONE, THREE, THREE_HEADS, TWO, Done, ctl, head, heads_answer, service
+from tests.support.scripted_agent import Envelope, Request, ok, refused, scripted
+
+
+def details(**fields: Any) -> dict[str, Any]:
+    row = service("dns", unit="dns.service", sub_state="running", result="success", type="simple", since="1")
+    return {"service": row | fields, "exit": None, "triggers": []}
+
+
+class Cluster:
+    """Three heads with the service dns. The attributes say what is special about a head."""
+
+    def __init__(self, directory: Path) -> None:
+        self.directory = directory
+        self.heads = {uid: {**one, "version": "0.3.0"} for uid, one in THREE_HEADS.items()}
+        self.witnesses: dict[str, Any] = {}
+        self.before: dict[str, Envelope] = {}
+        self.after: dict[str, Envelope] = {}
+        self.results: dict[str, str] = {}
+        self.check_errors: dict[str, list[str]] = defaultdict(list)
+        self.findings: list[dict[str, str]] = []
+        self.steps: list[tuple[str, str]] = []
+
+    @property
+    def restarted(self) -> list[str]:
+        return [uid for step, uid in self.steps if step == "restart"]
+
+    def run(self, *words: str, name: str = "dns") -> Done:
+        answers = {
+            "GET /heads": heads_answer(self.heads, witnesses=self.witnesses),
+            "GET /head/doctor": ok({"findings": self.findings}),
+            "GET /head/service/dns": self._show,
+            "GET /head/services": ok([details()["service"]]),
+            "POST /head/services": self._restart,
+            "POST /head/service/dns/check": self._check,
+        }
+        with scripted(self.directory, answers) as agent:
+            options = ("--all-heads", "--yes", "--rolling", "--settle", "0", *words)
+            return ctl(agent.socket, "services", "restart", name, *options)
+
+    def _show(self, request: Request) -> Envelope:
+        uid = request.head or ONE
+        return (self.after if uid in self.restarted else self.before).get(uid, ok(details()))
+
+    def _restart(self, request: Request) -> Envelope:
+        self.steps.append(("restart", uid := request.head or ONE))
+        step = {"action": "restart", "result": self.results.get(uid, "done"), "detail": None, "took": 0.1}
+        return ok([{"name": "dns", "status": "up", "actions": [step]}])
+
+    def _check(self, request: Request) -> Envelope:
+        self.steps.append(("check", uid := request.head or ONE))
+        if self.heads[uid]["version"] == "0.2.0":
+            return refused(404, "no such path", "no-such-path")
+        return ok({"error": self.check_errors[uid].pop() if self.check_errors[uid] else None})
+
+
+@pytest.fixture
+def cluster(tmp_path: Path) -> Cluster:
+    return Cluster(tmp_path)
+
+
+def results(done: Done) -> list[str]:
+    return [one["result"] for _, one in sorted(json.loads(done.stdout).items())]
+
+
+def test_the_next_head_waits_for_the_health_check(cluster: Cluster) -> None:
+    cluster.check_errors[ONE] = ["refused"]
+    done = cluster.run("--json")
+    assert (done.returncode, results(done)) == (ExitStatus.OK, ["ready"] * 3)
+    assert cluster.steps[:4] == [("restart", ONE), ("check", ONE), ("check", ONE), ("restart", TWO)]
+
+
+@pytest.mark.parametrize("fault", ["failed", "skipped", "dies", "unhealthy", "silent"])
+def test_the_first_failure_ends_it(cluster: Cluster, fault: str) -> None:
+    if fault == "dies":
+        cluster.after[TWO] = ok(details(active_state="failed"))
+    elif fault == "silent":
+        cluster.after[TWO] = refused(503, "no answer", "unreachable")
+    elif fault == "unhealthy":
+        cluster.check_errors[TWO] = ["refused"]
+    else:
+        cluster.results[TWO] = fault
+    done = cluster.run("--wait", "0")
+    assert (done.returncode, cluster.restarted) == (ExitStatus.FAILED, [ONE, TWO])
+    assert "Stopped at rack-b. Not touched: rack-c." in done.stdout
+    assert f"cw-headctl --head {TWO} services logs dns" in done.stdout
+
+
+def test_a_head_whose_service_is_broken_comes_first(cluster: Cluster) -> None:
+    cluster.before[THREE] = ok(details(status="down", active_state="failed"))
+    assert (cluster.run().returncode, cluster.restarted) == (ExitStatus.OK, [THREE, ONE, TWO])
+
+
+@pytest.mark.parametrize("fault", ["down", "silent", "old with checks", "old with a pattern"])
+def test_nothing_changes_if_a_head_cannot_take_part(cluster: Cluster, fault: str) -> None:
+    if fault == "down":
+        cluster.heads[THREE]["state"] = "down"
+    elif fault == "silent":
+        cluster.before[THREE] = refused(503, "no answer", "unreachable")
+    else:
+        cluster.heads[THREE]["version"] = "0.2.0"
+        cluster.findings += [{"check": "health checks", "level": "ok"}] * (fault == "old with checks")
+    done = cluster.run(name="d*" if "pattern" in fault else "dns")
+    assert (done.returncode != ExitStatus.OK, cluster.steps) == (True, [])
+    assert f"heads maintenance {THREE}" in done.stderr
+
+
+def test_a_witness_and_a_head_without_the_service_are_no_fault(cluster: Cluster) -> None:
+    cluster.witnesses["4" * 32] = head("4" * 32, "witness")
+    cluster.before[ONE] = refused(404, "there is no service dns", "not-found")
+    cluster.heads[TWO]["version"] = "0.2.0"
+    done = cluster.run("--json")
+    assert (done.returncode, results(done)) == (ExitStatus.OK, ["skipped", "ready", "ready", "skipped"])
+
+
+def test_a_head_in_maintenance_is_left_for_later(cluster: Cluster) -> None:
+    cluster.heads[TWO]["state"] = "maintenance"
+    assert (cluster.run().returncode, cluster.restarted) == (ExitStatus.DEGRADED, [ONE, THREE])
+
+
+def test_a_name_that_no_head_has_is_an_error(cluster: Cluster) -> None:
+    done = cluster.run(name="dsn*")
+    assert (done.returncode, cluster.steps) == (ExitStatus.USAGE, [])
+
+
+@pytest.mark.parametrize("words", [["--rolling"], ["--wait", "5"]])
+def test_the_options_need_each_other(tmp_path: Path, words: list[str]) -> None:
+    assert ctl(tmp_path / "none", "services", "restart", "dns", *words).returncode == ExitStatus.USAGE
+
+
+@pytest.mark.parametrize(
+    ("fields", "verdict"),
+    [
+        ({}, "ready"),
+        ({"active_state": "inactive", "type": "oneshot"}, "ready"),
+        ({"active_state": "activating"}, "wait"),
+        ({"active_state": "activating", "sub_state": "auto-restart"}, "failed"),
+        ({"active_state": "inactive"}, "failed"),
+        ({"active_state": "inactive", "type": ""}, "failed"),
+        ({"state": "no-process"}, "failed"),
+        ({"since": "2"}, "failed"),
+    ],
+)
+def test_only_the_process_of_the_restart_counts(fields: dict[str, str], verdict: str) -> None:
+    problem = judge_process(details(**fields), "1", was_up=True)
+    assert ("ready" if problem is None else "failed" if problem.is_final else "wait") == verdict
