@@ -46,7 +46,7 @@ help:
 
 # --- Setup: missing Debian packages, and locked packages from PyPI --------------------------------------------------
 
-setup: packages .venv/installed build/lib/installed build/kernel/vmlinuz build/promtool build/etcd-3.5
+setup: packages .venv/installed build/lib/installed build/kernel/vmlinuz build/promtool build/chronyd build/etcd-3.5
 
 packages:
 	@packaging/install-missing $(if $(filter test-without-root,$(MAKECMDGOALS)),tests/debian-packages-without-root,packaging/debian-packages)
@@ -67,7 +67,7 @@ build/lib/installed: packaging/requirements.lock packaging/fetch-libraries packa
 	@touch $@
 
 # Only `make test-release` needs Cockpit and a browser.
-test-release: .venv/release build/api-tools/installed
+test-release: .venv/release build/api-tools/installed build/ansible/installed
 .venv/release: packaging/requirements-release.lock tests/debian-packages-release | .venv/installed
 	@packaging/install-missing tests/debian-packages-release
 	@$(python) -m pip install --quiet --disable-pip-version-check --no-deps --require-hashes \
@@ -84,18 +84,22 @@ build/etcd-3.5: | packages
 
 build/promtool: | packages
 	$(say) 'Fetching promtool, which checks metrics and alert rules'
-	@packaging/fetch-promtool $@
+	@packaging/fetch-program $@ /usr/bin promtool prometheus
+
+build/chronyd: | packages
+	$(say) 'Fetching chronyd, for health checks by NTP'
+	@packaging/fetch-program $@ /usr/sbin chrony
 
 # Minimal installations for tests of the package. The one of Debian 12 has the packages for an upgrade to 13.
 build/debian-12 build/debian-13: packaging/fetch-debian packaging/deb/control.in | packages
 	$(say) 'Fetching a minimal Debian $(@F:debian-%=%)'
 	@packaging/fetch-debian $@ $(if $(filter %12,$@),bookworm trixie,trixie)
 
-# In its own environment, because these programs need other versions of some libraries.
-build/api-tools/installed: packaging/requirements-api-tools.lock
-	$(say) 'Fetching the programs that try the description of the API'
-	@/usr/bin/python3 -m venv build/api-tools
-	@build/api-tools/bin/pip install --quiet --disable-pip-version-check --no-deps --require-hashes --requirement $<
+# In their own environments, because these programs need other versions of some libraries.
+build/api-tools/installed build/ansible/installed: build/%/installed: packaging/requirements-%.lock
+	$(say) 'Fetching the programs of $<'
+	@/usr/bin/python3 -m venv $(@D)
+	@$(@D)/bin/pip install --quiet --disable-pip-version-check --no-deps --require-hashes --requirement $<
 	@touch $@
 
 # The deb takes pydbus from the distribution, and the rpm from packaging/rpm/bindings.lock.
@@ -108,6 +112,8 @@ lock:
 	    --no-emit-package pydbus --constraint packaging/requirements.lock --output-file packaging/requirements-dev.lock
 	uv pip compile --quiet --generate-hashes --no-header --python-version 3.11 packaging/requirements-api-tools.in \
 	    --output-file packaging/requirements-api-tools.lock
+	uv pip compile --quiet --generate-hashes --no-header --python-version 3.11 packaging/requirements-ansible.in \
+	    --output-file packaging/requirements-ansible.lock
 
 # --- Tests -----------------------------------------------------------------------------------------------------------
 

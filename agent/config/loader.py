@@ -289,10 +289,14 @@ def _without_header(settings: dict[str, tuple[str, Any]]) -> dict[str, Any]:
 
 
 def _check_target(check: CheckConfig, section: str, where: str) -> None:
-    """Raises ConfigError unless a health check has one target, and a CA only with an https URL."""
-    if bool(check.tcp) == bool(check.http):
-        has = "both tcp and http" if check.tcp else "neither tcp nor http"
-        raise ConfigError(f"{where}: [{section}] has {has}; must have one of them")
+    """Raises ConfigError unless a health check has one target, and only the keys that fit it."""
+    kinds = ("tcp", "http", "dns", "tftp", "ntp")
+    given = [kind for kind in kinds if getattr(check, kind)]
+    if len(given) != 1:
+        has = f"both {given[0]} and {given[1]}" if given else "nothing to check"
+        raise ConfigError(f"{where}: [{section}] has {has}; must have one of {', '.join(kinds)}")
+    if check.status != CheckConfig().status and not check.http:
+        raise ConfigError(f"{where}: [{section}] status: is set without http; must be used with http = URL")
     if check.ca and not check.http.startswith("https:"):
         raise ConfigError(f"{where}: [{section}] ca: is set without an https URL; must be used with http = https://...")
 

@@ -10,6 +10,7 @@ from dataclasses import Field, dataclass, field, fields
 from pathlib import Path
 from typing import Any, TypeVar
 
+from agent.config.check_targets import DNS_URL, HTTP_STATUSES, NTP_URL, TFTP_URL
 from agent.config.compat import RetiredKeys
 from agent.config.values import (
     AGENT_URL,
@@ -161,10 +162,14 @@ class ServicesConfig:
 
 @dataclass(frozen=True, slots=True)
 class CheckConfig:
-    """A health check for the service NAME (`cw-headctl services` lists the names). Set tcp or http."""
+    """A health check for the service NAME (`cw-headctl services` lists the names). Set tcp, http, dns, tftp or ntp."""
 
     tcp: str = key("", HOST_AND_PORT, "The host and port at which the service must accept connections.")
-    http: str = key("", HTTP_URL, "The URL that the service must answer with a status from 200 to 399.")
+    http: str = key("", HTTP_URL, "The URL that the service must answer with a good status.")
+    dns: str = key("", DNS_URL, "The DNS server, and a name for which it must have a record.")
+    tftp: str = key("", TFTP_URL, "The TFTP server, and a small file that it must send.")
+    ntp: str = key("", NTP_URL, "The NTP server, which must be synchronised.")
+    status: tuple[range, ...] = key((range(200, 400),), HTTP_STATUSES, "With http: the statuses that count as good.")
     ca: Path | None = key(
         None,
         OPTIONAL_PATH,
@@ -181,6 +186,11 @@ class CheckConfig:
         kind=BOOLEAN,
         meaning="Restart a service that fails its check, as often as services.heal_per_hour allows.",
     )
+
+    @property
+    def url(self) -> str:
+        """What is checked, as a URL."""
+        return self.http or self.dns or self.tftp or self.ntp or f"tcp://{self.tcp}"
 
 
 @dataclass(frozen=True, slots=True)

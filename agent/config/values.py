@@ -16,7 +16,7 @@ from agent.config.ini import split_comment
 
 T = TypeVar("T")
 
-_HOST = r"(?:\[[0-9A-Fa-f:.]+\]|[A-Za-z0-9._-]+)"
+HOST = r"(?:\[[0-9A-Fa-f:.]+\]|[A-Za-z0-9._-]+)"
 
 
 @dataclass(frozen=True, slots=True)
@@ -183,13 +183,13 @@ def _parse_listen_address(text: str) -> str:
 
 
 def _parse_host_and_port(text: str) -> str:
-    _require(not text or (re.fullmatch(rf"{_HOST}:\d+", text) and urlsplit(f"//{text}").port))
+    _require(not text or (re.fullmatch(rf"{HOST}:\d+", text) and urlsplit(f"//{text}").port))
     return text
 
 
 def _parse_http_url(text: str) -> str:
     text = _url(text, keep_slash=True)
-    found = re.fullmatch(rf"https?://{_HOST}(?::\d+)?(?:[/?][!-~]*)?", text)
+    found = re.fullmatch(rf"https?://{HOST}(?::\d+)?(?:[/?][!-~]*)?", text)
     _require(not text or (found and "#" not in text))
     return text
 

@@ -1,4 +1,4 @@
-"""Connects to services for their health checks, over TCP, HTTP or HTTPS."""
+"""Connects to services for their health checks, over TCP, HTTP, HTTPS or UDP."""
 
 from __future__ import annotations
 
@@ -16,11 +16,12 @@ from typing_extensions import override
 from agent import __version__
 from agent.config import CheckConfig
 from agent.services.check_state import ProbeResult
+from agent.services.udp_probes import probe_udp
 from agent.tls.client_errors import Failure, classify_error, describe_error
 from agent.tls.site_trust import client_context
 
 _HEADERS = {"User-Agent": f"clusterware-head-agent/{__version__}"}
-_DEFAULT_PORTS = {"http": 80, "https": 443}
+_DEFAULT_PORTS = {"http": 80, "https": 443, "dns": 53, "tftp": 69, "ntp": 123}
 _WORDING = {
     Failure.UNTRUSTED: "its certificate is not valid here: {}",
     Failure.HANDSHAKE: "it does not speak TLS there, or no version that this head accepts",
@@ -41,7 +42,7 @@ class HealthProbe:
 
     async def connect(self, check: CheckConfig) -> ProbeResult:
         """Connect once. The result has the error of the service, the network or the configuration."""
-        url = urlsplit(check.http or f"tcp://{check.tcp}")
+        url = urlsplit(check.url)
         host, port = url.hostname or "", url.port or _DEFAULT_PORTS[url.scheme]
         try:
             addresses = await self._resolve(host, port)
@@ -53,8 +54,10 @@ class HealthProbe:
             why = "it has no certificate in PEM format" if isinstance(err, ssl.SSLError) else err.strerror
             return ProbeResult(f"cannot read {check.ca}: {why}", restart_may_help=False)
         try:
+            if not (check.http or check.tcp):
+                return await probe_udp(url, addresses, check.timeout)
             async with asyncio.timeout(check.timeout):
-                return await (_probe_http(check.http, addresses, trust) if check.http else _probe_tcp(addresses))
+                return await (_probe_http(check, addresses, trust) if check.http else _probe_tcp(addresses))
         except TimeoutError:
             return ProbeResult(f"no answer within {check.timeout:g} s")
         except (aiohttp.ClientError, OSError) as err:
@@ -112,14 +115,16 @@ async def _connect(address: ResolveResult) -> ProbeResult:
     return ProbeResult()
 
 
-async def _probe_http(url: str, addresses: Sequence[ResolveResult], trust: ssl.SSLContext | None) -> ProbeResult:
+async def _probe_http(
+    check: CheckConfig, addresses: Sequence[ResolveResult], trust: ssl.SSLContext | None
+) -> ProbeResult:
     """Send one request on a new connection. Raises aiohttp.ClientError or OSError."""
     connector = aiohttp.TCPConnector(ssl=trust or True, resolver=_StaticResolver(addresses), force_close=True)
     timeout = aiohttp.ClientTimeout(total=None)
     async with (
         aiohttp.ClientSession(connector=connector, headers=_HEADERS, timeout=timeout) as session,
-        session.get(url, allow_redirects=False) as response,
+        session.get(check.http, allow_redirects=False) as response,
     ):
-        if response.status < 400:
+        if any(response.status in good for good in check.status):
             return ProbeResult()
         return ProbeResult(f"HTTP status {response.status}", restart_may_help=response.status >= 500)

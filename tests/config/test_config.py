@@ -105,7 +105,7 @@ def test_keys_can_be_indented_and_headers_have_comments(tmp_path: Path, text: st
         ("[check a]\nhttp = ftp://a\n", ["head-agent.ini:2:", "[check a] http", "such as http://localhost:8080"]),
         ("[check a]\nhttp = http://u:p@a/\n", ["[check a] http", "'http://...@a/'"]),
         ("[check a]\ncommand = ls\n", ["head-agent.ini:2:", "command", "must be one of tcp, http"]),
-        ("\n[check a]\nrestart = yes\n", ["head-agent.ini:2:", "neither tcp nor http"]),
+        ("\n[check a]\nrestart = yes\n", ["head-agent.ini:2:", "nothing to check"]),
         ("[check a]\ntcp = a:1\nhttp = http://a\n", ["head-agent.ini:1:", "both tcp and http"]),
         ("[check a]\nhttp = http://a\nca = /b\n", ["head-agent.ini:1:", "without an https URL"]),
         ("[check a]\ntcp = a:1\n[check a.service]\ntcp = a:2\n", ["head-agent.ini:4:", "appears twice"]),

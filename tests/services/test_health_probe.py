@@ -152,3 +152,13 @@ async def test_a_ca_that_cannot_be_read(tmp_path: Path, content: str | None, why
     assert attempt.error.startswith(f"cannot read {path}: ")
     assert why in attempt.error
     assert not attempt.restart_may_help
+
+
+@pytest.mark.parametrize(
+    ("status", "attempt"),
+    [("401 Unauthorized", ProbeResult()), ("302 Found", ProbeResult("HTTP status 302", restart_may_help=False))],
+)
+async def test_the_good_statuses_can_be_set(status: str, attempt: ProbeResult) -> None:
+    async with served(http(status)) as port:
+        check = CheckConfig(http=f"http://127.0.0.1:{port}", status=(range(200, 300), range(401, 402)))
+        assert await HealthProbe().connect(check) == attempt

@@ -1,0 +1,124 @@
+"""Health checks over UDP: a DNS query, a TFTP read and an NTP query.
+
+dnspython makes and reads the messages of DNS. The common clients for the others, tftpy and ntplib, block and cannot be
+cancelled, and ntplib takes any packet for its answer. A check needs only a few fixed fields of these protocols.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import ipaddress
+import secrets
+import socket
+from collections.abc import Callable, Sequence
+from importlib import import_module
+from typing import Any, TypeVar
+from urllib.parse import SplitResult
+
+from aiohttp.abc import ResolveResult
+
+from agent.config.check_targets import dns_question, tftp_file
+from agent.services.check_state import ProbeResult
+
+T = TypeVar("T")
+Address = tuple[Any, ...]
+
+MAX_TFTP_BYTES = 4 * 1024 * 1024
+"""So much of a file is read. Servers log each transfer that ends early as an error, so smaller files are read whole."""
+_RESEND_INTERVAL = 2.0
+"""Seconds. NTP servers punish clients that ask more often."""
+_REPORT_ERRORS = {socket.AF_INET: (socket.IPPROTO_IP, 11), socket.AF_INET6: (socket.IPPROTO_IPV6, 25)}
+"""IP_RECVERR and IPV6_RECVERR of Linux. Without them, only a connected socket learns that a port is closed."""
+_READ, _DATA, _ACK, _ERROR, _OPTIONS = b"\0\1", b"\0\3", b"\0\4", b"\0\5", b"\0\6"
+"""The opcodes of TFTP (RFC 1350 and 2347)."""
+
+
+async def probe_udp(url: SplitResult, addresses: Sequence[ResolveResult], timeout: float) -> ProbeResult:
+    """Try the addresses until one answers. Raises TimeoutError if one is silent, or else the first OSError.
+
+    Each address gets its share of `timeout`: a server may ignore, and not refuse, an address that it does not serve.
+    """
+    probe = {"dns": _query_dns, "tftp": _read_tftp, "ntp": _query_ntp}[url.scheme]
+    if url.scheme == "dns":  # On a head without such a check, dnspython would only take memory.
+        await asyncio.to_thread(import_module, "agent.services.dns_query")
+    errors: list[OSError] = []
+    for address in addresses:
+        try:
+            with socket.socket(address["family"], socket.SOCK_DGRAM | socket.SOCK_NONBLOCK) as sock:
+                async with asyncio.timeout(timeout / len(addresses)):
+                    return await probe(sock, (address["host"], address["port"]), url)
+        except OSError as err:
+            errors.append(err)
+    raise next((err for err in errors if isinstance(err, TimeoutError)), errors[0])
+
+
+async def _exchange(
+    sock: socket.socket, server: Address, packet: bytes, read: Callable[[bytes], T | None]
+) -> tuple[T, Address]:
+    """Send a packet again and again, until `read` accepts an answer. Return its result, and the sender."""
+    loop = asyncio.get_running_loop()
+    while True:
+        await loop.sock_sendto(sock, packet, server)
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(_RESEND_INTERVAL):
+                while True:
+                    await asyncio.sleep(0)  # A packet that is already there is read without a turn for other tasks.
+                    answer, sender = await loop.sock_recvfrom(sock, 65535)
+                    if (result := read(answer)) is not None:
+                        return result, sender
+
+
+async def _query_dns(sock: socket.socket, server: Address, url: SplitResult) -> ProbeResult:
+    from agent.services.dns_query import DnsQuery
+
+    query = DnsQuery(*dns_question(url))
+    sock.connect(server)
+    return (await _exchange(sock, server, query.packet, query.read_answer))[0]
+
+
+async def _query_ntp(sock: socket.socket, server: Address, _url: SplitResult) -> ProbeResult:
+    """Ask as a client of version 4. The server repeats the time of transmission, which may be random (RFC 5905)."""
+    nonce = secrets.token_bytes(8)
+    sock.connect(server)
+    return (await _exchange(sock, server, b"\x23" + bytes(39) + nonce, lambda packet: _read_ntp(packet, nonce)))[0]
+
+
+def _read_ntp(packet: bytes, nonce: bytes) -> ProbeResult | None:
+    if len(packet) < 48 or packet[0] & 7 != 4 or packet[24:32] != nonce:
+        return None
+    leap, stratum, code = packet[0] >> 6, packet[1], packet[12:16]
+    if stratum == 0 and code.isalpha() and code not in (b"INIT", b"STEP"):  # These two mean: not synchronised yet.
+        return ProbeResult(f"it refuses to tell the time (kiss-of-death {code.decode()})", restart_may_help=False)
+    if leap == 3 or not 1 <= stratum <= 15:
+        return ProbeResult("its clock is not synchronised", restart_may_help=False)
+    return ProbeResult()
+
+
+async def _read_tftp(sock: socket.socket, server: Address, url: SplitResult) -> ProbeResult:
+    """Read a file, and discard it."""
+    sock.setsockopt(*_REPORT_ERRORS[sock.family], 1)
+    wanted = 65464 if ipaddress.ip_address(server[0]).is_loopback else 1400  # The most that needs no fragments.
+    request = _READ + tftp_file(url) + b"\0octet\0blksize\0%d\0" % wanted
+    packet, server = await _exchange(sock, server, request, _accept(_OPTIONS, _DATA + b"\0\1"))
+    sock.connect(server)  # The server has answered from a new port, which it uses for the rest.
+    block, block_size = 1, 512
+    if packet.startswith(_OPTIONS):
+        agreed = packet.lower().partition(b"blksize\0")[2].partition(b"\0")[0][:5]
+        block_size = max(int(agreed), 512) if agreed.isdigit() else block_size
+        packet, _ = await _exchange(sock, server, _ACK + b"\0\0", _accept(_DATA + b"\0\1"))
+    while packet.startswith(_DATA):
+        ack = _ACK + block.to_bytes(2)
+        is_last = len(packet) - 4 < block_size
+        if is_last or block * block_size > MAX_TFTP_BYTES:
+            sock.send(ack if is_last else _ERROR + b"\0\0the health check has read enough\0")
+            return ProbeResult()
+        block += 1
+        packet, _ = await _exchange(sock, server, ack, _accept(_DATA + block.to_bytes(2)))
+    text = "".join(filter(str.isprintable, packet[4:204].decode(errors="replace")))
+    return ProbeResult(f"TFTP error {int.from_bytes(packet[2:4])}: {text}", restart_may_help=False)
+
+
+def _accept(*beginnings: bytes) -> Callable[[bytes], bytes | None]:
+    """Return a reader for the next packet of a transfer, or an error. It ignores others, such as a repeated block."""
+    return lambda packet: packet if packet.startswith((*beginnings, _ERROR)) else None
