@@ -19,7 +19,7 @@ from agent.records.record import OBJECT_KINDS, Kind, Record
 from agent.records.record_collection import build_put
 from agent.records.record_schema import RecordSchema
 from agent.records.record_store import ABSENT, Put
-from agent.records.released_names import build_change_releases, split_into_commits
+from agent.records.released_names import build_change_traces, split_into_commits
 
 FORMAT, VERSION = "clusterware-head-agent/records", 1
 
@@ -82,11 +82,11 @@ def plan_load(
     if errors := list(_name_errors(after)):
         raise _refusal(errors)
     comparison = compare_objects(present, wanted.values())
-    puts, releases = [], []
+    puts, releases = [], dict[str, Put]()
     for step in comparison.steps:
         old, body = before.get((step.kind, step.uid)), wanted[step.kind, step.uid].body
         puts.append(build_put(schemas[step.kind], step.uid, body, old.revision if old else ABSENT))
-        releases += build_change_releases(old, body, now) if old else []
+        releases |= {put.uid: put for put in build_change_traces(old, body, now)} if old else {}
     content = msgspec.json.encode([(put.kind, put.uid, put.expect, put.body) for put in puts], order="deterministic")
     plan = LoadPlan(
         hashlib.sha256(content).hexdigest()[:16],
@@ -97,7 +97,7 @@ def plan_load(
         list(_warnings(puts, after, schemas))[:_MAX_ERRORS],
     )
     line, rings = _order_by_names(puts, present)
-    return plan, [*split_into_commits([*releases, *line]), *rings]
+    return plan, [*split_into_commits([*releases.values(), *line]), *rings]
 
 
 def _read_objects(

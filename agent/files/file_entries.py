@@ -46,6 +46,17 @@ class FileInspection(Struct, frozen=True):
     """Bytes of the file that other files share (reflinks). They stay on the disk when the file is removed."""
 
 
+Extent = tuple[int, int]
+"""A part of the disk: its start and its length in bytes."""
+
+
+class FileContent(Struct, frozen=True):
+    """The kind of a file, and its extents that other files share (reflinks)."""
+
+    kind: str
+    shared_extents: tuple[Extent, ...] = ()
+
+
 class TrashedFile(Struct, frozen=True):
     """A file in the trash. `deleted_at` is nanoseconds by the file system's clock."""
 
@@ -76,3 +87,12 @@ class KeptFile(Struct, frozen=True):
     """Bytes that it occupies on the disk, or null if unknown."""
     command: str | None = None
     """The shell command that the reason names, or null if it names none."""
+
+
+class MentionedFile(KeptFile, frozen=True, kw_only=True):
+    """A file that only free text keeps, with an object and the field that has this text."""
+
+    kind: str
+    uid: str
+    name: str | None
+    field: str

@@ -16,6 +16,7 @@ from agent.base.loops import Loops, run_periodically
 from agent.base.progress import Progress
 from agent.base.shell import shell_quote
 from agent.config import LiveConfig
+from agent.files.disk_space import DiskSpace
 from agent.files.file_entries import KeptFile, StoredFile
 from agent.files.file_store import FileStore
 from agent.files.finder import (
@@ -89,6 +90,7 @@ class FileService:
         self._has_warned = False
         self.finder = UnusedFileFinder(store, references, live, clock)
         self.removed = FileTotals()
+        self.space = DiskSpace(store, references)
         self.missing = MissingFiles(store, references, ask_other_heads, live.config.files.root)
         self.trash = TrashService(store, references, lock, live, clock, is_clock_synchronized)
 
@@ -233,7 +235,7 @@ class FileService:
                 argument = ("-- " if name.startswith("-") else "") + shell_quote(name)
                 reason = f"an object refers to it. See: cw-headctl files references {argument}"
             kept.append(KeptFile(name, reason))
-        return replace(search, unused=unused, kept=kept)
+        return replace(search, unused=unused, kept=kept, mentioned=[], mentioned_total=0)
 
     async def _remove(self, search: SearchResult, lock: RenewableLock) -> RemovalResult:
         removal = RemovalResult(search)

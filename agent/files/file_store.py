@@ -9,7 +9,7 @@ from typing import Protocol
 from msgspec import Struct
 
 from agent.base.disk_usage import DiskUsage
-from agent.files.file_entries import FileInspection, FileStat, KeptFile, Obstacle, TrashedFile
+from agent.files.file_entries import FileContent, FileInspection, FileStat, KeptFile, Obstacle, TrashedFile
 from agent.records.object_links import StoredObject
 from agent.records.record import RecordFinding
 
@@ -122,6 +122,10 @@ class FileStore(Protocol):
 
     async def inspect_files(self, files: Sequence[FileStat]) -> list[FileInspection]:
         """Open each file. Find out whether a process uses it, and what kind of file it is."""
+        ...
+
+    async def describe_files(self, filenames: Sequence[str]) -> list[FileContent]:
+        """Describe each file, also one that is in use. A file that cannot be read has the kind `other`."""
         ...
 
     async def move_to_trash(self, files: Sequence[FileStat]) -> list[Obstacle | None]:

@@ -18,11 +18,12 @@ from agent.base.errors import Unavailable
 from agent.base.formatting import rfc3339
 from agent.base.progress import Progress
 from agent.config import LiveConfig
-from agent.files.file_entries import FileInspection, FileStat, KeptFile, StoredFile
+from agent.files.file_entries import FileInspection, FileStat, KeptFile, MentionedFile, StoredFile
 from agent.files.file_kinds import BACKING_KINDS
-from agent.files.file_store import FileStore
+from agent.files.file_store import FileStore, ScanResult
+from agent.files.free_text import find_mentioned, find_mentions
 from agent.files.paths import escape_non_utf8
-from agent.files.references import References
+from agent.files.references import References, ReferenceSearch
 from agent.files.unused_rules import effective_min_age, hard_link_reason, keep_reason, untraced_reason, unused_reason
 from agent.records.file_references import ReferenceMatcher
 
@@ -64,6 +65,10 @@ class SearchResult:
     """The value of `files.keep` during the search."""
     unmatched_keep: list[str] = field(default_factory=list)
     """Its parts that match no file."""
+    mentioned: list[MentionedFile] = field(default_factory=list)
+    """The first of the files that only free text keeps."""
+    mentioned_total: int = 0
+    references: ReferenceSearch = field(default_factory=lambda: ReferenceSearch(ScanResult([], 0), [], {}, {}))
 
     @property
     def meta(self) -> dict[str, Any]:
@@ -78,8 +83,8 @@ def result_meta(files: Sequence[StoredFile], kept: Sequence[KeptFile], search: S
         "bytes": sum(file.size for file in files),
         "scanned": search.scanned,
         "took": round(search.duration, 3),
-        "kept": kept[:MAX_KEPT_LISTED],
-        "kept_total": len(kept),
+        "kept": [*kept[:MAX_KEPT_LISTED], *search.mentioned][:MAX_KEPT_LISTED],
+        "kept_total": len(kept) + search.mentioned_total,
         "skipped": search.skipped,
         "unmatched_keep": search.unmatched_keep,
     }
@@ -152,13 +157,37 @@ class UnusedFileFinder:
 
     async def _search(self, result: SearchResult) -> None:
         self._progress = Progress(0, 0, "scan the store")
-        scan, unreferenced, *_ = await self._references.search()
+        result.references = await self._references.search()
+        scan, unreferenced, *_ = result.references
         result.scanned = scan.file_count
         result.referenced = scan.file_count - len(unreferenced)
         result.skipped = [replace(folder, filename=escape_non_utf8(folder.filename)) for folder in scan.skipped]
         result.keep = self._live.config.files.keep
         result.unmatched_keep = await self._references.unmatched_keep(result.keep, scan)
         await self.classify(unreferenced, result)
+        await self._add_mentioned(result)
+
+    async def _add_mentioned(self, result: SearchResult) -> None:
+        search, objects = result.references, await self._references.objects(cached=True)
+        filenames = await asyncio.to_thread(find_mentioned, search, objects, self._live.config.files.root)
+        if not filenames:
+            return
+        mentions = await asyncio.to_thread(find_mentions, filenames, MAX_KEPT_LISTED, search, objects)
+        files = await self._store.stat_files([one.filename for one in mentions])
+        sizes = {file.filename: file.allocated for file in files}
+        result.mentioned_total = len(mentions) + max(0, len(filenames) - MAX_KEPT_LISTED)
+        result.mentioned = [
+            MentionedFile(
+                escape_non_utf8(one.filename),
+                f"only text keeps it: the field {one.field} of {one.kind} {one.name or one.uid}",
+                sizes.get(one.filename),
+                kind=one.kind,
+                uid=one.uid,
+                name=one.name,
+                field=one.field,
+            )
+            for one in mentions
+        ]
 
     async def classify(self, filenames: Sequence[str], result: SearchResult) -> None:
         """Add each unreferenced file to the unused or the kept files. These are rules 2 to 7 of `unused_rules`."""

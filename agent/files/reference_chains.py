@@ -2,20 +2,17 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from functools import cached_property
 
 from msgspec.structs import replace
 
 from agent.files.file_referrers import FileReferrer
+from agent.files.meant_files import PLAIN_PATH, last_part
 from agent.files.paths import Links, add_aliases, escape_non_utf8
 from agent.files.text_files import TextNames
-from agent.records.file_references import DIRECTORY_SUFFIX, ReferenceMatcher, extract_names, iter_texts
+from agent.records.file_references import ReferenceMatcher, extract_names, iter_texts
 from agent.records.object_links import StoredObject
-
-_PLAIN_PATH = re.compile(r"[\w./-]+", re.ASCII)
-"""A path that has only one spelling in a text."""
 
 _Origin = FileReferrer | str
 """A field of an object, or the path of a text file."""
@@ -42,7 +39,7 @@ class ReferenceChains:
 
     def to_named_files(self, files: Iterable[str]) -> Iterator[FileReferrer]:
         """Yield a chain for each of these files that a text file names without a variable, sorted by file."""
-        by_part = _index((_last_part(path), path) for path in files)
+        by_part = _index((last_part(path), path) for path in files)
         named = [
             (path, text)
             for text, names in self._texts.items()
@@ -71,7 +68,7 @@ class ReferenceChains:
         """Return all fields that mean each text file, or else the first text file before it that does."""
         aliases = [(alias, path) for path in pending for alias in add_aliases([path], self._links)]
         by_part = _index((part, path) for alias, path in aliases for part in alias.split("/")[-1 if by_name else 0 :])
-        odd = {path for alias, path in aliases if not by_name and not _PLAIN_PATH.fullmatch(alias)}
+        odd = {path for alias, path in aliases if not by_name and not PLAIN_PATH.fullmatch(alias)}
 
         def select(names: Collection[str]) -> list[str]:
             if not by_name and any("*" in name for name in names):
@@ -93,10 +90,6 @@ class ReferenceChains:
         return parents
 
 
-def _last_part(name: str) -> str:
-    return name.removesuffix(DIRECTORY_SUFFIX).rpartition("/")[2]
-
-
 def _index(pairs: Iterable[tuple[str, str]]) -> dict[str, set[str]]:
     by_part: dict[str, set[str]] = {}
     for part, path in pairs:
@@ -105,7 +98,7 @@ def _index(pairs: Iterable[tuple[str, str]]) -> dict[str, set[str]]:
 
 
 def _look_up(by_part: dict[str, set[str]], names: Iterable[str]) -> list[set[str]]:
-    return [by_part[part] for part in by_part.keys() & map(_last_part, names)]
+    return [by_part[part] for part in by_part.keys() & map(last_part, names)]
 
 
 def _select_meant(names: Collection[str], paths: Collection[str], links: Links) -> list[str]:

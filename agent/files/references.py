@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Collection, Container, Sequence, Set
+from collections.abc import Awaitable, Callable, Collection, Container, Iterator, Sequence, Set
 from itertools import chain
 from math import inf
 from typing import NamedTuple
@@ -16,22 +16,17 @@ from agent.config import LiveConfig
 from agent.files.file_referrers import FileReferrer, find_referrers, iter_filename_fields
 from agent.files.file_store import REFERENCES_UNKNOWN, FileStore, ObjectSource, ScanResult
 from agent.files.keep_patterns import KeepPatterns, compile_keep
-from agent.files.paths import Links, add_aliases
+from agent.files.meant_files import is_meant, paths_of
+from agent.files.paths import Links
 from agent.files.reference_chains import ReferenceChains
 from agent.files.text_files import TextFiles, TextNames
 from agent.files.trash_expiry import STEADY_TIME, ClockJumpDetector
 from agent.files.typed_names import store_paths
-from agent.files.unused_rules import is_rsync_leftover
 from agent.records import released_names
 from agent.records.file_references import ReferenceMatcher, possible_paths
 from agent.records.object_links import NOUNS, Link, StoredObject, find_broken_links, hold_reason
 from agent.records.record import OBJECT_KINDS, Record
 from agent.records.record_store import RecordStore
-
-_CHECKSUM_SUFFIXES = frozenset(
-    ["asc", "md5", "md5sum", "sha1", "sha1sum", "sha256", "sha256sum", "sha512", "sha512sum", "sig"]
-)
-"""A file with such a suffix, like `a.iso.sha256`, is needed as long as the file without it."""
 
 
 class ReferenceSearch(NamedTuple):
@@ -41,6 +36,16 @@ class ReferenceSearch(NamedTuple):
     unreferenced: list[str]
     """The files to which no object refers, neither itself nor through text files."""
     texts: TextNames
+    links: Links
+
+    def list_files(self) -> Iterator[str]:
+        """Yield all files of the store."""
+        return chain(self.scan.referenced, self.scan.unreferenced)
+
+    def list_referenced(self) -> list[str]:
+        """Return the files to which objects refer, after a search of the whole store."""
+        unreferenced = set(self.unreferenced)
+        return [*self.scan.referenced, *(name for name in self.scan.unreferenced if name not in unreferenced)]
 
 
 class RecordObjects:
@@ -131,7 +136,7 @@ class References:
         for matcher in (names, await asyncio.to_thread(ReferenceMatcher, in_texts)):
             referenced = await self.filter_matching(unreferenced, matcher)
             unreferenced = [filename for filename in unreferenced if filename not in referenced]
-        return ReferenceSearch(scan, unreferenced, texts)
+        return ReferenceSearch(scan, unreferenced, texts, links)
 
     async def filter_referenced(self, filenames: Collection[str]) -> set[str]:
         """Return the files to which an object refers now, or referred a short time ago."""
@@ -146,13 +151,7 @@ class References:
         if not names.names:
             return set()
         links = await self._links_by_target()
-
-        def is_meant(filename: str) -> bool:
-            if is_rsync_leftover(filename):  # It is no part of the repository in whose directory it is.
-                return any(map(names.names_file, _paths_of(filename, links)))
-            return any(path in names for path in _paths_of(filename, links))
-
-        return await asyncio.to_thread(lambda: set(filter(is_meant, filenames)))
+        return await asyncio.to_thread(lambda: {name for name in filenames if is_meant(name, names, links)})
 
     async def match_keep(self, filenames: Collection[str]) -> dict[str, str]:
         """Return the files that `files.keep` protects, also through a link, each with the pattern."""
@@ -160,7 +159,7 @@ class References:
             return {}
         patterns, links = await self._keep_patterns(keep), await self._links_by_target()
         return await asyncio.to_thread(
-            lambda: {name: pattern for name in filenames if (pattern := patterns.match(_paths_of(name, links)))}
+            lambda: {name: pattern for name in filenames if (pattern := patterns.match(paths_of(name, links)))}
         )
 
     async def unmatched_keep(self, keep: tuple[str, ...], scan: ScanResult) -> list[str]:
@@ -169,7 +168,7 @@ class References:
             return []
         patterns, links = await self._keep_patterns(keep), await self._links_by_target()
         names = chain(scan.unreferenced, scan.referenced, scan.symlinks, (skipped.filename for skipped in scan.skipped))
-        return await asyncio.to_thread(patterns.unmatched, (path for name in names for path in _paths_of(name, links)))
+        return await asyncio.to_thread(patterns.unmatched, (path for name in names for path in paths_of(name, links)))
 
     async def _keep_patterns(self, keep: tuple[str, ...]) -> KeepPatterns:
         return await asyncio.to_thread(lambda: compile_keep(keep, store_paths(self._live.config.files.root)))
@@ -185,7 +184,7 @@ class References:
         except Unavailable as err:
             failure = err
         links, root = await self._links_by_target(), self._live.config.files.root
-        paths = [path for name in reversed(possible_paths(filename)) for path in _paths_of(name, links)]
+        paths = [path for name in reversed(possible_paths(filename)) for path in paths_of(name, links)]
 
         def find() -> list[FileReferrer]:
             uses = list(find_referrers(paths, objects) if filename else iter_filename_fields(objects, root))
@@ -238,16 +237,3 @@ class References:
         for link, target in self._links:
             links.setdefault(target, []).append(link)
         return links
-
-
-def _paths_of(filename: str, links: Links) -> list[str]:
-    """Return the paths by which an object can refer to a file.
-
-    These are its own path, the path of the file whose checksum or signature it is, and the paths through symbolic
-    links.
-    """
-    paths = [filename]
-    base, _, suffix = filename.rpartition(".")
-    if base and suffix.lower() in _CHECKSUM_SUFFIXES:
-        paths.append(base)
-    return add_aliases(paths, links)

@@ -29,11 +29,11 @@ def release_names(
     return {
         name: since
         for name, since in {**released, **dict.fromkeys(before - after, now)}.items()
-        if name not in after and _seconds_since(since, now) < min_age
+        if name not in after and seconds_since(since, now) < min_age
     }
 
 
-def _seconds_since(since: float, now: float) -> float:
+def seconds_since(since: float, now: float) -> float:
     """Return the seconds that have passed at least. After a reboot, only the time since then counts."""
     return now - since if since <= now else now
 

@@ -13,7 +13,7 @@ from agent.base.forms import normalize_uid
 from agent.records.record import Kind, Record
 from agent.records.record_schema import Body, Guard, RecordSchema, allow_change, is_uid
 from agent.records.record_store import ABSENT, Delete, Put, RecordStore
-from agent.records.released_names import build_change_releases, commit_with_releases, find_record_references
+from agent.records.released_names import build_change_traces, commit_with_releases, find_record_references
 
 T = TypeVar("T")
 
@@ -113,7 +113,7 @@ class RecordCollection:
         async def attempt() -> Record:
             record = await self.get_at_revision(key, expect)
             self.schema.guard(record.body, None)
-            releases = await asyncio.to_thread(build_change_releases, record, None, datetime.now(UTC))
+            releases = await asyncio.to_thread(build_change_traces, record, None, datetime.now(UTC))
             await commit_with_releases(self._store, Delete(record.kind, record.uid, record.revision), releases)
             return record
 
@@ -140,7 +140,7 @@ class RecordCollection:
             put, releases = await asyncio.to_thread(
                 lambda: (
                     build_put(self.schema, record.uid, body, record.revision),
-                    build_change_releases(record, body, datetime.now(UTC)),
+                    build_change_traces(record, body, datetime.now(UTC)),
                 )
             )
             revision = await commit_with_releases(self._store, put, releases)

@@ -23,6 +23,7 @@ from agent.base.errors import AgentError
 from agent.base.formatting import rfc3339
 from agent.config import FilesConfig
 from agent.records.file_references import DIRECTORY_SUFFIX, extract_names, find_references, iter_texts
+from agent.records.image_uses import USE, find_ended_uses, mark_uid
 from agent.records.object_links import NOUNS, Link, find_links_without_file
 from agent.records.record import OBJECT_KINDS, Kind, Record
 from agent.records.record_store import Change, Delete, Put, RecordStore
@@ -51,7 +52,7 @@ class ReleasedNames(Struct, frozen=True, omit_defaults=True):
 
     at: Annotated[datetime, Meta(tz=True)]
     why: str
-    """`change` of an object, or `restore` of a backup."""
+    """`change` of an object, `restore` of a backup, or the end of the `use` of an image (`image_uses.py`)."""
     kind: str
     uid: str | None = None
     name: str | None = None
@@ -73,13 +74,20 @@ def is_like_filename(name: str) -> bool:
 
 
 def build_change_releases(before: Record, after: Body | None, now: datetime) -> list[Put]:
-    """Return the records to write when an object changes to `after`, or is deleted (None)."""
+    """Return the releases to write when an object changes to `after`, or is deleted (None)."""
     if before.kind not in OBJECT_KINDS:
         return []
     removed = set(find_references(before.body)).difference(find_references(after or {}))
     if not any(map(is_like_filename, removed)) and removed.isdisjoint(find_certain_names(before.body)):
         return []
     return list(_split_into_puts(removed, ReleasedNames(now, "change", before.kind, before.uid, before.name)))
+
+
+def build_change_traces(before: Record, after: Body | None, now: datetime) -> list[Put]:
+    """Return the releases of a change, and the marks of the uses of images that it ends."""
+    ended = sorted(find_ended_uses(before, after))
+    marks = [_put(ReleasedNames(now, USE, Kind.IMAGE, name=key), mark_uid(key)) for key in ended]
+    return [*build_change_releases(before, after, now), *marks]
 
 
 def build_restore_releases(before: Set[str] | None, after: Set[str], backup: str, now: datetime) -> list[Put]:
@@ -105,9 +113,10 @@ async def commit_with_releases(store: RecordStore, change: Change, releases: Seq
     return await store.commit(*last)
 
 
-async def list_releases(store: RecordStore) -> list[ReleasedNames]:
-    """Return all releases. Raises Unavailable."""
-    return [_read(record) for record in await store.list_records(Kind.RELEASE)]
+async def list_releases(store: RecordStore, *, with_marks: bool = False) -> list[ReleasedNames]:
+    """Return all releases, and `with_marks` also the marks of `image_uses.py`. Raises Unavailable."""
+    releases = map(_read, await store.list_records(Kind.RELEASE))
+    return [release for release in releases if with_marks or release.why != USE]
 
 
 async def find_held(store: RecordStore, releases: Sequence[ReleasedNames]) -> dict[ReleasedNames, Link]:
@@ -182,6 +191,8 @@ async def delete_expired(
     changes: list[Change] = []
     for record in await store.list_records(Kind.RELEASE):
         release = _read(record)
+        if release.why == USE:
+            continue
         if release in held:
             if abs(now - release.at).total_seconds() > max(_period(release, files) / 2, _MIN_RENEWAL_INTERVAL):
                 changes.append(_put(replace(release, at=now), record.uid, record.revision))

@@ -10,7 +10,7 @@ from itertools import count
 
 from agent.base.disk_usage import DiskUsage
 from agent.base.errors import Unavailable
-from agent.files.file_entries import FileInspection, FileStat, KeptFile, Obstacle, TrashedFile
+from agent.files.file_entries import FileContent, FileInspection, FileStat, KeptFile, Obstacle, TrashedFile
 from agent.files.file_kinds import detect_kind
 from agent.files.file_store import PathStatus, ScanResult
 from agent.files.unused_rules import is_temporary
@@ -33,6 +33,10 @@ class _File:
     @property
     def allocated(self) -> int:
         return -(-len(self.content) // _BLOCK) * _BLOCK
+
+    @property
+    def kind(self) -> str:
+        return detect_kind(lambda at, length: self.content[at : at + length])
 
 
 @dataclass
@@ -152,6 +156,12 @@ class MemoryFiles:
         self._available()
         return [self._look(facts) for facts in files]
 
+    async def describe_files(self, filenames: Sequence[str]) -> list[FileContent]:
+        """All shared bytes are at the start of the disk."""
+        self._available()
+        files = [self.files.get(name) or _File(b"", 0, 0, 0) for name in filenames]
+        return [FileContent(file.kind, ((0, file.shared),) if file.shared else ()) for file in files]
+
     async def move_to_trash(self, files: Sequence[FileStat]) -> list[Obstacle | None]:
         """Check all, then move all that can go."""
         self._available()
@@ -197,7 +207,7 @@ class MemoryFiles:
             return FileInspection(Obstacle("has changed meanwhile"), "other")
         if file.busy:
             return FileInspection(Obstacle(file.busy), "other")
-        return FileInspection(None, detect_kind(lambda at, length: file.content[at : at + length]), file.shared)
+        return FileInspection(None, file.kind, file.shared)
 
     def _restore(self, file: TrashedFile) -> str | None:
         if reason := self.stuck.get(file.filename):

@@ -29,11 +29,11 @@ from agent.files.disk.leases import (
 )
 from agent.files.disk.permission_problems import MoveRights, read_problem, store_group
 from agent.files.disk.scanner import Scanner, find_overlays, resolve_symlinks
-from agent.files.disk.store_root import REMOVED_ERRORS, StoreRoot
-from agent.files.disk.syscalls import BTRFS, shared_bytes, sync_filesystem
+from agent.files.disk.store_root import FILE_FLAGS, REMOVED_ERRORS, StoreRoot
+from agent.files.disk.syscalls import BTRFS, shared_bytes, shared_extents, sync_filesystem
 from agent.files.disk.text_reader import read_text
 from agent.files.disk.trash_directory import DISK_FULL_ERRORS, TRASH_NAME, TrashDirectory, path_in_trash
-from agent.files.file_entries import FileInspection, FileStat, Obstacle, TrashedFile
+from agent.files.file_entries import FileContent, FileInspection, FileStat, Obstacle, TrashedFile
 from agent.files.file_kinds import OTHER_KIND, detect_kind
 from agent.files.file_store import PathStatus, ScanResult
 
@@ -150,6 +150,10 @@ class LocalFileStore:
         """Open each file under a lease."""
         return await self._with_root(lambda store: [_inspect_file(store, file) for file in files])
 
+    async def describe_files(self, filenames: Sequence[str]) -> list[FileContent]:
+        """Open each file without a lease."""
+        return await self._with_root(lambda store: [_describe_file(store, name) for name in filenames])
+
     async def move_to_trash(self, files: Sequence[FileStat]) -> list[Obstacle | None]:
         """Move each file to the trash under a lease."""
 
@@ -227,6 +231,18 @@ def _inspect_file(store: StoreRoot, file: FileStat) -> FileInspection:
         return FileInspection(err.obstacle, OTHER_KIND)
     except OSError as err:
         return FileInspection(Obstacle(f"cannot be read: {err.strerror}"), OTHER_KIND)
+
+
+def _describe_file(store: StoreRoot, filename: str) -> FileContent:
+    with suppress(OSError):
+        directory, name = store.open_parent(filename)
+        fd = os.open(name, FILE_FLAGS, dir_fd=directory)
+        try:
+            kind = detect_kind(lambda offset, length: os.pread(fd, length, offset))
+            return FileContent(kind, shared_extents(fd) if store.shares_extents else ())
+        finally:
+            os.close(fd)
+    return FileContent(OTHER_KIND)
 
 
 def _move_to_trash(store: StoreRoot, trash: TrashDirectory, file: FileStat, ctimes: dict[int, int]) -> Obstacle | None:

@@ -25,9 +25,10 @@ _IMMUTABLE, _APPEND_ONLY, _INHERITS_PROJECT = 0x8, 0x10, 0x200
 
 _FS_IOC_FIEMAP = 0xC020660B
 _FIEMAP = struct.Struct("=QQIIII")  # start, length, flags, extents found, extents wanted, reserved
-_EXTENT = struct.Struct("=16xQ16xI12x")  # length, flags
+_EXTENT = struct.Struct("=QQQ16xI12x")  # start in the file, start on the disk, length, flags
 _EXTENT_SHARED = 0x2000
 _MAX_EXTENTS = 1000
+_MAX_EXTENT_CALLS = 100
 
 
 def rename_noreplace(source: str, source_dir: int, target: str, target_dir: int) -> None:
@@ -91,13 +92,30 @@ def shared_bytes(fd: int, allocated: int) -> int:
 
     For a file with more than 1000 extents, this is an estimate from the first 1000.
     """
+    extents = _read_extents(fd, 0)
+    shared = sum(length for _, _, length, flags in extents if flags & _EXTENT_SHARED)
+    return allocated * shared // sum(length for _, _, length, _ in extents) if shared else 0
+
+
+def shared_extents(fd: int) -> tuple[tuple[int, int], ...]:
+    """Return the start on the disk and the length of each shared extent among the first 100,000 of an open file."""
+    shared, offset = list[tuple[int, int]](), 0
+    for _ in range(_MAX_EXTENT_CALLS):
+        extents = _read_extents(fd, offset)
+        shared += [(start, length) for _, start, length, flags in extents if flags & _EXTENT_SHARED]
+        if len(extents) < _MAX_EXTENTS:
+            break
+        offset = extents[-1][0] + extents[-1][2]
+    return tuple(shared)
+
+
+def _read_extents(fd: int, offset: int) -> list[tuple[int, ...]]:
+    """Return the next extents from an offset in the file, or none if the file system does not tell."""
     buffer = bytearray(_FIEMAP.size + _MAX_EXTENTS * _EXTENT.size)
-    _FIEMAP.pack_into(buffer, 0, 0, 2**64 - 1, 0, 0, _MAX_EXTENTS, 0)
+    _FIEMAP.pack_into(buffer, 0, offset, 2**64 - 1 - offset, 0, 0, _MAX_EXTENTS, 0)
     try:
         fcntl.ioctl(fd, _FS_IOC_FIEMAP, buffer)
     except OSError:
-        return 0
+        return []
     count = _FIEMAP.unpack_from(buffer)[3]
-    extents = [_EXTENT.unpack_from(buffer, _FIEMAP.size + number * _EXTENT.size) for number in range(count)]
-    shared = sum(length for length, flags in extents if flags & _EXTENT_SHARED)
-    return allocated * shared // sum(length for length, _ in extents) if shared else 0
+    return [_EXTENT.unpack_from(buffer, _FIEMAP.size + number * _EXTENT.size) for number in range(count)]

@@ -1,0 +1,107 @@
+"""Finds the files that some names keep: directly, through symbolic links, and through text files. Pure."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Collection, Iterable, Set
+from itertools import chain
+
+from agent.files.paths import Links, add_aliases
+from agent.files.text_files import TextNames
+from agent.files.unused_rules import is_rsync_leftover
+from agent.records.file_references import DIRECTORY_SUFFIX, ReferenceMatcher, extract_names
+
+PLAIN_PATH = re.compile(r"[\w./-]+", re.ASCII)
+"""A path that has only one spelling in a text."""
+
+_CHECKSUM_SUFFIXES = frozenset(
+    ["asc", "md5", "md5sum", "sha1", "sha1sum", "sha256", "sha256sum", "sha512", "sha512sum", "sig"]
+)
+"""A file with such a suffix, like `a.iso.sha256`, is needed as long as the file without it."""
+
+
+def paths_of(filename: str, links: Links) -> list[str]:
+    """Return the paths by which an object can refer to a file.
+
+    These are its own path, the path of the file whose checksum or signature it is, and the paths through symbolic
+    links.
+    """
+    paths = [filename]
+    base, _, suffix = filename.rpartition(".")
+    if base and suffix.lower() in _CHECKSUM_SUFFIXES:
+        paths.append(base)
+    return add_aliases(paths, links)
+
+
+def is_meant(filename: str, names: ReferenceMatcher, links: Links) -> bool:
+    """Return whether one of the names means the file, or a directory that contains it."""
+    if is_rsync_leftover(filename):  # It is no part of the repository in whose directory it is.
+        return any(map(names.names_file, paths_of(filename, links)))
+    return any(path in names for path in paths_of(filename, links))
+
+
+def is_meant_itself(filename: str, names: ReferenceMatcher, links: Links) -> bool:
+    """Return whether one of the names means the file, and not only a directory that contains it."""
+    return any(map(names.means_itself, paths_of(filename, links)))
+
+
+def last_part(name: str) -> str:
+    """Return the last part of a path or of a name."""
+    return name.removesuffix(DIRECTORY_SUFFIX).rpartition("/")[2]
+
+
+def select_kept(
+    names: Set[str],
+    files: Collection[str],
+    texts: TextNames,
+    links: Links,
+    means: Callable[[str, ReferenceMatcher, Links], bool] = is_meant,
+) -> set[str]:
+    """Return those of `files` that the names keep. Each step through text files is one pass over all files."""
+    found = _follow(names, lambda _: chain(files, texts), texts, links, means)
+    return {filename for filename in files if filename in found}
+
+
+class FileIndex:
+    """Does what `select_kept` does, for many small sets of names and the same files."""
+
+    def __init__(self, files: Iterable[str], texts: TextNames, links: Links) -> None:
+        self._files = set(files)
+        self._texts = texts
+        self._links = links
+        self._by_part: dict[str, list[str]] = {}
+        for filename in self._files.union(texts):
+            for part in {part for path in paths_of(filename, links) for part in _parts_in_names(path)}:
+                self._by_part.setdefault(part, []).append(filename)
+
+    def select_kept(self, names: Set[str]) -> set[str]:
+        """Return the files that the names keep."""
+        return _follow(names, self._look_up, self._texts, self._links, is_meant) & self._files
+
+    def _look_up(self, names: Set[str]) -> Iterable[str]:
+        if any("*" in name for name in names):
+            return chain(self._files, self._texts)
+        return {filename for name in names for filename in self._by_part.get(last_part(name), ())}
+
+
+def _parts_in_names(path: str) -> Iterable[str]:
+    """Return the words with which a name of this path, or of a directory above it, can end."""
+    if PLAIN_PATH.fullmatch(path):
+        return path.split("/")
+    return (part for name in (path, *extract_names(path, is_file=True)) for part in name.split("/"))
+
+
+def _follow(
+    names: Set[str],
+    candidates: Callable[[Set[str]], Iterable[str]],
+    texts: TextNames,
+    links: Links,
+    means: Callable[[str, ReferenceMatcher, Links], bool],
+) -> set[str]:
+    found = set[str]()
+    while names:
+        matcher = ReferenceMatcher(names)
+        new = {one for one in candidates(names) if one not in found and (one in names or means(one, matcher, links))}
+        found |= new
+        names = {name for filename in new for name in texts.get(filename, ())}
+    return found

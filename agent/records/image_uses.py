@@ -1,0 +1,46 @@
+"""Records that the use of an image has ended, for heads that did not see the use.
+
+The commit that ends a use also writes a mark. It is a record of `Kind.RELEASE` without names, so that version 0.2.0 can
+read it. Each uid or name of an image has at most one mark, which stays as long as the image.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Iterator
+from typing import Any
+
+from agent.base.forms import normalize_uid
+from agent.records.object_links import StoredObject, Target, iter_links
+from agent.records.record import Kind, Record
+
+USE = "use"
+"""`why` in a mark. Its `name` is the uid or the name by which the image was used."""
+_MAX_KEY_LENGTH = 255
+"""No image has a longer name, but `parent` can be any text."""
+
+
+def iter_image_links(one: StoredObject) -> Iterator[tuple[str, Target]]:
+    """Yield each field of an object that uses an image, with its target."""
+    keys = [(link.field, link.target[1]) for link in iter_links([one]) if link.target[0] == Kind.IMAGE]
+    if one.kind == Kind.IMAGE and isinstance(parent := one.body.get("parent"), str) and parent.strip():
+        keys.append(("parent", parent.strip()))
+    for field, key in keys:
+        for spelling in dict.fromkeys((key, normalize_uid(key))):
+            yield field, (Kind.IMAGE, spelling)
+
+
+def find_ended_uses(before: Record, after: dict[str, Any] | None) -> set[str]:
+    """Return the uids and names of the images whose use may end when an object changes, or is deleted (None)."""
+    changed = Record(before.kind, before.uid, 0, after or {}, (after or {}).get("name"))
+    ended = {key for _, (_, key) in iter_image_links(before)} - {key for _, (_, key) in iter_image_links(changed)}
+    if before.kind == Kind.IMAGE and after is not None:
+        is_unfrozen = before.body.get("frozen") and not after.get("frozen")
+        if is_unfrozen or before.name != changed.name:  # A link by the old name has ended.
+            ended.add(before.uid)
+    return {key for key in ended if len(key) <= _MAX_KEY_LENGTH}
+
+
+def mark_uid(key: str) -> str:
+    """Return the uid of the mark for the uid or the name of an image."""
+    return hashlib.sha256(f"{USE}/{key}".encode(errors="surrogatepass")).hexdigest()[:32]
