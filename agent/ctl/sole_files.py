@@ -27,6 +27,11 @@ def request_sole_files(agent: AgentEndpoint, uid: str) -> dict[str, Any]:
         return {}
 
 
+def as_field(by_head: Mapping[str, Mapping[str, Any]]) -> dict[str, Any]:
+    """Return the field `sole_files` for --json, if there is something to say."""
+    return {"sole_files": by_head} if describe_sole_files(by_head) else {}
+
+
 def describe_sole_files(by_head: Mapping[str, Mapping[str, Any]], advice: str = "") -> list[str]:
     """Return the lines about the files of these heads. Without `advice`, they end with how to save the files."""
     return [line for uid, sole in by_head.items() for line in _describe(uid, sole, advice)]

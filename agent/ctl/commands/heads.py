@@ -16,7 +16,7 @@ from agent.ctl.output import check_plan_not_grown, confirm, format_count, is_for
 from agent.ctl.parser import add_command, add_config_option, add_subcommands, parse_seconds, set_command
 from agent.ctl.result import CliError, CommandResult, ExitStatus, degraded_if
 from agent.ctl.screen import Extra, Table, Variant, Verbatim, age
-from agent.ctl.sole_files import KEEP_ITS_DISK, describe_sole_files, request_sole_files
+from agent.ctl.sole_files import KEEP_ITS_DISK, as_field, describe_sole_files, request_sole_files
 
 _STATE_ORDER = ("down", "unknown", "suspect", "maintenance", "up")
 _HIDDEN = ("ca_pem", "generation", "edition", "joined_with")
@@ -144,7 +144,7 @@ def check_stop(arguments: Namespace) -> CommandResult:
             if is_last or not (err.exit_status is ExitStatus.UNREACHABLE or err.http_status == 503):
                 raise
         else:
-            files = describe_sole_files({data["uid"]: data["sole_files"]})
+            files = describe_sole_files({data["uid"]: data["sole_files"]} if "sole_files" in data else {})
             if data["ok"]:
                 return CommandResult(data, lines=[f"{data['uid']} may be stopped: {data['reason']}.", *files])
             if is_last:
@@ -201,7 +201,7 @@ def evict(arguments: Namespace) -> CommandResult:
         lines.append("All unused join tokens are revoked. Then confirm the heads that it could have added or changed.")
     sole_files = request_sole_files(arguments.agent, uid)
     lines += describe_sole_files(sole_files, _DISTRUST if arguments.compromised else "")
-    plan = CommandResult({"removed": [head], "kept": [], "sole_files": sole_files}, lines=lines)
+    plan = CommandResult({"removed": [head], "kept": []} | as_field(sole_files), lines=lines)
     if arguments.dry_run:
         return plan
     confirm(arguments, doing, plan)
@@ -227,7 +227,7 @@ def _evict_down(arguments: Namespace) -> CommandResult:
                 lines += describe_recovery(agent)
         rows = [(head["uid"], head.get("last_seen"), head["description"]) for head in reply.data]
         columns = ("uid", "last seen", "description")
-        data = {"removed": reply.data, "kept": kept, "sole_files": sole_files}
+        data = {"removed": reply.data, "kept": kept} | as_field(sole_files)
         plan = CommandResult(data, columns, rows, lines, screen=_down_table(reply.data))
         if arguments.dry_run:
             return plan
@@ -244,7 +244,7 @@ def _evict_down(arguments: Namespace) -> CommandResult:
     lines += describe_source(reply.meta.get("records", {}))
     sole_files = reply.meta.get("sole_files", {})
     lines += describe_sole_files(sole_files)
-    data = {"removed": reply.data, "kept": kept, "sole_files": sole_files}
+    data = {"removed": reply.data, "kept": kept} | as_field(sole_files)
     return CommandResult(
         data, lines=lines or ["No head is down."], exit_status=degraded_if(kept), changed=bool(reply.data)
     )

@@ -10,7 +10,7 @@ from agent.ctl.head_lookup import with_witnesses
 from agent.ctl.output import confirm, format_count
 from agent.ctl.parser import set_command
 from agent.ctl.result import CliError, CommandResult, ExitStatus
-from agent.ctl.sole_files import KEEP_ITS_DISK, describe_sole_files, request_sole_files
+from agent.ctl.sole_files import KEEP_ITS_DISK, as_field, describe_sole_files, request_sole_files
 
 
 def add_arguments(parser: ArgumentParser) -> None:
@@ -29,13 +29,14 @@ def leave(arguments: Namespace) -> CommandResult:
         confirm(arguments, "leave", CommandResult(None, lines=[line, *files]), word="leave")
     run = get_cluster_info(agent, "leave")["run"]
     reply = request(agent, "POST", "/database/leave", doing="leave", timeout=JOIN_TIMEOUT)
-    data = reply.data | {"sole_files": reply.meta.get("sole_files", {})}
+    sole_files = reply.meta.get("sole_files", {})
+    data = reply.data | as_field(sole_files)
     if not agent.head:  # This head's agent cannot reach a head that has left.
         wait_for_restart(agent, run, "leave")
     lines = [f"{step['step']}: {step['result']}" for step in data["steps"]]
     remaining = format_count(len(data["remaining"]), "other head")
     lines.append(f"Head {data['left']} has left {remaining}, and continues alone.")
-    lines += describe_sole_files(data["sole_files"], KEEP_ITS_DISK)
+    lines += describe_sole_files(sole_files, KEEP_ITS_DISK)
     return CommandResult(data, lines=lines, changed=True)
 
 
