@@ -8,11 +8,13 @@ from agent.base.state_file import JsonStateFile
 from agent.feature import Feature, Runtime
 from agent.files.build import Files
 from agent.heads.build import Heads
-from agent.images import holder_routes
+from agent.images import content_routes, holder_routes
+from agent.images.dead_uploads import DeadUploads
 from agent.images.holders import STATE_FILE, Holders
 from agent.images.inventory import OwnFiles
 from agent.images.object_types import object_records
 from agent.images.routes import routes
+from agent.images.uploads import Uploads
 from agent.peers.client import HttpPeerClient
 from agent.peers.head_registry import HeadRegistry
 from agent.records.record import Kind
@@ -44,12 +46,15 @@ def build_images(
         clock,
     )
     store.on_change(holders.on_change)
+    dead_uploads = DeadUploads(live.config.files.root, store, files.references.recently_released)
+    uploads = Uploads(store, dead_uploads, lambda: registry.is_witness, live)
     return Images(
         schemas={kind: records.schema for kind, records in objects.items()},
         holders=holders,
         routes=[
             *routes(objects, files.service, live),
+            *content_routes.routes(objects, uploads, live),
             *holder_routes.routes(own_files, holders),
         ],
-        tasks=[holders.run_surveys, holders.run_saving],
+        tasks=[dead_uploads.run, holders.run_surveys, holders.run_saving],
     )

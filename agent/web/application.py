@@ -30,6 +30,7 @@ from agent.web.http_metrics import HttpMetrics
 from agent.web.request_context import RequestContext, Result, read_body
 from agent.web.request_log import DENIED_STATUSES, RequestLog, RequestLogger
 from agent.web.router import SCOPE, Route, add_routes, find_route
+from agent.web.transfers import Transfers
 
 log = structlog.get_logger()
 
@@ -71,6 +72,7 @@ class ApiApplication:
         self._live = live
         self._cluster = cluster
         self._streams = streams
+        self._transfers = Transfers()
         self._on_stop = on_stop
         self._authorizer = authorizer
         self.app = web.Application(middlewares=[self.handle_request])
@@ -84,10 +86,11 @@ class ApiApplication:
         self.is_stopping = False
 
     def stop(self) -> None:
-        """Close connections after their next response. Call `on_stop`, and end all streams."""
+        """Close connections after their next response. Call `on_stop`, and end all streams and transfers."""
         self.is_stopping = True
         self._on_stop()
         self._streams.close()
+        self._transfers.stop()
 
     @web.middleware
     async def handle_request(self, request: web.Request, handler: Handler) -> web.StreamResponse:
@@ -154,7 +157,14 @@ class ApiApplication:
         config, cluster = self._live.config, self._cluster
         await _check_ignored_body(route, request, config.api.max_body)
         context = RequestContext(
-            request, caller, authorize, config.api.max_body, self.http_metrics, self._streams, entry.audit_fields
+            request,
+            caller,
+            authorize,
+            config.api.max_body,
+            self.http_metrics,
+            self._streams,
+            self._transfers,
+            entry.audit_fields,
         )
         head = normalize_uid(request.headers.get("X-Head", "self"))
         if head not in ("self", config.head.uid):

@@ -23,6 +23,8 @@ FILE_TYPE = "application/octet-stream"
 BLOCK_TIMEOUT = 300.0
 """Seconds within which a client must read each block of a file."""
 
+_LARGEST_KEPT_WRITE = 64 * 1024
+"""An idle TLS connection keeps the memory of its largest write, and clients with tokens may have many."""
 _RANGE = re.compile(r"bytes=[ \t]*(\d{0,30})-(\d{0,30})", re.ASCII | re.IGNORECASE)
 
 
@@ -57,13 +59,17 @@ async def send_file(request: RequestContext, file: OpenFile, headers: Mapping[st
         response.headers["Content-Range"] = f"bytes {start}-{end - 1}/{file.size}"
     response.content_type, response.content_length = FILE_TYPE, end - start
     response.headers["X-Content-Type-Options"] = "nosniff"
+    if request.caller.claims is not None and end - start > _LARGEST_KEPT_WRITE:
+        response.force_close()
     try:
         await response.prepare(http)
-        async with aclosing(file.blocks(start, start if http.method == "HEAD" else end)) as blocks:
+        blocks = file.blocks(start, start if http.method == "HEAD" else end)
+        async with request.transfers.until_stop(), aclosing(blocks):
             async for block in blocks:
+                request.reauthorize()
                 async with asyncio.timeout(BLOCK_TIMEOUT):
                     await response.write(block)
-    except (AgentError, ConnectionError, TimeoutError) as err:
+    except (AgentError, OSError) as err:
         if isinstance(err, AgentError):
             log.warning("Download ended early", path=http.path, reason=err.reason)
         response.force_close()

@@ -13,6 +13,7 @@ import msgspec
 from agent import __version__
 from agent.web.cluster_scope import SCOPES, ClusterScopeMeta
 from agent.web.error_codes import ERROR_CODES
+from agent.web.file_response import FILE_TYPE
 from agent.web.request_context import RequestContext, Result
 from agent.web.router import SCOPE, Route, RouteAccess
 
@@ -26,6 +27,13 @@ _SECURITY: dict[RouteAccess, list[dict[str, list[str]]]] = {
     RouteAccess.TOKEN: [{"token": []}],
     RouteAccess.KNOWN_HEAD: [{"head": []}],
     RouteAccess.OTHER_HEAD: [{"head": []}],
+}
+
+_FILE_CONTENT = {FILE_TYPE: {"schema": {"type": "string", "format": "binary"}}}
+_DOWNLOAD_HEADERS = {
+    "Range": "One range of bytes, such as `bytes=1024-`. Outside the file, the request fails with 416.",
+    "If-Range": "An ETag. If the file has another one, the response has the whole file.",
+    "If-None-Match": "ETags. If the file has one of them, the response is 304.",
 }
 
 _COMPONENTS: dict[str, Any] = {
@@ -56,6 +64,10 @@ _COMPONENTS: dict[str, Any] = {
             "description": "The ETag of the record. If the record has changed, the request fails with 412.",
             "schema": {"type": "string"},
             "example": "*",
+        },
+        **{
+            name: {"name": name, "in": "header", "description": text, "schema": {"type": "string"}}
+            for name, text in _DOWNLOAD_HEADERS.items()
         },
     },
     "headers": {
@@ -162,11 +174,12 @@ def _operation(route: Route, schema_of: dict[Any, Any]) -> dict[str, Any]:
             "default": {"$ref": "#/components/responses/Error"},
         },
     }
+    if FILE_TYPE in route.media_types:
+        operation["responses"] |= _download_responses(operation["responses"]["200"]["headers"])
     if route.permission:
         operation["x-permission"] = route.permission
     if route.body is bytes:
-        content = {"application/octet-stream": {"schema": {"type": "string", "format": "binary"}}}
-        operation["requestBody"] = {"required": True, "content": content}
+        operation["requestBody"] = {"required": True, "content": _FILE_CONTENT}
     elif route.body:
         content = {"application/json": {"schema": schema_of[route.body]}}
         operation["requestBody"] = {"required": not route.body_optional, "content": content}
@@ -178,6 +191,8 @@ def _parameters(route: Route) -> list[dict[str, Any]]:
     flag = {"type": "string", "enum": ["0", "1", "true", "false"], "default": "0"}
     scope = {"type": "string", "enum": list(SCOPES), "default": "head"}
     headers = ["RequestId", "IfMatch"] if route.accepts_if_match else ["RequestId"]
+    if FILE_TYPE in route.media_types:
+        headers += _DOWNLOAD_HEADERS
     return [
         *(
             {"name": name, "in": "path", "required": True, "schema": text}
@@ -187,6 +202,17 @@ def _parameters(route: Route) -> list[dict[str, Any]]:
         *({"name": name, "in": "query", "schema": scope if name == SCOPE else text} for name in route.parameters),
         *({"$ref": f"#/components/parameters/{name}"} for name in headers),
     ]
+
+
+def _download_responses(common_headers: dict[str, Any]) -> dict[str, Any]:
+    text = {"type": "string"}
+    headers = {**common_headers, "ETag": {"description": "Changes with this head's file.", "schema": text}}
+    of_part = {**headers, "Content-Range": {"description": "The range, and the size of the file.", "schema": text}}
+    return {
+        "200": {"description": "The file", "headers": headers, "content": _FILE_CONTENT},
+        "206": {"description": "A part of the file", "headers": of_part, "content": _FILE_CONTENT},
+        "304": {"description": "The file has not changed", "headers": headers},
+    }
 
 
 def _success_response(route: Route, schema_of: dict[Any, Any]) -> dict[str, Any]:

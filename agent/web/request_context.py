@@ -5,19 +5,29 @@ from __future__ import annotations
 import asyncio
 import json
 import re
-from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping
+from collections.abc import AsyncGenerator, Awaitable, Callable, Iterator, Mapping
+from contextlib import contextmanager
 from dataclasses import dataclass, field
 from typing import Any, TypedDict, TypeVar
 
 import msgspec
 from aiohttp import web
 
-from agent.base.errors import BadRequest, ContentTooLarge, FieldError, InvalidValue, PreconditionFailed
+from agent.base.errors import (
+    AgentError,
+    BadRequest,
+    ContentTooLarge,
+    FieldError,
+    InvalidValue,
+    PreconditionFailed,
+    Unavailable,
+)
 from agent.base.forms import FormError, decode_text, parse_boolean
 from agent.config.values import ValueType
 from agent.web.event_streams import EVENT_STREAM_TYPE, EventStreams
 from agent.web.http_metrics import HttpMetrics
 from agent.web.token_claims import Claims
+from agent.web.transfers import Transfers
 
 T = TypeVar("T")
 
@@ -66,8 +76,17 @@ class RequestContext:
     """Bytes."""
     metrics: HttpMetrics
     streams: EventStreams
+    transfers: Transfers
     audit_fields: dict[str, Any] = field(default_factory=dict)
     """The targets of the request, for the audit line: `unit`, `head_uid`, `object`, `filename` and similar."""
+
+    def reauthorize(self) -> None:
+        """Raise Forbidden or Unauthorized if the caller has lost its access. A transfer may outlast its token."""
+        try:
+            self.authorize()
+        except AgentError as err:
+            if not isinstance(err, Unavailable) and err.code != "expired":
+                raise
 
     def path_param(self, name: str) -> str:
         """Return a parameter of the path."""
@@ -161,22 +180,34 @@ async def read_body(request: web.Request, limit: int, limit_name: str = "api.max
     if (request.content_length or 0) > limit:
         raise too_large
     parts, total = [], 0
-    try:
+    with explain_body_errors(f"the body did not arrive within {BODY_TIMEOUT} s"):
         async with asyncio.timeout(BODY_TIMEOUT):
-            if "Expect" in request.headers and request.version >= (1, 1):
-                await request.writer.write(b"HTTP/1.1 100 Continue\r\n\r\n")
+            await invite_body(request)
             while part := await request.content.readany():
                 total += len(part)
                 if total > limit:
                     raise too_large
                 parts.append(part)
+    return b"".join(parts)
+
+
+async def invite_body(request: web.Request) -> None:
+    """Tell a client that waits with `Expect: 100-continue` to send its body."""
+    if "Expect" in request.headers and request.version >= (1, 1):
+        await request.writer.write(b"HTTP/1.1 100 Continue\r\n\r\n")
+
+
+@contextmanager
+def explain_body_errors(too_late: str) -> Iterator[None]:
+    """Raise BadRequest for the errors of reading a body. `too_late` is the reason for a TimeoutError."""
+    try:
+        yield
     except TimeoutError as err:
-        raise BadRequest(f"the body did not arrive within {BODY_TIMEOUT} s") from err
+        raise BadRequest(too_late) from err
     except (web.RequestPayloadError, ValueError) as err:
         raise BadRequest("the body's transfer encoding is broken") from err
-    except ConnectionError as err:
+    except OSError as err:
         raise BadRequest("the client disconnected before its body had arrived") from err
-    return b"".join(parts)
 
 
 def parse_object(raw: bytes) -> dict[str, Any]:

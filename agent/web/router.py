@@ -95,7 +95,12 @@ class Route:
     def is_forwardable(self) -> bool:
         """Return whether a request with X-Head can ask another head for this route."""
         is_open_to_clients = self.access in (RouteAccess.PUBLIC, RouteAccess.TOKEN, RouteAccess.KNOWN_HEAD)
-        return is_open_to_clients and {"application/json", EVENT_STREAM_TYPE}.issuperset(self.media_types)
+        has_json_body = self.body is not bytes
+        return (
+            is_open_to_clients
+            and has_json_body
+            and {"application/json", EVENT_STREAM_TYPE}.issuperset(self.media_types)
+        )
 
     @property
     def accepts_if_match(self) -> bool:

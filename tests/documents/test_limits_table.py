@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 
-from agent.base import token_file
+from agent.base import checksums, token_file
 from agent.cluster.etcd_settings import QUOTA_BYTES
 from agent.cluster.join_server import MAX_HEADS
 from agent.config import Config
@@ -21,7 +21,15 @@ from agent.records.record_schema import MAX_ERRORS
 from agent.services import action_requests
 from agent.services import routes as services
 from agent.tokens import routes as tokens
-from agent.web import connection_limits, connections, event_streams, request_context
+from agent.web import (
+    connection_limits,
+    connections,
+    event_streams,
+    file_request,
+    file_response,
+    request_context,
+    transfers,
+)
 from agent.web.token_claims import MAX_TOKEN_BYTES
 from tests.support.documents import ROOT
 
@@ -43,6 +51,10 @@ LIMITS = {
     "bodies that clients with tokens send at the same time": request_context.MAX_CONCURRENT_BODY_BYTES,
     "header of a request": connections.MAX_BYTES_AHEAD,
     "time for a body to arrive": request_context.BODY_TIMEOUT,
+    "time without a byte of an upload": file_request.IDLE_TIMEOUT,
+    "time for a client to read a block of a download": (file_response.BLOCK_TIMEOUT, checksums.BLOCK_BYTES),
+    "uploads and downloads at the same time: on the Unix socket, and over TLS": transfers.MAX_TRANSFERS,
+    "time for an upload or a download when the agent stops": transfers.STOP_GRACE,
     "time for the rest of a refused body": (connections.LINGERING_TIME, connections.LINGERING_TIMEOUT),
     "time for a client without credentials to send a request": connection_limits.TIMEOUT,
     "connections of each kind: local, with a token, without credentials": connection_limits.MAX_CONNECTIONS,

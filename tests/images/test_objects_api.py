@@ -78,7 +78,7 @@ async def test_the_fields_are_described(
 @pytest.mark.parametrize(("plural", "singular", "permission"), KINDS)
 def test_each_kind_has_permissions_of_its_own(plural: str, singular: str, permission: str) -> None:
     rows = {(row.method, row.path): row for row in ROWS if row.path.startswith((plural, singular + "/"))}
-    assert len(rows) == 7
+    assert len(rows) >= 9
     for (method, _), row in rows.items():
         assert row.access is RouteAccess.TOKEN
         assert row.permission == permission + ("Read" if method == "GET" else "Write")

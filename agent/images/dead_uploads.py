@@ -1,0 +1,88 @@
+"""Removes what an upload has left in the store: after a kill, or if its record could not be written."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Container, Iterator
+from contextlib import contextmanager, suppress
+from functools import partial
+from pathlib import Path
+
+import structlog
+
+from agent.base.errors import Unavailable
+from agent.base.threads import run_in_thread
+from agent.files.disk import upload_traces
+from agent.records.record_store import SQLITE, RecordStore
+
+log = structlog.get_logger()
+
+SETTLE_TIME = 30.0
+"""Seconds with a quorum after which etcd has made or dropped a change whose outcome was unknown."""
+
+
+class DeadUploads:
+    """`list_released` returns the names that records had a short time ago."""
+
+    def __init__(self, root: Path, store: RecordStore, list_released: Callable[[], Awaitable[Container[str]]]) -> None:
+        self._root = root
+        self._store = store
+        self._list_released = list_released
+        self._running: set[str] = set()
+        self._doubted: set[str] = set()
+        """The marked files that no record named at the last sweep, which had a quorum."""
+        self._wake = asyncio.Event()
+
+    @contextmanager
+    def protect(self, trace: str) -> Iterator[None]:
+        """Keep the part or the mark of a running upload."""
+        self._running.add(trace)
+        try:
+            yield
+        finally:
+            self._running.discard(trace)
+
+    def wake(self) -> None:
+        """Sweep soon."""
+        self._wake.set()
+
+    async def run(self) -> None:
+        """Sweep at the start and after `wake`, until nothing is left."""
+        while True:
+            self._wake.clear()
+            is_clean = False
+            with suppress(Unavailable):  # The findings about the store and the database say why.
+                is_clean = await self.sweep()
+            await (self._wake.wait() if is_clean else asyncio.sleep(SETTLE_TIME))
+
+    async def sweep(self) -> bool:
+        """Remove the traces of dead uploads. Returns False if one must wait. Raises Unavailable."""
+        doubted, self._doubted = self._doubted, set()
+        traces = await run_in_thread("read the file store", partial(upload_traces.list_traces, self._root))
+        dead = {trace: upload_traces.marked_file(trace) for trace in traces if trace not in self._running}
+        for trace in (trace for trace, filename in dead.items() if filename is None):
+            await self._remove(trace)
+            log.info("Unfinished upload removed", filename=trace)
+        for filename in filter(None, dead.values()):
+            if not await self.settle(filename, is_decided=self._store.backend == SQLITE or filename in doubted):
+                self._doubted.add(filename)
+        return not self._doubted
+
+    async def settle(self, filename: str, *, is_decided: bool) -> bool:
+        """Remove the mark of a whole file, and the file too if no record got it. Raises Unavailable.
+
+        `is_decided`: no change that names the file can still be on its way. Returns False if the mark must stay.
+        """
+        if not self._store.has_quorum:
+            raise Unavailable("the database has no quorum", code="no-quorum")
+        mark = upload_traces.mark_name(filename)
+        if filename in await self._store.list_references() or filename in await self._list_released():
+            await self._remove(mark)
+            return True
+        if is_decided:
+            await self._remove(filename, mark)
+            log.info("Unfinished upload removed", filename=filename)
+        return is_decided
+
+    async def _remove(self, *names: str) -> None:
+        await run_in_thread("remove an unfinished upload", partial(upload_traces.remove, self._root, *names))

@@ -1,0 +1,283 @@
+"""Upload and download over HTTP, with a real store and a real database."""
+
+import asyncio
+import hashlib
+import io
+import json
+import os
+from contextlib import AsyncExitStack, asynccontextmanager
+from dataclasses import replace
+from types import SimpleNamespace
+
+import pytest
+
+from agent.base.checksums import BLOCK_BYTES
+from agent.config import Config, LiveConfig
+from agent.files.disk import upload_traces
+from agent.images.dead_uploads import DeadUploads
+from agent.images.object_types import object_records
+from agent.images.upload_names import is_uploaded
+from agent.images.uploads import Uploads
+from agent.records.sqlite.store import SqliteStore
+from agent.web.transfers import MAX_TRANSFERS
+from tests.support.http import client, served
+from tests.support.routes import agent_routes
+from tests.support.small_disk import small_disk
+from tests.support.waiting import wait_for
+
+CONTENT = "/image/a/content"
+OLD, NEW = b"0123456789", os.urandom(2 * BLOCK_BYTES + 7)
+
+
+@asynccontextmanager
+async def serving(directory):
+    """An agent's routes, with the image `a` whose content is OLD."""
+    root = directory / "store"
+    root.mkdir(exist_ok=True)
+    live = LiveConfig(Config(files=replace(Config().files, root=root)))
+    head = SimpleNamespace(root=root, live=live, socket=directory / "socket", is_witness=False, released=set())
+
+    async def list_released():
+        return head.released
+
+    async with AsyncExitStack() as stack:
+        head.stack = stack
+        head.store = await stack.enter_async_context(SqliteStore.open(directory / "agent.db"))
+        head.dead = DeadUploads(root, head.store, list_released)
+        uploads = Uploads(head.store, head.dead, lambda: head.is_witness, live)
+        routes = agent_routes(objects=object_records(head.store), uploads=uploads, live=live)
+        head.api = await stack.enter_async_context(served(head.socket, routes))
+        head.http = await stack.enter_async_context(client(head.socket))
+        await ask(head, "POST", "/images", json={"name": "a"})
+        head.old = only(await ask(head, "PUT", CONTENT, data=OLD))["content"]["filename"]
+        yield head
+
+
+@pytest.fixture
+async def head(tmp_path):
+    async with serving(tmp_path) as made:
+        yield made
+
+
+async def ask(head, method, path, **options):
+    async with head.http.request(method, path, **options) as response:
+        return SimpleNamespace(status=response.status, headers=response.headers, body=await response.read())
+
+
+def only(answer):
+    assert answer.status == 200, answer.body
+    (record,) = json.loads(answer.body)["data"].values()
+    return record
+
+
+def error(answer):
+    return answer.status, json.loads(answer.body)["code"]
+
+
+async def read_answer(reader):
+    first, *lines = (await reader.readuntil(b"\r\n\r\n")).decode().strip().split("\r\n")
+    body = await reader.readexactly(int(dict(line.split(": ", 1) for line in lines).get("Content-Length", 0)))
+    return SimpleNamespace(status=int(first.split()[1]), body=body)
+
+
+async def announce(head, *headers, size=len(NEW)):  # noqa: B008
+    """Send the header of an upload, as `curl -T` does. Returns the first answer, and the connection."""
+    reader, writer = await asyncio.open_unix_connection(head.socket)
+    head.stack.callback(writer.close)
+    length = "Transfer-Encoding: chunked" if size is None else f"Content-Length: {size}"
+    lines = (f"PUT {CONTENT} HTTP/1.1", "Host: h", "Expect: 100-continue", length, *headers, "", "")
+    writer.write("\r\n".join(lines).encode())
+    return await read_answer(reader), reader, writer
+
+
+async def begin(head, *headers):
+    """Send all of NEW but its last byte. Returns a function that sends this, and returns the answer."""
+    answer, reader, writer = await announce(head, *headers)
+    assert answer.status == 100, answer.body
+    writer.write(NEW[:-1])
+    await writer.drain()
+
+    async def finish():
+        writer.write(NEW[-1:])
+        return await read_answer(reader)
+
+    return finish
+
+
+async def assert_unchanged(head):
+    await wait_for(lambda: os.listdir(head.root) == [head.old])
+    assert (await ask(head, "GET", CONTENT)).body == OLD
+
+
+@pytest.mark.parametrize("path", ["image/n/content", "bootconfig/n/kernel", "bootconfig/n/initramfs", "repo/n/iso"])
+async def test_an_upload_is_recorded_and_can_be_downloaded(head, path):
+    kind, _, field = path.split("/")
+    await ask(head, "POST", f"/{kind}s", json={"name": "n"})
+    assert error(await ask(head, "GET", f"/{path}")) == (404, "no-file")
+    file = only(await ask(head, "PUT", f"/api/v1/{path}", data=io.BytesIO(NEW[:-1])))[field]
+    assert (file["size"], file["chksum"]) == (len(NEW) - 1, f"sha256:{hashlib.sha256(NEW[:-1]).hexdigest()}")
+    assert file["mtime"].endswith("Z")
+    assert is_uploaded(file["filename"], file["chksum"])
+    assert set(os.listdir(head.root)) == {head.old, file["filename"]}
+    assert (await ask(head, "GET", f"/{path}")).body == (head.root / file["filename"]).read_bytes() == NEW[:-1]
+
+
+async def test_a_body_in_chunks_replaces_the_content_and_the_old_file_stays(head):
+    async def chunks():
+        yield NEW[:5]
+        yield NEW[5:]
+
+    assert only(await ask(head, "PUT", CONTENT, data=chunks()))["content"]["size"] == len(NEW)
+    assert (await ask(head, "GET", CONTENT)).body == NEW
+    assert (head.root / head.old).read_bytes() == OLD
+
+
+@pytest.mark.parametrize(
+    ("headers", "status", "body", "content_range"),
+    [
+        ({"Range": "bytes=2-4"}, 206, b"234", "bytes 2-4/10"),
+        ({"Range": "bytes=7-"}, 206, b"789", "bytes 7-9/10"),
+        ({"Range": "bytes=7-99"}, 206, b"789", "bytes 7-9/10"),
+        ({"Range": "bytes=-2"}, 206, b"89", "bytes 8-9/10"),
+        ({"Range": "bytes=-99"}, 206, OLD, "bytes 0-9/10"),
+        ({"Range": "bytes=10-"}, 416, None, "bytes */10"),
+        ({"Range": "bytes=-0"}, 416, None, "bytes */10"),
+        ({"Range": "bytes=4-2"}, 200, OLD, None),
+        ({"Range": "bytes=0-1,4-5"}, 200, OLD, None),
+        ({"Range": "bytes=9-", "If-Range": "ETAG"}, 206, b"9", "bytes 9-9/10"),
+        ({"Range": "bytes=9-", "If-Range": '"other"'}, 200, OLD, None),
+        ({"If-None-Match": '"other", W/ETAG'}, 304, b"", None),
+        ({"If-None-Match": '"other"'}, 200, OLD, None),
+        ({"If-Match": '"other"'}, 412, None, None),
+    ],
+)
+async def test_ranges_and_conditions(head, headers, status, body, content_range):
+    first = await ask(head, "HEAD", CONTENT)
+    assert (first.headers["Content-Length"], first.body) == ("10", b"")
+    headers = {name: value.replace("ETAG", first.headers["ETag"]) for name, value in headers.items()}
+    answer = await ask(head, "GET", CONTENT, headers=headers)
+    assert (answer.status, answer.headers.get("Content-Range")) == (status, content_range)
+    assert body in (None, answer.body)
+
+
+async def test_a_link_out_of_the_store_is_not_served(head):
+    (head.root / head.old).unlink()
+    (head.root / head.old).symlink_to("../agent.db")
+    assert error(await ask(head, "GET", CONTENT)) == (404, "no-file")
+
+
+async def test_a_file_that_shrinks_during_a_download_ends_the_connection(head):
+    os.truncate(head.root / head.old, 2**30)
+    reader, writer = await asyncio.open_unix_connection(head.socket)
+    head.stack.callback(writer.close)
+    writer.write(f"GET {CONTENT} HTTP/1.1\r\nHost: h\r\n\r\n".encode())
+    await reader.readuntil(b"\r\n\r\n")
+    os.truncate(head.root / head.old, 0)
+    assert not (await reader.read()).strip(OLD + b"\0")
+
+
+@pytest.mark.parametrize(
+    ("header", "size", "expected"),
+    [
+        ("X: y", 2**60, (413, "no-space")),
+        ("X: y", 0, (422, "invalid")),
+        ('If-Match: "999"', 1, (412, "stale")),
+        ('If-Match: "1-2-3"', 1, (412, "stale")),
+        ("If-None-Match: *", 1, (412, "stale")),
+        ("Content-Range: bytes 5-5/6", 1, (400, "malformed")),
+        ("Content-Encoding: gzip", 1, (400, "malformed")),
+        ("Content-Type: multipart/form-data; boundary=x", 1, (400, "malformed")),
+        (f"X-Head: {'2' * 32}", 1, (422, "another-head")),
+    ],
+)
+async def test_a_wrong_upload_is_refused_before_its_first_byte(head, header, size, expected):
+    assert error((await announce(head, header, size=size))[0]) == expected
+    await assert_unchanged(head)
+
+
+async def test_a_frozen_object_a_witness_and_the_store_of_the_platform_take_no_upload(head):
+    await ask(head, "PATCH", "/image/a", json={"frozen": True})
+    assert error((await announce(head))[0]) == (409, "frozen")
+    head.live.config = replace(head.live.config, store_from_platform=True)
+    answer = (await announce(head))[0]
+    assert error(answer) == (409, "platform-store")
+    assert b"cw-imgctl" in answer.body
+    await assert_unchanged(head)
+    head.is_witness = True
+    assert error((await announce(head))[0]) == error(await ask(head, "GET", CONTENT)) == (409, "witness")
+
+
+@pytest.mark.parametrize(("size", "sent"), [(len(NEW), NEW[:-1]), (None, b"3\r\nabc\r\n")], ids=["length", "chunks"])
+async def test_a_broken_connection_leaves_nothing(head, size, sent):
+    _, _, writer = await announce(head, size=size)
+    assert len(os.listdir(head.root)) == 2
+    writer.write(sent)
+    await writer.drain()
+    writer.close()
+    await assert_unchanged(head)
+
+
+async def test_a_full_disk_leaves_nothing_and_two_uploads_do_not_count_on_the_same_space(tmp_path):
+    with small_disk(tmp_path / "store", 3072) as disk:
+        async with serving(tmp_path) as head:
+            finish = await begin(head)
+            assert error((await announce(head))[0]) == (413, "no-space")
+            _, reader, writer = await announce(head, size=None)
+            disk.fill()
+            writer.write(b"3\r\nabc\r\n0\r\n\r\n")
+            assert error(await read_answer(reader)) == (413, "no-space")
+            filename = only(await finish())["content"]["filename"]
+            assert set(os.listdir(head.root)) == {head.old, filename, "filler"}
+
+
+@pytest.mark.parametrize(
+    ("method", "body", "condition", "expected"),
+    [
+        ("PATCH", {"frozen": True}, None, (409, "frozen")),
+        ("DELETE", None, None, (404, "not-found")),
+        ("PATCH", {"description": "d"}, "/image/a", (412, "stale")),
+        ("PATCH", {"content": None}, CONTENT, (412, "stale")),
+    ],
+)
+async def test_a_change_during_the_upload_can_refuse_it(head, method, body, condition, expected):
+    etag = (await ask(head, "HEAD", condition)).headers["ETag"] if condition else "*"
+    finish = await begin(head, f"If-Match: {etag}")
+    await ask(head, method, "/image/a", json=body)
+    await ask(head, "POST", "/images", json={"name": "a"})  # Another image with the same name is not the target.
+    assert error(await finish()) == expected
+    assert os.listdir(head.root) == [head.old]
+
+
+async def test_an_upload_keeps_other_changes_and_the_last_one_to_end_wins(head):
+    finish = await begin(head)
+    await ask(head, "PUT", CONTENT, data=b"between")
+    await ask(head, "PATCH", "/image/a", json={"name": "b"})
+    assert await head.dead.sweep()
+    assert only(await finish())["name"] == "b"
+    assert (await ask(head, "GET", "/image/b/content")).body == NEW
+
+
+async def test_a_file_whose_record_cannot_be_written_is_removed(head):
+    finish = await begin(head)
+    await head.store.gate.pause("the head joins")
+    assert error(await finish()) == (503, "changing")
+    assert await head.dead.sweep()
+    await assert_unchanged(head)
+
+
+async def test_a_sweep_removes_only_the_marked_files_that_no_record_has_or_had(head):
+    head.released.add("replaced")
+    for name in ("orphan", "replaced", "unmarked", ".fetch-1.part", upload_traces.part_name("0" * 32)):
+        (head.root / name).write_text("x")
+    for name in (head.old, "orphan", "replaced", "never-renamed"):
+        upload_traces.create_mark(head.root, name)
+    assert await head.dead.sweep()
+    assert set(os.listdir(head.root)) == {head.old, "replaced", "unmarked", ".fetch-1.part"}
+
+
+async def test_transfers_are_limited_and_end_when_the_agent_stops(head):
+    readers = [(await announce(head, size=1))[1] for _ in range(MAX_TRANSFERS)]
+    assert error(await ask(head, "GET", CONTENT)) == (503, "crowded")
+    head.api.stop()
+    assert {error(await read_answer(reader)) for reader in readers} == {(503, "stopping")}
+    assert os.listdir(head.root) == [head.old]
