@@ -12,7 +12,7 @@ from agent.ctl.agent_client import get_cluster_info, request
 from agent.ctl.parser import add_command, parse_seconds
 from agent.ctl.result import CliError, CommandResult, ExitStatus, degraded_if
 from agent.ctl.rolling_restart import DEFAULT_SETTLE, DEFAULT_WAIT, restart_rolling
-from agent.ctl.screen import Extra, Prose
+from agent.ctl.screen import Extra, Prose, Verbatim
 from agent.ctl.service_names import SERVICE_HELP, ServiceNames, is_old_version, logs_command
 
 _ACTIONS = {"start": "", "stop": "", "restart": "", "reload": "", "enable": "start", "disable": "stop"}
@@ -75,6 +75,7 @@ def run_action(arguments: Namespace) -> CommandResult:
     lines = [] if results else ["Nothing was done. To include a service that was skipped, name it."]
     down_again = _find_down_again(arguments, services)
     lines += [f"{name} was started, and is down again." for name in down_again]
+    lines += [Verbatim(f"{service['name']}: {line}") for service, step in steps for line in step.get("journal", ())]
     if names := [*failed, *down_again]:
         lines.append(f"To see why: {logs_command(names)}")
     return CommandResult(
@@ -113,14 +114,14 @@ def _explain_patterns(arguments: Namespace, doing: str) -> Iterator[None]:
 def _find_down_again(arguments: Namespace, services: list[dict[str, Any]]) -> list[str]:
     """Return the services that failed right after a successful start. One that did its work and ended is fine."""
     started = {
-        service["name"]
+        service["name"]: service.get("state")
         for service in services
         if service["status"] == "down"
         and service["actions"][-1]["action"] in ("start", "restart")
         and service["actions"][-1]["result"] == "done"
     }
-    if not started:
-        return []
+    if all(started.values()):  # An agent of 0.2 tells no state.
+        return [name for name, state in started.items() if state in ("failed", "crashing")]
     try:
         current = request(arguments.agent, "GET", "/head/services", doing="list the services").data
     except CliError:

@@ -89,6 +89,8 @@ def _examine(agent: AgentEndpoint, name: str, old: Mapping[str, Any], active_sin
             request(agent, "GET", "/readyz", doing="use the agent", timeout=_ANSWER_TIMEOUT)
         if error := _run_health_check(agent, name):
             return NotReady(name, f"it fails its health check: {error}", is_final=service.get("state") == "unhealthy")
+        if service.get("state") in ("starting", "unchecked", "unhealthy"):
+            return NotReady(name, service["reason"])
     except CliError as err:
         return NotReady(name, err.reason, is_final=err.exit_status is ExitStatus.DENIED)
     return None

@@ -7,6 +7,7 @@ import time
 from argparse import Namespace
 from typing import Any
 
+from agent.base.service_names import short_name
 from agent.ctl.event_stream import read_events
 from agent.ctl.output import eprint, sanitize
 from agent.ctl.result import CliError, ExitStatus
@@ -48,11 +49,12 @@ def print_events(arguments: Namespace) -> None:
 
 def _find_names(arguments: Namespace, listed: set[str]) -> set[str]:
     """Return the names of the services that the arguments mean. Raises CliError."""
+    names = [short_name(name) for name in arguments.service]
     try:
-        found = get_services(arguments.agent, [name for name in arguments.service if name not in listed], "watch")
+        found = get_services(arguments.agent, [name for name in names if name not in listed], "watch")
     except UnknownServiceError as err:
         raise CliError(str(err), ExitStatus.USAGE, code=err.code) from None
-    return listed.intersection(arguments.service) | {details["service"]["name"] for details in found}
+    return listed.intersection(names) | {details["service"]["name"] for details in found}
 
 
 def _print_event(arguments: Namespace, names: set[str], event: str, data: Any) -> None:

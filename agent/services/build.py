@@ -8,10 +8,13 @@ from pathlib import Path
 
 from agent.base.state_file import JsonStateFile
 from agent.config import load
+from agent.config.mode import SystemdAccess
 from agent.feature import Feature, Runtime
+from agent.services import inspection_routes
 from agent.services.findings import service_checks
 from agent.services.health_checker import HealthChecker
 from agent.services.health_probe import HealthProbe
+from agent.services.journal_stream import JournalStreams
 from agent.services.metrics import service_metrics
 from agent.services.routes import routes
 from agent.services.supervisor import Supervisor
@@ -50,11 +53,12 @@ def build_services(runtime: Runtime, config_path: Path, head_pause_reason: Calla
         on_failure=supervisor.restarter.wake.set,
         on_result=supervisor.states.refresh,
     )
+    journals = JournalStreams(user_units=mode.systemd is SystemdAccess.USER)
     return Services(
         units=units,
         supervisor=supervisor,
         health_checker=health_checker,
-        routes=routes(supervisor),
+        routes=[*routes(supervisor), *inspection_routes.routes(supervisor, health_checker, journals)],
         checks=service_checks(supervisor, health_checker, live),
         metrics=[partial(service_metrics, supervisor, health_checker)],
         tasks=[supervisor.run, partial(health_checker.run, supervisor.unit)],

@@ -50,14 +50,14 @@ class HealthChecker:
 
     def state(self, unit: Unit) -> CheckState | None:
         """The results for a unit since its start. None if the unit is not checked now."""
-        state = self._states.get(short_name(unit.name))
+        state = self._states.get(self._check_name(unit))
         if state is None or state.since != unit.since or not self._is_checked(unit):
             return None
         return state
 
     def health(self, unit: Unit) -> Health | None:
         """What the check of a unit has shown since the unit's start. None if the unit has no check."""
-        name, now = short_name(unit.name), self._clock.monotonic()
+        name, now = self._check_name(unit), self._clock.monotonic()
         if (check := self._live.config.checks.get(name)) is None:
             return None
         state = self._state_since_start(name, unit)
@@ -78,13 +78,23 @@ class HealthChecker:
 
     def needs_restart(self, unit: Unit) -> bool:
         """Return whether the agent restarts the unit because its check fails (`restart = yes`)."""
-        check, state = self._live.config.checks.get(short_name(unit.name)), self.state(unit)
+        check, state = self._live.config.checks.get(self._check_name(unit)), self.state(unit)
         if check is None or state is None or state.last_result is None:
             return False
         return check.restart and state.failed and state.last_result.restart_may_help
 
+    async def try_now(self, unit: Unit) -> ProbeResult | None:
+        """Make one attempt that does not count. None if the unit has no check."""
+        check = self._live.config.checks.get(self._check_name(unit))
+        return None if check is None else await self._connect(check)
+
+    def _check_name(self, unit: Unit) -> str:
+        """The name of the unit in [check NAME], which may be an alias."""
+        names = [short_name(name) for name in (unit.name, *sorted(unit.aliases))]
+        return next((name for name in names if name in self._live.config.checks), names[0])
+
     async def run(self, find: Callable[[str], Unit | None]) -> None:
-        """Run the configured checks until cancelled. `find` returns a unit by its full name."""
+        """Run the configured checks until cancelled. `find` returns a unit by one of its full names."""
         running: Mapping[str, CheckConfig] = {}
         tasks: dict[str, asyncio.Task[object]] = {}
         async with asyncio.TaskGroup() as group:

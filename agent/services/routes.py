@@ -12,7 +12,7 @@ from agent.services.supervisor import Supervisor
 from agent.services.unit_status import is_up
 from agent.systemd.units import Unit
 from agent.web.event_streams import EVENT_STREAM_TYPE, encode_event, event_stream
-from agent.web.request_context import RequestContext, Result, parse_duration
+from agent.web.request_context import Changed, RequestContext, Result, parse_duration
 from agent.web.router import Route, RouteAccess
 
 PAUSE_DURATION = duration(1, 31 * 86400)
@@ -127,7 +127,7 @@ async def show_service(request: RequestContext, supervisor: Supervisor) -> Resul
     )
 
 
-@Route("POST", "/head/services/pause", RouteAccess.KNOWN_HEAD, body=PauseRequest, data=dict[str, str])
+@Route("POST", "/head/services/pause", RouteAccess.KNOWN_HEAD, body=PauseRequest, data=dict[str, str], meta=Changed)
 async def pause_restarts(request: RequestContext, supervisor: Supervisor) -> Result:
     """Pause the restart policy for some services, or for all."""
     body = await request.body_as(PauseRequest)
@@ -136,7 +136,7 @@ async def pause_restarts(request: RequestContext, supervisor: Supervisor) -> Res
     )
 
 
-@Route("POST", "/head/services/resume", RouteAccess.KNOWN_HEAD, body=ResumeRequest, data=dict[str, str])
+@Route("POST", "/head/services/resume", RouteAccess.KNOWN_HEAD, body=ResumeRequest, data=dict[str, str], meta=Changed)
 async def resume_restarts(request: RequestContext, supervisor: Supervisor) -> Result:
     """End the pause of the restart policy for some services, or for all."""
     return await _set_pause(request, supervisor, (await request.body_as(ResumeRequest)).services, 0.0)
@@ -144,8 +144,10 @@ async def resume_restarts(request: RequestContext, supervisor: Supervisor) -> Re
 
 async def _set_pause(request: RequestContext, supervisor: Supervisor, services: list[str], seconds: float) -> Result:
     request.audit_fields["unit"] = services or ["*"]
-    await supervisor.pause_restarts(services, seconds)
-    return Result(supervisor.paused_until)
+    before = supervisor.paused_until
+    request.audit_fields["unit"] = await supervisor.pause_restarts(services, seconds)
+    until = supervisor.paused_until
+    return Result(until, meta=Changed(changed=until != before))
 
 
 def raise_for_failures(results: list[ServiceResult]) -> None:

@@ -117,8 +117,8 @@ class Supervisor:
         return self._table_json[1]
 
     def unit(self, name: str) -> Unit | None:
-        """The state of a unit, by its primary name."""
-        return self._units.get(name)
+        """The state of a unit, by its full name or an alias."""
+        return self._units.get(self._primary_names.get(name, name))
 
     @property
     def units(self) -> Collection[Unit]:
@@ -177,6 +177,10 @@ class Supervisor:
             raise InvalidValue(f"the pattern matches {len(units)} services. Name one, such as {short_name(units[0])}")
         return units[0]
 
+    async def find_units(self, names: Sequence[str]) -> list[str]:
+        """The primary names of all units that the names mean. Raises InvalidValue, Unavailable."""
+        return parse_services(names, await self._resolve_names(list(names)))
+
     async def _resolve_names(self, services: Any) -> Mapping[str, str]:
         """Map names to primary names of units. For unknown names, this asks systemd."""
         await self.wait_until_current(ask_systemd=True)
@@ -233,15 +237,14 @@ class Supervisor:
 
         self._request_runner.run_in_background(act())
 
-    async def pause_restarts(self, names: Sequence[str], seconds: float) -> None:
+    async def pause_restarts(self, names: Sequence[str], seconds: float) -> list[str]:
         """Pause the restarts of some services, or of all if `names` is empty. 0 seconds end the pause.
 
-        Without `names`, 0 seconds end every pause.
+        Without `names`, 0 seconds end every pause. Returns the units that the names mean.
 
         Raises InvalidValue for an unknown service, and Unavailable if the pause cannot be saved.
         """
-        known = await self._resolve_names(list(names))
-        units = parse_services(names, known) if names else [ALL_SERVICES]
+        units = await self.find_units(names) if names else [ALL_SERVICES]
         until = self._clock.now().timestamp() + seconds
         before = self._saved.state.paused
         if seconds:
@@ -260,6 +263,7 @@ class Supervisor:
         self.restarter.wake.set()
         if seconds:
             self.restarter.wake_within(seconds)
+        return units
 
     @property
     def paused_until(self) -> dict[str, str]:

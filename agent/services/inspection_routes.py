@@ -1,0 +1,59 @@
+"""A closer look at services, on request: their journal, and an attempt of a health check."""
+
+from __future__ import annotations
+
+import msgspec
+
+from agent.base.errors import Forbidden, InvalidValue
+from agent.base.forms import split_list
+from agent.log.journal_query import DEFAULT_LINES, is_line_count
+from agent.services.health_checker import HealthChecker
+from agent.services.journal_stream import JournalStreams
+from agent.services.supervisor import Supervisor
+from agent.systemd.units import Unit
+from agent.web.event_streams import EVENT_STREAM_TYPE
+from agent.web.request_context import RequestContext, Result
+from agent.web.router import Route, RouteAccess
+
+
+class CheckAttempt(msgspec.Struct, frozen=True):
+    """One attempt of a health check."""
+
+    has_check: bool
+    error: str | None
+    """Null if the service answered, or has no check."""
+
+
+@Route("POST", "/head/service/{name}/check", RouteAccess.KNOWN_HEAD, data=CheckAttempt, read_only=True)
+async def check_service(request: RequestContext, supervisor: Supervisor, health_checker: HealthChecker) -> Result:
+    """Try the health check of a service now, also during a pause. The attempt does not count for its state."""
+    name = await supervisor.find_unit(request.path_param("name"))
+    attempt = await health_checker.try_now(supervisor.unit(name) or Unit(name))
+    return Result(CheckAttempt(attempt is not None, attempt.error if attempt else None))
+
+
+@Route(
+    "GET",
+    "/head/services/journal",
+    RouteAccess.KNOWN_HEAD,
+    flags=("follow",),
+    parameters=("services", "lines"),
+    media_types=(EVENT_STREAM_TYPE,),
+)
+async def read_journal(request: RequestContext, supervisor: Supervisor, journals: JournalStreams) -> Result:
+    """Read the journal of services as Server-Sent Events. Secrets are masked. An address alone is no proof here."""
+    if request.caller.authenticated_by == "address":  # Every user of the other head has its address.
+        raise Forbidden(
+            "the journal needs the certificate of a head. Use `cw-headctl services logs` with --head",
+            code="not-a-known-head",
+        )
+    lines, names = request.query_param("lines", DEFAULT_LINES), split_list(request.query_param("services"))
+    if not is_line_count(lines):
+        raise InvalidValue("?lines must be a number, or all")
+    units = await supervisor.find_units(names)
+    return await request.stream(await journals.open(units, lines, follow=request.flag("follow")))
+
+
+def routes(supervisor: Supervisor, health_checker: HealthChecker, journals: JournalStreams) -> list[Route]:
+    """Return the routes for a closer look."""
+    return [check_service.bind(supervisor, health_checker), read_journal.bind(supervisor, journals)]
