@@ -1,34 +1,53 @@
-// The services of the head, those that should run and do not first.
+// The services of the head, those with a problem first.
 import { badge, button, confirm, element, renderTable, time } from "./elements.js";
 
-export function renderServices(services, perform) {
-    const isBad = service => service.status === "down" && service.should_run;
-    services.sort((a, b) => isBad(b) - isBad(a) || a.name.localeCompare(b.name));
+const LEVELS = ["failed", "warning", "ok"];
+const isAvailable = ({ state }) => state === "ready" || state === "idle";
+
+// An agent of 0.2 tells only whether a service is up.
+function withState(service) {
+    const isUp = service.status === "up";
+    return {
+        state: service.active_state === "active" ? "ready" : service.status,
+        reason: `${service.active_state} (${service.sub_state})`,
+        level: !isUp && service.should_run ? "failed" : "ok",
+        expected: isUp || service.should_run,
+        possible_actions: isUp ? ["restart", "stop"] : ["start"],
+        ...service,
+    };
+}
+
+export function renderServices(given, perform) {
+    const services = given.map(withState);
+    services.sort((a, b) => LEVELS.indexOf(a.level) - LEVELS.indexOf(b.level) || a.name.localeCompare(b.name));
     const rows = services.map(service => ({
-        isBad: isBad(service),
+        isBad: service.level === "failed",
         cells: [
             element("div", {}, element("b", {}, service.name), element("div", { class: "dim" }, service.description)),
-            badge(service.status, service.status === "up" ? "ok" : isBad(service) ? "failed" : "off"),
-            `${service.active_state} (${service.sub_state})`,
+            badge(service.state, service.level !== "ok" || isAvailable(service) ? service.level : "off"),
+            element("div", {}, service.reason, service.command ? element("div", {}, element("code", {}, service.command)) : null),
             time(service.since),
             service.enabled,
             element("div", { class: "actions" }, actions(service, perform)),
         ],
     }));
-    const titles = ["Service", "Status", "State", "Since", "At boot", ""];
+    const titles = ["Service", "State", "Reason", "Since", "At boot", ""];
     renderTable(document.getElementById("services"), titles, rows, "There are no services.");
-    document.getElementById("up").textContent = `${services.filter(one => one.status === "up").length} of ${services.length} up`;
+    const expected = services.filter(service => service.expected);
+    document.getElementById("up").textContent = `${expected.filter(isAvailable).length} of ${expected.length} ready`;
 }
 
-function actions({ name, status }, perform) {
+function actions({ name, possible_actions: verbs }, perform) {
     const act = verb => perform(`${verb} ${name}`, "POST", "/head/services", { status: verb, services: [name] });
-    if (status === "down")
-        return [button("Start", name, () => act("start"))];
-    const restart = button("Restart", name, () => act("restart"));
-    if (name.startsWith("clusterware-head-agent"))
-        return [restart]; // Without the agent, this page could not start it again.
-    return [restart, button("Stop", name, async () => {
+    const stop = async () => {
         if (await confirm(`Stop ${name}?`, "It stays down until it is started again.", [], "Stop"))
             await act("stop");
-    })];
+    };
+    const buttons = {
+        start: button("Start", name, () => act("start")),
+        restart: button("Restart", name, () => act("restart")),
+        // Without the agent, this page could not start it again.
+        stop: name.startsWith("clusterware-head-agent") ? null : button("Stop", name, stop),
+    };
+    return verbs.map(verb => buttons[verb]).filter(Boolean);
 }

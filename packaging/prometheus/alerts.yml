@@ -118,7 +118,29 @@ groups:
         annotations:
           summary: "{{ $labels.unit }} is enabled and not up on {{ $labels.instance }}"
           description: "The agent restarts failed services with growing delays. It does not start a service that an operator stopped."
-          action: "`cw-headctl services` and `journalctl -u '{{ $labels.unit }}'` show the reason. To start it: `cw-headctl services start '{{ $labels.unit }}'`. To keep it down: `cw-headctl services disable '{{ $labels.unit }}'`."
+          action: "`cw-headctl services status '{{ $labels.unit }}'` shows the reason, the journal and the next command."
+
+      - alert: ClusterWareServiceUnavailable
+        expr: |
+          clusterware_head_service_problem{level="failed", cause=~"no-process|trigger-failed|trigger-stopped"} == 1
+          unless on (instance, job) clusterware_head:maintenance
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.unit }} is not available on {{ $labels.instance }}: {{ $labels.cause }}"
+          description: "Its daemon has ended although systemd calls it active, or the socket, timer or path that starts it is down."
+          action: "`cw-headctl status` shows the reason and the next command."
+
+      - alert: ClusterWareServiceAtRisk
+        expr: |
+          clusterware_head_service_problem{level="warning", cause=~"unit-not-loadable|trigger-failed"} == 1
+          unless on (instance, job) clusterware_head:maintenance
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.unit }} will not start again on {{ $labels.instance }}: {{ $labels.cause }}"
+          description: "systemd cannot load its unit file, or the socket, timer or path that starts it has failed."
+          action: "`cw-headctl status` shows the reason and the next command."
 
       - alert: ClusterWareHealthCheckFailed
         expr: clusterware_head_unit_check_failed == 1 unless on (instance, job) clusterware_head:maintenance
@@ -127,7 +149,7 @@ groups:
         annotations:
           summary: "{{ $labels.unit }} runs and does not answer on {{ $labels.instance }}"
           description: "The service fails its configured health check. The agent restarts it only with `restart = yes`."
-          action: "`cw-headctl doctor` shows the last error, `journalctl -u '{{ $labels.unit }}'` the log of the service. Then run `cw-headctl services restart '{{ $labels.unit }}'`."
+          action: "`cw-headctl services status '{{ $labels.unit }}'` shows the reason, the journal and the next command."
 
       - alert: ClusterWareHealingPaused
         expr: clusterware_head_unit_healing_paused == 1 unless on (instance, job) clusterware_head:maintenance
@@ -135,7 +157,7 @@ groups:
         annotations:
           summary: "{{ $labels.unit }} keeps failing on {{ $labels.instance }}"
           description: "The agent has restarted it services.heal_per_hour times within an hour, and waits until that hour is over."
-          action: "Run `journalctl -u '{{ $labels.unit }}'`, fix the cause, then run `cw-headctl services start '{{ $labels.unit }}'`."
+          action: "`cw-headctl services status '{{ $labels.unit }}'` shows the reason, the journal and the next command."
 
       - alert: ClusterWareServiceRestarting
         expr: |
@@ -147,7 +169,7 @@ groups:
         annotations:
           summary: "{{ $labels.unit }} keeps restarting on {{ $labels.instance }}"
           description: "The service fails, and systemd or the agent restarts it each time."
-          action: "`journalctl -u '{{ $labels.unit }}' -p warning`, and `cw-headctl services`."
+          action: "`cw-headctl services status '{{ $labels.unit }}'` shows the reason, the journal and the next command."
 
       - alert: ClusterWareStoreFull
         expr: clusterware_head_files_disk_used_ratio > on (instance, job) clusterware_head_files_disk_watermark_ratio

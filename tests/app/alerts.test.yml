@@ -101,6 +101,26 @@ tests:
       - expr: 'ALERTS{alertstate="firing"}'
         eval_time: 8m
         exp_samples: [{labels: 'ALERTS{alertname="ClusterWareServiceDown",alertstate="firing",instance="h1",job="clusterware-heads",severity="critical",unit="dhcpd"}', value: 1}]
+  - name: ClusterWareServiceUnavailable
+    interval: 1m
+    input_series:
+      - {series: 'clusterware_head_service_problem{instance="h1",job="clusterware-heads",unit="tftp",cause="trigger-failed",level="failed"}', values: '1x20'}
+      - {series: 'clusterware_head_service_problem{instance="h1",job="clusterware-heads",unit="off",cause="restarts-paused",level="warning"}', values: '1x20'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertname="ClusterWareServiceUnavailable",alertstate="firing"}', eval_time: 1m, exp_samples: []}
+      - expr: 'ALERTS{alertstate="firing"}'
+        eval_time: 4m
+        exp_samples: [{labels: 'ALERTS{alertname="ClusterWareServiceUnavailable",alertstate="firing",instance="h1",job="clusterware-heads",severity="critical",unit="tftp",cause="trigger-failed",level="failed"}', value: 1}]
+  - name: ClusterWareServiceAtRisk
+    interval: 1m
+    input_series:
+      - {series: 'clusterware_head_service_problem{instance="h1",job="clusterware-heads",unit="tftp",cause="unit-not-loadable",level="warning"}', values: '1x20'}
+      - {series: 'clusterware_head_service_problem{instance="h1",job="clusterware-heads",unit="off",cause="restarts-paused",level="warning"}', values: '1x20'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertname="ClusterWareServiceAtRisk",alertstate="firing"}', eval_time: 10m, exp_samples: []}
+      - expr: 'ALERTS{alertstate="firing"}'
+        eval_time: 17m
+        exp_samples: [{labels: 'ALERTS{alertname="ClusterWareServiceAtRisk",alertstate="firing",instance="h1",job="clusterware-heads",severity="warning",unit="tftp",cause="unit-not-loadable",level="warning"}', value: 1}]
   - name: ClusterWareHealthCheckFailed
     interval: 1m
     input_series:

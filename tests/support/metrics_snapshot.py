@@ -31,6 +31,8 @@ from agent.services.action_requests import ServiceAction
 from agent.services.actions import ActionStatus
 from agent.services.check_state import CheckState
 from agent.services.metrics import service_metrics
+from agent.services.service_facts import ServiceFacts
+from agent.services.service_state import assess
 from agent.systemd.units import Unit
 from agent.tls.certificate_authority import make_ca
 from agent.tls.cluster_members import ClusterMembers, Head
@@ -71,6 +73,10 @@ def metric_sources(*, readable=True) -> dict[str, list[MetricSource]]:
         loops.add(f"loop {number}", 5.0).record_run(0.0)
     supervisor = SimpleNamespace(
         units=[Unit(f"clusterware-{n}.service", active_state="active", file_state="enabled") for n in range(UNITS)],
+        problem=None,
+        states=SimpleNamespace(
+            assess=lambda unit: assess(ServiceFacts(unit, crash_loop=True)), find_lone_problems=dict
+        ),
         restarter=SimpleNamespace(restart_counts={}, reached_limit=lambda _: False, pause_reason=lambda _: ""),
         action_runner=SimpleNamespace(result_counts=dict.fromkeys(product(ServiceAction, ActionStatus), 1)),
     )
