@@ -169,7 +169,7 @@ def check_members(
     voters = [member for member in members if member.is_voter]
     unhealthy = [member.head_uid for member in voters if not member.healthy]
     quorum = len(voters) // 2 + 1
-    finding = _quorum_finding(len(voters), [head_name(uid, self_uid) for uid in unhealthy])
+    finding = _quorum_finding(len(voters), [head_name(uid, self_uid) for uid in unhealthy], set(heads) - {*up})
     absent = [uid for uid in unhealthy if uid not in up]
     has_quorum = len(voters) - len(unhealthy) >= quorum
     if can_write and not has_quorum:
@@ -220,7 +220,7 @@ def _head_uids(members: Iterable[EtcdMemberStatus]) -> set[str]:
     return {member.head_uid for member in members}
 
 
-def _quorum_finding(voters: int, unhealthy: Sequence[str]) -> Finding:
+def _quorum_finding(voters: int, unhealthy: Sequence[str], removable: Collection[str]) -> Finding:
     healthy, quorum = voters - len(unhealthy), voters // 2 + 1
     names, count = ", ".join(unhealthy) or "etcd", f"{healthy} of {voters} members answer"
     if healthy < quorum:
@@ -230,7 +230,9 @@ def _quorum_finding(voters: int, unhealthy: Sequence[str]) -> Finding:
     may_fail = healthy - quorum
     losses = f"{may_fail} more may fail" if may_fail else "if another one fails, the database is down"
     if unhealthy:
-        todo = f"see {_ETCD_JOURNAL}; if the head will not come back, remove it with `cw-headctl heads evict`"
+        todo = f"see {_ETCD_JOURNAL}"
+        if other := next((uid for uid in unhealthy if uid in removable), None):
+            todo += f"; if {other} will not come back, remove it with `cw-headctl heads evict {other}`"
         return warning(_MEMBERS, names, f"{count}; {losses}", todo, cause="member-down")
     if voters == 2:
         todo = "add a third head: `cw-headctl token --join` prints the command"

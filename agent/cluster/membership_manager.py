@@ -154,7 +154,7 @@ class MembershipManager:
         if self._task is None or self.joining_url is None:
             return False
         await self._abort_change()
-        log.warning("Join aborted", todo="if the cluster lists this head, run there: cw-headctl heads evict")
+        log.warning("Join aborted", todo="if the cluster lists this head, remove it there with `heads evict`")
         return True
 
     async def _join(self, parameters: JoinParameters, steps: StepLog) -> JoinResult:

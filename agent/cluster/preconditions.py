@@ -97,7 +97,7 @@ class MembershipChecks(Struct, frozen=True):
         if self.current.engine == SQLITE:
             raise Conflict(
                 "cannot recover: this head is alone, and its database needs no quorum. If the database is damaged, "
-                "run: cw-headctl database restore",
+                "use `database restore`. To list the backups: cw-headctl database backups",
                 code="not-etcd",
             )
         if self.site_etcd:
@@ -107,7 +107,7 @@ class MembershipChecks(Struct, frozen=True):
             )
         if self.store.has_quorum:
             raise Conflict(
-                "cannot recover: the database has its quorum. To remove a lost head, run: cw-headctl heads evict",
+                "cannot recover: the database has its quorum. To remove lost heads, run: cw-headctl heads evict --down",
                 code="has-quorum",
             )
 

@@ -132,7 +132,8 @@ async def _load_heads(registry: HeadRegistry) -> None:
         await registry.load()
     except Unavailable as err:
         damaged = err.code == DatabaseDamaged.default_code
-        todo = "see `cw-headctl database restore`" if damaged else "fix this; the agent tries again by itself"
+        restore = "use `database restore`. To list the backups: cw-headctl database backups"
+        todo = restore if damaged else "fix this; the agent tries again by itself"
         log.error("Database cannot be used", reason=err.reason, todo=todo)
 
 

@@ -177,7 +177,7 @@ def _with_never_joined(members: Callable[[], ClusterMembers], route: Route) -> R
                 raise
             raise Conflict(
                 "cannot leave: this head shares no database with the other heads in its list. "
-                "To remove one from the list: cw-headctl heads evict HEAD",
+                "Remove them with `heads evict`. To list them: cw-headctl heads",
                 code="never-joined",
             ) from err
 

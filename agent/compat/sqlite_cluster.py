@@ -14,7 +14,7 @@ from agent.tls.cluster_members import ClusterMembers
 
 STEPS = (
     "upgrade all heads. Then run `cw-headctl token --join` on one of them, and the printed command on each other "
-    "head, which adds its objects to the cluster. If a head is gone for good: cw-headctl heads evict UID"
+    "head, which adds its objects to the cluster. If a head is gone for good, remove it with `heads evict`"
 )
 
 

@@ -10,16 +10,20 @@ import re
 from agent.ctl.screen import Command, format_age
 
 _PROGRAM = (
-    r"(?:/[\w/.-]+/)?(?:cw-headctl|systemctl|journalctl|systemd-sysusers|timedatectl|chronyc|findmnt|firewall-cmd|ufw"
-    r"|nft|ssh-keygen|apt-get|dnf|chown|chmod|chgrp|setfacl|restorecon|mkdir|install -d|rm|df|du|ss|kill)(?![\w.:-])"
+    r"(?:/[\w/.-]+/)?(?:cw-headctl|cw-adminctl|clusterware-head-agent(?= -)|systemctl|journalctl|systemd-sysusers"
+    r"|timedatectl|chronyc|findmnt|firewall-cmd|ufw|nft|ip|ss|curl|openssl|ssh-keygen|apt-get|dnf|groupadd|chown|chmod"
+    r"|chgrp|setfacl|restorecon|namei|mkdir|install -d|cd|cp|ln|ls|mv|rm|df|du|kill)(?![\w.:/-])"
 )
 _QUOTED = r"""\$'(?:[^'\\]|\\.)*'|'[^']*'|"[^"]*\""""
 _END = r"[.,](?: |$)|; (?!" + _PROGRAM + r")| \(|$"
 _COMMAND = re.compile(
-    rf"`(?P<marked>{_PROGRAM}[^`]*)`|(?:(?<=: )|(?<=-> ))(?P<last>{_PROGRAM}(?:{_QUOTED}|[^`'\"])*?)(?={_END})"
+    rf"`(?P<marked>{_PROGRAM}[^`]*)`|(?:(?<=: )|(?<=-> ))"
+    rf"(?P<last>(?:{_PROGRAM}|(?<=Run: )[a-z/])(?:{_QUOTED}|[^`'\"])*?)(?={_END})"
 )
 _AFTER_NAME = re.compile(r"\S+ (?:is|has|does|cannot|failed|of|would|will)\b")
 """A sentence about a program, such as `systemctl does not answer`."""
+_PLACE = re.compile(r" (t?here(?: as root)?|as root)(?=[.,;]| and |$)")
+"""Where or how to run a command. A terminal shows that before the command."""
 _TIME = re.compile(r"(?<![^ (])(?:(since|until|at) )?(\d{4}-\d\d-\d\dT\d\d:\d\d(?::\d\d(?:\.\d+)?)?Z)(?![\w/-]|\.\w)")
 
 
@@ -48,6 +52,11 @@ def split_commands(text: str) -> list[str]:
         start = match.end()
     if not parts:
         return [text]
-    first, *rest = (*parts, text[start:])
-    parts = [first.rstrip(), *(part if isinstance(part, Command) else part.lstrip(".,;: ").rstrip() for part in rest)]
+    parts.append(text[start:])
+    for number in range(0, len(parts) - 1, 2):  # The words before each command, and those after it.
+        before, after = parts[number].rstrip(), parts[number + 2]
+        if place := _PLACE.match(after):
+            before, after = f"{before} {place[1]}", after[place.end() :]
+        parts[number] = f"{before}:" if before[-1:].isalpha() else before
+        parts[number + 2] = after.lstrip(".,;: ")
     return [part for part in parts if part.strip("() ")]

@@ -12,6 +12,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from agent.base.formatting import format_bytes
+from agent.base.shell import shell_quote
 from agent.ctl.agent_client import request
 from agent.ctl.output import confirm, format_count
 from agent.ctl.result import CliError, CommandResult, ExitStatus
@@ -76,12 +77,13 @@ def _format_amounts(amounts: Mapping[str, int]) -> str:
 
 def _read(path: str) -> dict[str, Any]:
     """Return the document in a file. It may be in the envelope of GET /database/records."""
-    advice = "Give a file that `cw-headctl database save` wrote"
+    advice = "Give a file that `database save` wrote"
     try:
         with open(sys.stdin.fileno() if path == "-" else path, "rb", closefd=path != "-") as file:
             content = file.read()
         if content.startswith(b"SQLite format"):
-            raise CliError(f"cannot load {path}: it is a backup. Use: cw-headctl database restore", ExitStatus.USAGE)
+            reason = f"it is a backup. Use: cw-headctl database restore {shell_quote(path)}"
+            raise CliError(f"cannot load {path}: {reason}", ExitStatus.USAGE)
         saved = json.loads(content)
     except OSError as err:
         raise CliError(f"cannot load {path}: {err.strerror}", ExitStatus.USAGE) from None

@@ -11,11 +11,14 @@ from typing import Any
 from agent.ctl.agent_client import AgentEndpoint, request
 from agent.ctl.result import CliError
 from agent.ctl.screen import Table, Verbatim
+from agent.ctl.service_rows import with_state
 
 _TIMEOUT = 3.0
 """Seconds for the answer of a head."""
-_NOT_ASKED = "?"
-_SIGNS = {"+": "ready", "~": "starting", "X": "needs attention", "o": "need not run", "-": "not on that head"}
+_LETTERS = string.ascii_uppercase + string.ascii_lowercase
+_SIGNS = {"+": "ready", "~": "changing", "X": "needs attention", "o": "off", "-": "not there", "?": "unknown"}
+_ALWAYS_BAD = ("failed", "unhealthy", "no-process", "crashing", "broken", "not-installed")
+"""Other states get a mark if they are a problem, such as `stopped` for a service that should run."""
 
 Services = Sequence[Mapping[str, Any]]
 
@@ -27,7 +30,8 @@ def ask_heads(agent: AgentEndpoint, uids: Sequence[str], own_uid: str) -> dict[s
     def ask(uid: str) -> None:
         with contextlib.suppress(CliError):
             head = agent if uid == own_uid else agent.on(uid)
-            found[uid] = request(head, "GET", "/head/services", doing="list the services", timeout=_TIMEOUT).data
+            rows = request(head, "GET", "/head/services", doing="list the services", timeout=_TIMEOUT).data
+            found[uid] = [with_state(row) for row in rows]
 
     threads = [threading.Thread(target=ask, args=(uid,), daemon=True) for uid in uids]  # Ctrl-C does not wait.
     for thread in threads:
@@ -37,33 +41,41 @@ def ask_heads(agent: AgentEndpoint, uids: Sequence[str], own_uid: str) -> dict[s
     return found
 
 
+def find_troubled(found: Mapping[str, Services]) -> list[str]:
+    """Return the heads on which a service needs attention."""
+    return sorted(uid for uid, services in found.items() if any(service["level"] != "ok" for service in services))
+
+
 def format_grid(names: Mapping[str, str], found: Mapping[str, Services]) -> list[str | Table]:
-    """Return a row for each service, and a column for each head in `names`. Many heads get letters and signs."""
-    states = {uid: {service["name"]: _describe(service) for service in found[uid]} for uid in names if uid in found}
+    """Return a column for each head in `names`, and a row for each service that should run on one of them.
+
+    If the names and the states are too wide for a terminal, it shows letters and signs.
+    """
+    states = {uid: {service["name"]: _describe(service) for service in services} for uid, services in found.items()}
+    shown = {one["name"] for services in found.values() for one in services if one["expected"] or one["level"] != "ok"}
     words, signs = [], []
-    for service in sorted({name for of_head in states.values() for name in of_head}):
-        cells = [states[uid].get(service, ("-", "-")) if uid in states else (_NOT_ASKED,) * 2 for uid in names]
+    for service in sorted(shown):
+        cells = [states[uid].get(service, ("-", "-")) if uid in states else ("unknown", "?") for uid in names]
         words.append((service, *(word for word, _ in cells)))
         signs.append((service, *(sign for _, sign in cells)))
-    notes = []
-    if silent := [name for uid, name in names.items() if uid not in found]:
-        notes.append(f"{_NOT_ASKED} could not be asked: {', '.join(silent)}")
-    if not words:
-        return [f"The services could not be listed on {', '.join(silent)}."] if silent else []
-    letters = [Verbatim(letter) for letter, _ in zip(string.ascii_uppercase + string.ascii_lowercase, names)]  # noqa: B905
+    letters = [Verbatim(_LETTERS[number % len(_LETTERS)]) for number in range(len(names))]
     used = {sign for row in signs for sign in row[1:]}
     narrow: list[str | Table] = [
-        Table(("service", *letters), [row[: len(letters) + 1] for row in signs]),
-        " ".join(f"{letter}={name}" for letter, name in zip(letters, names.values(), strict=False)),
+        Table(("service", *letters), signs),
+        " ".join(f"{letter}={name}" for letter, name in zip(letters, names.values(), strict=True)),
         ", ".join(f"{sign} {meaning}" for sign, meaning in _SIGNS.items() if sign in used),
     ]
-    return [Table(("service", *map(Verbatim, names.values())), words, narrow), *notes]
+    grid: list[str | Table] = [Table(("service", *map(Verbatim, names.values())), words, narrow)] if words else []
+    if silent := [name for uid, name in names.items() if uid not in found]:
+        grid.append(f"Could not ask {', '.join(silent)} for the services.")
+    return grid
 
 
 def _describe(service: Mapping[str, Any]) -> tuple[str, str]:
     """Return the word and the sign for the state of a service."""
-    if service["starting"]:
-        return "starting", "~"
-    if service["status"] == "up":
-        return "up", "+"
-    return ("down", "X") if service["should_run"] else ("stopped", "o")
+    state = service["state"]
+    if service["level"] != "ok":
+        return f"{state}{'' if state in _ALWAYS_BAD else ' !'}", "X"
+    if state in ("starting", "unchecked", "stopping"):
+        return state, "~"
+    return state, "+" if state in ("ready", "idle", "finished") else "o"

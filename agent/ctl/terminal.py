@@ -20,11 +20,12 @@ from rich.text import Text
 from agent.ctl.prose import split_commands, with_ages
 from agent.ctl.screen import Command, Extra, Prose, Table, Time, Variant, Verbatim, format_age, sanitize
 
-_STYLES = {
-    **dict.fromkeys(("up", "ok", "ready", "done", "+"), "green"),
-    **dict.fromkeys(("down", "failed", "unhealthy", "missing", "damaged", "X"), "red"),
-    **dict.fromkeys(("suspect", "unknown", "warning", "starting", "maintenance", "skipped", "~", "?"), "yellow"),
+_COLOURS = {
+    "green": "up ok ready done +",
+    "red": "down failed unhealthy no-process crashing broken not-installed missing damaged X",
+    "yellow": "suspect unknown warning starting unchecked stopping maintenance skipped ~ ?",
 }
+_STYLES = {word: colour for colour, words in _COLOURS.items() for word in words.split()}
 _GAP = 2
 _LEAST_PROSE, _LEAST_EXTRA, _LEAST_WHOLE = 24, 12, 8
 """The widths below which a column is of no use."""
@@ -165,7 +166,8 @@ def _place(columns: Sequence[str], row: Sequence[str], widths: Sequence[int]) ->
             else:
                 before = value
         if width:
-            cells.append(Text.assemble((shown, _STYLES.get(shown.partition(" ")[0], "") if number else "")))
+            style = "red" if shown.endswith(" !") else _STYLES.get(shown.partition(" ")[0], "")
+            cells.append(Text.assemble((shown, style if number and type(column) in (str, Verbatim) else "")))
     return before, cells, after
 
 

@@ -37,7 +37,6 @@ from agent.tls.cluster_members import ClusterMembers, Head
 _VERSION = re.compile(r"(\d+)\.(\d+)")
 _LOOK = "run `systemctl status clusterware-head-agent` there"
 _UPGRADE = "finish the upgrade: install the same version on all heads, one after the other"
-_EVICT = "if the head will not come back, remove it with `cw-headctl heads evict`"
 
 
 class HeadFacts(Struct, frozen=True):
@@ -200,7 +199,7 @@ def check_head_states(
             continue
         if not head.has_agent:
             detail = "it was registered by hand: its record has no URL of an agent, so its state is not known"
-            todo = "install an agent there and let it join, or remove the head with `cw-headctl heads evict`"
+            todo = f"install an agent there and let it join, or remove it with `cw-headctl heads evict {head.uid}`"
             found.append(warning("heads", head.uid, detail, todo, cause="head-without-agent"))
         elif head.state == "down" and head.answers:
             detail = "it is down: its agent answers, but no head receives its heartbeats"
@@ -208,7 +207,8 @@ def check_head_states(
             found.append(failed("heads", head.uid, detail, todo, cause="heartbeats-blocked"))
         elif head.state == "down":
             detail = "it is down: no head receives its heartbeats"
-            found.append(failed("heads", head.uid, detail, f"{_LOOK}; {_EVICT}", cause="head-down"))
+            todo = f"{_LOOK}; if it will not come back, remove it with `cw-headctl heads evict {head.uid}`"
+            found.append(failed("heads", head.uid, detail, todo, cause="head-down"))
         elif head.state == "suspect" and head.answers:
             detail = "it is suspect: its agent answers, but its heartbeats do not arrive here"
             todo = f"if this does not change, {firewall_todo}"

@@ -154,7 +154,7 @@ class BackupDirectory:
                 f"cannot write a backup: it needs up to {format_bytes(needed)}"
                 f"{f', and {format_bytes(reserve)} stay free' if reserve else ''}. The disk of the state directory "
                 f"has {format_bytes(disk.free)} free, and the backups on it occupy {format_bytes(occupied)}. "
-                "Free space there, or remove a backup: cw-headctl database remove-backup NAME"
+                "Free space there, or use `database remove-backup`. To list the backups: cw-headctl database backups"
             )
         return selected
 

@@ -71,7 +71,7 @@ def test_no_width_loses_a_value(width: int) -> None:
     ("text", "parts"),
     [
         ("It failed. Run: cw-headctl status", ["It failed. Run:", "$cw-headctl status"]),
-        ("see `journalctl -u a`, then run `rm x`.", ["see", "$journalctl -u a", "then run", "$rm x"]),
+        ("see `journalctl -u a` there, then run `rm x`.", ["see there:", "$journalctl -u a", "then run:", "$rm x"]),
         ("Run: cw-headctl files rm 'a. b, c'. Then wait", ["Run:", "$cw-headctl files rm 'a. b, c'", "Then wait"]),
         (
             "Run: systemctl stop a && systemctl start b",

@@ -148,7 +148,7 @@ async def test_without_space_for_a_backup_only_files_are_removed(services: Datab
         await cleaner.clean()
     assert refused.value.code == "no-backup"
     assert "the database was not changed" in refused.value.reason
-    assert "cw-headctl database remove-backup" in refused.value.reason
+    assert "database remove-backup" in refused.value.reason
     assert [action.target for action in refused.value.data.performed] == ["old.iso", "rocky.img.part"]
     assert (services.store.revision, len(services.file_cleaner.left)) == (revision, 0)
 

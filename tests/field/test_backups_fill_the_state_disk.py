@@ -99,7 +99,7 @@ async def test_the_only_sound_backup_is_never_removed_to_make_room(state: SmallD
         sizes = r"needs up to .* MiB.* 0 B free, and the backups on it occupy .* MiB"
         with pytest.raises(Unavailable, match=sizes) as refused:
             await backups.create()
-        assert "cw-headctl database remove-backup" in refused.value.reason
+        assert "database remove-backup" in refused.value.reason
         assert await backups.list_backups() == [made]
 
 

@@ -5,8 +5,10 @@ from __future__ import annotations
 import os
 import subprocess
 from argparse import ArgumentParser, Namespace
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
+from itertools import groupby
+from operator import itemgetter
 from pathlib import Path
 from typing import NamedTuple
 
@@ -23,7 +25,7 @@ from agent.ctl.command_journal import CommandJournal
 from agent.ctl.findings import read_findings
 from agent.ctl.parser import DEFAULT_CONFIG, add_command, add_config_option, add_subcommands, set_command
 from agent.ctl.result import CliError, CommandResult, after_changes, degraded_if
-from agent.ctl.screen import Table, Variant
+from agent.ctl.screen import Table, Variant, Verbatim
 from agent.doctor.finding import THIS_HEAD, Cause, Finding, Level, warning
 
 log = CommandJournal()
@@ -71,9 +73,19 @@ def show(arguments: Namespace) -> CommandResult:
             lines = [f"These are the values of {path}. A running agent may use others: {err}"]
     shown = settings or describe(load_config(path))
     rows = [(f"[{one['section']}] {one['key']}", one["value"], one["origin"]) for one in shown]
-    origins = [(key, value, origin.replace(f"{path.parent}/", "")) for key, value, origin in rows]
-    data, columns = {"in_force": settings is not None, "settings": shown}, ("key", "value", "from")
-    return CommandResult(data, columns, rows, lines, screen=Table(columns, origins))
+    data, screen = {"in_force": settings is not None, "settings": shown}, Variant(None, *_format_as_ini(shown, path))
+    return CommandResult(data, ("key", "value", "from"), rows, [screen, *lines], screen=Table((), ()))
+
+
+def _format_as_ini(settings: Sequence[Setting], path: Path) -> Iterator[str]:
+    """Yield the lines of a file with these values. A comment names the origin of each that is not a default."""
+    for section, group in groupby(settings, itemgetter("section")):
+        yield Verbatim(f"[{section}]")
+        for one in group:
+            if one["origin"] != "default":
+                yield Verbatim(f"  # from {one['origin'].removeprefix(f'{path.parent}/')}")
+            line = f"  {one['key']} = {one['value']}"
+            yield line if ", " in one["value"] else Verbatim(line)  # A list is wrapped.
 
 
 def _describe_pending(path: Path, in_force: Sequence[Setting]) -> list[str]:

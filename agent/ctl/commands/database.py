@@ -264,10 +264,10 @@ def recover(arguments: Namespace) -> CommandResult:
     agent, doing = arguments.agent, "recover"
     info = get_cluster_info(agent, doing)
     if info["store"] != "etcd":
-        reason = "this head has its own database, which needs no quorum. If it is damaged: cw-headctl database restore"
+        reason = "this head has its own database, which needs no quorum. If it is damaged, use `database restore`"
         raise CliError(f"cannot {doing}: {reason}")
     if _has_quorum(agent):
-        reason = "the database has its quorum. To remove a head that will not come back: cw-headctl heads evict"
+        reason = "the database has its quorum. To remove the heads that are down: cw-headctl heads evict --down"
         raise CliError(f"cannot {doing}: {reason}")
     lines = [
         "This head continues alone, with its own records.",

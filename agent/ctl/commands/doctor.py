@@ -14,6 +14,7 @@ from agent.ctl.host_checks import run_host_checks
 from agent.ctl.host_findings import hung_agent_hint
 from agent.ctl.parser import add_config_option, set_command
 from agent.ctl.result import CliError, CommandResult, ExitStatus
+from agent.ctl.screen import Variant
 from agent.doctor.finding import THIS_HEAD, Cause, Finding, Level, failed, sort_findings, worst_level
 
 _SCAN_TIMEOUT = 3.0
@@ -62,7 +63,12 @@ def run_doctor(arguments: Namespace) -> CommandResult:
         "level": level,
         "findings": [asdict(finding) for finding in findings],
     }
-    lines = [*format_findings(findings if vars(arguments).get("verbose") else problems), summarize(findings)]
+    summary = summarize(findings)
+    if vars(arguments).get("verbose"):
+        lines = [*format_findings(findings), summary]
+    else:
+        hint = "" if arguments.all_heads else " --verbose shows all."
+        lines = [*format_findings(problems), Variant(summary, summary + hint) if hint else summary]
     if report and not is_scanned:
         lines.insert(-1, "The scan of the file store has not ended. For its result, run: cw-headctl files unused")
     return CommandResult(data, lines=lines, exit_status=ExitStatus.OK if level is Level.OK else problem_status)

@@ -16,9 +16,10 @@ from agent.ctl.output import format_count
 from agent.ctl.parser import set_command
 from agent.ctl.result import CommandResult, after_changes, degraded_if
 from agent.ctl.screen import Extra, Table, Variant
-from agent.ctl.service_grid import ask_heads, format_grid
+from agent.ctl.service_grid import ask_heads, find_troubled, format_grid
 from agent.doctor.finding import Finding, Level, sort_findings
 
+_ALL_WELL = "Everything is well."
 _STATE_ORDER = ("down", "unknown", "suspect", "maintenance", "up")
 
 
@@ -43,16 +44,23 @@ def show_status(arguments: Namespace) -> CommandResult:
     result = format_report_row(report, time.time()) if arguments.all_heads else format_report(report, time.time())
     result.changed = changed
     if not (arguments.all_heads or arguments.json):
-        result.footer = _list_services(arguments.agent, report)
+        _add_services(result, arguments.agent)
     return result
 
 
-def _list_services(agent: AgentEndpoint, report: dict[str, Any]) -> list[str | Table]:
-    heads = report.get("heads") or []
-    uids = [head["uid"] for head in heads if head["state"] != "down" or head["uid"] == report["uid"]]
-    names = dict(sorted(_name_heads(heads).items(), key=lambda item: item[1]))
-    grid = format_grid(names, ask_heads(agent, uids, report["uid"]))
-    return ["", *grid] if grid else []
+def _add_services(result: CommandResult, agent: AgentEndpoint) -> None:
+    """Add the grid of the services. The findings are those of one head, so point to other heads with problems."""
+    heads, own = result.data.get("heads") or [], result.data.get("uid")
+    found = ask_heads(agent, [head["uid"] for head in heads if head["state"] != "down" or head["uid"] == own], own)
+    grid = format_grid(dict(sorted(_name_heads(heads).items(), key=lambda item: item[1])), found)
+    if troubled := [uid for uid in find_troubled(found) if uid != own]:
+        where = f"--head {troubled[0]}" if len(troubled) == 1 else "--all-heads"
+        grid.append(f"A service on {', '.join(troubled)} needs attention. To see why: cw-headctl {where} status")
+        result.header_lines = [
+            Variant(line, "This head is well, but see the services below.") if line == _ALL_WELL else line
+            for line in result.header_lines
+        ]
+    result.footer = ["", *grid] if grid else []
 
 
 def _name_heads(heads: list[dict[str, Any]]) -> dict[str, str]:
@@ -70,7 +78,7 @@ def format_report(report: dict[str, Any], now: float) -> CommandResult:
     header: list[str] = [Variant(first, ", ".join(filter(None, title)))]
     if report.get("cluster"):
         header.append(Variant(", ".join(filter(None, (f"cluster {report['cluster']}", report.get("standing"))))))
-    count = f"{format_count(len(problems), 'thing')} to act on:" if problems else "Everything is well."
+    count = f"{format_count(len(problems), 'thing')} to act on:" if problems else _ALL_WELL
     header += ["", count, *format_findings(problems)]
     if ignored:
         header += ["", "Ignored (--unignore ID counts one again):", *format_findings(ignored)]
@@ -105,16 +113,18 @@ def format_report_row(report: dict[str, Any], now: float) -> CommandResult:
     problems, ignored = _find_problems(report)
     database, members = report.get("database"), report.get("members")
     store, certificate = report.get("store"), report.get("certificate")
+    services = report.get("services")
     row = (
         problems[0].level if problems else "ok",
-        _format_services(report.get("services")),
+        _format_services(services and {name: services.get(name) for name in ("up", "all", "paused")}),
         database and database["kind"] + (f", {members['well']} of {members['voters']}" if members else ""),
         store and f"{store['used']:.0f} %",
         certificate and format_count(certificate["days"], "day"),
         _format_backup(report.get("backup"), now).rpartition(", ")[2],
     )
     columns = ("status", "services", "database", "store", "certificate", "last backup")
-    screen = Table((*columns[:4], Extra("cert"), Extra("backup")), [row])
+    ready = _format_services(services and {**services, "paused": None})
+    screen = Table((*columns[:4], Extra("cert"), Extra("backup")), [(row[0], ready, *row[2:])])
     lines = format_findings([*problems, *ignored])
     return CommandResult(report, columns, [row], lines, degraded_if(problems), screen=screen)
 
@@ -142,6 +152,8 @@ def _format_services(services: dict[str, Any] | None) -> str | None:
     if not services:
         return None
     parts = [f"{services['up']} of {services['all']} up"]
+    if "expected" in services:  # An agent of 0.2 counts services that need not run, too.
+        parts = [f"{services['ready']} of {services['expected']} ready"]
     for name, until in (services.get("paused") or {}).items():
         parts.append(f"restarts{'' if name == '*' else f' of {name}'} paused until {until[:16]}Z")
     return "; ".join(parts)

@@ -78,7 +78,7 @@ class Cache:
             key = min(self.damaged_keys)
             raise Unavailable(
                 f"cannot use the database: {key.kind} {key[1]} in etcd is not what this agent wrote. "
-                "Restore a backup: cw-headctl database restore",
+                "Use `database restore`. To list the backups: cw-headctl database backups",
                 code="database-damaged",
             )
         if not self.has_data:

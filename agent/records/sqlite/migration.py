@@ -69,7 +69,7 @@ def _back_up(path: Path, backups: BackupDirectory) -> Backup:
         except Unavailable as err:
             raise DiskFull(
                 "cannot migrate the database: the disk has no room for a backup. Free space there, or remove an old "
-                "one: cw-headctl database remove-backup NAME"
+                "one with `database remove-backup`. To list the backups: cw-headctl database backups"
             ) from err
         for old in surplus:
             backups.remove(old, "the disk has no room for a new backup")

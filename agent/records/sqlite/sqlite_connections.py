@@ -129,7 +129,7 @@ class SqliteConnections:
             return
         self._logged_reason = failure.reason
         if isinstance(failure, DatabaseDamaged):
-            todo = "the file is left as it is: restore a backup with cw-headctl database restore"
+            todo = "the file is left as it is: use `database restore`. To list the backups: cw-headctl database backups"
         else:
             todo = "fix this; then the agent opens the database by itself"
         log.error("Database unusable", file=str(self.path), reason=failure.reason, todo=todo)
