@@ -12,6 +12,7 @@ _WITHOUT_RECORDS = (
     *(".*", "lost+found", "*.damaged", "backups", "backups.kept"),
     *("uid", "address", "services.json", "platform.json", "ignored-findings.json", "text-files.json"),
     "holders.json",
+    *("unused-images.json", "pruned"),
     *("*.key", "*.pem", "*.crl", "issued"),
     *("etcd.yaml", "etcd.data", "etcd.begins", "etcd.needs-reload"),
     *("current", "memberships"),

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from msgspec import Struct
+from msgspec import UNSET, Struct, UnsetType
 
 
 class Obstacle(Struct, frozen=True):
@@ -87,12 +87,8 @@ class KeptFile(Struct, frozen=True):
     """Bytes that it occupies on the disk, or null if unknown."""
     command: str | None = None
     """The shell command that the reason names, or null if it names none."""
-
-
-class MentionedFile(KeptFile, frozen=True, kw_only=True):
-    """A file that only free text keeps, with an object and the field that has this text."""
-
-    kind: str
-    uid: str
-    name: str | None
-    field: str
+    kind: str | UnsetType = UNSET
+    """Only if free text keeps the file: with `uid`, `name` and `field`, the object and its field that has the text."""
+    uid: str | UnsetType = UNSET
+    name: str | UnsetType | None = UNSET
+    field: str | UnsetType = UNSET

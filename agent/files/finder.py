@@ -18,7 +18,7 @@ from agent.base.errors import Unavailable
 from agent.base.formatting import rfc3339
 from agent.base.progress import Progress
 from agent.config import LiveConfig
-from agent.files.file_entries import FileInspection, FileStat, KeptFile, MentionedFile, StoredFile
+from agent.files.file_entries import FileInspection, FileStat, KeptFile, StoredFile
 from agent.files.file_kinds import BACKING_KINDS
 from agent.files.file_store import FileStore, ScanResult
 from agent.files.free_text import find_mentioned, find_mentions
@@ -65,7 +65,7 @@ class SearchResult:
     """The value of `files.keep` during the search."""
     unmatched_keep: list[str] = field(default_factory=list)
     """Its parts that match no file."""
-    mentioned: list[MentionedFile] = field(default_factory=list)
+    mentioned: list[KeptFile] = field(default_factory=list)
     """The first of the files that only free text keeps."""
     mentioned_total: int = 0
     references: ReferenceSearch = field(default_factory=lambda: ReferenceSearch(ScanResult([], 0), [], {}, {}))
@@ -177,7 +177,7 @@ class UnusedFileFinder:
         sizes = {file.filename: file.allocated for file in files}
         result.mentioned_total = len(mentions) + max(0, len(filenames) - MAX_KEPT_LISTED)
         result.mentioned = [
-            MentionedFile(
+            KeptFile(
                 escape_non_utf8(one.filename),
                 f"only text keeps it: the field {one.field} of {one.kind} {one.name or one.uid}",
                 sizes.get(one.filename),

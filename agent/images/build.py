@@ -5,14 +5,16 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from agent.base.state_file import JsonStateFile
-from agent.feature import Feature, Runtime
+from agent.feature import Feature, Periodic, Runtime
 from agent.files.build import Files
 from agent.heads.build import Heads
-from agent.images import content_routes, holder_routes
+from agent.images import content_routes, holder_routes, image_watch, pruned_records, usage_routes
 from agent.images.dead_uploads import DeadUploads
 from agent.images.holders import STATE_FILE, Holders
+from agent.images.image_usage import UsageService
 from agent.images.inventory import OwnFiles
 from agent.images.object_types import object_records
+from agent.images.pruner import Pruner
 from agent.images.routes import routes
 from agent.images.uploads import Uploads
 from agent.peers.client import HttpPeerClient
@@ -48,6 +50,13 @@ def build_images(
     store.on_change(holders.on_change)
     dead_uploads = DeadUploads(live.config.files.root, store, files.references.recently_released)
     uploads = Uploads(store, dead_uploads, lambda: registry.is_witness, live)
+    ages = JsonStateFile(state / image_watch.STATE_FILE)
+    watch = image_watch.ImageWatch(
+        store, files.references, files.service.totals, ages, lambda: registry.members, live, clock
+    )
+    usage = UsageService(watch, files.service, files.references, clock)
+    pruned = pruned_records.PrunedRecords(state / pruned_records.DIRECTORY)
+    pruner = Pruner(usage, objects[Kind.IMAGE], store, files.references, files.service, heads.lock, pruned, live)
     return Images(
         schemas={kind: records.schema for kind, records in objects.items()},
         holders=holders,
@@ -55,6 +64,12 @@ def build_images(
             *routes(objects, files.service, live),
             *content_routes.routes(objects, uploads, live),
             *holder_routes.routes(own_files, holders),
+            *usage_routes.routes(usage, pruner),
+        ],
+        periodic=[
+            Periodic(
+                "unused images", image_watch.LOOK_INTERVAL, watch.keep_watching, watch.changed, image_watch.FIRST_DELAY
+            )
         ],
         tasks=[dead_uploads.run, holders.run_surveys, holders.run_saving],
     )

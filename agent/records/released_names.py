@@ -86,8 +86,12 @@ def build_change_releases(before: Record, after: Body | None, now: datetime) -> 
 def build_change_traces(before: Record, after: Body | None, now: datetime) -> list[Put]:
     """Return the releases of a change, and the marks of the uses of images that it ends."""
     ended = sorted(find_ended_uses(before, after))
-    marks = [_put(ReleasedNames(now, USE, Kind.IMAGE, name=key), mark_uid(key)) for key in ended]
-    return [*build_change_releases(before, after, now), *marks]
+    return [*build_change_releases(before, after, now), *(build_mark(key, now) for key in ended)]
+
+
+def build_mark(key: str, now: datetime) -> Put:
+    """Return the mark that the image with this uid or name was in use until now."""
+    return _put(ReleasedNames(now, USE, Kind.IMAGE, name=key), mark_uid(key))
 
 
 def build_restore_releases(before: Set[str] | None, after: Set[str], backup: str, now: datetime) -> list[Put]:

@@ -24,6 +24,7 @@ _MODULES = (
     "web.metrics_routes",
     "heartbeat.routes",
     "images.routes",
+    "images.usage_routes",
     "images.content_routes",
     "images.holder_routes",
     "cluster.peer_routes",

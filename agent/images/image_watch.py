@@ -1,0 +1,145 @@
+"""Watches which images are unused, and remembers for how long."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+
+import msgspec
+import structlog
+from msgspec.structs import asdict
+
+from agent.base.environment import Clock
+from agent.base.errors import AgentError, Unavailable
+from agent.base.persistent_state import PersistentState
+from agent.config import LiveConfig
+from agent.files.finder import SearchTotals
+from agent.files.references import References
+from agent.images.unused_ages import Look, UnusedAges, advance
+from agent.images.unused_images import ImageKey, find_unused
+from agent.records.image_uses import USE, mark_uid
+from agent.records.object_links import StoredObject, targets_of
+from agent.records.record import OBJECT_KINDS, Kind
+from agent.records.record_store import Delete, RecordStore
+from agent.records.released_names import ReleasedNames, list_releases, split_into_commits
+from agent.tls.cluster_members import ClusterMembers
+
+log = structlog.get_logger()
+
+STATE_FILE = "unused-images.json"
+"""The file in the state directory that has the `UnusedAges`."""
+LOOK_INTERVAL = 600.0
+"""Seconds between two looks if no object changes. A crash of the machine takes at most this from each age."""
+FIRST_DELAY = 2.0
+"""Seconds after the start. By then the first search has usually asked the platform."""
+_PAUSE_FACTOR = 20
+"""A look at many objects takes time. The pause after it is so many times as long, also if objects change."""
+_OLD_VERSION = "0.2.0"
+
+
+@dataclass(frozen=True, slots=True)
+class Sighting:
+    """The objects of all sources at one moment, the unused images, and the seconds for which each has been unused."""
+
+    objects: Sequence[StoredObject]
+    unused: Mapping[ImageKey, StoredObject]
+    seconds: Mapping[ImageKey, float]
+
+
+class ImageWatch:
+    """This head's memory of the unused images. `searches` tells whether the platform's last answer is usable."""
+
+    def __init__(
+        self,
+        store: RecordStore,
+        references: References,
+        searches: SearchTotals,
+        state_file: PersistentState,
+        members: Callable[[], ClusterMembers],
+        live: LiveConfig,
+        clock: Clock,
+    ) -> None:
+        self._store = store
+        self._references = references
+        self._searches = searches
+        self._state_file = state_file
+        self._members = members
+        self._live = live
+        self._clock = clock
+        self._ages: UnusedAges | None = None
+        self._is_watching = False
+        self._is_saved = True
+        self._lock = asyncio.Lock()
+        self._next_look = 0.0
+        self.changed = asyncio.Event()
+        """Set when `keep_watching` has work."""
+        store.on_change(self._on_change)
+
+    async def look(self, *, cached: bool = False) -> Sighting:
+        """Find the unused images now. With `cached`, the platform is not asked. Raises Unavailable."""
+        async with self._lock:
+            was_watching, self._is_watching = self._is_watching, False
+            before = await self._load()
+            objects = await self._references.objects(cached=cached)
+            releases = await list_releases(self._store, with_marks=True)  # Later, so that it has each use that ended.
+            unused, members = await asyncio.to_thread(find_unused, objects), self._members()
+            has_old_head = any(head.version == _OLD_VERSION for head in members.heads.values())
+            look = Look(self._clock.now().timestamp(), self._clock.monotonic(), members.cluster, has_old_head)
+            min_age = self._live.config.files.min_age
+            ages = await asyncio.to_thread(
+                advance, before, unused, releases, look, was_watching=was_watching, min_age=min_age
+            )
+            if self._store.has_quorum:
+                self._ages, self._is_watching = ages, True
+                if ages.images or before.images or not self._is_saved:
+                    await self._save(ages)
+                await self._delete_marks(objects, releases)
+            return Sighting(objects, unused, {key: age.seconds for key, age in ages.images.items()})
+
+    async def keep_watching(self) -> None:
+        """Look, for the loop. The checks of the files and of the database report why objects cannot be read."""
+        now = asyncio.get_running_loop().time
+        await asyncio.sleep(self._next_look - now())
+        started = now()
+        with suppress(Unavailable):
+            await self.look(cached=bool(self._searches.succeeded) and self._searches.failure is None)
+        self._next_look = now() + min((now() - started) * _PAUSE_FACTOR, LOOK_INTERVAL / 10)
+
+    def _on_change(self, kinds: frozenset[Kind]) -> None:
+        if not self._store.has_quorum:
+            self._is_watching = False
+        if not kinds.isdisjoint(OBJECT_KINDS):
+            self.changed.set()
+
+    async def _load(self) -> UnusedAges:
+        if self._ages is None:
+            try:
+                self._ages = msgspec.convert(await self._state_file.read() or {}, UnusedAges)
+            except (Unavailable, msgspec.ValidationError) as err:
+                log.warning("Ages of unused images lost: they start again", reason=str(err))
+                self._ages, self._is_saved = UnusedAges(), False
+        return self._ages
+
+    async def _save(self, ages: UnusedAges) -> None:
+        """Save the ages. An older file does no harm, because the marks show each use since."""
+        try:
+            await self._state_file.write(asdict(ages))
+        except Unavailable as err:
+            if self._is_saved:
+                log.warning("Ages of unused images not saved", reason=err.reason)
+            self._is_saved = False
+        else:
+            self._is_saved = True
+
+    async def _delete_marks(self, objects: Sequence[StoredObject], releases: Sequence[ReleasedNames]) -> None:
+        """Delete the marks for images that do not exist."""
+        marked = {release.name for release in releases if release.why == USE and release.name}
+        if not marked:
+            return
+        gone = marked - await asyncio.to_thread(lambda: {key for one in objects for _, key in targets_of(one)})
+        marks = [mark for key in gone if (mark := await self._store.get(Kind.RELEASE, mark_uid(key)))]
+        with suppress(AgentError):  # Another head has done it, or the next look does.
+            for batch in split_into_commits(Delete(mark.kind, mark.uid, mark.revision) for mark in marks):
+                await self._store.commit(*batch)

@@ -1,0 +1,73 @@
+"""Decides which unused images a prune deletes. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+
+from msgspec import Struct
+
+from agent.base.formatting import format_duration
+from agent.images.image_usage import ImageUsage
+from agent.images.unused_images import ImageUser, Source
+from agent.records.record import Kind
+
+CHANGED = "has changed since the plan was made"
+GONE = "does not exist any more"
+
+
+class KeptImage(Struct, frozen=True):
+    """An image that a prune or its undo leaves as it is. `reason` continues a sentence that begins with its name."""
+
+    uid: str
+    name: str | None
+    reason: str
+    source: Source = "agent"
+    command: str | None = None
+    """The command that deletes it."""
+
+
+def plan_prune(
+    images: Sequence[ImageUsage], older_than: float, shown: Mapping[str, int] | None = None
+) -> tuple[list[ImageUsage], list[KeptImage]]:
+    """Return the images to delete, and those that stay although they are old enough or were `shown`.
+
+    `shown` has the revision of each image of an earlier plan, by uid. Then no other image is deleted.
+    """
+    if shown is None:
+        wanted = [image for image in images if image.unused_for is not None and image.unused_for >= older_than]
+    else:
+        wanted = [image for image in images if image.source == "agent" and image.uid in shown]
+    due, kept = [], []
+    for image in wanted:
+        if reason := _keep_reason(image, older_than, shown):
+            kept.append(KeptImage(image.uid, image.name, reason, image.source, image.command))
+        else:
+            due.append(image)
+    gone = sorted((shown or {}).keys() - {image.uid for image in wanted})
+    return due, [*kept, *(KeptImage(uid, None, GONE) for uid in gone)]
+
+
+def _keep_reason(image: ImageUsage, older_than: float, shown: Mapping[str, int] | None) -> str | None:
+    if image.unused_for is None:
+        return use_reason(image.used_by[0]) if image.used_by else "is frozen"
+    if image.file_booted_by is not None:
+        return file_reason(image.file_booted_by)
+    if image.source == "platform":
+        return "is the platform's"
+    if shown is not None and shown[image.uid] != image.revision:
+        return CHANGED
+    if image.unused_for < older_than:
+        return f"has been unused for only {format_duration(image.unused_for)}"
+    return None
+
+
+def use_reason(user: ImageUser) -> str:
+    """Return why an image with this user stays."""
+    if user.kind == Kind.IMAGE:
+        return f"is the parent of image {user.name or user.uid}"
+    return f"is booted by boot configuration {user.name or user.uid}"
+
+
+def file_reason(bootconfig: str) -> str:
+    """Return why an image stays whose file this boot configuration names."""
+    return f"has a file that boot configuration {bootconfig} names"

@@ -1,0 +1,62 @@
+"""The records that each prune has deleted, in one file for each prune. Methods block, and raise OSError."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+from pathlib import Path
+from secrets import token_hex
+
+import msgspec
+
+from agent.base.durable_files import fsync_path, write_atomically
+from agent.base.errors import NotFound, Unavailable
+from agent.records.record import Record
+
+DIRECTORY = "pruned"
+"""In the state directory."""
+MAX_PRUNES = 1000
+"""The number of prunes that can be undone."""
+_ID = re.compile(r"[0-9]+-[0-9a-f]+")
+
+
+class PrunedRecords:
+    """The id of a prune is its number on this head and a random part, so it means nothing on another head."""
+
+    def __init__(self, directory: Path) -> None:
+        self._directory = directory
+
+    def add(self, records: Sequence[Record]) -> str:
+        """Save the records of a new prune, and forget the oldest prunes. Returns its id."""
+        self._directory.mkdir(mode=0o700, exist_ok=True)
+        fsync_path(self._directory.parent)
+        earlier = self._list()
+        prune = f"{_number(earlier[-1]) + 1 if earlier else 1}-{token_hex(3)}"
+        self.write(prune, records)
+        for old in earlier[: 1 - MAX_PRUNES]:
+            self._path(old).unlink()
+        return prune
+
+    def write(self, prune: str, records: Sequence[Record]) -> None:
+        """Replace the records of a prune."""
+        write_atomically(self._path(prune), msgspec.json.encode(records))
+
+    def read(self, prune: str) -> list[Record]:
+        """Return the records of a prune. Raises NotFound, and Unavailable if its file is damaged."""
+        if prune not in (known := self._list()):
+            last = f"Its last prune is {known[-1]}" if known else "It has pruned nothing"
+            raise NotFound(f"this head has no prune {prune[:40]!r}. {last}. Ask the head that pruned the images")
+        try:
+            return msgspec.json.decode(self._path(prune).read_bytes(), type=list[Record])
+        except (msgspec.MsgspecError, UnicodeDecodeError) as err:
+            raise Unavailable(f"cannot read {self._path(prune)}: {err}") from err
+
+    def _list(self) -> list[str]:
+        return sorted((path.stem for path in self._directory.glob("*.json") if _ID.fullmatch(path.stem)), key=_number)
+
+    def _path(self, prune: str) -> Path:
+        return self._directory / f"{prune}.json"
+
+
+def _number(prune: str) -> int:
+    return int(prune.partition("-")[0])

@@ -1,0 +1,207 @@
+"""Deletes the records of unused images, and brings them back. Their files go the way of all unused files."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from datetime import UTC, datetime
+from functools import partial
+
+import structlog
+from msgspec import Struct
+
+from agent.base.errors import AgentError, Conflict, NotFound, PreconditionFailed
+from agent.base.threads import run_in_thread
+from agent.config import LiveConfig
+from agent.files.file_referrers import iter_filename_fields
+from agent.files.file_service import FileService
+from agent.files.finder import batches
+from agent.files.references import References, ReferenceSearch
+from agent.images.image_usage import ImageUsage, UsageService
+from agent.images.prune_plan import CHANGED, GONE, KeptImage, file_reason, plan_prune, use_reason
+from agent.images.pruned_records import PrunedRecords
+from agent.images.unused_images import find_booted_by_file, find_users, key_of
+from agent.records.maintenance_lock import MaintenanceLock, RenewableLock
+from agent.records.object_links import StoredObject
+from agent.records.record import Kind, Record
+from agent.records.record_collection import RecordCollection, build_put
+from agent.records.record_store import ABSENT, RecordStore
+from agent.records.released_names import build_mark
+
+log = structlog.get_logger()
+
+_IMAGES_PER_CHECK = 50
+"""Images that are deleted between two checks. A check reads all objects, also those of the platform."""
+
+
+class PruneResult(Struct, frozen=True):
+    """What a prune did, or with `dry_run` would do."""
+
+    images: list[ImageUsage]
+    bytes: int
+    """What this head's disk gets back when the files of all these images are removed."""
+    kept: list[KeptImage]
+    younger: int
+    """The number of unused images that are not old enough."""
+    prune: str | None
+    """The id with which POST /images/restore undoes this prune. Null if nothing was deleted."""
+    min_age: float
+    """The seconds for which the files cannot be removed."""
+    trash_ttl: float
+    """The seconds for which they stay in the trash after their removal."""
+
+
+class RestoredImage(Struct, frozen=True):
+    """An image that exists again."""
+
+    uid: str
+    name: str | None
+
+
+class RestoreResult(Struct, frozen=True):
+    """What the undo of a prune did. Images that already exist are in neither list."""
+
+    images: list[RestoredImage]
+    kept: list[KeptImage]
+    files: list[str]
+    """The files that came back from this head's trash."""
+    missing: list[str]
+    """The files of the images that this head does not have."""
+
+
+class Pruner:
+    """Every method raises Unavailable if a source of objects cannot be read."""
+
+    def __init__(
+        self,
+        usage: UsageService,
+        images: RecordCollection,
+        store: RecordStore,
+        references: References,
+        files: FileService,
+        lock: MaintenanceLock,
+        pruned: PrunedRecords,
+        live: LiveConfig,
+    ) -> None:
+        self._usage = usage
+        self._images = images
+        self._store = store
+        self._references = references
+        self._files = files
+        self._maintenance_lock = lock
+        self._pruned = pruned
+        self._live = live
+        self._lock = asyncio.Lock()
+
+    async def prune(self, older_than: float, shown: Mapping[str, int] | None, *, dry_run: bool) -> PruneResult:
+        """Delete the images that have been unused for `older_than` seconds. With `shown`, delete no others.
+
+        Raises Conflict (`busy`). If an error ends the prune after a deletion, it names the command that undoes it.
+        """
+        if dry_run:
+            self._maintenance_lock.check_quorum("prune images")
+            return await self._prune(older_than, shown, None)
+        async with self._lock, self._maintenance_lock.hold("prune images") as lock:
+            return await self._prune(older_than, shown, lock)
+
+    async def restore(self, prune: str) -> RestoreResult:
+        """Add the images that a prune has deleted, and take their files out of the trash. Changes no other record."""
+        async with self._lock:
+            self._maintenance_lock.check_quorum("restore images")
+            records = await run_in_thread("read the pruned records", partial(self._pruned.read, prune))
+            absent = [record for record in records if await self._store.get(Kind.IMAGE, record.uid) is None]
+            named = [record for record in absent if not (record.name and await self._images.has(record.name))]
+            uses = list(iter_filename_fields(named, self._live.config.files.root))
+            files = await self._files.trash.restore_referenced({use.filename for use in uses})
+            restored = [RestoredImage(record.uid, record.name) for record in named if await self._put_back(record)]
+            for image in restored:
+                log.info("Pruned image restored", object=image.uid, name=image.name, prune=prune)
+            uids, reason = {image.uid for image in restored}, "has a name that another image has now. Rename that one"
+            kept = [KeptImage(record.uid, record.name, reason) for record in absent if record.uid not in uids]
+            missing = {file.filename for file in await self._files.missing.check(uses)}
+            return RestoreResult(restored, kept, sorted(files), sorted(missing))
+
+    async def _prune(
+        self, older_than: float, shown: Mapping[str, int] | None, lock: RenewableLock | None
+    ) -> PruneResult:
+        """Without the lock, only plan."""
+        survey, prune = await self._usage.survey(), None
+        due, kept = plan_prune(survey.images, older_than, shown)
+        if lock is not None and due:
+            prune, reasons = await self._delete_all(due, lock)
+            kept += [KeptImage(image.uid, image.name, reasons[image.uid]) for image in due if image.uid in reasons]
+            due = [image for image in due if image.uid not in reasons]
+        younger = sum((image.unused_for or 0.0) < older_than for image in survey.unused)
+        freed, config = await asyncio.to_thread(survey.freed_by, due), self._live.config.files
+        return PruneResult(due, freed, kept, younger, prune if due else None, config.min_age, config.trash_ttl)
+
+    async def _delete_all(self, due: Sequence[ImageUsage], lock: RenewableLock) -> tuple[str, dict[str, str]]:
+        """Return the id of the prune, and why images stay, by uid. The records are saved before any deletion."""
+        records, reasons = [], dict[str, str]()
+        for image in due:
+            record = await self._store.get(Kind.IMAGE, image.uid)
+            if record is not None and record.revision == image.revision:
+                records.append(record)
+            else:
+                reasons[image.uid] = CHANGED if record else GONE
+        prune = await run_in_thread("save the records for an undo", partial(self._pruned.add, records))
+        deleted: list[Record] = []
+        try:
+            for batch in batches(records, _IMAGES_PER_CHECK):
+                reasons |= await self._delete(batch, deleted, lock)
+        except AgentError as err:
+            if not deleted:
+                raise
+            undo = f"{len(deleted)} of {len(due)} images are pruned. To undo that: cw-headctl images restore {prune}"
+            raise type(err)(f"{err.reason}. {undo}", code=err.code) from err
+        finally:
+            for record in deleted:
+                log.info("Image pruned", object=record.uid, name=record.name, prune=prune)
+        if len(deleted) < len(records):
+            with suppress(AgentError):  # The undo skips images that exist.
+                await run_in_thread("save the records for an undo", partial(self._pruned.write, prune, deleted))
+        return prune, reasons
+
+    async def _delete(self, records: Sequence[Record], deleted: list[Record], lock: RenewableLock) -> dict[str, str]:
+        """Delete the images that are still unused, and add them to `deleted`. Returns why the others stay, by uid.
+
+        An object can begin to use an image at any moment. If it does so before the second check, the image comes back.
+        """
+        reasons = await self._find_needed(records, lock)
+        for record in records:
+            if record.uid not in reasons:
+                try:
+                    deleted.append(await self._images.delete(record.uid, record.revision))
+                except (PreconditionFailed, NotFound) as err:
+                    reasons[record.uid] = GONE if isinstance(err, NotFound) else CHANGED
+        gone = [record for record in records if record.uid not in reasons]
+        needed = await self._find_needed(gone, lock)
+        for record in gone:
+            if record.uid in needed and await self._put_back(record):
+                deleted.remove(record)
+                reasons[record.uid] = needed[record.uid]
+        return reasons
+
+    async def _find_needed(self, records: Sequence[Record], lock: RenewableLock) -> dict[str, str]:
+        """Return why objects need some of these images now, by uid. The images need not exist."""
+        await lock.renew()  # The database then answers with a state that is at least as new.
+        search = await self._references.search(())
+        return await asyncio.to_thread(_need_reasons, records, await self._references.objects(cached=True), search)
+
+    async def _put_back(self, record: Record) -> bool:
+        """Add an image as it was, with its age at zero. Returns False if another one has its uid or its name."""
+        put = build_put(self._images.schema, record.uid, record.body, ABSENT)
+        try:
+            await self._store.commit(put, build_mark(record.uid, datetime.now(UTC)))
+        except Conflict as err:
+            if err.code not in ("exists", "name-taken"):
+                raise
+            return False
+        return True
+
+
+def _need_reasons(images: Sequence[Record], objects: Sequence[StoredObject], search: ReferenceSearch) -> dict[str, str]:
+    users, booted = find_users([*objects, *images]), find_booted_by_file(images, objects, search)
+    reasons = {image.uid: file_reason(booted[key_of(image)]) for image in images if key_of(image) in booted}
+    return reasons | {image.uid: use_reason(users[key_of(image)][0]) for image in images if users[key_of(image)]}

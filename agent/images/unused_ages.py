@@ -1,0 +1,94 @@
+"""Counts for how long each image has been unused. In doubt an image is younger. Pure.
+
+An age is the sum of the times between two looks. So it does not depend on the date, or on the clock of another head.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+
+from msgspec import Struct
+
+from agent.files.remembered_names import seconds_since
+from agent.images.unused_images import ImageKey, content_of, source_of
+from agent.records.file_references import extract_names
+from agent.records.image_uses import USE
+from agent.records.object_links import StoredObject, targets_of
+from agent.records.record import Kind
+from agent.records.released_names import ReleasedNames
+
+MAX_PLATFORM_GAP = 3600.0
+"""Seconds without a look after which the platform may have used its images. It leaves no trace of a use."""
+
+
+class UnusedAge(Struct, frozen=True):
+    """For how long an image has been unused. `traces` are what `find_traces` returned at the last look."""
+
+    seconds: float
+    traces: frozenset[str]
+
+
+class Look(Struct, frozen=True):
+    """When the agent looked at the images, and in which cluster."""
+
+    wall: float = 0.0
+    monotonic: float = 0.0
+    cluster: str = ""
+    has_old_head: bool = False
+    """A head has version 0.2.0. It marks no use, and deletes the marks of other heads."""
+
+
+class UnusedAges(Struct, frozen=True):
+    """The unused images at the last look."""
+
+    look: Look = Look()
+    images: dict[ImageKey, UnusedAge] = {}
+
+
+def find_traces(
+    images: Mapping[ImageKey, StoredObject], releases: Sequence[ReleasedNames], *, has_old_head: bool
+) -> dict[ImageKey, frozenset[str]]:
+    """Return the signs of a use or of new content for each image. A new sign starts its age again."""
+    restores = {release.at.isoformat() for release in releases if release.why == "restore"}
+    marks = {release.name: release.at.isoformat() for release in releases if release.why == USE}
+    dropped: dict[str, set[str]] = {}
+    for release in releases if has_old_head else ():
+        if release.why == "change" and release.kind in (Kind.BOOTCONFIG, Kind.IMAGE):
+            for name in release.names:
+                for word in name.split("/"):
+                    dropped.setdefault(word, set()).add(release.at.isoformat())
+    traces = {}
+    for key, image in images.items():
+        keys = [target for _, target in targets_of(image)]
+        words = (word for target in keys for word in extract_names(target)) if dropped else ()
+        found = {marks[target] for target in keys if target in marks}.union(*(dropped.get(word, ()) for word in words))
+        traces[key] = frozenset((*found, *restores, *content_of(image)))
+    return traces
+
+
+def advance(
+    before: UnusedAges,
+    unused: Mapping[ImageKey, StoredObject],
+    releases: Sequence[ReleasedNames],
+    look: Look,
+    *,
+    was_watching: bool,
+    min_age: float,
+) -> UnusedAges:
+    """Return the ages after a look.
+
+    `was_watching`: the agent has run, with a quorum, since the last look. Otherwise it may have missed the releases of
+    an old head, which exist for `min_age`.
+    """
+    by_wall, by_monotonic = look.wall - before.look.wall, seconds_since(before.look.monotonic, look.monotonic)
+    passed = max(0.0, min(by_wall, by_monotonic))
+    gap = 0.0 if was_watching else max(abs(by_wall), by_monotonic)
+    has_old_head = look.has_old_head or before.look.has_old_head
+    known = {} if look.cluster != before.look.cluster or (has_old_head and gap >= min_age > 0) else before.images
+    images = {}
+    for key, traces in find_traces(unused, releases, has_old_head=has_old_head).items():
+        age = known.get(key)
+        is_unknown = source_of(unused[key]) == "platform" and gap >= MAX_PLATFORM_GAP
+        seconds = 0.0 if age is None or is_unknown or not traces <= age.traces else age.seconds + passed
+        images[key] = UnusedAge(seconds, traces)
+    return UnusedAges(look, images)

@@ -1,0 +1,140 @@
+"""The rule that decides whether an image is unused, and the files that only unused images keep. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence, Set
+from dataclasses import dataclass
+from typing import Literal
+
+from msgspec import Struct
+
+from agent.files.free_text import is_free_text
+from agent.files.meant_files import FileIndex, select_kept
+from agent.files.platform_objects import PlatformObject
+from agent.files.references import ReferenceSearch
+from agent.records.file_references import extract_names, find_references, iter_texts
+from agent.records.image_uses import iter_image_links
+from agent.records.object_links import StoredObject, Target, iter_links, label, targets_of
+from agent.records.record import Kind
+
+Source = Literal["agent", "platform"]
+ImageKey = str
+"""The source and the uid, such as `agent/UID`. An image that was copied from the platform has the same uid in both."""
+
+
+class ImageUser(Struct, frozen=True):
+    """An object that uses an image. `field` is `image` or `cmdline` of a boot configuration, or `parent`."""
+
+    kind: str
+    uid: str
+    name: str | None
+    field: str
+
+
+def source_of(one: StoredObject) -> Source:
+    """Return who has the object."""
+    return "platform" if isinstance(one, PlatformObject) else "agent"
+
+
+def key_of(image: StoredObject) -> ImageKey:
+    """Return what identifies an image among those of all sources."""
+    return f"{source_of(image)}/{image.uid}"
+
+
+def content_of(image: StoredObject) -> list[str]:
+    """Return the names in the fields `filename` of an image."""
+    return sorted(text for _, text, is_file in iter_texts(image.body) if is_file)
+
+
+def find_users(objects: Sequence[StoredObject]) -> dict[ImageKey, list[ImageUser]]:
+    """Return the objects that use each image. A name counts for the images of all sources that have it."""
+    by_target: dict[Target, list[tuple[StoredObject, str]]] = {}
+    for one in objects:
+        for field, target in iter_image_links(one):
+            by_target.setdefault(target, []).append((one, field))
+    return {
+        key_of(image): [
+            ImageUser(str(one.kind), one.uid, one.name, field)
+            for target in targets_of(image)
+            for one, field in by_target.get(target, ())
+            if (one.kind, one.uid) != (image.kind, image.uid)
+        ]
+        for image in objects
+        if image.kind == Kind.IMAGE
+    }
+
+
+def find_unused(objects: Sequence[StoredObject]) -> dict[ImageKey, StoredObject]:
+    """Return the images that no boot configuration names, that are not frozen, and that are no other image's parent."""
+    users = find_users(objects)
+    images = {key_of(one): one for one in objects if one.kind == Kind.IMAGE}
+    return {key: image for key, image in images.items() if not users[key] and not image.body.get("frozen")}
+
+
+@dataclass(frozen=True, slots=True)
+class UnusedImageFiles:
+    """The files of the store to which unused images refer."""
+
+    keepers: Mapping[str, Set[ImageKey]]
+    """The files that no other object keeps, each with the unused images that do."""
+    by_image: Mapping[ImageKey, Set[str]]
+    """The same by image."""
+    booted_by: Mapping[ImageKey, str]
+    """For an image whose content a boot configuration names as a file: the name of that boot configuration."""
+
+    def only_kept_by(self, images: Set[ImageKey]) -> set[str]:
+        """Return the files to which nothing refers without these images."""
+        return {filename for key in images for filename in self.by_image[key] if self.keepers[filename] <= images}
+
+
+def find_files(
+    unused: Mapping[ImageKey, StoredObject], objects: Sequence[StoredObject], search: ReferenceSearch
+) -> UnusedImageFiles:
+    """Find out which files depend on the unused images."""
+    if not unused:
+        return UnusedImageFiles({}, {}, {})
+    texts, links = search.texts, search.links
+    names = {key: set(find_references(image.body)) for key, image in unused.items()}
+    files = select_kept(set[str]().union(*names.values()), search.list_referenced(), texts, links)
+    others = (one for one in objects if one.kind != Kind.IMAGE or key_of(one) not in unused)
+    needed = select_kept({name for one in others for name in find_references(one.body)}, files, texts, links)
+    index = FileIndex(files - needed, texts, links)
+    by_image = {key: index.select_kept(names[key]) for key in unused}
+    keepers: dict[str, set[ImageKey]] = {}
+    for key, filenames in by_image.items():
+        for filename in filenames:
+            keepers.setdefault(filename, set()).add(key)
+    return UnusedImageFiles(keepers, by_image, find_booted_by_file(unused.values(), objects, search))
+
+
+def find_booted_by_file(
+    images: Iterable[StoredObject], objects: Sequence[StoredObject], search: ReferenceSearch
+) -> dict[ImageKey, str]:
+    """Return a boot configuration for each image whose content one names as a file, for example in a URL."""
+    contents = {key_of(image): content_of(image) for image in images}
+    index = FileIndex((name for names in contents.values() for name in names), search.texts, search.links)
+    booted = {
+        filename: label(one)
+        for one in objects
+        if one.kind == Kind.BOOTCONFIG
+        for filename in index.select_kept(_names_for_booting(one))
+    }
+    return {key: booted[name] for key, names in contents.items() for name in names if name in booted}
+
+
+def find_booted_files(objects: Sequence[StoredObject], search: ReferenceSearch) -> set[str]:
+    """Return the files of the boot configurations, and of the images and repositories that they name."""
+    targets = {link.target for link in iter_links(objects)}
+    booted = (one for one in objects if one.kind == Kind.BOOTCONFIG or not targets.isdisjoint(targets_of(one)))
+    names = {name for one in booted for name in _names_for_booting(one)}
+    return select_kept(names, search.list_referenced(), search.texts, search.links)
+
+
+def _names_for_booting(one: StoredObject) -> set[str]:
+    """Return the names of files in an object, without those in free text and the names of other objects."""
+    texts = (
+        (text, is_file)
+        for field, text, is_file in iter_texts(one.body)
+        if not is_free_text(field) and field not in ("image", "repo")
+    )
+    return {name for text, is_file in texts for name in extract_names(text, is_file=is_file)}

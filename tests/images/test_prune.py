@@ -1,0 +1,200 @@
+"""A prune deletes what its plan showed and what is still unused, and can be undone."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from agent.base.errors import NotFound
+from agent.images.pruned_records import MAX_PRUNES, PrunedRecords
+from agent.records.record import Kind
+from agent.records.record_store import Put
+from agent.records.sqlite.store import SqliteStore
+from tests.support.image_site import BLOCK, DAY, ImageSite, image_site
+
+MONTH = {"older_than": "30d"}
+
+
+@pytest.fixture
+async def site(tmp_path: Path) -> AsyncIterator[ImageSite]:
+    """The images `a` and `b` have been unused for 31 days, and `young` for 29."""
+    async with SqliteStore.open(tmp_path / "agent.db") as records, image_site(tmp_path, records) as site:
+        for name in ("a", "b", "booted"):
+            await site.add_image(name, description=f"the {name}")
+        await site.add_bootconfig("boot", image="booted")
+        await site.wait(2 * DAY)
+        await site.add_image("young")
+        await site.wait(29 * DAY)
+        yield site
+
+
+async def prune(site: ImageSite, body: dict[str, Any] = MONTH, query: str = "") -> Any:
+    return (await site.ask("POST", f"/images/prune{query}", body))["data"]
+
+
+async def show_plan(site: ImageSite) -> dict[str, Any]:
+    plan = await prune(site, MONTH, "?dry_run=1")
+    return {**MONTH, "images": {image["uid"]: image["revision"] for image in plan["images"]}}
+
+
+def names(images: list[dict[str, Any]]) -> list[str]:
+    return [image["name"] for image in images]
+
+
+def reasons(result: dict[str, Any]) -> dict[str, str]:
+    return {image["name"]: image["reason"] for image in result["kept"]}
+
+
+async def test_a_plan_changes_nothing_and_a_prune_deletes_only_records(site: ImageSite) -> None:
+    plan = await prune(site, MONTH, "?dry_run=1")
+    assert (names(plan["images"]), plan["bytes"], plan["younger"], plan["prune"]) == (["a", "b"], 2 * BLOCK, 1, None)
+    assert names((await prune(site))["images"]) == ["a", "b"]
+    assert await site.image_names() == ["booted", "young"]
+    assert (site.root / "a.img").exists()
+    again = await prune(site)
+    assert (again["images"], again["prune"]) == ([], None)
+
+
+async def test_a_prune_deletes_no_image_that_was_not_shown(site: ImageSite) -> None:
+    shown = await show_plan(site)
+    site.clock.move(2 * DAY)
+    await prune(site, shown)
+    assert await site.image_names() == ["booted", "young"]
+
+
+@pytest.mark.parametrize(
+    ("requests", "reason"),
+    [
+        ([("POST", "/bootconfigs", {"name": "n", "image": "a"})], "is booted by boot configuration n"),
+        (
+            [("POST", "/bootconfigs", {"name": "n", "cmdline": "root=/a.img"})],
+            "has a file that boot configuration n names",
+        ),
+        ([("POST", "/images", {"name": "n", "parent": "a"})], "is the parent of image n"),
+        ([("PATCH", "/image/a", {"frozen": True})], "is frozen"),
+        ([("PATCH", "/image/a", {"description": "needed"})], "has changed since the plan was made"),
+        (
+            [("POST", "/bootconfigs", {"name": "n", "image": "a"}), ("DELETE", "/bootconfig/n", None)],
+            "has been unused for only 0 s",
+        ),
+        ([("DELETE", "/image/a", None)], "does not exist any more"),
+    ],
+)
+async def test_a_change_after_the_plan_keeps_the_image(site: ImageSite, requests: list[Any], reason: str) -> None:
+    shown = await show_plan(site)
+    for method, path, body in requests:
+        await site.ask(method, path, body, 201 if method == "POST" else 200)
+    result = await prune(site, shown)
+    assert (names(result["images"]), list(reasons(result).values())) == (["b"], [reason])
+
+
+@pytest.mark.parametrize("is_deleted", [False, True])
+async def test_a_boot_configuration_that_is_made_during_the_prune_keeps_its_image(
+    site: ImageSite, *, is_deleted: bool
+) -> None:
+    image = await site.objects[Kind.IMAGE].get("a")
+
+    async def make_bootconfig() -> None:
+        has_begun = (site.directory / "pruned").exists()
+        if has_begun and is_deleted != await site.objects[Kind.IMAGE].has("a"):
+            await site.records.commit(Put(Kind.BOOTCONFIG, "c" * 32, {"name": "n", "image": image.uid}, "n"))
+
+    site.before_answer = make_bootconfig
+    result = await prune(site)
+    assert (names(result["images"]), reasons(result)) == (["b"], {"a": "is booted by boot configuration n"})
+    assert (await site.objects[Kind.IMAGE].get(image.uid)).body == image.body
+    await site.objects[Kind.IMAGE].delete("a")
+    assert names((await site.ask("POST", "/images/restore", {"prune": result["prune"]}))["data"]["images"]) == ["b"]
+
+
+async def test_an_image_that_changes_just_before_its_deletion_stays(site: ImageSite) -> None:
+    async def freeze() -> None:
+        if (site.directory / "pruned").exists():
+            await site.objects[Kind.IMAGE].patch("a", {"frozen": True})
+
+    site.before_answer = freeze
+    assert reasons(await prune(site)) == {"a": "has changed since the plan was made"}
+
+
+async def test_a_parent_gets_its_own_time_after_its_child(site: ImageSite) -> None:
+    await site.objects[Kind.IMAGE].patch("a", {"parent": "b"})
+    assert names((await prune(site))["images"]) == ["a"]
+    assert names((await prune(site))["images"]) == []
+    site.clock.move(30 * DAY)
+    assert names((await prune(site))["images"]) == ["b", "young"]
+
+
+async def test_an_image_of_the_platform_stays_with_its_command(site: ImageSite) -> None:
+    site.platform = {"image": {"p" * 32: {"name": "theirs", "content": {"filename": "theirs.img"}}}}
+    (kept,) = (await prune(site, {"older_than": 0}))["kept"]
+    assert (kept["name"], kept["source"], kept["command"]) == ("theirs", "platform", f"cw-imgctl -i {'p' * 32} delete")
+
+
+async def test_nothing_is_pruned_without_the_platform_or_without_an_undo(site: ImageSite) -> None:
+    site.platform_failure = "away"
+    await site.ask("POST", "/images/prune", MONTH, 503)
+    site.platform_failure = None
+    (site.directory / "pruned").write_text("")
+    assert "cannot save the records" in (await site.ask("POST", "/images/prune", MONTH, 503))["reason"]
+    assert len(await site.image_names()) == 4
+
+
+async def test_a_failure_after_a_deletion_names_the_undo(site: ImageSite) -> None:
+    async def fail() -> None:
+        site.platform_failure = None if await site.objects[Kind.IMAGE].has("a") else "away"
+
+    site.before_answer = fail
+    reason = (await site.ask("POST", "/images/prune", MONTH, 503))["reason"]
+    assert reason.startswith("away. 2 of 2 images are pruned. To undo that: cw-headctl images restore ")
+    await site.ask("POST", "/images/restore", {"prune": reason.split()[-1]})
+    assert len(await site.image_names()) == 4
+
+
+@pytest.mark.parametrize("older_than", [None, "", "soon", "3M", "-1d", -1, "nan", "inf", True, "1,5d"])
+async def test_a_wrong_age_is_refused(site: ImageSite, older_than: Any) -> None:
+    assert "older_than" in (await site.ask("POST", "/images/prune", {"older_than": older_than}, 422))["reason"]
+
+
+async def test_the_undo_brings_back_only_the_pruned_images_and_their_files_from_the_trash(site: ImageSite) -> None:
+    before = await site.objects[Kind.IMAGE].get("a")
+    undo = {"prune": (await prune(site))["prune"]}
+    await site.objects[Kind.IMAGE].delete("young")
+    await site.objects[Kind.IMAGE].patch("booted", {"description": "newer"})
+    (site.root / "b.img").unlink()
+    assert len((await site.files.remove(force=True)).removed) == 2
+    result = (await site.ask("POST", "/images/restore", undo))["data"]
+    assert (sorted(names(result["images"])), result["files"], result["missing"]) == (["a", "b"], ["a.img"], ["b.img"])
+    assert await site.image_names() == ["a", "b", "booted"]
+    assert (await site.objects[Kind.IMAGE].get(before.uid)).body == before.body
+    assert (await site.objects[Kind.IMAGE].get("booted")).body["description"] == "newer"
+    assert [file.filename for file in await site.files.trash.list_files()] == ["young.img"]
+    assert (await prune(site))["images"] == [], "the age starts again"
+    await site.objects[Kind.IMAGE].patch("a", {"description": "newer"})
+    assert (await site.ask("POST", "/images/restore", undo))["data"]["images"] == []
+    assert (await site.objects[Kind.IMAGE].get("a")).body["description"] == "newer"
+
+
+async def test_the_undo_leaves_a_new_image_with_the_same_name(site: ImageSite) -> None:
+    undo = {"prune": (await prune(site))["prune"]}
+    uid = await site.add_image("a")
+    result = (await site.ask("POST", "/images/restore", undo))["data"]
+    assert (names(result["images"]), names(result["kept"])) == (["b"], ["a"])
+    assert (await site.objects[Kind.IMAGE].get("a")).uid == uid
+
+
+async def test_an_unknown_prune_is_refused_with_the_last_one(site: ImageSite) -> None:
+    last = (await prune(site))["prune"]
+    for wrong in ("1", "../unused-images", "\0"):
+        assert last in (await site.ask("POST", "/images/restore", {"prune": wrong}, 404))["reason"]
+
+
+def test_only_the_newest_prunes_are_kept(tmp_path: Path) -> None:
+    for number in range(1, MAX_PRUNES + 1):
+        (tmp_path / f"{number}-abc.json").write_text("[]")
+    pruned = PrunedRecords(tmp_path)
+    assert pruned.read(pruned.add([])) == pruned.read("2-abc") == []
+    with pytest.raises(NotFound, match=f"last prune is {MAX_PRUNES + 1}-"):
+        pruned.read("1-abc")

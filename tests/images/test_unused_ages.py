@@ -1,0 +1,157 @@
+"""For how long an image has been unused: after restarts, uses that nobody saw, and wrong clocks."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+from dataclasses import replace
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from agent.images.image_watch import STATE_FILE
+from agent.images.unused_ages import Look, UnusedAge, UnusedAges, advance
+from agent.records.record import Kind, Record
+from agent.records.record_store import Delete
+from agent.records.released_names import build_change_releases, build_restore_releases, list_releases
+from agent.tls.cluster_members import Head
+from tests.support.image_site import DAY, ImageSite, image_site
+from tests.support.memory_store import MemoryStore
+
+
+@pytest.fixture
+async def site(tmp_path: Path) -> AsyncIterator[ImageSite]:
+    """The image `old` has been unused for 40 days."""
+    async with image_site(tmp_path, MemoryStore()) as site:
+        await site.add_image("old")
+        await site.wait(40 * DAY)
+        assert await days(site) == 40
+        yield site
+
+
+async def days(site: ImageSite, name: str = "old") -> float:
+    sighting = await site.watch.look()
+    (key,) = (key for key, image in sighting.unused.items() if image.name == name)
+    return sighting.seconds[key] / DAY
+
+
+def add_old_head(site: ImageSite) -> None:
+    site.members = replace(site.members, heads={"b" * 32: Head(ssh_public="", version="0.2.0")})
+    site.set(min_age=3600.0)
+
+
+async def test_the_age_survives_a_restart_and_a_new_description(site: ImageSite) -> None:
+    site.watch = site.start_watch()
+    site.clock.move(DAY)
+    await site.objects[Kind.IMAGE].patch("old", {"description": "for the old nodes"})
+    assert await days(site) == 41
+
+
+@pytest.mark.parametrize(
+    ("kind", "fields"),
+    [
+        (Kind.BOOTCONFIG, {"image": "old"}),
+        (Kind.BOOTCONFIG, {"cmdline": "root=http://head/api/v1/image/old/content"}),
+        (Kind.IMAGE, {"parent": "old"}),
+    ],
+)
+async def test_a_use_counts_although_this_head_was_off(site: ImageSite, kind: Kind, fields: dict[str, Any]) -> None:
+    for _ in range(2):
+        await site.objects[kind].create({"name": "brief", **fields})
+        await site.objects[kind].delete("brief")
+        site.clock.move(20 * DAY)
+        await site.references.recently_released()
+        assert await list_releases(site.records) == []
+        site.watch = site.start_watch()
+        assert await days(site) == 0
+        site.clock.move(DAY)
+        assert await days(site) == 1
+
+
+@pytest.mark.parametrize("changes", [[{"frozen": True}, {"frozen": False}], [{"content": {"filename": "new.img"}}]])
+async def test_a_freeze_and_new_content_start_the_age_again(site: ImageSite, changes: list[dict[str, Any]]) -> None:
+    for change in changes:
+        await site.objects[Kind.IMAGE].patch("old", change)
+    assert await days(site) == 0
+
+
+async def test_the_use_of_another_image_does_not_count_and_its_mark_goes_with_it(site: ImageSite) -> None:
+    await site.add_image("other")
+    await site.add_bootconfig("old", image="other")
+    await site.objects[Kind.BOOTCONFIG].delete("old")
+    assert await days(site) == 40
+    await site.references.recently_released()
+    (mark,) = await site.records.list_records(Kind.RELEASE)
+    assert mark.body.keys() == {"at", "why", "kind", "name"}, "version 0.2.0 must be able to read it"
+    await site.objects[Kind.IMAGE].delete("other")
+    await site.watch.look()
+    assert await site.records.get(Kind.RELEASE, mark.uid) is None
+
+
+async def test_a_restored_backup_starts_the_age_again_once(site: ImageSite) -> None:
+    await site.records.commit(*build_restore_releases({"x.img"}, set(), "backup", site.clock.now()))
+    assert await days(site) == 0
+    site.clock.move(30 * DAY)
+    await site.references.recently_released()
+    assert await days(site) == 30
+
+
+async def test_a_join_starts_the_age_again(site: ImageSite) -> None:
+    site.members = replace(site.members, cluster="another")
+    assert await days(site) == 0
+
+
+@pytest.mark.parametrize("content", ["", "[]", '{"images": {"x": 1}}'])
+async def test_a_damaged_memory_starts_the_age_again(site: ImageSite, content: str) -> None:
+    (site.directory / STATE_FILE).write_text(content)
+    site.watch = site.start_watch()
+    assert await days(site) == 0
+    site.watch = site.start_watch()
+    site.clock.move(DAY)
+    assert await days(site) == 1
+
+
+async def test_a_brief_use_on_a_head_of_the_last_release_counts(site: ImageSite) -> None:
+    add_old_head(site)
+    assert await days(site) == 40
+    bootconfig = Record(Kind.BOOTCONFIG, "c" * 32, 1, {"image": (await site.objects[Kind.IMAGE].get("old")).uid})
+    (release,) = build_change_releases(bootconfig, None, datetime.now(UTC))
+    await site.records.commit(release)
+    assert await days(site) == 0
+    await site.records.commit(Delete(Kind.RELEASE, release.uid))
+    site.clock.move(DAY)
+    assert await days(site) == 1
+
+
+@pytest.mark.parametrize(("off", "expected"), [(60, 40 + 60 / DAY), (3600, 0)])
+async def test_beside_such_a_head_a_long_time_off_starts_the_age_again(
+    site: ImageSite, off: float, expected: float
+) -> None:
+    add_old_head(site)
+    site.watch = site.start_watch()
+    site.clock.move(off)
+    assert await days(site) == pytest.approx(expected)
+
+
+async def test_a_long_silence_of_the_platform_starts_the_age_of_its_images_again(site: ImageSite) -> None:
+    site.platform = {"image": {"p" * 32: {"name": "theirs", "content": {"filename": "theirs.img"}}}}
+    await site.wait(DAY)
+    assert await days(site, "theirs") == 1
+    site.platform_failure = "away"
+    await site.watch.keep_watching()
+    site.clock.move(DAY)
+    site.platform_failure = None
+    assert (await days(site, "theirs"), await days(site)) == (0, 42)
+
+
+@pytest.mark.parametrize(
+    ("wall", "monotonic", "passed"),
+    [(10**9 + 60, 5060, 60), (2 * 10**9, 5060, 60), (0, 5060, 0), (10**9 + 9000, 30, 30), (10**9 + 60, 10**7, 60)],
+    ids=["steady", "set ahead", "set back", "reboot", "state on another machine"],
+)
+def test_only_time_that_both_clocks_show_counts(wall: float, monotonic: float, passed: float) -> None:
+    before = UnusedAges(Look(10**9, 5000), {"agent/a": UnusedAge(100, frozenset())})
+    unused = {"agent/a": Record(Kind.IMAGE, "a", 1, {})}
+    after = advance(before, unused, [], Look(wall, monotonic), was_watching=False, min_age=3600)
+    assert after.images["agent/a"].seconds == 100 + passed

@@ -1,0 +1,166 @@
+"""Which images are unused, what they would free, and what uses the store's disk."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import AsyncIterator
+from pathlib import Path
+from typing import Any
+from uuid import UUID
+
+import pytest
+
+from agent.files.platform_objects import PlatformObject
+from agent.images.unused_images import find_unused
+from agent.records.record import Kind, Record
+from tests.support.image_site import BLOCK, ImageSite, image_site
+from tests.support.memory_store import MemoryStore
+
+A, B, C, D = (letter * 32 for letter in "abcd")
+NAMES = {A: "a", B: "b", C: "c"}
+
+
+@pytest.fixture
+async def site(tmp_path: Path) -> AsyncIterator[ImageSite]:
+    async with image_site(tmp_path, MemoryStore()) as site:
+        yield site
+
+
+async def frees(site: ImageSite) -> tuple[dict[str, int], int]:
+    """The blocks that each unused image frees, and all together."""
+    answer = await site.ask("GET", "/images/unused")
+    return {one["name"]: one["frees"] // BLOCK for one in answer["data"]}, answer["meta"]["bytes"] // BLOCK
+
+
+@pytest.mark.parametrize(
+    ("images", "bootconfig", "unused"),
+    [
+        ({}, {}, "abc"),
+        ({}, {"image": A}, "bc"),
+        ({}, {"image": "b"}, "ac"),
+        ({}, {"cmdline": "root=http://head/api/v1/image/c/content"}, "ab"),
+        ({}, {"repo": "a", "description": f"was {A}", "cmdline": "a b c"}, "abc"),
+        ({A: {"frozen": True}}, {}, "bc"),
+        ({A: {"parent": B}}, {}, "ac"),
+        ({A: {"parent": " b "}}, {}, "ac"),
+        ({A: {"parent": str(UUID(B)).upper()}}, {}, "ac"),
+        ({A: {"parent": "b"}, B: {"parent": "c"}}, {}, "a"),
+        ({A: {"parent": "b"}, B: {"parent": "a"}}, {}, "c"),
+        ({A: {"parent": "a"}, B: {"parent": B}}, {}, "abc"),
+        ({A: {"parent": "docker://b"}, B: {"parent": None}, C: {"parent": ["a"]}}, {}, "abc"),
+    ],
+)
+def test_the_rule(images: dict[str, Any], bootconfig: dict[str, Any], unused: str) -> None:
+    own = [Record(Kind.IMAGE, uid, 1, images.get(uid, {}), name) for uid, name in NAMES.items()]
+    own.append(Record(Kind.BOOTCONFIG, D, 1, bootconfig, "a"))
+    for objects in (own, [PlatformObject(str(one.kind), one.uid, one.name, one.body) for one in own]):
+        assert "".join(str(image.name) for image in find_unused(objects).values()) == unused
+
+
+async def test_an_image_called_unused_is_one_like_others(site: ImageSite) -> None:
+    uid = await site.add_image("unused", 2)
+    (image,) = (await site.ask("GET", "/api/v1/images/unused"))["data"]
+    assert (image["uid"], image["source"], image["size"], image["unused_for"]) == (uid, "agent", 2 * BLOCK, 0)
+    assert list((await site.ask("GET", "/image/unused"))["data"]) == [uid]
+    assert (await site.ask("GET", "/head/files/unused"))["data"] == []
+
+
+async def test_an_image_frees_only_what_nothing_else_keeps(site: ImageSite) -> None:
+    for name in ("alone", "twin", "booted", "told", "rescue", "named", "outside", "linked", "aliased"):
+        await site.add_image(name, 2)
+    site.write("alone.img.sha256")
+    await site.add_image("twin2", content={"filename": "twin.img"})
+    await site.add_image("copy", content={"filename": "booted.img"})
+    await site.add_image("absent", content={"filename": "absent.img"})
+    await site.add_image("linked2", content={"filename": "linked2.img"})
+    os.link(site.root / "linked.img", site.root / "linked2.img")
+    os.link(site.root / "outside.img", site.directory / "elsewhere")
+    (site.root / "latest").symlink_to("aliased.img")
+    (site.root / "node.ks").write_text("liveimg --url=http://head/store/named.img\n")
+    cmdline = "inst.ks=http://head/node.ks root=live:http://head/latest"
+    await site.add_bootconfig("boot", image="booted", description="was told.img", cmdline=cmdline)
+    site.set(keep=("rescue*",))
+    each, together = await frees(site)
+    assert {name: blocks for name, blocks in each.items() if blocks} == {"alone": 3}
+    assert (len(each), together) == (12, 3 + 2 + 2)
+    images = (await site.ask("GET", "/images/usage"))["data"]
+    assert [one["name"] for one in images if one["file_booted_by"] == "boot"] == ["aliased", "named"]
+
+
+async def test_an_image_frees_a_directory_and_what_its_texts_name(site: ImageSite) -> None:
+    site.write("Rocky 9/a.img", 2)
+    site.write("Rocky 9/sub/b.img", 3)
+    site.write("origin.tar", 5)
+    await site.add_image("tree", content={"filename": "Rocky 9"}, description="made from origin.tar")
+    assert await frees(site) == ({"tree": 10}, 10)
+
+
+async def test_the_images_of_the_platform_are_listed_with_its_command(site: ImageSite) -> None:
+    for name in ("one", "two", "kernel"):
+        site.write(name * 2, 2)
+    site.platform = {
+        "image": {
+            A: {"name": "a", "content": {"filename": "oneone"}},
+            B: {"name": "b", "content": {"filename": "twotwo"}},
+        },
+        "bootconfig": {C: {"name": "c", "image": "b", "kernel": {"filename": "kernelkernel"}}},
+    }
+    (image,) = (await site.ask("GET", "/images/unused"))["data"]
+    assert (image["source"], image["frees"], image["command"]) == ("platform", 2 * BLOCK, f"cw-imgctl -i {A} delete")
+    used = (await site.ask("GET", "/images/usage"))["data"][1]
+    assert used["used_by"] == [{"kind": "bootconfig", "uid": C, "name": "c", "field": "image"}]
+
+
+@pytest.mark.parametrize("path", ["/images/unused", "/images/usage", "/head/files/usage"])
+async def test_without_an_answer_of_the_platform_nothing_is_listed(site: ImageSite, path: str) -> None:
+    await site.add_image("a")
+    await site.ask("GET", path)
+    site.platform_failure = "the platform is away"
+    assert (await site.ask("GET", path, status=503))["reason"] == "the platform is away"
+
+
+async def test_the_usage_counts_each_byte_once(site: ImageSite) -> None:
+    await site.add_image("booted", 1)
+    await site.add_image("same", content={"filename": "booted.img"})
+    await site.add_image("old", 4)
+    await site.add_image("older", content={"filename": "old.img"})
+    await site.add_image("frozen", 8, frozen=True)
+    for name, blocks in {"vmlinuz": 2, "told.iso": 16, "stray": 32, "removed": 64}.items():
+        site.write(name, blocks)
+    for name in ("booted.img", "frozen.img", "stray"):
+        os.link(site.root / name, site.root / f"second-{name}")
+    await site.add_bootconfig("boot", image="booted", kernel={"filename": "vmlinuz"}, description="see told.iso")
+    await site.files.remove({"removed"}, force=True)
+    usage = (await site.ask("GET", "/head/files/usage"))["data"]
+    shares = {name: (one["files"], one["bytes"] / BLOCK) for name, one in usage.items() if isinstance(one, dict)}
+    assert shares == {
+        "booted": (2, 1 + 2),
+        "unused_images": (1, 4),
+        "unused_files": (2, 32),
+        "kept": (4, 8 + 16),
+        "trash": (1, 64),
+    }
+    assert 127 * BLOCK + usage["other"] + usage["free"] == usage["size"]
+
+
+async def test_files_that_only_free_text_keeps_are_listed_with_the_field(site: ImageSite) -> None:
+    for name in ("lab.squashfs", "a.iso", "x86_64/Packages/p.rpm", "both.tar", "live.img", "dvd/deep/file", "stray"):
+        site.write(name)
+    site.write("new.img.sha256")
+    uid = await site.add_image("new", description="Rebuilt from lab.squashfs and both.tar.")
+    (site.root / "node.ks").write_text("liveimg --url=http://head/live.img\n")
+    await site.add_bootconfig("boot", description="the vendor *.iso", cmdline="ks=http://head/node.ks x=both.tar")
+    repo = {"name": "epel", "urls": ["https://example.org/epel/9/x86_64"], "iso": {"filename": "dvd"}}
+    await site.objects[Kind.REPO].create(repo)
+    answer = await site.ask("GET", "/head/files/unused")
+    assert [file["filename"] for file in answer["data"]] == ["stray"]
+    kept = {file["filename"]: file for file in answer["meta"]["kept"]}
+    assert {name: (file["kind"], file["name"], file["field"]) for name, file in kept.items()} == {
+        "lab.squashfs": ("image", "new", "description"),
+        "a.iso": ("bootconfig", "boot", "description"),
+        "x86_64/Packages/p.rpm": ("repo", "epel", "urls[0]"),
+    }
+    lab = kept["lab.squashfs"]
+    assert (lab["uid"], lab["size"], answer["meta"]["kept_total"]) == (uid, BLOCK, 3)
+    assert lab["reason"] == "only text keeps it: the field description of image new"
+    assert [file["filename"] for file in (await site.ask("DELETE", "/head/files/unused"))["data"]] == ["stray"]
