@@ -18,7 +18,7 @@ from agent.peers.head_record import HEADS
 from agent.peers.messages import MAX_LIST_RESPONSE_BYTES
 from agent.records.change_checks import MAX_OBJECTS_SIZE
 from agent.records.record_schema import MAX_ERRORS
-from agent.services import action_requests
+from agent.services import action_requests, journal_stream
 from agent.services import routes as services
 from agent.tokens import routes as tokens
 from agent.web import (
@@ -80,6 +80,8 @@ LIMITS = {
     "findings that a check or clean of the database lists": MAX_FINDINGS,
     "value in a line of the journal": MAX_VALUE_LENGTH,
     "actions in one request for services": action_requests._MAX_ACTIONS,
+    "patterns in one request for services": action_requests._MAX_PATTERNS,
+    "readers of a service's journal through the agent": journal_stream.MAX_READERS,
     "file with a token": token_file.MAX_BYTES,
     "all answers of the platform in one search": (
         platform_answers.MAX_BYTES,
