@@ -5,6 +5,8 @@ from __future__ import annotations
 import os
 import subprocess
 from collections.abc import Iterable, Sequence
+from functools import cache
+from pathlib import Path
 
 DEFAULT_LINES = "100"
 _PROBE_TIMEOUT = 30.0
@@ -18,7 +20,18 @@ def is_line_count(text: str) -> bool:
 def unit_journal_command(units: Iterable[str], lines: str, *, follow: bool, user_units: bool) -> list[str]:
     """The command that prints the last lines of units, with what systemd says about them."""
     selection = [f"--{'user-unit' if user_units else 'unit'}={unit}" for unit in units]
-    return ["journalctl", "--no-pager", "--no-hostname", f"--lines={lines}", *["--follow"] * follow, *selection]
+    command = ["journalctl", "--no-pager", "--no-hostname", f"--lines={lines}", *selection]
+    # --follow alone shows only the present boot. In a container, the agent's sandbox has the boot ID of the host.
+    return [*command, "--follow", "--merge", *_match_this_machine()] if follow else command
+
+
+@cache
+def _match_this_machine() -> list[str]:
+    """--merge also opens the journals that other machines have sent."""
+    try:
+        return [f"_MACHINE_ID={Path('/etc/machine-id').read_text('ascii').strip()}"]
+    except OSError:
+        return []
 
 
 def journalctl_environment() -> dict[str, str]:
