@@ -44,9 +44,9 @@ class _ValueCompleter(BaseCompleter):
 def _list_values(options: Mapping[str, str], command: str, metavar: str) -> list[str]:
     """Ask the agent for the values of an argument, or of an option if `command` is empty. Raises CliError."""
     agent = AgentEndpoint(options.get("socket", DEFAULT_SOCKET), timeout=_TIMEOUT)
-    if metavar in ("HEAD", "UID"):
+    if metavar == "HEAD":
         heads = request(agent, "GET", "/heads", doing="list the heads").data
-        return list(dict.fromkeys([*heads, *(name_heads(heads).values() if metavar == "HEAD" else ())]))
+        return list(dict.fromkeys([*heads, *name_heads(heads).values()]))
     key = command if metavar == "FILE" else metavar
     if key not in _LISTS:
         return []

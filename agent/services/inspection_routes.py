@@ -44,7 +44,7 @@ async def read_journal(request: RequestContext, supervisor: Supervisor, journals
     """Read the journal of services as Server-Sent Events. Secrets are masked. An address alone is no proof here."""
     if request.caller.authenticated_by == "address":  # Every user of the other head has its address.
         raise Forbidden(
-            "the journal needs the certificate of a head. Use `cw-headctl services logs` with --head",
+            "the journal needs the certificate of a head. Use the option --head of `services logs`",
             code="not-a-known-head",
         )
     lines, names = request.query_param("lines", DEFAULT_LINES), split_list(request.query_param("services"))

@@ -31,7 +31,7 @@ Name:           clusterware-head-agent
 Version:        @VERSION@
 Release:        1%{?dist}
 Summary:        Agent for the head nodes of a ClusterWare-style HPC cluster
-License:        Apache-2.0 AND BSD-3-Clause AND ISC AND LGPL-2.1-or-later AND MIT AND MIT-0 AND PSF-2.0
+License:        Apache-2.0 AND BSD-2-Clause AND BSD-3-Clause AND ISC AND LGPL-2.1-or-later AND MIT AND MIT-0 AND PSF-2.0
 Source0:        %{name}-%{version}.tar.gz
 # Libraries as wheels, and bindings as sources, with the hashes in packaging/requirements.lock and bindings.lock.
 Source1:        %{name}-%{version}-vendor.tar

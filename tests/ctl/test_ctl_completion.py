@@ -62,7 +62,7 @@ def agent(tmp_path: Path) -> Iterator[Script]:
         ("heads evict rack", {"rack-a", "rack-b", "rack-c"}),
         ("services --head ", {ONE, TWO, THREE, "rack-a", "rack-b", "rack-c"}),
         ("services --head=rack-b", {"rack-b"}),
-        ("logs --peer ", {ONE, TWO, THREE}),
+        ("logs --peer rack", {"rack-a", "rack-b", "rack-c"}),
         ("database remove-backup ", {"20261124T000000.000000Z.db"}),
         ("files accept-empty r", {"repos"}),
         ("token --lifespan ", set()),

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from agent.ctl.head_lookup import head_label, select_head
+from agent.ctl.head_lookup import head_label, name_heads, select_head
 from agent.ctl.result import CliError
 from tests.support.ctl import ONE, THREE, THREE_HEADS, TWO, head
 
@@ -29,3 +29,27 @@ def test_an_ambiguous_or_unknown_name_is_refused(name: str, reason: str) -> None
 def test_heads_with_the_same_description_are_shown_by_uid() -> None:
     twins = {ONE: head(ONE, "twin"), TWO: head(TWO, "twin")}
     assert [head_label(uid, twins) for uid in twins] == [ONE, TWO]
+
+
+@pytest.mark.parametrize(
+    ("descriptions", "names"),
+    [
+        (("head1.hpc.example.org", "head2.hpc.example.org"), ["head1", "head2"]),
+        (("head.north", "head.south"), ["head.north", "head.south"]),
+        (("rack A", ""), ["rack A", "22222222"]),
+        (("twin", "TWIN"), ["11111111", "22222222"]),
+        (("22222222", None), ["22222222", "222222222222"]),
+        ((TWO, "self"), ["11111111", "22222222"]),
+        (("--all-heads", "a\x1b[2J"), ["11111111", "22222222"]),
+        (("x: `rm -rf /`", "n" * 33), ["11111111", "22222222"]),
+    ],
+)
+def test_each_head_has_a_name_that_means_only_it(descriptions: tuple[str, str], names: list[str]) -> None:
+    heads = {uid: head(uid, text, url=None) for uid, text in zip((ONE, TWO), descriptions, strict=True)}
+    assert list(name_heads(heads).values()) == names
+    assert [select_head(heads, name) for name in names] == [ONE, TWO]
+
+
+def test_twins_are_named_after_their_hosts() -> None:
+    heads = {ONE: head(ONE, "twin", url="https://a.site:1"), TWO: head(TWO, "twin", url="https://b.site:1")}
+    assert name_heads(heads) == {ONE: "a", TWO: "b"}

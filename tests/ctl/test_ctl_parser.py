@@ -53,7 +53,8 @@ def test_a_time_may_begin_with_a_minus() -> None:
 
 
 @pytest.mark.parametrize(
-    "words", ["", "files", "no", "heads no", "token revoke", "heads evict", "heads evict a --down", "--timeout 0 heads"]
+    "words",
+    ["", "files no", "no", "heads no", "token revoke", "heads evict", "heads evict a --down", "--timeout 0 heads"],
 )
 def test_wrong_arguments_end_with_status_2(words: str) -> None:
     with pytest.raises(SystemExit) as end:

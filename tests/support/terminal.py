@@ -14,8 +14,12 @@ import sys
 import termios
 import time
 from collections.abc import Iterator, Mapping
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from pathlib import Path
+from unittest import mock
+
+from agent.ctl.__main__ import main
 
 ROOT = Path(__file__).parents[2]
 TIMEOUT = 20.0
@@ -91,3 +95,27 @@ def at_terminal(
             process.send_signal(signal.SIGKILL)
         process.wait()
         os.close(screen)
+
+
+def on_screen(socket: Path, *words: str, columns: int = 80, encoding: str = "utf-8") -> list[str]:
+    """Run a command in this process, with its output on a terminal. Return the lines, without colours."""
+    screen, side = pty.openpty()
+    fcntl.ioctl(side, termios.TIOCSWINSZ, struct.pack("HHHH", 24, columns, 0, 0))
+
+    def read() -> bytes:
+        output = b""
+        with contextlib.suppress(OSError):  # EIO: the other side is closed.
+            while part := os.read(screen, 65536):
+                output += part
+        os.close(screen)
+        return output
+
+    with ThreadPoolExecutor(1) as pool, mock.patch.dict(os.environ, TERM="dumb", COLUMNS=""):
+        reading = pool.submit(read)
+        with (
+            open(side, "w", encoding=encoding) as stream,
+            contextlib.redirect_stdout(stream),
+            contextlib.redirect_stderr(stream),
+        ):
+            main(["--socket", str(socket), *words])
+        return reading.result(TIMEOUT).decode(encoding).splitlines()

@@ -10,21 +10,23 @@ from urllib.parse import quote
 from agent.base.formatting import format_bytes
 from agent.ctl.agent_client import ApiResponse, request
 from agent.ctl.output import check_plan_not_grown, confirm, format_count
-from agent.ctl.parser import add_command, add_subcommands
+from agent.ctl.parser import add_command, add_subcommands, set_command
 from agent.ctl.progress import show_progress
 from agent.ctl.result import CliError, CommandResult, degraded_if
+from agent.ctl.screen import Prose, age
 
 _PROGRESS_ROUTE = "/head/files/progress"
-_FILE_COLUMNS = ("file", "kind", "size", "modified", "reason")
-_REFERENCE_COLUMNS = ("file", "object", "field")
+_FILE_COLUMNS = ("file", "kind", "size", "modified", Prose("reason"))
+_REFERENCE_COLUMNS = ("file", "object", Prose("field"))
 _TRASH_COLUMNS = ("file", "size", "removed")
 _MAX_REASONS = 20
 """The most files, or directories, of which the reason is shown. The rest is a number."""
 
 
 def add_arguments(parser: ArgumentParser) -> None:
-    """Add the subcommands."""
-    commands = add_subcommands(parser)
+    """Add the subcommands. `cw-headctl files` alone lists the unused files."""
+    set_command(parser, list_unused)
+    commands = add_subcommands(parser, required=False)
     add_command(commands, "unused", list_unused, "List the unused files, and why others are kept")
     summary = "Move unused files to the trash: all, or only those named; status 3 if some were kept"
     removal = add_command(commands, "rm", remove, summary, changes=True)
@@ -234,7 +236,7 @@ def _format_reasons(label: str, files: list[dict[str, Any]], total: int) -> list
 
 def _file_rows(files: list[dict[str, Any]]) -> list[tuple[Any, ...]]:
     return [
-        (file["filename"], file["kind"], format_bytes(file["size"]), file["modified"], file["reason"])
+        (file["filename"], file["kind"], format_bytes(file["size"]), age(file["modified"]), file["reason"])
         for file in _largest_first(files)
     ]
 
@@ -255,7 +257,7 @@ def _reference_rows(references: list[dict[str, Any]]) -> list[tuple[Any, ...]]:
 
 
 def _trash_rows(files: list[dict[str, Any]]) -> list[tuple[Any, ...]]:
-    return [(file["filename"], format_bytes(file["size"]), file["removed"]) for file in files]
+    return [(file["filename"], format_bytes(file["size"]), age(file["removed"])) for file in files]
 
 
 def _format_total(reply: ApiResponse) -> str:

@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 import os
+import re
 from argparse import ArgumentParser, Namespace
 from collections.abc import Iterator, Sequence
+from dataclasses import replace
 
 from agent.base.forms import normalize_uid
 from agent.config.system_files import ETCD_UNIT, SERVICE_UNIT
 from agent.ctl.command_journal import SYSLOG_IDENTIFIER
+from agent.ctl.head_lookup import find_head
 from agent.ctl.journalctl import MAY_NOT_READ, run_journalctl
 from agent.ctl.parser import set_command
 from agent.ctl.result import CliError, ExitStatus
@@ -25,9 +28,9 @@ def add_arguments(parser: ArgumentParser) -> None:
     parser.add_argument("--unit", metavar="SERVICE", help="only lines about that service, or those of a pattern")
     parser.add_argument("--request", metavar="ID", help="only lines of that request, by its X-Request-Id")
     parser.add_argument(
-        "--peer", metavar="UID", type=normalize_uid, help="only requests of that head; or an address, or local"
+        "--peer", metavar="HEAD", type=normalize_uid, help="only requests of that head; or an address, or local"
     )
-    parser.add_argument("--head-uid", metavar="UID", type=normalize_uid, help="only lines about that head")
+    parser.add_argument("--head-uid", metavar="HEAD", type=normalize_uid, help="only lines about that head")
     parser.add_argument("--audit", action="store_true", help="only who changed what, and who was denied")
     parser.add_argument(
         "--priority", "-p", metavar="LEVEL", type=str.lower, help="only lines of this level and worse, such as warning"
@@ -42,9 +45,20 @@ def show_logs(arguments: Namespace) -> None:
         if os.geteuid() == 0:
             raise CliError("cannot read the journal: this head has none. Run: systemctl status systemd-journald")
         raise CliError(f"cannot read the journal: {MAY_NOT_READ}", ExitStatus.DENIED)
+    arguments.peer, arguments.head_uid = (_find_uid(arguments, name) for name in (arguments.peer, arguments.head_uid))
     names = [] if arguments.unit is None else [arguments.unit]
     units = find_logged_units(arguments.agent, names, _has_lines_about)
     run_journalctl(journalctl_command(arguments, units), arguments)
+
+
+def _find_uid(arguments: Namespace, name: str | None) -> str | None:
+    """Return the uid of the head with this name. Keep other values: the journal also has former heads and addresses."""
+    if name is None or name == "local" or re.fullmatch(r"[\d.]+|.*:.*", name):
+        return name
+    try:
+        return find_head(replace(arguments.agent, timeout=arguments.timeout or 3.0), name)
+    except CliError:
+        return name
 
 
 def _has_lines_about(unit: str) -> bool:

@@ -1,0 +1,160 @@
+"""The screens of a cluster at 80 columns: names, the leader, the grid of services, and commands to copy."""
+
+from __future__ import annotations
+
+import os
+import subprocess
+import sys
+from pathlib import Path
+from typing import Any
+
+import pytest
+from msgspec import to_builtins
+
+from agent.ctl.result import ExitStatus
+from agent.doctor.finding import Finding, failed, ok
+from tests.support import scripted_agent
+from tests.support.ctl import ONE, ROOT, THREE, THREE_HEADS, TWO, ctl, head, heads_answer, service
+from tests.support.scripted_agent import Answers, Envelope, Request, refused, scripted
+from tests.support.terminal import at_terminal, on_screen
+
+FINE = ok("disk", "file store", "10 % used")
+DOWN = failed("heads", THREE, "it is down", f"remove it with `cw-headctl heads evict {THREE}`", cause="head-down")
+
+
+def state(name: str, word: str = "ready", level: str = "ok") -> dict[str, Any]:
+    return service(name, state=word, level=level, expected=True, reason="", command=None)
+
+
+def cluster(*findings: Finding, heads: dict[str, Any] = THREE_HEADS, broken: str = "", silent: str = "") -> Answers:
+    """Head ONE, whose second head leads. On the head `broken` a service has failed, and `silent` does not answer."""
+
+    def report(request: Request) -> Envelope:
+        members = [{"head": uid, "voter": True, "leader": uid == TWO, "answers": True} for uid in list(heads)[:3]]
+        return scripted_agent.ok(
+            {
+                "uid": request.head or ONE,
+                "version": "0.3.0",
+                "heads": [{**one, "heard_by": 2, "others": 2, "version": "0.3.0"} for one in heads.values()],
+                "members": {"voters": 3, "well": 3, "all": members},
+                "findings": to_builtins([FINE, *findings]),
+            }
+        )
+
+    def services(request: Request) -> Envelope:
+        if request.head == silent:
+            return refused(502, "it cannot be reached", "unreachable")
+        dns = ("failed", "failed") if request.head == broken else ()
+        return scripted_agent.ok([state("clusterware-head-agent-etcd"), state("dnsmasq", *dns)])
+
+    return {"GET /heads": heads_answer(heads), "GET /head/doctor": report, "GET /head/services": services}
+
+
+def words(lines: list[str]) -> list[str]:
+    return [" ".join(line.split()) for line in lines]
+
+
+def test_heads_have_names_and_the_leader_is_marked(tmp_path: Path) -> None:
+    with scripted(tmp_path, cluster()) as agent:
+        screen, pipe = on_screen(agent.socket, "heads"), ctl(agent.socket, "heads").stdout.splitlines()
+    assert [line.split()[0] for line in screen] == ["NAME", "rack-a", "rack-b", "rack-c"]
+    assert [line.split()[0] for line in screen if " leader " in line] == ["rack-b"]
+    assert words(pipe)[:2] == [
+        "UID STATE DESCRIPTION HEARD BY LAST SEEN SINCE URL",
+        f"{ONE} up rack-a - 2026-11-24T00:00:00.000Z 2026-11-24T00:00:00.000Z https://rack-a.site:52390",
+    ]
+
+
+def test_a_finding_names_its_head_and_has_its_command_on_one_line(tmp_path: Path) -> None:
+    heads = {**THREE_HEADS, THREE: head(THREE, "rack c")}
+    with scripted(tmp_path, cluster(DOWN, heads=heads)) as agent:
+        screen, pipe = words(on_screen(agent.socket, "status")), ctl(agent.socket, "status").stdout
+    assert {"failed heads, rack c: it is down", "cw-headctl heads evict 'rack c'"} <= {*screen}
+    assert THREE not in "".join(screen)
+    assert f"heads, {THREE}: it is down" in pipe
+
+
+@pytest.mark.parametrize("todo", ["use {}, then wait", "`{}`", "correct it"])
+def test_the_command_of_a_finding_is_never_wrapped(tmp_path: Path, todo: str) -> None:
+    command = f"/opt/site/bin/repair --store '/srv/a. b, c/{'x' * 70}' --now"
+    finding = failed("files", "store", "it is odd", todo.format(command), cause="odd", command=command)
+    with scripted(tmp_path, cluster(finding)) as agent:
+        assert command in on_screen(agent.socket, "status")
+
+
+@pytest.mark.parametrize("option", [("--head", "rack-b"), ("--all-heads",)])
+def test_advice_of_another_head_acts_on_that_head(tmp_path: Path, option: tuple[str, ...]) -> None:
+    todo = "see `journalctl -u dnsmasq`, then `cw-headctl services start dnsmasq`"
+    with scripted(tmp_path, cluster(failed("services", "dnsmasq", "it has failed", todo, cause="failed"))) as agent:
+        screen = words(on_screen(agent.socket, *option, "status"))
+    assert "cw-headctl --head rack-b services start dnsmasq" in screen
+    assert "This is the advice of rack-b. Run commands without --head on that head." in screen
+    assert ("cw-headctl services start dnsmasq" in screen) is (option == ("--all-heads",))
+
+
+def test_status_shows_the_services_of_all_heads(tmp_path: Path) -> None:
+    with scripted(tmp_path, cluster(broken=TWO, silent=THREE)) as agent:
+        screen = on_screen(agent.socket, "status")
+    assert screen[-6:] == [
+        "SERVICE                      rack-a  rack-b  rack-c",
+        "clusterware-head-agent-etcd  ready   ready   unknown",
+        "dnsmasq                      ready   failed  unknown",
+        "Could not ask rack-c for the services.",
+        "A service on rack-b needs attention. To see why:",
+        "  cw-headctl --head rack-b status",
+    ]
+    assert "Everything is well." not in screen
+
+
+def test_the_grid_of_fifteen_heads_fits(tmp_path: Path) -> None:
+    uids = [ONE, TWO, THREE, *(f"{number:032}" for number in range(12))]
+    heads = {uid: head(uid, f"cluster-head-{number:02}.example.org") for number, uid in enumerate(uids)}
+    with scripted(tmp_path, cluster(heads=heads, broken=TWO, silent=THREE)) as agent:
+        screen = on_screen(agent.socket, "status")
+    assert max(map(len, screen)) <= 80
+    assert {"dnsmasq + X ?" + " +" * 12, "+ ready, X needs attention, ? unknown"} <= {*words(screen)}
+    assert "B=cluster-head-01" in " ".join(screen).split()
+
+
+def test_the_doctor_shows_problems_and_counts_the_rest(tmp_path: Path) -> None:
+    with scripted(tmp_path, cluster(DOWN)) as agent:
+        brief, verbose = (on_screen(agent.socket, "--head", TWO, "doctor", *more) for more in ((), ("--verbose",)))
+    assert "2 checks, 1 failed, 0 warnings. --verbose shows all." in brief
+    assert not any("10 % used" in line for line in brief)
+    assert "ok       disk, file store: 10 % used" in verbose
+
+
+def test_a_terminal_without_utf_8_gets_an_aligned_table(tmp_path: Path) -> None:
+    answers = {"GET /tokens": scripted_agent.ok({"a": {"subject": "日本", "permissions": ["x"], "expires": "-"}})}
+    with scripted(tmp_path, answers) as agent:
+        titles, row = on_screen(agent.socket, "token", "ls", encoding="ascii")
+    assert (row.index("??"), row.index("x")) == (titles.index("SUBJECT"), titles.index("PERMISSIONS"))
+
+
+def test_columns_in_the_environment_sets_the_width(tmp_path: Path) -> None:
+    with (
+        scripted(tmp_path, cluster(DOWN)) as agent,
+        at_terminal(agent.socket, "heads", environment={"COLUMNS": "60", "NO_COLOR": "1"}) as session,
+    ):
+        session.wait()
+    assert max(map(len, session.output.splitlines())) <= 60
+
+
+def test_a_pipe_does_not_load_rich(tmp_path: Path) -> None:
+    with scripted(tmp_path, cluster(DOWN)) as agent:
+        command = [sys.executable, "-X", "importtime", "-m", "agent.ctl", "--socket", str(agent.socket), "status"]
+        done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
+    imported = {line.rpartition("|")[2].strip() for line in done.stderr.splitlines()}
+    assert "agent.ctl.output" in imported
+    assert "rich" not in imported
+
+
+def test_the_doctor_works_at_a_terminal_although_rich_is_broken(tmp_path: Path) -> None:
+    (tmp_path / "rich.py").write_text("not Python at all")
+    environment = {"PYTHONPATH": os.fspath(tmp_path)}
+    with (
+        scripted(tmp_path, cluster(DOWN)) as agent,
+        at_terminal(agent.socket, "--head", TWO, "doctor", environment=environment) as session,
+    ):
+        assert session.wait() == ExitStatus.DEGRADED
+    assert f"heads, {THREE}: it is down" in session.output
