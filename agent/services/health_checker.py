@@ -63,7 +63,7 @@ class HealthChecker:
         state = self._state_since_start(name, unit)
         failure = state.last_result if state.failed else None
         return Health(
-            target=check.http or check.tcp,
+            target=check.tcp or check.url,
             has_passed=state.has_answered,
             error=failure.error if failure else None,
             restart_may_help=failure is None or failure.restart_may_help,

@@ -45,6 +45,11 @@ class Operator:
         assert find_mismatches(documented_shapes()[name], value) == [], value
         return value
 
+    async def changes_twice(self, *words: str) -> list[bool]:
+        """Run a command twice, and return whether each run has changed something."""
+        runs = [await asyncio.to_thread(ctl, self.daemon.unix, "--json", *words) for _ in range(2)]
+        return [json.loads(done.stdout)["changed"] for done in runs]
+
 
 @pytest_asyncio.fixture(scope="module", loop_scope="module")
 async def operator(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Operator]:
@@ -96,7 +101,8 @@ async def test_files_are_removed_and_restored(operator: Operator) -> None:
     assert "In the trash: 2 files" in await operator.run("files", "rm", "--force", "--yes")
     assert not list(store.glob("*.iso"))
     assert len(await operator.data("files", "trash")) == 2
-    assert (await operator.data("files", "restore", "a.iso"))["kept"] == []
+    restored = await operator.data("files", "restore", "a.iso")
+    assert (restored["kept"], restored["changed"], plan["changed"]) == ([], True, False)
     assert (store / "a.iso").read_bytes() == b"x" * 1024
     emptied = await operator.data("files", "empty-trash", "--yes")
     assert [file["filename"] for file in emptied["removed"]] == ["b.iso"]
@@ -157,11 +163,17 @@ async def test_heads_tokens_and_configuration_are_shown(operator: Operator) -> N
     assert set(await operator.data("heads", "ls")) == {UID}
     assert set(await operator.data("heads", "show", "self")) == {UID}
     assert set(await operator.data("heads", "show", UID[:6])) == {UID}
-    assert (await operator.data("heads", "evict", "--down", shape="heads evict --down")) == {"removed": [], "kept": []}
+    evicted = await operator.data("heads", "evict", "--down", shape="heads evict --down")
+    assert evicted == {"removed": [], "kept": [], "changed": False}
     assert "BEGIN CERTIFICATE" in (await operator.data("ca"))[0]
     await operator.data("token", "make", "--lifespan", "5min", "--permissions", "HeadsRead")
     (token_id,) = await operator.data("token", "ls")
-    await operator.data("token", "revoke", token_id)
+    assert [(await operator.data("token", "revoke", token_id))["changed"] for _ in range(2)] == [True, False]
+    assert (await operator.data("heads", "maintenance", "self", "--for", "1h"))["changed"]
+    assert await operator.changes_twice("heads", "maintenance", "self", "--end") == [True, False]
+    finding = (await operator.data("status", status=ExitStatus.DEGRADED, shape="status"))["findings"][0]["id"]
+    assert await operator.changes_twice("status", "--ignore", finding) == [True, False]
+    assert await operator.changes_twice("status", "--unignore", finding) == [True, False]
     await operator.data("config", "check", "--config", config, status=ExitStatus.DEGRADED)
     await operator.data("status", status=ExitStatus.DEGRADED, shape="status")
     await operator.data("doctor", "--config", config, status=ExitStatus.DEGRADED, shape="doctor")

@@ -18,7 +18,7 @@ from agent.peers.head_record import HEADS
 from agent.peers.messages import MAX_LIST_RESPONSE_BYTES
 from agent.records.change_checks import MAX_OBJECTS_SIZE
 from agent.records.record_schema import MAX_ERRORS
-from agent.services import action_requests, journal_stream
+from agent.services import action_requests, journal_stream, udp_probes
 from agent.services import routes as services
 from agent.tokens import routes as tokens
 from agent.web import (
@@ -68,6 +68,7 @@ LIMITS = {
     "`filename` of a file": object_types.MAX_FILENAME_BYTES,
     "`chksum` or `mtime` of a file": object_types.MAX_FILE_DETAIL_LENGTH,
     **{f"`{name}` of a head": head_field(name) for name in ("description", "ssh_public", "ca_pem", "addresses")},
+    "file that a health check reads by TFTP": udp_probes.MAX_TFTP_BYTES,
     "heads of a cluster": MAX_HEADS,
     "database of etcd, with its history": QUOTA_BYTES,
     "length of a token": MAX_TOKEN_BYTES,

@@ -54,9 +54,9 @@ def start(log):
         yield start
 
 
-async def test_dns_needs_a_record_of_the_name_and_type(start, tmp_path):
+async def test_dns_needs_a_record_of_the_name_and_type(start):
     many = [f"--txt-record=many.cluster,{number:0200}" for number in range(9)]
-    await start(dnsmasq(tmp_path, "--cname=boot.cluster,head1.cluster", *many), "dns://127.0.0.1/head1.cluster")
+    await start(dnsmasq("--cname=boot.cluster,head1.cluster", *many), "dns://127.0.0.1/head1.cluster")
     expected = {
         "dns://localhost/head1.cluster": ProbeResult(),
         "dns://[::1]:53/HEAD1.cluster.": ProbeResult(),
@@ -75,7 +75,7 @@ async def test_tftp_reads_files_to_their_end_so_that_the_server_logs_no_error(st
     sizes = {"empty": 0, "one block": 512, "pxelinux.0": 42_000, "full blocks": 1400 * 64}
     for name, size in sizes.items():
         (tmp_path / name).write_bytes(bytes(size))
-    await start(dnsmasq(tmp_path, *options), "dns://127.0.0.1/head1.cluster")
+    await start(dnsmasq("--enable-tftp", f"--tftp-root={tmp_path}", *options), "dns://127.0.0.1/head1.cluster")
     urls = [f"tftp://{host}/{name}" for host in ("localhost", "[::1]:69", "10.0.0.1") for name in sizes]
 
     assert {url: await probe(url) for url in urls} == dict.fromkeys(urls, ProbeResult())
@@ -90,7 +90,7 @@ async def test_tftp_reads_files_to_their_end_so_that_the_server_logs_no_error(st
 async def test_tftp_tells_of_a_missing_file_and_ends_the_transfer_of_a_large_one(start, tmp_path, log):
     with (tmp_path / "initrd").open("wb") as file:
         file.truncate(100 * MAX_TFTP_BYTES)
-    await start(dnsmasq(tmp_path), "dns://127.0.0.1/head1.cluster")
+    await start(dnsmasq("--enable-tftp", f"--tftp-root={tmp_path}"), "dns://127.0.0.1/head1.cluster")
 
     missing = await probe("tftp://127.0.0.1/gone")
     assert missing.error.startswith(f"TFTP error 1: file {tmp_path}/gone not found")

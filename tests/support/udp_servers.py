@@ -7,12 +7,12 @@ from pathlib import Path
 CHRONYD = Path(__file__).parents[2] / "build/chronyd"
 
 
-def dnsmasq(tftp_root, *more):
-    """Serves files, and the name head1.cluster. It forwards no query, and logs to standard error."""
+def dnsmasq(*more):
+    """Serves the name head1.cluster. It forwards no query, and logs to standard error."""
     return [
         *("/usr/sbin/dnsmasq", "--keep-in-foreground", "--conf-file=/dev/null", "--pid-file=", "--log-facility=-"),
         *("--user=root", "--no-resolv", "--no-hosts", "--local=/cluster/", "--host-record=head1.cluster,10.0.0.1"),
-        *("--enable-tftp", f"--tftp-root={tftp_root}", *more),
+        *more,
     ]
 
 
