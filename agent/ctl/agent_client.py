@@ -8,7 +8,7 @@ import os
 import socket
 import sys
 import time
-from collections.abc import Collection
+from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field, replace
 from typing import Any
 
@@ -73,13 +73,14 @@ class AgentEndpoint:
 class ApiResponse:
     """A successful answer of the agent."""
 
-    def __init__(self, envelope: dict[str, Any], stale: str | None) -> None:
+    def __init__(self, envelope: dict[str, Any], response: http.client.HTTPResponse) -> None:
         self.data: Any = envelope.get("data")
         self.envelope = envelope
         self.meta: dict[str, Any] = envelope.get("meta") or {}
         self.changed = bool(self.meta.get("changed", True))
         """False if the agent says that the request had nothing to change."""
-        self.stale_seconds = float(stale) if stale else None
+        self.etag = response.getheader("ETag")
+        self.stale_seconds = float(stale) if (stale := response.getheader("X-Stale")) else None
         """The age of the data if the database has no quorum."""
 
 
@@ -92,6 +93,7 @@ def request(
     doing: str,
     timeout: float = DEFAULT_TIMEOUT,
     partial: Collection[int] = (),
+    if_match: str | None = None,
 ) -> ApiResponse:
     """Send a request to the agent. Raises CliError, in which `doing` completes "cannot ...".
 
@@ -99,7 +101,9 @@ def request(
     """
     connection = http.client.HTTPConnection("localhost")
     try:
-        response = send_request(connection, agent, method, route, body, timeout=timeout)
+        headers = {"If-Match": if_match} if if_match else {}
+        begin_request(connection, agent, method, route, body, timeout=timeout, headers=headers)
+        response = connection.getresponse()
         text = response.read()
     except (OSError, http.client.HTTPException) as err:
         raise connection_error(err, agent, doing, timeout) from None
@@ -112,7 +116,7 @@ def request(
         connection.close()
     envelope = parse_envelope(response.status, text, agent, doing, partial)
     add_missing_fields(route, envelope)
-    return ApiResponse(envelope, response.getheader("X-Stale"))
+    return ApiResponse(envelope, response)
 
 
 def send_request(
@@ -125,7 +129,22 @@ def send_request(
     timeout: float = DEFAULT_TIMEOUT,
 ) -> http.client.HTTPResponse:
     """Send a request and wait for the headers of the answer. Raises OSError or HTTPException."""
-    headers = {"X-Head": agent.head} if agent.head else {}
+    begin_request(connection, agent, method, route, body, timeout=timeout, headers={})
+    return connection.getresponse()
+
+
+def begin_request(
+    connection: http.client.HTTPConnection,
+    agent: AgentEndpoint,
+    method: str,
+    route: str,
+    body: Any = None,
+    *,
+    timeout: float = DEFAULT_TIMEOUT,
+    headers: Mapping[str, str],
+) -> None:
+    """Connect, and send a request. Raises OSError."""
+    headers = {**headers, "X-Head": agent.head} if agent.head else dict(headers)
     if agent.head and agent.token:
         headers["Authorization"] = f"Bearer {agent.token}"
     connection.sock = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
@@ -133,7 +152,6 @@ def send_request(
     call_with_address(connection.sock.connect, agent.socket)
     content = body if body is None or isinstance(body, bytes) else json.dumps(body)
     connection.request(method, f"/api/v1{route}", content, headers)
-    return connection.getresponse()
 
 
 def connection_error(

@@ -17,6 +17,9 @@ from agent.ctl.result import CliError
 _TIMEOUT = 3.0
 _LISTS = {
     "SERVICE": ("/head/services", "name"),
+    "IMAGE": ("/images", "name"),
+    "BOOTCONFIG": ("/bootconfigs", "name"),
+    "REPO": ("/repos", "name"),
     "BACKUP": ("/database/backups", "name"),
     "cw-headctl files rm": ("/head/files/unused", "filename"),
     "cw-headctl files restore": ("/head/files/trash", "filename"),
@@ -53,4 +56,5 @@ def _list_values(options: Mapping[str, str], command: str, metavar: str) -> list
     if "head" in options:
         agent = agent.on(find_head(agent, options["head"]))
     route, field = _LISTS[key]
-    return [row[field] for row in request(agent, "GET", route, doing="list the values").data]
+    rows = request(agent, "GET", route, doing="list the values").data
+    return [row[field] for row in (rows.values() if isinstance(rows, dict) else rows)]

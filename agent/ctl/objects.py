@@ -5,9 +5,12 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any
+from urllib.parse import quote
 
 from agent.base.formatting import format_bytes
-from agent.ctl.agent_client import AgentEndpoint, request
+from agent.base.shell import shell_quote
+from agent.ctl.agent_client import AgentEndpoint, ApiResponse, request
+from agent.ctl.result import CliError, ExitStatus
 
 Fields = dict[str, Any]
 
@@ -31,6 +34,70 @@ class ObjectKind:
 IMAGE = ObjectKind("image", "image", ("content",))
 BOOTCONFIG = ObjectKind("bootconfig", "boot configuration", ("kernel", "initramfs"))
 REPO = ObjectKind("repo", "repository", ("iso",))
+
+
+@dataclass(frozen=True)
+class StoredObject:
+    """An object as the agent has answered it."""
+
+    kind: ObjectKind
+    fields: Fields
+    etag: str | None
+
+    @classmethod
+    def of_answer(cls, kind: ObjectKind, reply: ApiResponse) -> StoredObject:
+        """Take the one object of an answer."""
+        ((uid, fields),) = reply.data.items()
+        return cls(kind, {"uid": uid, **fields}, reply.etag)
+
+    @property
+    def uid(self) -> str:
+        """Its uid."""
+        return str(self.fields["uid"])
+
+    @property
+    def name(self) -> str:
+        """Its name."""
+        return str(self.fields["name"])
+
+    @property
+    def label(self) -> str:
+        """The object in a sentence."""
+        return f"{self.kind.noun} {self.name}"
+
+    @property
+    def argument(self) -> str:
+        """The object in a command. A name with a dash at its beginning would be an option."""
+        return self.uid if self.name.startswith("-") else shell_quote(self.name)
+
+    @property
+    def route(self) -> str:
+        """Its path in the API."""
+        return f"/{self.kind.singular}/{self.uid}"
+
+    def check_not_frozen(self, doing: str) -> None:
+        """Raise CliError if it is frozen."""
+        if self.fields.get("frozen"):
+            command = f"cw-headctl {self.kind.plural} set {self.argument} --no-frozen"
+            raise CliError(f"cannot {doing}: it is frozen. To allow changes: {command}", code="frozen")
+
+
+def get_object(agent: AgentEndpoint, kind: ObjectKind, key: str, doing: str) -> StoredObject:
+    """Return the object with this name or uid. Raises CliError, with the code `not-found` if there is none."""
+    if not key:
+        raise CliError(f"cannot {doing.strip()}: the name of the {kind.noun} is empty", ExitStatus.USAGE)
+    route = f"/{kind.singular}/{quote(key, safe='', errors='surrogateescape')}"
+    return StoredObject.of_answer(kind, request(agent, "GET", route, doing=doing))
+
+
+def find_object(agent: AgentEndpoint, kind: ObjectKind, key: str) -> StoredObject | None:
+    """Return the object with this name or uid, or None."""
+    try:
+        return get_object(agent, kind, key, f"find {kind.noun} {key}")
+    except CliError as err:
+        if err.code != "not-found":
+            raise
+    return None
 
 
 def list_objects(agent: AgentEndpoint, kind: ObjectKind) -> list[Fields]:

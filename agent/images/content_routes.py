@@ -40,6 +40,7 @@ class FileInStore(Struct, frozen=True):
 
     filename: str
     path: str
+    inode: int
     size: int
     mtime: str
 
@@ -128,7 +129,7 @@ async def find_in_store(request: RequestContext, uploads: Uploads, live: LiveCon
     with request.transfers.admit(local=True):
         async with open_stored_file(root, filename) as file:
             mtime = format_timestamp(file.status.st_mtime_ns)
-            return Result(FileInStore(filename, os.path.join(root, filename), file.size, mtime))
+            return Result(FileInStore(filename, os.path.join(root, filename), file.status.st_ino, file.size, mtime))
 
 
 def _describe(schema: RecordSchema, permission: str, field: str, what: str) -> tuple[Route, Route]:

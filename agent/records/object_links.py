@@ -2,20 +2,15 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Any, NamedTuple, Protocol
-from urllib.parse import unquote
 
 from agent.records.file_references import has_file
+from agent.records.link_targets import iter_link_targets
 from agent.records.record import Kind, RecordFinding
 
 NOUNS: dict[str, str] = {Kind.IMAGE: "image", Kind.REPO: "repository"}
 """The kinds to which a link can lead."""
-
-_KEY = r"[^\s/?#\"',;$<>{}*]+"
-_API_PATH = re.compile(rf"/api/v1/(image|repo)/({_KEY})(?![^\s/?#\"',;])")
-"""The platform's URL of an object or of its content, by uid or name. A key with a variable does not match."""
 
 Target = tuple[str, str]
 """A kind, and the uid or the name of an object."""
@@ -57,13 +52,8 @@ class Link(NamedTuple):
 def iter_links(objects: Iterable[StoredObject]) -> Iterator[Link]:
     """Yield the fields `image` and `repo` of the boot configurations, and such URLs in their command lines."""
     for record in objects:
-        if record.kind != Kind.BOOTCONFIG:
-            continue
-        for kind in NOUNS:
-            if key := record.body.get(kind):
-                yield Link(record, str(kind), (kind, str(key)))
-        for kind, key in dict.fromkeys(_API_PATH.findall(str(record.body.get("cmdline")))):
-            yield Link(record, "cmdline", (kind, unquote(key)))
+        if record.kind == Kind.BOOTCONFIG:
+            yield from (Link(record, field, target) for field, target in iter_link_targets(record.body))
 
 
 def targets_of(record: StoredObject) -> list[Target]:

@@ -4,11 +4,14 @@ from __future__ import annotations
 
 from argparse import ArgumentParser, Namespace
 
+from agent.ctl.object_commands import FILE_HELP, add_commands, add_field, add_flag
 from agent.ctl.objects import BOOTCONFIG, IMAGE, format_size, list_objects
 from agent.ctl.parser import add_command, add_subcommands, set_command
 from agent.ctl.result import CommandResult
+from agent.ctl.screen import Extra
 
-_COLUMNS = ("name", "image", "kernel", "initramfs", "style", "cmdline")
+_COLUMNS = ("name", "image", "kernel", "initramfs", "style", Extra("cmdline"))
+_BOOT_STYLES = ("rwram", "roram", "iscsi", "next", "disked", "sanboot", "live")
 
 
 def add_arguments(parser: ArgumentParser) -> None:
@@ -16,6 +19,16 @@ def add_arguments(parser: ArgumentParser) -> None:
     set_command(parser, list_bootconfigs, scope="one head")
     commands = add_subcommands(parser, required=False)
     add_command(commands, "ls", list_bootconfigs, "List the boot configurations", scope="one head")
+    add_commands(commands, BOOTCONFIG, _add_fields)
+
+
+def _add_fields(parser: ArgumentParser) -> None:
+    add_field(parser, "image", "IMAGE", "the name or the uid of the image that it boots")
+    add_field(parser, "kernel", "FILE", f"the kernel; {FILE_HELP}")
+    add_field(parser, "initramfs", "FILE", "the initramfs, in the same way")
+    add_field(parser, "cmdline", "TEXT", "the kernel's command line")
+    add_field(parser, "boot_style", "STYLE", f"one of {', '.join(_BOOT_STYLES)}", choices=_BOOT_STYLES)
+    add_flag(parser, "frozen", "guard it against changes and removal")
 
 
 def list_bootconfigs(arguments: Namespace) -> CommandResult:

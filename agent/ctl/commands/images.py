@@ -5,6 +5,9 @@ from __future__ import annotations
 from argparse import ArgumentParser
 
 from agent.ctl import image_list
+from agent.ctl.object_changes import FIELD_PREFIX
+from agent.ctl.object_commands import FILE_HELP, add_commands, add_field, add_flag
+from agent.ctl.objects import IMAGE
 from agent.ctl.parser import add_subcommands
 
 
@@ -12,3 +15,12 @@ def add_arguments(parser: ArgumentParser) -> None:
     """Add the subcommands. `cw-headctl images` alone lists the images."""
     commands = add_subcommands(parser, required=False)
     image_list.add_commands(parser, commands)
+    adding, setting = add_commands(commands, IMAGE, _add_fields)
+    adding.add_argument(f"{FIELD_PREFIX}content", metavar="FILE", help=f"the packed image; {FILE_HELP}")
+    add_field(setting, "content", "FILE", f"the new packed image; {FILE_HELP}")
+
+
+def _add_fields(parser: ArgumentParser) -> None:
+    add_field(parser, "parent", "IMAGE", "the image that it was made from, which then counts as used")
+    add_field(parser, "distro", "DISTRO", "the uid of its distribution")
+    add_flag(parser, "frozen", "guard it against changes and removal")

@@ -4,9 +4,11 @@ from __future__ import annotations
 
 from argparse import ArgumentParser, Namespace
 
+from agent.ctl.object_commands import FILE_HELP, add_commands, add_field, add_flag
 from agent.ctl.objects import REPO, format_size, list_objects
 from agent.ctl.parser import add_command, add_subcommands, set_command
 from agent.ctl.result import CommandResult
+from agent.ctl.screen import Extra
 
 
 def add_arguments(parser: ArgumentParser) -> None:
@@ -14,6 +16,17 @@ def add_arguments(parser: ArgumentParser) -> None:
     set_command(parser, list_repos, scope="one head")
     commands = add_subcommands(parser, required=False)
     add_command(commands, "ls", list_repos, "List the repositories", scope="one head")
+    add_commands(commands, REPO, _add_fields)
+
+
+def _add_fields(parser: ArgumentParser) -> None:
+    add_field(parser, "iso", "FILE", f"its ISO; {FILE_HELP}")
+    for field, what in (("urls", "its packages"), ("mirrors", "a list of mirrors"), ("keys", "a signing key")):
+        add_field(parser, field, "URL", f"the URL of {what}; repeat the option to give all of them", action="append")
+    add_field(parser, "full_name", "TEXT", "its long name")
+    add_flag(parser, "disable", "mark it as not to be used")
+    add_flag(parser, "check", "have the signatures of its packages checked")
+    add_flag(parser, "rhel_entitlement", "it needs a subscription of RHEL")
 
 
 def list_repos(arguments: Namespace) -> CommandResult:
@@ -23,4 +36,6 @@ def list_repos(arguments: Namespace) -> CommandResult:
         (one["name"], "no" if one["disable"] else "yes", format_size(one.get("iso")), " ".join(one["urls"]) or None)
         for one in repos
     ]
-    return CommandResult(repos, ("name", "enabled", "iso", "urls"), rows, [] if rows else ["There is no repository."])
+    return CommandResult(
+        repos, ("name", "enabled", "iso", Extra("urls")), rows, [] if rows else ["There is no repository."]
+    )

@@ -1,0 +1,90 @@
+"""A file that the operator names. The command reads it, with the operator's rights: the agent may not see it."""
+
+from __future__ import annotations
+
+import os
+import stat
+from collections.abc import Generator, Iterator
+from contextlib import ExitStack, contextmanager
+from typing import Any
+from urllib.parse import quote
+
+from agent.base.checksums import BLOCK_BYTES, DEFAULT_ALGORITHM, Checksum, Hasher
+from agent.ctl.agent_client import AgentEndpoint, request
+from agent.ctl.progress import show_transfer
+from agent.ctl.result import CliError
+
+
+class LocalFile:
+    """An open regular file. Reads raise CliError."""
+
+    def __init__(self, path: str, fd: int) -> None:
+        self.path = path
+        self.in_store: dict[str, Any] | None = None
+        """What the agent says about it, if it is a file of the store."""
+        self._fd = fd
+        self._status = os.fstat(fd)
+        self.size = self._status.st_size
+        self._checksums: dict[str, Checksum] = {}
+
+    def blocks(self, verb: str) -> Generator[bytes, None, None]:
+        """Yield the content and show the progress. The last block comes only if the file has not changed."""
+        with show_transfer(f"{verb} {os.path.basename(self.path)}", self.size) as progress:
+            done = 0
+            while done < self.size:
+                with _explain_errors(self.path):
+                    block, now = os.pread(self._fd, min(BLOCK_BYTES, self.size - done), done), os.fstat(self._fd)
+                if not block or (now.st_size, now.st_mtime_ns) != (self.size, self._status.st_mtime_ns):
+                    raise CliError(f"cannot read {self.path}: it has changed meanwhile. Try again when it is complete")
+                yield block
+                done += len(block)
+                progress.advance(len(block))
+
+    def checksum(self, algorithm: str = DEFAULT_ALGORITHM) -> Checksum:
+        """Return the checksum of the content."""
+        if algorithm not in self._checksums:
+            hasher = Hasher(algorithm)
+            for block in self.blocks("check"):
+                hasher.update(block)
+            self._checksums[algorithm] = hasher.checksum
+        return self._checksums[algorithm]
+
+
+def open_local_file(stack: ExitStack, agent: AgentEndpoint, path: str) -> LocalFile:
+    """Open a file until the stack ends. A relative path that does not exist here may be a name in the store.
+
+    Raises CliError if it is no regular file with some content.
+    """
+    may_be_name = path and not path.startswith(("/", "./", "../")) and not os.path.lexists(path)
+    if may_be_name and (found := _find_in_store(agent, path)):
+        path = found["path"]
+    with _explain_errors(path):
+        status = os.stat(path)
+        if not stat.S_ISREG(status.st_mode):
+            raise CliError(f"cannot read {path}: it is not a regular file")
+        if not status.st_size:
+            raise CliError(f"cannot use {path}: it is empty")
+        stack.callback(os.close, fd := os.open(path, os.O_RDONLY | os.O_NONBLOCK))
+    file = LocalFile(path, fd)
+    found = _find_in_store(agent, os.path.realpath(path))
+    if found and (found["inode"], found["size"]) == (status.st_ino, file.size):  # The socket may be another machine's.
+        file.in_store = found
+    return file
+
+
+def _find_in_store(agent: AgentEndpoint, name: str) -> dict[str, Any] | None:
+    route = f"/head/files/stat?filename={quote(os.fsencode(name), safe='')}"
+    try:
+        return dict(request(agent, "GET", route, doing=f"use {name}").data)
+    except CliError as err:
+        if err.code != "no-file":
+            raise
+    return None
+
+
+@contextmanager
+def _explain_errors(path: str) -> Iterator[None]:
+    try:
+        yield
+    except OSError as err:
+        raise CliError(f"cannot read {path or 'a file without a name'}: {err.strerror}") from None

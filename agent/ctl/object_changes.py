@@ -1,0 +1,154 @@
+"""`add` and `set` of images, boot configurations and repositories. The same command again changes nothing."""
+
+from __future__ import annotations
+
+from argparse import Namespace
+from contextlib import ExitStack
+
+from agent.base.checksums import parse_checksum
+from agent.base.shell import shell_quote
+from agent.ctl.agent_client import AgentEndpoint
+from agent.ctl.content_client import stored_checksum
+from agent.ctl.local_file import LocalFile, open_local_file
+from agent.ctl.object_edit import ObjectEdit
+from agent.ctl.objects import BOOTCONFIG, IMAGE, Fields, ObjectKind, StoredObject, find_object, get_object, list_objects
+from agent.ctl.result import CliError, CommandResult, ExitStatus
+
+FIELD_PREFIX = "field:"
+"""The beginning of the `dest` of each argument that sets a field."""
+
+
+def add_object(arguments: Namespace) -> CommandResult:
+    """Add an object with its files. An object that an interrupted `add` has left without a file gets it."""
+    agent, kind = arguments.agent, arguments.kind
+    doing = f"add {kind.noun} {arguments.name}"
+    with ExitStack() as stack:
+        fields, files = _read_arguments(arguments, stack, doing)
+        before = find_object(agent, kind, arguments.name)
+        if before is None or before.name != arguments.name:  # The agent refuses a name that is a uid.
+            before, fields = None, {"name": arguments.name, **fields}
+        else:
+            lacking = {field: file for field, file in files.items() if not before.fields.get(field)}
+            other = [name for name in _differing(before, fields) if not (name == "frozen" and lacking)]
+            other += [
+                field
+                for field in files
+                if field not in lacking and not _is_recorded(agent, before, field, files[field])
+            ]
+            if other:
+                raise _exists_error(arguments, before, other, doing)
+            if not lacking:
+                line = f"Nothing changed: {before.label} exists, and is the same."
+                return CommandResult({**before.fields, "warnings": []}, lines=[line], changed=False)
+            fields, files = _differing(before, fields), lacking
+        edit = ObjectEdit(agent, kind, before, doing)
+        edit.apply(fields, files, only_new_files=True)
+    assert edit.now is not None
+    added = get_object(agent, kind, edit.now.uid, doing)
+    return _report(edit, added, f"{'Completed' if before else 'Added'} {added.label}.")
+
+
+def set_object(arguments: Namespace) -> CommandResult:
+    """Change the given fields and files of an object."""
+    agent, kind = arguments.agent, arguments.kind
+    doing = f"change {kind.noun} {arguments.name}"
+    with ExitStack() as stack:
+        fields, files = _read_arguments(arguments, stack, doing)
+        if both := sorted({*fields, *files}.intersection(arguments.unset)):
+            raise CliError(f"cannot {doing}: {both[0]} is both set and unset. Remove one option", ExitStatus.USAGE)
+        if not (fields or files or arguments.unset):
+            raise CliError(
+                f"cannot {doing}: no option says what. See: cw-headctl {kind.plural} set --help", ExitStatus.USAGE
+            )
+        before = get_object(agent, kind, arguments.name, doing)
+        fields = _differing(before, fields) | {name: None for name in arguments.unset if before.fields.get(name)}
+        files = {field: file for field, file in files.items() if not _is_in_force(agent, before, field, file)}
+        if not (fields or files):
+            line = f"Nothing changed: {before.label} has these values already."
+            return CommandResult({**before.fields, "warnings": []}, lines=[line], changed=False)
+        if fields.get("frozen") is not False:
+            before.check_not_frozen(doing)
+        edit = ObjectEdit(agent, kind, before, doing)
+        edit.warnings += _warn_about_old_names(agent, kind, before, files)
+        edit.apply(fields, files, only_new_files=False)
+    assert edit.now is not None
+    return _report(edit, edit.now, f"Changed {before.label}: {', '.join([*files, *fields])}.")
+
+
+def _read_arguments(arguments: Namespace, stack: ExitStack, doing: str) -> tuple[Fields, dict[str, LocalFile]]:
+    """Return the given fields, and the open files. Raises CliError for a file or an image that does not exist."""
+    agent = arguments.agent
+    fields = {
+        name.removeprefix(FIELD_PREFIX): value
+        for name, value in vars(arguments).items()
+        if name.startswith(FIELD_PREFIX) and value is not None
+    }
+    files = {name: open_local_file(stack, agent, fields.pop(name)) for name in arguments.kind.files if name in fields}
+    if "image" in fields:
+        fields["image"] = get_object(agent, IMAGE, fields["image"], doing).uid
+    return fields, files
+
+
+def _differing(stored: StoredObject, fields: Fields) -> Fields:
+    return {name: value for name, value in fields.items() if stored.fields.get(name) != value}
+
+
+def _is_recorded(agent: AgentEndpoint, stored: StoredObject, field: str, file: LocalFile) -> bool:
+    """Return whether the field has the content of this file, on any head."""
+    reference = stored.fields[field]
+    if reference.get("size") not in (None, file.size):
+        return False
+    if recorded := parse_checksum(reference.get("chksum")):
+        return file.checksum(recorded.algorithm) == recorded
+    return (file.in_store or {}).get("filename") == reference["filename"] or _is_stored(agent, stored, field, file)
+
+
+def _is_in_force(agent: AgentEndpoint, stored: StoredObject, field: str, file: LocalFile) -> bool:
+    """Return whether the object has this file and its checksum. So `set` also replaces a lost or damaged copy."""
+    reference = stored.fields.get(field) or {}
+    if not parse_checksum(reference.get("chksum")) or not _is_recorded(agent, stored, field, file):
+        return False
+    if file.in_store:
+        return bool(file.in_store["filename"] == reference["filename"])
+    return _is_stored(agent, stored, field, file)
+
+
+def _is_stored(agent: AgentEndpoint, stored: StoredObject, field: str, file: LocalFile) -> bool:
+    checksum = stored_checksum(agent, f"{stored.route}/{field}", file.size)
+    return checksum is not None and checksum == file.checksum()
+
+
+def _exists_error(arguments: Namespace, stored: StoredObject, other: list[str], doing: str) -> CliError:
+    """Return the error for an object that exists with other values, with the command that sets these."""
+    words = ["cw-headctl", stored.kind.plural, "set", stored.argument]
+    for name in other:
+        value, option = getattr(arguments, FIELD_PREFIX + name), name.replace("_", "-")
+        if isinstance(value, bool):
+            words.append(f"--{'' if value else 'no-'}{option}")
+            continue
+        option, values = (option.removesuffix("s"), value) if isinstance(value, list) else (option, [value])
+        words += [f"--{option}{'=' if one.startswith('-') else ' '}{shell_quote(one)}" for one in values]
+    reason = f"cannot {doing}: it exists, and differs in: {', '.join(other)}. To change it: {' '.join(words)}"
+    return CliError(reason, code="exists")
+
+
+def _warn_about_old_names(
+    agent: AgentEndpoint, kind: ObjectKind, before: StoredObject, files: dict[str, LocalFile]
+) -> list[str]:
+    """Return a warning for each command line that names a file which gets a new name."""
+    old = [
+        name
+        for field, file in files.items()
+        if (name := (before.fields.get(field) or {}).get("filename")) and name != (file.in_store or {}).get("filename")
+    ]
+    return [
+        f"the cmdline of boot configuration {one['name']} still names the old file {name}. Change that too."
+        for one in (list_objects(agent, BOOTCONFIG) if old and kind is not BOOTCONFIG else ())
+        for name in old
+        if name in one["cmdline"]
+    ]
+
+
+def _report(edit: ObjectEdit, after: StoredObject, summary: str) -> CommandResult:
+    lines = [*edit.lines, summary, *(f"Warning: {warning}" for warning in edit.warnings)]
+    return CommandResult({**after.fields, "warnings": edit.warnings}, lines=lines, changed=True)

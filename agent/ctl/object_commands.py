@@ -1,0 +1,140 @@
+"""`show`, `add`, `set` and `rm`, which images, boot configurations and repositories have in common."""
+
+from __future__ import annotations
+
+from argparse import ArgumentParser, BooleanOptionalAction, Namespace, _SubParsersAction
+from collections.abc import Callable, Iterator
+from typing import Any
+
+from agent.ctl.agent_client import AgentEndpoint, request
+from agent.ctl.object_changes import FIELD_PREFIX, add_object, set_object
+from agent.ctl.objects import (
+    BOOTCONFIG,
+    IMAGE,
+    ObjectKind,
+    StoredObject,
+    find_object,
+    format_size,
+    get_object,
+    list_objects,
+)
+from agent.ctl.output import confirm
+from agent.ctl.parser import add_command
+from agent.ctl.result import CliError, CommandResult
+from agent.ctl.screen import Verbatim
+from agent.records.link_targets import iter_link_targets
+
+FILE_HELP = "a file of the store is registered, any other is uploaded"
+
+_ALWAYS_SET = ("name", "boot_style", "frozen", "disable", "check", "rhel_entitlement")
+"""The fields that --unset does not take."""
+
+
+def add_commands(
+    commands: _SubParsersAction[ArgumentParser], kind: ObjectKind, add_fields: Callable[[ArgumentParser], None]
+) -> tuple[ArgumentParser, ArgumentParser]:
+    """Add the subcommands. `add_fields` adds the options of both `add` and `set`, whose parsers are returned."""
+
+    def add(name: str, run: Callable[[Namespace], CommandResult], summary: str, scope: str) -> ArgumentParser:
+        parser = add_command(commands, name, run, summary, scope=scope)
+        metavar, text = ("NAME", "its name") if name == "add" else (kind.singular.upper(), "its name or its uid")
+        parser.add_argument("name", metavar=metavar, help=text)
+        parser.set_defaults(kind=kind)
+        return parser
+
+    one = f"{'an' if kind is IMAGE else 'a'} {kind.noun}"
+    add("show", show_object, f"Show all fields of {one}", "one head")
+    adding = add("add", add_object, f"Add {one}; the same again changes nothing", "this head")
+    setting = add("set", set_object, f"Change {one}, or replace a file of it", "this head")
+    for parser in (adding, setting):
+        add_fields(parser)
+        add_field(parser, "description", "TEXT", "a text for people")
+    add_field(setting, "name", "NEW", "a new name")
+    names = [
+        action.dest.removeprefix(FIELD_PREFIX) for action in setting._actions if action.dest.startswith(FIELD_PREFIX)
+    ]
+    clearable = list(dict.fromkeys(name for name in (*kind.files, *names) if name not in _ALWAYS_SET))
+    text = f"remove the value of a field: {', '.join(clearable)}"
+    setting.add_argument("--unset", metavar="FIELD", action="append", default=[], choices=clearable, help=text)
+    removal = add("rm", remove_object, f"Remove {one}. Its files stay until they are unused", "one head")
+    removal.add_argument("--dry-run", action="store_true", help="only show what would be removed")
+    if kind is not BOOTCONFIG:
+        removal.add_argument("--force", action="store_true", help="remove it even if a boot configuration boots it")
+    return adding, setting
+
+
+def add_field(parser: ArgumentParser, field: str, metavar: str, text: str, **options: Any) -> None:
+    """Add the option that sets a field. That of a list has the singular as its name, and can be repeated."""
+    name = field.removesuffix("s") if options.get("action") == "append" else field
+    parser.add_argument(f"--{name.replace('_', '-')}", dest=FIELD_PREFIX + field, metavar=metavar, help=text, **options)
+
+
+def add_flag(parser: ArgumentParser, field: str, text: str) -> None:
+    """Add the options --FIELD and --no-FIELD."""
+    parser.add_argument(
+        f"--{field.replace('_', '-')}", dest=FIELD_PREFIX + field, action=BooleanOptionalAction, help=text
+    )
+
+
+def show_object(arguments: Namespace) -> CommandResult:
+    """Show the fields of an object, and the boot configurations that boot it."""
+    agent, kind = arguments.agent, arguments.kind
+    stored = get_object(agent, kind, arguments.name, f"show {kind.noun} {arguments.name}")
+    data = stored.fields if kind is BOOTCONFIG else {**stored.fields, "booted_by": _booted_by(agent, stored)}
+    shown = dict(data)
+    if uid := shown.get("image"):
+        image = find_object(agent, IMAGE, uid)
+        shown["image"] = f"{image.name if image else 'deleted'} ({uid})"
+    rows = [row for name, value in shown.items() for row in _format_field(name, value, is_file=name in kind.files)]
+    width = max(len(name) for name, _ in rows)
+    return CommandResult(data, lines=[Verbatim(f"{name:<{width}}  {value}") for name, value in rows])
+
+
+def _format_field(name: str, value: Any, *, is_file: bool) -> Iterator[tuple[str, str]]:
+    if is_file and value:
+        yield name, value["filename"]
+        details = {"size": format_size(value), "mtime": value.get("mtime"), "chksum": value.get("chksum")}
+        yield from ((f"  {detail}", text or "-") for detail, text in details.items())
+    elif isinstance(value, bool):
+        yield name, "yes" if value else "no"
+    else:
+        lines = value if isinstance(value, list) else str(value or "").splitlines()
+        yield from (("" if number else name, str(line)) for number, line in enumerate(lines or ["-"]))
+
+
+def remove_object(arguments: Namespace) -> CommandResult:
+    """Remove the record of an object, after a confirmation."""
+    agent, kind = arguments.agent, arguments.kind
+    doing = f"remove {kind.noun} {arguments.name}"
+    stored = get_object(agent, kind, arguments.name, doing)
+    stored.check_not_frozen(doing)
+    booted_by = _check_not_booted(arguments, stored, doing)
+    files = [file for field in kind.files if (file := stored.fields.get(field))]
+    lines = [f"This removes {stored.label} from the records of all heads."]
+    lines += [f"Its file {file['filename']} ({format_size(file)}) stays until it is unused." for file in files]
+    lines += [f"Warning: boot configuration {name} boots it." for name in booted_by]
+    plan = CommandResult({**stored.fields, "warnings": []}, lines=lines)
+    if arguments.dry_run:
+        return plan
+    confirm(arguments, doing, plan)
+    _check_not_booted(arguments, stored, doing)  # An operator can take hours to confirm.
+    warnings = request(agent, "DELETE", stored.route, doing=doing, if_match=stored.etag).meta.get("warnings", [])
+    lines = [f"Removed {stored.label}.", *(f"Warning: {warning}" for warning in warnings)]
+    if files and not booted_by:
+        lines.append("To see when the space can be freed: cw-headctl files unused")
+    return CommandResult({**stored.fields, "warnings": warnings}, lines=lines, changed=True)
+
+
+def _check_not_booted(arguments: Namespace, stored: StoredObject, doing: str) -> list[str]:
+    """Return the boot configurations that boot the object. Without --force, raises CliError if there are some."""
+    names = [] if stored.kind is BOOTCONFIG else _booted_by(arguments.agent, stored)
+    if names and not arguments.force:
+        users = f"configuration {names[0]} boots" if len(names) == 1 else f"configurations {', '.join(names)} boot"
+        raise CliError(f"cannot {doing}: boot {users} it. To remove it anyway, add --force", code="conflict")
+    return names
+
+
+def _booted_by(agent: AgentEndpoint, stored: StoredObject) -> list[str]:
+    targets = {(stored.kind.singular, key) for key in (stored.uid, stored.name)}
+    bootconfigs = list_objects(agent, BOOTCONFIG)
+    return [one["name"] for one in bootconfigs if any(target in targets for _, target in iter_link_targets(one))]

@@ -1,0 +1,195 @@
+"""`show`, `add`, `set` and `rm` of images, boot configurations and repositories, with a real agent."""
+
+import hashlib
+import json
+import os
+import shlex
+import shutil
+import socket
+from contextlib import chdir
+from urllib.parse import quote
+
+import pytest
+
+from agent.files.disk import upload_traces
+from tests.support.ctl import ctl
+from tests.support.daemon import configure, ready
+from tests.support.json_shapes import documented_shapes, find_mismatches
+from tests.support.scripted_agent import refused, scripted
+from tests.support.waiting import wait_for
+
+
+@pytest.fixture(scope="module")
+def agent(tmp_path_factory):
+    with ready(configure(tmp_path_factory.mktemp("agent"))) as made:
+        yield made
+
+
+@pytest.fixture(autouse=True)
+def files(tmp_path):
+    """The working directory has the files `one` and `two`, and `huge`, which is larger than the disk."""
+    with chdir(tmp_path):
+        for name in ("one", "two"):
+            (tmp_path / name).write_text(name)
+        with open("huge", "wb") as file:
+            file.truncate(shutil.disk_usage(tmp_path).total + 1)
+        yield
+
+
+def run(agent, line, status=0):
+    """Return the data of a command."""
+    words = shlex.split(line)
+    done = ctl(agent.unix, "--json", *words)
+    assert done.returncode == status, done.stderr
+    data = json.loads(done.stdout)
+    assert status or not find_mismatches(documented_shapes()[" ".join(words[:2])], data)
+    return data
+
+
+def stored(agent, reference):
+    return agent.directory / "store" / reference["filename"]
+
+
+@pytest.mark.parametrize(
+    ("command", "option", "field"),
+    [("images", "", "content"), ("bootconfigs", "--kernel", "kernel"), ("repos", "--iso", "iso")],
+)
+def test_an_object_is_added_once_changed_and_removed(agent, command, option, field):
+    first = run(agent, f"{command} add 'a ?b' {option} one --description d")
+    assert (first["changed"], stored(agent, first[field]).read_text()) == (True, "one")
+    again = run(agent, f"{command} add 'a ?b' {option} ./one --description d")
+    assert (again["changed"], again[field]) == (False, first[field])
+    assert "Nothing changed" in ctl(agent.unix, command, "add", "a ?b", *option.split(), "one").stdout
+
+    refusal = run(agent, f"{command} add 'a ?b' {option} two --description 'e f'", 1)
+    advice = refusal["error"].partition("To change it: cw-headctl ")[2]
+    assert (refusal["changed"], advice.split()[1]) == (False, "set")
+    second = run(agent, advice)
+    assert (second["changed"], second["description"], stored(agent, second[field]).read_text()) == (True, "e f", "two")
+    assert not run(agent, advice)["changed"]
+    assert second[field]["chksum"] in ctl(agent.unix, command, "show", first["uid"]).stdout
+
+    assert "--yes" in run(agent, f"{command} rm 'a ?b'", 2)["error"]
+    assert not run(agent, f"{command} rm 'a ?b' --dry-run")["changed"]
+    assert run(agent, f"{command} rm 'a ?b' --yes")["changed"]
+    assert run(agent, f"{command} show 'a ?b'", 1)["code"] == "not-found"
+    assert stored(agent, second[field]).exists()
+
+
+@pytest.mark.parametrize(
+    ("line", "status", "reason"),
+    [
+        ("images add no ./typo", 1, "cannot read ./typo: No such file"),
+        ("images add no typo", 1, "cannot read typo: No such file"),
+        ("images add no ''", 1, "without a name"),
+        ("images add no .", 1, "not a regular file"),
+        ("images add no /dev/null", 1, "not a regular file"),
+        ("images add no huge --frozen", 1, "does not fit"),
+        ("images add no/slash one", 2, "without /"),
+        ("images add .. one", 2, "must not"),
+        ("bootconfigs add no --image typo --kernel one", 1, "no image has the uid or name 'typo'"),
+        ("bootconfigs add no --kernel one --initramfs typo", 1, "cannot read typo"),
+        ("bootconfigs add no --kernel one --initramfs huge", 1, "does not fit"),
+    ],
+)
+def test_a_failed_add_leaves_no_record(agent, line, status, reason):
+    listing = f"{line.split()[0]} ls"
+    before = [one["uid"] for one in run(agent, listing)]
+    failure = run(agent, line, status)
+    assert reason in failure["error"]
+    assert not failure["changed"]
+    assert [one["uid"] for one in run(agent, listing)] == before
+
+
+def test_a_failed_set_brings_the_old_kernel_back(agent):
+    run(agent, "bootconfigs add pair --kernel one --initramfs one --cmdline old")
+    before = run(agent, "bootconfigs show pair")
+    assert not run(agent, "bootconfigs set pair --kernel two --initramfs huge --cmdline new", 1)["changed"]
+    assert run(agent, "bootconfigs show pair") == before
+
+
+def test_a_file_of_the_store_is_registered_and_not_copied(agent):
+    path = agent.directory / "store/folder/site image"
+    path.parent.mkdir()
+    path.write_text("one")
+    os.symlink(path, "link")
+    names = set(os.listdir(path.parent.parent))
+    for number, typed in enumerate((path, "link", "folder/site image")):
+        content = run(agent, f"images add site{number} '{typed}'")["content"]
+        assert (content["filename"], content["size"]) == ("folder/site image", 3)
+        assert content["chksum"] == f"sha256:{hashlib.sha256(b'one').hexdigest()}"
+    assert set(os.listdir(path.parent.parent)) == names
+    path.write_text("two")
+    assert run(agent, f"images set site0 --content '{path}'")["content"]["chksum"] != content["chksum"]
+
+    run(agent, "bootconfigs add by-url --cmdline 'root=http://head/folder/site image'")
+    assert "by-url still names the old file" in run(agent, "images set site0 --content one")["warnings"][0]
+
+
+@pytest.mark.parametrize("chksum", [None, f"sha1:{hashlib.sha1(b'one').hexdigest()}"])
+async def test_add_knows_the_content_of_a_record_that_was_written_by_hand(agent, chksum):
+    name = f"hand-{bool(chksum)}"
+    (agent.directory / "store" / name).write_text("one")
+    await agent.data("POST", "/images", {"name": name, "content": {"filename": name, "chksum": chksum}})
+    assert not run(agent, f"images add {name} one")["changed"]
+    assert run(agent, f"images add {name} two", 1)["code"] == "exists"
+
+
+def test_set_with_the_same_file_replaces_a_damaged_copy(agent):
+    stored(agent, run(agent, "images add damaged one")["content"]).write_text("eno")
+    assert stored(agent, run(agent, "images set damaged --content one")["content"]).read_text() == "one"
+
+
+def test_a_frozen_image_changes_only_with_no_frozen(agent):
+    assert run(agent, "images add ice one --frozen --parent p")["frozen"]
+    assert not run(agent, "images add ice one --frozen")["changed"]
+    for line in ("images set ice --content two", "images rm ice --yes --force"):
+        assert run(agent, line, 1)["error"].endswith("cw-headctl images set ice --no-frozen")
+    run(agent, "images set ice --no-frozen --content huge", 1)
+    assert run(agent, "images show ice")["frozen"]
+    after = run(agent, "images set ice --no-frozen --content two --unset parent --name water")
+    assert (after["frozen"], after["parent"], after["name"]) == (False, "", "water")
+
+
+@pytest.mark.parametrize(
+    ("command", "file", "link"),
+    [
+        ("images", "one", "--image booted"),
+        ("images", "one", "--cmdline root=https://head/api/v1/image/booted/content"),
+        ("repos", "--url http://a --url http://b", "--cmdline inst.repo=https://head/api/v1/repo/booted/content"),
+    ],
+)
+def test_rm_of_what_a_boot_configuration_boots_needs_force(agent, command, file, link):
+    run(agent, f"{command} add booted {file}")
+    run(agent, f"bootconfigs add user {link}")
+    assert not run(agent, f"bootconfigs add user {link}")["changed"]
+    assert run(agent, f"{command} show booted")["booted_by"] == ["user"]
+    assert "boot configuration user boots it" in run(agent, f"{command} rm booted --yes", 1)["error"]
+    assert "user still boots it" in run(agent, f"{command} rm booted --yes --force")["warnings"][0]
+    assert ctl(agent.unix, "bootconfigs", "show", "user").returncode == 0
+    run(agent, "bootconfigs rm user --yes")
+
+
+def test_an_agent_without_uploads_gets_no_record(tmp_path):
+    route = f"GET /head/files/stat?filename={quote(os.path.realpath('one'), safe='')}"
+    answers = {route: refused(404, "this path does not exist", "no-such-path")}
+    with scripted(tmp_path, answers) as old:
+        assert "another version" in ctl(old.socket, "images", "add", "a", "one").stderr
+    assert len(old.requests) == 1
+
+
+async def test_after_a_kill_the_old_content_is_in_force_and_nothing_stays(tmp_path):
+    config, store = configure(tmp_path / "head"), tmp_path / "head/store"
+    with ready(config) as killed, socket.socket(socket.AF_UNIX) as sock:
+        old = run(killed, "images add a one")["content"]
+        await killed.data("POST", "/images", {"name": "interrupted"})
+        sock.connect(str(killed.unix))
+        sock.sendall(b"PUT /image/a/content HTTP/1.1\r\nHost: h\r\nContent-Length: 9000000\r\n\r\n" + bytes(3 << 20))
+        await wait_for(lambda: any(part.stat().st_size for part in store.glob(".upload-*.part")))
+        killed.process.kill()
+    (store / "renamed").write_text("An upload that was killed between its rename and its record.")
+    upload_traces.create_mark(store, "renamed")
+    with ready(config) as restarted:
+        await wait_for(lambda: set(os.listdir(store)) - {".trash"} == {old["filename"]})
+        assert run(restarted, "images show a")["content"] == old
+        assert run(restarted, "images add interrupted two")["content"]["size"] == 3
