@@ -16,8 +16,9 @@ from agent.config import ConfigError, load
 from agent.config.system_files import AGENT_UNIT
 from agent.ctl.agent_client import request
 from agent.ctl.head_lookup import with_witnesses
-from agent.ctl.output import eprint, format_count, sanitize
+from agent.ctl.output import eprint, format_count
 from agent.ctl.result import CliError, CommandResult, ExitStatus, after_changes, degraded_if
+from agent.ctl.screen import sanitize
 from agent.log.message_ids import MESSAGE_IDS
 
 _KEY_CHANGED_EVENT = "Head key changed"

@@ -11,8 +11,7 @@ from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Any, TextIO
 
 from agent.ctl.result import CliError, CommandResult, ExitStatus
-from agent.ctl.screen import Table, Variant, Verbatim
-from agent.ctl.screen import sanitize as sanitize
+from agent.ctl.screen import Table, Variant, Verbatim, sanitize
 
 if TYPE_CHECKING:
     from agent.ctl.terminal import Terminal

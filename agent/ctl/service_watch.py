@@ -3,15 +3,18 @@
 from __future__ import annotations
 
 import json
+import sys
 import time
 from argparse import Namespace
 from typing import Any
 
 from agent.base.service_names import short_name
 from agent.ctl.event_stream import read_events
-from agent.ctl.output import eprint, sanitize
-from agent.ctl.result import CliError, ExitStatus
+from agent.ctl.output import eprint, format_result
+from agent.ctl.result import CliError, CommandResult, ExitStatus
+from agent.ctl.screen import Variant
 from agent.ctl.service_names import UnknownServiceError, get_services
+from agent.ctl.service_rows import with_state
 
 _ACTION = "watch the services"
 
@@ -73,11 +76,19 @@ def _print_event(arguments: Namespace, names: set[str], event: str, data: Any) -
     elif arguments.json:
         _print_json(event, service=data)
     else:
-        for service in services:
-            state = f"{service['active_state']} ({service['sub_state']})" if "active_state" in service else "-"
-            fields = (service["name"], service.get("status", "gone"), state, service.get("result") or "")
-            name, status, state, result = (sanitize(str(field)) for field in fields)
-            print(f"{_now()}  {name:<28} {status:<5} {state:<24} {result}".rstrip(), flush=True)
+        result = CommandResult(None, lines=[_format_event(service) for service in services])
+        print(*format_result(result, sys.stdout), sep="\n", flush=True)
+
+
+def _format_event(service: dict[str, Any]) -> Variant:
+    """A pipe gets the words of systemd, and a terminal the state with its reason."""
+    name, systemd, state = service["name"], "-", "gone"
+    if "active_state" in service:
+        row = with_state(service)
+        systemd = f"{row['active_state']} ({row['sub_state']})"
+        state = row["state"] + (f": {row['reason']}" if row["state"] != "ready" else "")
+    line = f"{_now()}  {name:<28} {service.get('status', 'gone'):<5} {systemd:<24} {service.get('result') or ''}"
+    return Variant(line.rstrip(), f"{time.strftime('%H:%M:%S')}  {name:<28} {state}")
 
 
 def _print_json(event: str, **fields: Any) -> None:

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import io
 import re
-import textwrap
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import Any
@@ -29,7 +28,8 @@ _STYLES = {word: colour for colour, words in _COLOURS.items() for word in words.
 _GAP = 2
 _LEAST_PROSE, _LEAST_EXTRA, _LEAST_WHOLE = 24, 12, 8
 """The widths below which a column is of no use."""
-_QUOTED = re.compile(r"`[^`]{1,60}`")
+_WORD = re.compile(r"( *)((?:`[^`]{1,60}`|[^ ])+)")
+"""A word with the spaces before it. A short text in backquotes counts as one word."""
 _LABEL = re.compile(r" *-> |.{0,22}?\S {2,}| *")
 """The beginning of a line, below which its other lines stay empty: an arrow, a label, or the indentation."""
 
@@ -97,11 +97,14 @@ class Terminal:
                 yield from (Text(margin + one) for one in rest)
 
     def _wrap(self, text: str, margin: int) -> list[str]:
-        width = max(self.width - margin, _LEAST_WHOLE)
-        text = self._printable(self.name_heads(with_ages(text, self.now)))
-        text = _QUOTED.sub(lambda match: match[0].replace(" ", "\0"), text)  # No line ends within quotes.
-        lines = textwrap.wrap(text, width, break_long_words=False, break_on_hyphens=False)
-        return [line.replace("\0", " ") for line in lines] or [""]
+        """Wrap between words. rich would cut a long word, and textwrap does not know wide characters."""
+        lines = [""]
+        for space, word in _WORD.findall(self._printable(self.name_heads(with_ages(text, self.now)))):
+            if lines[-1] and margin + cell_len(lines[-1] + space + word) > self.width:
+                lines.append(word)
+            else:
+                lines[-1] += space + word
+        return lines
 
     def _cell(self, column: str, value: Any) -> str:
         text = format_age(value, self.now) if isinstance(value, Time) else "-" if value is None else str(value)

@@ -91,6 +91,24 @@ def test_commands_and_verbatim_lines_are_not_wrapped() -> None:
     assert Terminal(20, NOW).render(lines) == lines
 
 
+def test_lines_are_wrapped_below_their_label_and_by_cells() -> None:
+    lines = Terminal(26, NOW).render(["warning  日本語 日本語 日本語 add `10.0.0.1 head1`"])
+    assert lines == ["warning  日本語 日本語", "         日本語 add", "         `10.0.0.1 head1`"]
+
+
+@pytest.mark.parametrize(
+    ("text", "seconds", "shown"),
+    [
+        (f"down since {NOON}.", 200, "down for 3 min."),
+        (f"paused until {NOON}", -4 * 3600 + 1, "paused for another 4 h"),
+        (f"it ended at {NOON}, too", 200, "it ended 3 min ago, too"),
+        (f"Removed {NOON}.tar and a/{NOON}", 200, f"Removed {NOON}.tar and a/{NOON}"),
+    ],
+)
+def test_times_in_sentences_are_ages(text: str, seconds: int, shown: str) -> None:
+    assert Terminal(80, NOW + seconds).render([text]) == [shown]
+
+
 def test_text_of_users_stays_text() -> None:
     text = f"[red]:smile:[/] {HOSTILE}"
     shown = "[red]:smile:[/] a?[2Jb?31mc??d?x"

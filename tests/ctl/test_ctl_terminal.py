@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import os
+import pty
+import re
 import signal
 import subprocess
 import sys
@@ -49,6 +52,26 @@ def test_progress_is_shown_at_a_terminal(tmp_path: Path) -> None:
         seen.set()
         assert session.wait() == 0
     assert session.output.endswith("\x1b[2KNo file is unused.\r\n")
+
+
+@pytest.mark.parametrize("terminal", ["xterm", "dumb"])
+def test_a_transfer_shows_its_bytes_on_one_line(terminal: str) -> None:
+    program = (
+        "from agent.ctl.progress import show_transfer\n"
+        "with show_transfer('upload [red]:smile:\\x07' + 'x' * 90, 2**31) as transfer: transfer.advance(2**30)"
+    )
+    screen, side = pty.openpty()
+    environment = {**os.environ, "TERM": terminal, "COLUMNS": "80", "NO_COLOR": "1", "PYTHONUTF8": "1"}
+    subprocess.run([sys.executable, "-c", program], cwd=ROOT, env=environment, stderr=side, check=True)
+    os.write(side, b"end")
+    output = b""
+    while not output.endswith(b"end"):
+        output += os.read(screen, 65536)
+    os.close(side)
+    os.close(screen)
+    frames = re.sub(r"\x1b\[[\d;?]*\w", "", output.decode()).splitlines()
+    assert max(map(len, frames)) <= 80
+    assert any("upload [red]:smile:?" in frame and "1.0/2.0 GiB" in frame for frame in frames) is (terminal != "dumb")
 
 
 def test_ctrl_c_says_that_a_change_may_continue(tmp_path: Path) -> None:

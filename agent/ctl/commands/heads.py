@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-import contextlib
 import time
 from argparse import ArgumentParser, Namespace
+from collections.abc import Collection
 from typing import Any
 from urllib.parse import urlsplit
 
@@ -15,7 +15,7 @@ from agent.ctl.head_lookup import find_head, find_roles, name_heads, with_witnes
 from agent.ctl.output import check_plan_not_grown, confirm, format_count, is_for_screen
 from agent.ctl.parser import add_command, add_config_option, add_subcommands, parse_seconds, set_command
 from agent.ctl.result import CliError, CommandResult, ExitStatus, degraded_if
-from agent.ctl.screen import Extra, Table, Variant, Verbatim, age
+from agent.ctl.screen import Extra, Prose, Table, Variant, Verbatim, age
 from agent.ctl.sole_files import KEEP_ITS_DISK, as_field, describe_sole_files, request_sole_files
 
 _STATE_ORDER = ("down", "unknown", "suspect", "maintenance", "up")
@@ -23,6 +23,7 @@ _HIDDEN = ("ca_pem", "generation", "edition", "joined_with")
 """Fields of a head that only --json shows: a long one, and three constants."""
 _EXACT = ("uid", "description", "ssh_public")
 """Fields that a terminal shows as they are."""
+_ROLES_TIMEOUT = 5.0
 _POLL_INTERVAL = 0.5
 """Seconds between two requests of --wait."""
 _DISTRUST = "Do not trust its copies. Upload these files again."
@@ -267,34 +268,38 @@ def _get_head(arguments: Namespace, doing: str) -> dict[str, dict[str, Any]]:
 
 
 def _head_table(arguments: Namespace, reply: ApiResponse) -> Table:
-    heads, members = with_witnesses(reply), None
-    if len(heads) > 1:
-        with contextlib.suppress(CliError):  # Only the report knows the roles.
-            members = request(arguments.agent, "GET", "/head/doctor", doing="get the roles", timeout=3.0).data.get(
-                "members"
-            )
-    names, roles, rows = name_heads(heads), find_roles(members), []
+    heads = with_witnesses(reply)
+    names, roles, rows = name_heads(heads), _ask_roles(arguments, heads), []
     for uid, head in sorted(heads.items(), key=lambda item: (_STATE_ORDER.index(item[1]["state"]), names[item[0]])):
-        ages = head.get("heard_by") or {}
-        recent = sum(seconds < reply.meta.get("timeout", 10.0) for seconds in ages.values())
-        heard = f"{recent} of {len(reply.data.keys() | ages.keys()) - 1}" if ages else None
-        role = roles.get(uid, "unknown" if len(heads) > 1 and not members else None)
+        role = roles.get(uid)
         if uid not in reply.data:
             role = "witness, leader" if role == "leader" else "witness"
-        address = urlsplit(head["url"] or "").hostname
-        rows.append(
-            (
-                names[uid],
-                head["state"],
-                age(head.get("since")),
-                role,
-                heard,
-                age(head.get("last_seen")),
-                head.get("version"),
-                address,
-            )
-        )
-    return Table(("name", "state", "for", "role", "heard by", "last seen", Extra("version"), Extra("address")), rows)
+        ages = head.get("heard_by") or {}
+        heard = _count_listeners(ages, reply) if ages else None
+        since, last_seen, address = age(head.get("since")), age(head.get("last_seen")), urlsplit(head["url"] or "")
+        row = (names[uid], head["state"], since, role, heard, last_seen, head.get("version"), address.hostname)
+        rows.append((*row, head["description"] or None))
+    columns = ["name", "state", "for", "role", "heard by", "last seen", Extra("version"), Extra("address")]
+    if any(not (head["description"] or names[uid]).startswith(names[uid]) for uid, head in heads.items()):
+        columns.append(Prose("description"))  # It is not usable as a name.
+    return Table(columns, [row[: len(columns)] for row in rows])
+
+
+def _ask_roles(arguments: Namespace, uids: Collection[str]) -> dict[str, str]:
+    """Return the roles in the database, which only the report has. A single head needs none."""
+    if len(uids) == 1:
+        return {}
+    try:
+        report = request(arguments.agent, "GET", "/head/doctor", doing="get the roles", timeout=_ROLES_TIMEOUT).data
+    except CliError:
+        return dict.fromkeys(uids, "unknown")
+    has_members = report.get("members") or (report.get("database") or {}).get("adopted")
+    return find_roles(report.get("members")) if has_members else dict.fromkeys(uids, "unknown")
+
+
+def _count_listeners(ages: dict[str, float], reply: ApiResponse) -> str:
+    others = len(reply.data.keys() | ages.keys()) - 1  # A removed head still hears the others.
+    return f"{sum(seconds < reply.meta.get('timeout', 10.0) for seconds in ages.values())} of {others}"
 
 
 def _down_table(heads: list[dict[str, Any]]) -> Table:
@@ -309,9 +314,7 @@ def _head_row(head: dict[str, Any], reply: ApiResponse) -> tuple[Any, ...]:
     if ages and head["state"] == "down":
         heard = f"not for {last:.1f} s"
     elif ages:
-        others = len(reply.data.keys() | ages.keys()) - 1  # A removed head still hears the others.
-        recent = sum(age < reply.meta.get("timeout", 10.0) for age in ages.values())
-        heard = f"{recent} of {others}, {last:.1f} s ago"
+        heard = f"{_count_listeners(ages, reply)}, {last:.1f} s ago"
     return (head["uid"], head["state"], head["description"], heard, head["last_seen"], head["since"], head["url"])
 
 
