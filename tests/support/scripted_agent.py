@@ -98,6 +98,7 @@ def scripted(directory: Path, answers: Answers) -> Iterator[Script]:
 
     class Server(socketserver.ThreadingUnixStreamServer):
         daemon_threads = False
+        request_queue_size = 64  # A command asks all heads at once.
 
     with Server(str(script.socket), Handler) as server:
         thread = threading.Thread(target=server.serve_forever, args=(0.02,))

@@ -117,5 +117,5 @@ def on_screen(socket: Path, *words: str, columns: int = 80, encoding: str = "utf
             contextlib.redirect_stdout(stream),
             contextlib.redirect_stderr(stream),
         ):
-            main(["--socket", str(socket), *words])
+            main(["--socket", str(socket), "--timeout", "60", *words])
         return reading.result(TIMEOUT).decode(encoding).splitlines()

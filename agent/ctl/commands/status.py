@@ -54,8 +54,8 @@ def _add_services(result: CommandResult, agent: AgentEndpoint) -> None:
     found = ask_heads(agent, [head["uid"] for head in heads if head["state"] != "down" or head["uid"] == own], own)
     grid = format_grid(dict(sorted(_name_heads(heads).items(), key=lambda item: item[1])), found)
     if troubled := [uid for uid in find_troubled(found) if uid != own]:
-        where = f"--head {troubled[0]}" if len(troubled) == 1 else "--all-heads"
-        grid.append(f"A service on {', '.join(troubled)} needs attention. To see why: cw-headctl {where} status")
+        command = f"cw-headctl --head {troubled[0]} status" if len(troubled) == 1 else "cw-headctl --all-heads status"
+        grid.append(f"A service on {', '.join(troubled)} needs attention. To see why: {command}")
         result.header_lines = [
             Variant(line, "This head is well, but see the services below.") if line == _ALL_WELL else line
             for line in result.header_lines
