@@ -35,6 +35,7 @@ from agent.heads.own_certificate import CertificateService, find_addresses
 from agent.heartbeat.build import Heartbeats, build_heartbeats
 from agent.heartbeat.service import HeartbeatService
 from agent.images.build import Images, build_images
+from agent.images.copies.build import build_copies, build_copy_records
 from agent.peers.client import HttpPeerClient
 from agent.services.build import Services, build_services
 from agent.tls.server_tls import ServerTls
@@ -88,8 +89,12 @@ async def build_agent(
     )  # fmt: skip
     upgrade = await build_upgrade(runtime, database, registry)
     tokens = build_tokens(runtime, store, registry, ssh_key_path, upgrade.records.unlisted_tokens_end)
-    files = build_files(runtime, store, registry, heads, upgrade.records, services.units.clock_is_synchronized)
-    images: Images = build_images(runtime, store, registry, peers, heads, files)
+    copy_records = build_copy_records(runtime, store)
+    files = build_files(
+        runtime, store, registry, heads, (upgrade.records, copy_records.kept), services.units.clock_is_synchronized
+    )
+    copies = build_copies(runtime, store, registry, peers, heads, files, copy_records)
+    images: Images = build_images(runtime, store, registry, peers, heads, files, copies.upkeep)
     maintenance = build_maintenance(
         runtime,
         store,
@@ -139,7 +144,7 @@ async def build_agent(
         tasks=[doctor.watch_ignored],
     )
 
-    features = (heads, heartbeats, cluster, files, images, maintenance, tokens, upgrade, agent)
+    features = (heads, heartbeats, cluster, files, copies, images, maintenance, tokens, upgrade, agent)
     access = ClusterAccess(
         peers, heads.service.all, lambda: store.staleness, lambda: registry.problem, lambda: cluster.clock_check.problem
     )

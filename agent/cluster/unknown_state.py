@@ -11,7 +11,7 @@ from agent.base.shell import shell_quote
 _WITHOUT_RECORDS = (
     *(".*", "lost+found", "*.damaged", "backups", "backups.kept"),
     *("uid", "address", "services.json", "platform.json", "ignored-findings.json", "text-files.json"),
-    "holders.json",
+    *("holders.json", "checksums.json", "replaced-files.json"),
     *("unused-images.json", "pruned"),
     *("*.key", "*.pem", "*.crl", "issued"),
     *("etcd.yaml", "etcd.data", "etcd.begins", "etcd.needs-reload"),

@@ -27,6 +27,7 @@ from agent.config.values import (
     PATH,
     PERCENT,
     PLATFORM_URL,
+    RATE,
     UID,
     UNIT_PATTERNS,
     URLS,
@@ -211,6 +212,7 @@ class FilesConfig:
     reserve: DiskShare = key(
         DiskShare(percent=2), DISK_SHARE, "What uploads and copies from other heads leave free on the store's disk."
     )
+    fetch_rate: int = key(0, RATE, "How fast this head fetches files from other heads.")
     keep: tuple[str, ...] = key((), FILE_PATTERNS, "Files that are never removed, even if no object refers to them.")
     platform_url: str = key(
         "",

@@ -128,6 +128,12 @@ def _url(text: str, *, keep_slash: bool = False) -> str:
     return url
 
 
+def _parse_rate(text: str) -> int:
+    rate = _ANY_SIZE.parse(text.removesuffix("/s"))
+    _require(rate == 0 or rate >= MIN_RATE)
+    return rate
+
+
 def _parse_path(text: str) -> Path:
     _require(text.startswith("/") and text.isprintable() and ".." not in Path(text).parts)
     return Path(text)
@@ -200,6 +206,11 @@ PERCENT: ValueType[int] = ValueType(
     "a percentage between 1% and 100%", lambda text: number(1, 100).parse(text.removesuffix("%").strip()), "{}%".format
 )
 _ANY_SIZE = size(0, 2**60)
+MIN_RATE = 64 * 1024
+"""Bytes a second. A head drops a client that reads much more slowly."""
+RATE: ValueType[int] = ValueType(
+    "bytes a second such as 50M, at least 64K, or 0 for no limit", _parse_rate, _ANY_SIZE.format
+)
 DISK_SHARE: ValueType[DiskShare] = ValueType(
     "a size such as 10G, or a percentage of the disk such as 2%",
     lambda text: DiskShare(percent=PERCENT.parse(text)) if text.endswith("%") else DiskShare(_ANY_SIZE.parse(text)),

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 
 from agent.base.state_file import JsonStateFile
@@ -11,7 +11,7 @@ from agent.files import platform_objects, text_files
 from agent.files.disk.dev_store import TrustingFileStore
 from agent.files.disk.local_store import LocalFileStore
 from agent.files.file_service import FileService
-from agent.files.file_store import ObjectSource
+from agent.files.file_store import FileStore, ObjectSource
 from agent.files.findings import file_checks
 from agent.files.metrics import file_metrics
 from agent.files.platform_client import PlatformClient
@@ -26,6 +26,7 @@ from agent.records.record_store import RecordStore
 class Files(Feature, frozen=True, kw_only=True):
     """The files of this head."""
 
+    store: FileStore
     service: FileService
     references: References
 
@@ -35,10 +36,10 @@ def build_files(
     store: RecordStore,
     registry: HeadRegistry,
     heads: Heads,
-    old_objects: ObjectSource,
+    other_sources: Sequence[ObjectSource],
     clock_is_synchronized: Callable[[], Awaitable[bool]],
 ) -> Files:
-    """`old_objects` are the objects that an upgrade has not yet added to the records."""
+    """`other_sources` keep files, as the records and the platform do."""
     live, clock, state = runtime.live, runtime.clock, runtime.live.config.state.directory
     store_type = TrustingFileStore if live.mode.trusts_every_filesystem else LocalFileStore
     file_store = store_type(live.config.files.root)
@@ -48,7 +49,7 @@ def build_files(
         client.fetch_objects, file_store.stat_files, JsonStateFile(state / platform_objects.STATE_FILE), live, clock
     )
     references = References(
-        [RecordObjects(store, live, clock, clock_is_synchronized), platform, old_objects],
+        [RecordObjects(store, live, clock, clock_is_synchronized), platform, *other_sources],
         lambda: references_unknown_reason(live.config),
         file_store,
         JsonStateFile(state / text_files.STATE_FILE),
@@ -67,6 +68,7 @@ def build_files(
     )
     store.on_change(service.on_change)
     return Files(
+        store=file_store,
         service=service,
         references=references,
         routes=routes(service, references, platform, live),

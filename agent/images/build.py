@@ -12,7 +12,7 @@ from agent.images import content_routes, holder_routes, image_watch, pruned_reco
 from agent.images.dead_uploads import DeadUploads
 from agent.images.holders import STATE_FILE, Holders
 from agent.images.image_usage import UsageService
-from agent.images.inventory import OwnFiles
+from agent.images.inventory import LocalCopies, OwnFiles
 from agent.images.object_types import object_records
 from agent.images.pruner import Pruner
 from agent.images.routes import routes
@@ -32,12 +32,18 @@ class Images(Feature, frozen=True, kw_only=True):
 
 
 def build_images(
-    runtime: Runtime, store: RecordStore, registry: HeadRegistry, peers: HttpPeerClient, heads: Heads, files: Files
+    runtime: Runtime,
+    store: RecordStore,
+    registry: HeadRegistry,
+    peers: HttpPeerClient,
+    heads: Heads,
+    files: Files,
+    copies: LocalCopies,
 ) -> Images:
     """Build the objects, and the view of their files on all heads."""
     live, clock, state = runtime.live, runtime.clock, runtime.live.config.state.directory
     objects = object_records(store)
-    own_files = OwnFiles(files.references, files.service.missing)
+    own_files = OwnFiles(files.references, files.service.missing, copies)
     holders = Holders(
         own_files,
         lambda: registry.members,

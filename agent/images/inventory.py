@@ -33,8 +33,8 @@ class InventoryAnswer(Struct, frozen=True):
 class LocalCopies(Protocol):
     """What the transfers and the checks of checksums know about this head's copies."""
 
-    def is_arriving(self, filename: str) -> bool:
-        """Return whether a missing file is being fetched, or will be without a command."""
+    async def arriving(self) -> set[str]:
+        """Return the files that are being fetched, or would be without a command if they were missing."""
         ...
 
     def failure(self, filename: str) -> str | None:
@@ -62,7 +62,7 @@ class OwnFiles:
         """Return the state of the files of these fields."""
         filenames, copies = {use.filename for use in uses}, self._copies
         # Before the look into the store, because a transfer may end meanwhile.
-        arriving = set(filter(copies.is_arriving, filenames)) if copies else set()
+        arriving = await copies.arriving() if copies else set()
         unusable = await self._missing.check(uses)
         damaged = await copies.damaged() if copies else set()
         failures = {use.filename: why for use in unusable if copies and (why := copies.failure(use.filename))}

@@ -14,7 +14,7 @@ from typing_extensions import override
 from agent.base.environment import Clock
 from agent.base.errors import NotFound, Unavailable
 from agent.config import LiveConfig
-from agent.peers.http import client_session, open_stream, send_request
+from agent.peers.http import STREAM_BUFFER, client_session, open_stream, send_request
 from agent.peers.messages import CREDENTIALS_CHANGED, MAX_RESPONSE_BYTES, PeerClient, PeerResponse
 from agent.tls.ca_certificates import parse_cas
 from agent.tls.client_contexts import cluster_context
@@ -87,9 +87,9 @@ class HttpPeerClient(PeerClient):
     @override
     @asynccontextmanager
     async def stream(
-        self, uid: str, path: str, headers: Mapping[str, str]
+        self, uid: str, path: str, headers: Mapping[str, str], *, buffer: int = STREAM_BUFFER
     ) -> AsyncIterator[PeerResponse | AsyncIterator[bytes]]:
-        """Open a stream of another head. Raises Unavailable or NotFound."""
+        """Open a stream of another head, and read up to twice `buffer` bytes ahead. Raises Unavailable or NotFound."""
         target = self.target(uid)
 
         async def check_credentials(chunks: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
@@ -100,7 +100,7 @@ class HttpPeerClient(PeerClient):
 
         async with (
             client_session(target.context, self.ack_timeout, uid) as client,
-            open_stream(client, f"head {uid}", target.url, path, headers) as answer,
+            open_stream(client, f"head {uid}", target.url, path, headers, buffer) as answer,
         ):
             yield answer if isinstance(answer, PeerResponse) else check_credentials(answer)
 

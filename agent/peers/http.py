@@ -23,6 +23,8 @@ CONNECT_TIMEOUT = 3.0
 """Seconds for TCP and TLS."""
 STREAM_TIMEOUT = 45.0
 """Seconds without data after which a stream is broken. Agents send data every 15 seconds."""
+STREAM_BUFFER = 64 * 1024
+"""Bytes, for a stream of events."""
 HAPPY_EYEBALLS_DELAY = 0.1
 """Seconds before the next address of a name is tried in parallel."""
 _THIN_LINEAR_TIMEOUTS = 16
@@ -100,16 +102,18 @@ async def send_request(
 
 @asynccontextmanager
 async def open_stream(
-    client: aiohttp.ClientSession, name: str, url: str, path: str, headers: Mapping[str, str]
+    client: aiohttp.ClientSession, name: str, url: str, path: str, headers: Mapping[str, str], buffer: int
 ) -> AsyncIterator[PeerResponse | AsyncIterator[bytes]]:
     """Open a stream of an agent. Yields its chunks, or the response if it is JSON. Raises Unavailable.
 
-    aiohttp buffers at most 128 KiB. If the caller reads slowly, the other agent closes the stream.
+    aiohttp reads up to twice `buffer` bytes ahead. If the caller reads slowly, the other agent closes the stream.
     """
     all_headers = {"Accept-Encoding": "identity", **headers}
     try:
         async with asyncio.timeout(2 * CONNECT_TIMEOUT):
-            response = await client.get(api_url(url, path), headers=all_headers, allow_redirects=False)
+            response = await client.get(
+                api_url(url, path), headers=all_headers, allow_redirects=False, read_bufsize=buffer
+            )
     except CLIENT_ERRORS as err:
         raise Unavailable(f"{name} cannot be reached at {url}: {describe_error(err)}", code="unreachable") from err
     async with response:

@@ -27,6 +27,7 @@ _MODULES = (
     "images.usage_routes",
     "images.content_routes",
     "images.holder_routes",
+    "images.copies.routes",
     "cluster.peer_routes",
 )
 

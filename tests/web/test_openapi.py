@@ -92,14 +92,14 @@ def test_a_body_is_described_with_its_fields() -> None:
     assert made["components"]["schemas"]["Shape"]["additionalProperties"] is False
 
 
-def test_only_a_clean_has_an_optional_body() -> None:
+def test_few_routes_have_an_optional_body() -> None:
     optional = {
         f"{method.upper()} {path}"
         for path, item in DOCUMENT["paths"].items()
         for method, operation in item.items()
         if not operation.get("requestBody", {"required": True}).get("required")
     }
-    assert optional == {"POST /database/clean"}
+    assert optional == {"POST /database/clean", "POST /head/files/sync", "POST /head/files/verify"}
 
 
 def test_every_error_code_is_listed() -> None:

@@ -8,6 +8,7 @@ from typing import Any
 from urllib.parse import quote
 
 from agent.base.formatting import format_bytes
+from agent.ctl import file_copies
 from agent.ctl.agent_client import ApiResponse, request
 from agent.ctl.output import check_plan_not_grown, confirm, format_count
 from agent.ctl.parser import add_command, add_subcommands, set_command
@@ -39,6 +40,7 @@ def add_arguments(parser: ArgumentParser) -> None:
     references.add_argument("filename", metavar="FILE", nargs="?", help="only this file")
     summary = "List needed files that are missing or incomplete, and missing images; status 3 if there are some"
     add_command(commands, "missing", list_missing, summary)
+    file_copies.add_commands(commands)
     summary = "Confirm that the platform has no files of a kind on purpose"
     empty = add_command(commands, "accept-empty", accept_empty, summary, scope="this head", changes=True, root=True)
     empty.add_argument("kind", choices=("images", "bootconfigs", "repos"), help="the kind without files")

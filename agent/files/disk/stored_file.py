@@ -38,12 +38,15 @@ class StoredFile:
             start += len(block)
             yield block
 
-    async def checksum(self, algorithm: str = DEFAULT_ALGORITHM) -> Checksum:
-        """Hash the whole file. A cancellation ends this after one block."""
+    async def checksum(
+        self, algorithm: str = DEFAULT_ALGORITHM, on_progress: Callable[[int], object] = int
+    ) -> Checksum:
+        """Hash the whole file, and tell `on_progress` the bytes so far. A cancellation ends this after one block."""
         hasher = Hasher(algorithm)
         done = 0
         while done < self.size:
             done += len(await self._read(done, min(BLOCK_BYTES, self.size - done), hasher.update))
+            on_progress(done)
         return hasher.checksum
 
     async def _read(self, offset: int, length: int, use: Callable[[bytes], object] = len) -> bytes:

@@ -1,0 +1,1 @@
+"""The same files on every head: fetching, checking and repairing the copies of this head."""

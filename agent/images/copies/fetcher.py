@@ -1,0 +1,211 @@
+"""Fetches one file from other heads. It gets its name only when its checksum is right."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import time
+from collections import Counter
+from collections.abc import AsyncGenerator, Awaitable, Callable
+from contextlib import aclosing
+from dataclasses import dataclass, field
+from typing import NamedTuple
+
+import structlog
+
+from agent.base.checksums import Checksum
+from agent.base.errors import Conflict, NoSpace, Unavailable
+from agent.config import LiveConfig
+from agent.files.disk.incoming_file import IncomingFile, receive_file
+from agent.images.copies.catalog import Catalog, NamedFile
+from agent.images.copies.outcome import Cause, CopyFailed, FileProgress
+from agent.images.copies.parts import Parts
+from agent.images.copies.sources import Sources
+
+log = structlog.get_logger()
+
+STALL_BYTES, STALL_TIMEOUT = 64 * 1024, 20.0
+"""A source has stalled if it sends fewer bytes in so many seconds."""
+_STEPS_PER_SECOND = 8
+_MAX_REASONS = 4
+
+
+class Fetched(NamedTuple):
+    """A file that has arrived. `source` is None if an earlier attempt had fetched all of it."""
+
+    status: os.stat_result
+    checksum: Checksum
+    source: str | None
+
+
+class _SourceFailed(Exception):
+    """One source cannot deliver. Another one may."""
+
+
+@dataclass(slots=True)
+class _Transfer:
+    file: NamedFile
+    rate: Callable[[], int]
+    make_way: Callable[[], Awaitable[None]]
+    progress: FileProgress
+    senders: set[str | None] = field(default_factory=set)
+    """The heads that have sent the bytes of the part. None stands for an earlier attempt."""
+
+
+class Pacer:
+    """Spaces the pieces of a transfer. A pause of the sender is not made up for by a burst."""
+
+    def __init__(self) -> None:
+        self._next = 0.0
+
+    def delay(self, size: int, rate: int, now: float) -> float:
+        """Return the seconds to wait before `size` more bytes, at `rate` bytes a second. 0 is no limit."""
+        if not rate:
+            return 0.0
+        self._next = max(self._next or now, now - 1 / _STEPS_PER_SECOND) + size / rate
+        return max(0.0, self._next - now)
+
+
+class Fetcher:
+    """Runs one transfer at a time: its caller sees to that."""
+
+    def __init__(
+        self, sources: Sources, catalog: Catalog, parts: Parts, live: LiveConfig, stall_timeout: float = STALL_TIMEOUT
+    ) -> None:
+        self._sources = sources
+        self._catalog = catalog
+        self._parts = parts
+        self._live = live
+        self._stall_timeout = stall_timeout
+        self.progress: FileProgress | None = None
+        self.received_bytes = 0
+        self.results = Counter({"done": 0, "failed": 0})
+
+    async def fetch(self, file: NamedFile, rate: Callable[[], int], make_way: Callable[[], Awaitable[None]]) -> Fetched:
+        """Fetch a file from the first head that can deliver. Raises CopyFailed, and Unavailable without the records.
+
+        `rate` returns the limit in bytes a second. `make_way` is called between the verification and the rename.
+        """
+        self.progress = FileProgress(file.filename, "fetch", total=file.size)
+        try:
+            fetched = await self._try_sources(_Transfer(file, rate, make_way, self.progress))
+        except CopyFailed:
+            self.results["failed"] += 1
+            raise
+        finally:
+            self.progress = None
+        self.results["done"] += 1
+        return fetched
+
+    async def _try_sources(self, transfer: _Transfer) -> Fetched:
+        ranked, reasons = self._sources.rank()
+        for uid in ranked:
+            try:
+                return await self._try_source(transfer, uid)
+            except _SourceFailed as err:
+                reasons[uid] = str(err)
+                if transfer.progress.source == uid:
+                    log.warning(
+                        "Source of a file failed", filename=transfer.file.filename, head_uid=uid, reason=str(err)
+                    )
+            except NoSpace as err:
+                raise CopyFailed(Cause.NO_SPACE, err.reason) from err
+            except (Conflict, Unavailable) as err:
+                raise CopyFailed(Cause.CHANGED if err.code == "exists" else Cause.STORE, err.reason) from err
+        told = [f"head {uid}: {reason}" for uid, reason in sorted(reasons.items())]
+        more = [f"and {len(told) - _MAX_REASONS} more"] if len(told) > _MAX_REASONS else []
+        reason = f"no head can send it ({'; '.join(told[:_MAX_REASONS] + more)})" if told else "there is no other head"
+        raise CopyFailed(Cause.NO_SOURCE, reason)
+
+    async def _try_source(self, transfer: _Transfer, uid: str) -> Fetched:
+        file = transfer.file
+        checksum, size = (file.checksum, file.size) if file.checksum and file.size else await self._measure(uid, file)
+        if file.checksum not in (None, checksum):
+            raise _SourceFailed("its copy is damaged")
+        # To continue a part, all of it is hashed again. That is not done for a head that cannot send the last byte.
+        async with aclosing(self._read(uid, file.filename, max(0, size - 1))) as chunks:
+            await anext(chunks, None)
+        while (fetched := await self._receive(transfer, uid, checksum, size)) is None:
+            if await self._measure(uid, file) != (checksum, size):
+                raise _SourceFailed("its copy has changed, or has not the recorded size")
+            if transfer.senders == {uid}:
+                raise _SourceFailed("its copy is intact, but arrived damaged")
+            transfer.senders.clear()  # Another head, or a power failure, has spoilt the beginning.
+        return fetched
+
+    async def _measure(self, uid: str, file: NamedFile) -> tuple[Checksum, int]:
+        try:
+            return await self._sources.measure(uid, file.filename)
+        except Unavailable as err:
+            raise _SourceFailed(err.reason) from err
+
+    async def _receive(self, transfer: _Transfer, uid: str, checksum: Checksum, size: int) -> Fetched | None:
+        """Complete the part, and give it its name. Returns None, and deletes it, if its checksum is wrong."""
+        files, filename = self._live.config.files, transfer.file.filename
+        name = self._parts.add(filename, checksum)
+        async with receive_file(
+            files.root, name, size, files.reserve, algorithm=checksum.algorithm, resumable=True
+        ) as part:
+            transfer.senders = {None} if part.size else set()
+            transfer.progress.done, transfer.progress.total = part.size, size
+            while (before := part.size) < size:
+                try:
+                    await self._append(transfer, uid, part, size)
+                except _SourceFailed as err:
+                    is_broken = isinstance(err.__cause__, Unavailable)
+                    if not is_broken or part.size - before < STALL_BYTES:  # Otherwise the same head goes on.
+                        raise
+            if await part.finish() != checksum:
+                part.discard()
+                return None
+            await self._check_still_named(transfer.file)
+            await transfer.make_way()
+            return Fetched(await part.rename(filename), checksum, transfer.progress.source)
+
+    async def _append(self, transfer: _Transfer, uid: str, part: IncomingFile, size: int) -> None:
+        """Append what one connection brings. Raises _SourceFailed unless the part is complete then."""
+        pacer = Pacer()
+        async with aclosing(self._read(uid, transfer.file.filename, part.size)) as chunks:
+            async for chunk in chunks:
+                if part.size + len(chunk) > size:
+                    raise _SourceFailed(f"its copy has more than {size} bytes")
+                transfer.senders.add(uid)
+                transfer.progress.source = uid
+                start = 0
+                while start < len(chunk):
+                    rate = transfer.rate()
+                    piece = chunk[start : start + (rate // _STEPS_PER_SECOND or len(chunk))]
+                    if delay := pacer.delay(len(piece), rate, time.monotonic()):
+                        await asyncio.sleep(delay)
+                    await self._check_still_named(transfer.file)
+                    await part.write(piece)
+                    start += len(piece)
+                    self.received_bytes += len(piece)
+                    transfer.progress.done = part.size
+        if part.size < size:
+            raise _SourceFailed(f"its copy has only {part.size} of {size} bytes")
+
+    async def _read(self, uid: str, filename: str, offset: int) -> AsyncGenerator[bytes, None]:
+        """Yield a head's bytes. Only the time spent waiting for that head counts towards a stall."""
+        waited, count = 0.0, 0
+        try:
+            async with aclosing(self._sources.read(uid, filename, offset)) as chunks:
+                while True:
+                    began = time.monotonic()
+                    async with asyncio.timeout(self._stall_timeout - waited):
+                        chunk = await anext(chunks, None)
+                    if chunk is None:
+                        return
+                    waited, count = waited + time.monotonic() - began, count + len(chunk)
+                    if count >= STALL_BYTES:
+                        waited, count = 0.0, 0
+                    yield chunk
+        except TimeoutError:
+            raise _SourceFailed("it has stalled") from None
+        except Unavailable as err:
+            raise _SourceFailed(err.reason) from err
+
+    async def _check_still_named(self, file: NamedFile) -> None:
+        now = (await self._catalog.files()).get(file.filename)
+        if now is None or now.checksum != file.checksum:
+            raise CopyFailed(Cause.CHANGED, "its record changed during the transfer")

@@ -1,0 +1,132 @@
+"""Runs of `files sync` and `files verify`. They can take hours, so a request only starts one."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Sequence
+from contextlib import suppress
+from uuid import uuid4
+
+from msgspec import Struct
+
+from agent.base.errors import AgentError, Conflict, NotFound
+from agent.images.copies.outcome import FileProgress, Outcome
+
+MAX_RUNNING_JOBS = 8
+MAX_ENDED_JOBS = 16
+"""The number of ended jobs whose results can still be read."""
+POLL_TIMEOUT = 0.5
+"""Seconds for which a request waits for the end of a job."""
+
+ProgressOf = Callable[[str], FileProgress | None]
+"""Returns the work on a file, or the work that it waits for."""
+
+
+class JobStatus(Struct, frozen=True):
+    """A job that has handled `done` of `total` files. `files` is empty until its end. `reason`: why it ended early."""
+
+    id: str
+    running: bool
+    done: int
+    total: int
+    progress: FileProgress | None
+    files: Sequence[Outcome]
+    changed: bool
+    reason: str | None
+
+
+class Job:
+    """Calls `work` for each file. It returns None for a file that no object names any more."""
+
+    def __init__(self, filenames: Sequence[str], work: Callable[[str], Awaitable[Outcome | None]]) -> None:
+        self.id = uuid4().hex
+        self.ended = asyncio.Event()
+        self._filenames = filenames
+        self._work = work
+        self._done = 0
+        self._outcomes: list[Outcome] = []
+        self._reason: str | None = None
+        self._scope: asyncio.Timeout | None = None
+
+    async def run(self) -> None:
+        """Do the work, unless the job is cancelled."""
+        try:
+            async with asyncio.timeout(None) as self._scope:
+                while self._reason is None and self._done < len(self._filenames):
+                    if outcome := await self._work(self._filenames[self._done]):
+                        self._outcomes.append(outcome)
+                    self._done += 1
+        except TimeoutError:
+            if self._reason is None:
+                raise
+        except AgentError as err:
+            self._reason = err.reason
+        finally:
+            self.ended.set()
+
+    def cancel(self) -> None:
+        """End the job early."""
+        if self._reason is None and not self.ended.is_set():
+            self._reason = "it was cancelled"
+            if self._scope is not None:
+                self._scope.reschedule(0)
+
+    def status(self, progress: ProgressOf) -> JobStatus:
+        """Return the status."""
+        running = not self.ended.is_set()
+        current = self._filenames[self._done : self._done + 1]
+        return JobStatus(
+            self.id,
+            running,
+            self._done,
+            len(self._filenames),
+            progress(current[0]) if running and current else None,
+            () if running else self._outcomes,
+            any(outcome.action for outcome in self._outcomes),
+            self._reason,
+        )
+
+
+class Jobs:
+    """The running jobs, and the last that have ended."""
+
+    def __init__(self, progress: ProgressOf) -> None:
+        self._progress = progress
+        self._jobs: dict[str, Job] = {}
+        self._new: asyncio.Queue[Job] = asyncio.Queue()
+
+    async def run(self) -> None:
+        """Run the jobs. Never returns."""
+        async with asyncio.TaskGroup() as group:
+            while True:
+                group.create_task((await self._new.get()).run())
+
+    async def start(self, job: Job) -> JobStatus:
+        """Start a job, and return what `status` does. Raises Conflict (`busy`)."""
+        ended = [one.id for one in self._jobs.values() if one.ended.is_set()]
+        if len(self._jobs) - len(ended) >= MAX_RUNNING_JOBS:
+            reason = f"{MAX_RUNNING_JOBS} runs of `files sync` and `files verify` have not ended. Wait for one"
+            raise Conflict(reason, code="busy")
+        for old in ended[:-MAX_ENDED_JOBS]:
+            del self._jobs[old]
+        self._jobs[job.id] = job
+        self._new.put_nowait(job)
+        return await self.status(job.id)
+
+    async def status(self, job_id: str) -> JobStatus:
+        """Return the status of a job when it has ended, or after `POLL_TIMEOUT`. Raises NotFound."""
+        job = self._find(job_id)
+        with suppress(TimeoutError):
+            async with asyncio.timeout(POLL_TIMEOUT):
+                await job.ended.wait()
+        return job.status(self._progress)
+
+    async def cancel(self, job_id: str) -> JobStatus:
+        """End a job early, and return what `status` does. Raises NotFound."""
+        self._find(job_id).cancel()
+        return await self.status(job_id)
+
+    def _find(self, job_id: str) -> Job:
+        if job_id not in self._jobs:
+            raise NotFound("this job is not known: the agent may have restarted. Start it again, and it continues")
+        return self._jobs[job_id]

@@ -1,0 +1,115 @@
+"""The route that sends a file to another head, and those of `files sync` and `files verify`."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterable
+from typing import Annotated, Literal
+
+from msgspec import Meta, Struct
+
+from agent.config import LiveConfig
+from agent.config.values import MIN_RATE
+from agent.files.disk.stored_file import open_stored_file
+from agent.files.typed_names import names_in_store
+from agent.images.copies.jobs import Jobs, JobStatus
+from agent.images.copies.service import CopyService
+from agent.images.copies.sources import CONTENT_PATH, JOBS_PATH, VERIFY_PATH
+from agent.web.file_response import FILE_TYPE, send_file
+from agent.web.request_context import RequestContext, Result, invalid_field
+from agent.web.router import Route, RouteAccess
+
+Filenames = Annotated[tuple[str, ...], Meta(description="Only these files. Empty: all that objects name")]
+
+
+class VerifyRequest(Struct, frozen=True, forbid_unknown_fields=True):
+    """`read`: the files with a `recorded` checksum; those of them that have `changed` since they were read; `all`."""
+
+    filenames: Filenames = ()
+    read: Literal["recorded", "changed", "all"] = "recorded"
+
+
+class SyncRequest(Struct, frozen=True, forbid_unknown_fields=True):
+    """`repair` names the damaged files that may be replaced. `rate` replaces `files.fetch_rate`: bytes a second."""
+
+    filenames: Filenames = ()
+    repair: tuple[str, ...] = ()
+    rate: Annotated[int, Meta(ge=0, le=2**60)] | None = None
+
+
+@Route(
+    "GET",
+    CONTENT_PATH,
+    RouteAccess.OTHER_HEAD,
+    parameters=("filename",),
+    data=bytes,
+    media_types=(FILE_TYPE,),
+    has_transient_refusals=True,
+)
+async def send_copy(request: RequestContext, copies: CopyService, live: LiveConfig) -> Result:
+    """Send a file that an object names to another head. Supports Range."""
+    filename = request.query_param("filename")
+    await copies.check_may_send(filename)
+    async with open_stored_file(live.config.files.root, filename) as file:
+        return await send_file(request, file)
+
+
+@Route("POST", VERIFY_PATH, RouteAccess.KNOWN_HEAD, body=VerifyRequest, body_optional=True, data=JobStatus, status=202)
+async def start_verify(request: RequestContext, copies: CopyService, jobs: Jobs, live: LiveConfig) -> Result:
+    """Start a job that compares this head's files with their recorded checksums."""
+    body = await request.body_as(VerifyRequest, optional=True)
+    job = await copies.verify_job(await _names_in_store(live, body.filenames), body.read)
+    return _started(await jobs.start(job))
+
+
+@Route(
+    "POST",
+    "/head/files/sync",
+    RouteAccess.KNOWN_HEAD,
+    flags=("dry_run",),
+    body=SyncRequest,
+    body_optional=True,
+    data=JobStatus,
+    status=202,
+)
+async def start_sync(request: RequestContext, copies: CopyService, jobs: Jobs, live: LiveConfig) -> Result:
+    """Start a job that fetches missing files from other heads, and repairs the named ones."""
+    body = await request.body_as(SyncRequest, optional=True)
+    if body.rate and body.rate < MIN_RATE:
+        raise invalid_field("rate", f"must be at least {MIN_RATE} bytes a second, or 0 for no limit")
+    filenames, repairs = await _names_in_store(live, body.filenames), await _names_in_store(live, body.repair)
+    if repairs:
+        request.audit_fields["filename"] = repairs
+    job = await copies.sync_job(filenames, set(repairs), body.rate, dry_run=request.flag("dry_run"))
+    return _started(await jobs.start(job))
+
+
+@Route("GET", JOBS_PATH + "/{job}", RouteAccess.KNOWN_HEAD, data=JobStatus)
+async def show_job(request: RequestContext, jobs: Jobs) -> Result:
+    """Show the progress or the result of a sync or a verification. Waits half a second for its end."""
+    return Result(await jobs.status(request.path_param("job")))
+
+
+@Route("DELETE", JOBS_PATH + "/{job}", RouteAccess.KNOWN_HEAD, data=JobStatus)
+async def cancel_job(request: RequestContext, jobs: Jobs) -> Result:
+    """End a sync or a verification. A later sync continues its transfer."""
+    return Result(await jobs.cancel(request.path_param("job")))
+
+
+def _started(status: JobStatus) -> Result:
+    return Result(status, status=202, headers={"Location": f"/api/v1{JOBS_PATH}/{status.id}"})
+
+
+async def _names_in_store(live: LiveConfig, typed: Iterable[str]) -> list[str]:
+    return await asyncio.to_thread(names_in_store, typed, live.config.files.root)
+
+
+def routes(copies: CopyService, jobs: Jobs, live: LiveConfig) -> list[Route]:
+    """Return the routes about this head's copies."""
+    return [
+        send_copy.bind(copies, live),
+        start_verify.bind(copies, jobs, live),
+        start_sync.bind(copies, jobs, live),
+        show_job.bind(jobs),
+        cancel_job.bind(jobs),
+    ]

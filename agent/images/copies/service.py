@@ -1,0 +1,236 @@
+"""Checks, fetches and repairs this head's copies, one file at a time."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Collection, Mapping, Sequence
+from functools import partial
+
+import structlog
+from msgspec.structs import replace
+
+from agent.base.errors import AgentError, Conflict, NotFound
+from agent.config import LiveConfig
+from agent.files.file_store import FileStore
+from agent.files.references import References
+from agent.files.trash import TrashService
+from agent.images.copies.catalog import Catalog, NamedFile, list_named_files
+from agent.images.copies.checker import Checker, Reading, Stamp
+from agent.images.copies.fetcher import Fetcher
+from agent.images.copies.jobs import Job
+from agent.images.copies.outcome import Cause, CopyFailed, CopyState, FileProgress, Outcome
+from agent.images.copies.parts import Parts
+from agent.images.platform_commands import PLATFORM_COMMANDS
+
+log = structlog.get_logger()
+
+
+def in_order(files: Collection[NamedFile]) -> list[str]:
+    """Return the filenames, the smallest file first: a kernel does not wait for an image."""
+    return [file.filename for file in sorted(files, key=lambda one: (one.size is None, one.size or 0, one.filename))]
+
+
+class CopyService:
+    """This head's copies. Methods raise Unavailable if the records or the store cannot be read."""
+
+    def __init__(
+        self,
+        catalog: Catalog,
+        checker: Checker,
+        fetcher: Fetcher,
+        parts: Parts,
+        store: FileStore,
+        trash: TrashService,
+        references: References,
+        is_witness: Callable[[], bool],
+        live: LiveConfig,
+    ) -> None:
+        self._catalog = catalog
+        self._checker = checker
+        self._fetcher = fetcher
+        self._parts = parts
+        self._store = store
+        self._trash = trash
+        self._references = references
+        self._is_witness = is_witness
+        self._live = live
+        self._transferring = asyncio.Lock()
+        self._rates: dict[str, int] = {}
+        """The limits that a sync has set for the files that it waits for."""
+        self.failures: dict[str, Outcome] = {}
+        """The files whose last fetch or repair failed."""
+        self.settled = asyncio.Event()
+        """Set when a copy was fetched, or needs another look."""
+
+    def check_has_store(self) -> None:
+        """Raise Conflict on a witness."""
+        if self._is_witness():
+            raise Conflict("this machine is a witness, which stores no files", code="witness")
+
+    def check_may_add(self) -> None:
+        """Raise Conflict if the agent must not add files to this head's store."""
+        self.check_has_store()
+        config = self._live.config
+        if config.store_from_platform:
+            raise Conflict(
+                f"{config.files.root} {'may be' if config.store_doubt else 'is'} the platform's file store, to which "
+                f"the agent adds no file. Use the platform's command: {PLATFORM_COMMANDS['image']} --help",
+                code="platform-store",
+            )
+
+    async def check_may_send(self, filename: str) -> None:
+        """Raise NotFound or Conflict unless another head may have this head's copy."""
+        self.check_has_store()
+        file = (await self._catalog.files()).get(filename)
+        if file is None:
+            raise NotFound("none of its objects names the file", code="no-file")
+        copy = await self._checker.check(file, "none")
+        if copy.state is CopyState.MISSING:
+            raise NotFound("it does not have the file", code="no-file")
+        if copy.state is CopyState.DAMAGED:
+            raise Conflict("its copy is damaged", code="damaged")
+        if file.checksum and None not in (file.size, copy.size) and file.size != copy.size:
+            raise Conflict(f"its copy has {copy.size} bytes instead of {file.size}", code="damaged")
+
+    async def named_files(self, *, cached: bool = True) -> Mapping[str, NamedFile]:
+        """Return the files that the records name, and those of the platform's objects."""
+        files = self._live.config.files
+        if not files.platform_url:
+            return await self._catalog.files()
+        return await asyncio.to_thread(list_named_files, await self._references.objects(cached=cached), files.root)
+
+    async def damaged(self) -> set[str]:
+        """Return the files that differed from their checksums, and have not changed since."""
+        if not (differing := await self._checker.differing()):
+            return set()
+        files = await self.named_files()
+        states = await self._checker.look([files[name] for name in differing if name in files])
+        self.settled.set()  # A copy with the old size and time may have been put over one.
+        return {name for name, state in states.items() if state is CopyState.DAMAGED}
+
+    def progress(self, filename: str) -> FileProgress | None:
+        """Return the work on this file, or else the work that it may wait for."""
+        running = [one for one in (self._checker.progress, self._fetcher.progress) if one is not None]
+        return min(running, key=lambda one: one.filename != filename, default=None)
+
+    async def verify_job(self, filenames: Sequence[str], reading: Reading) -> Job:
+        """Return a job that checks these files, or all. Raises Conflict and NotFound."""
+        self.check_has_store()
+        files = await self.named_files(cached=False)
+        return Job(_select(files, filenames), lambda filename: self._checker.check(files[filename], reading))
+
+    async def sync_job(
+        self, filenames: Sequence[str], repairs: Collection[str], rate: int | None, *, dry_run: bool
+    ) -> Job:
+        """Return a job that fetches these files, or all, and replaces those of `repairs` that are damaged.
+
+        `rate` is bytes a second. Raises Conflict and NotFound.
+        """
+        self.check_may_add()
+        files = await self._catalog.files()
+        selected = _select(files, filenames)
+        if dry_run:
+            return Job(selected, lambda filename: self._checker.check(files[filename], "changed"))
+
+        async def work(filename: str) -> Outcome | None:
+            if rate is not None:
+                self._rates[filename] = rate  # It also applies to a transfer that is running.
+            try:
+                outcome = await self.bring(filename, may_repair=filename in repairs)
+            finally:
+                self._rates.pop(filename, None)
+            if outcome is not None and outcome is self.failures.get(filename):
+                log_failure(outcome)
+            return outcome
+
+        return Job(selected, work)
+
+    async def bring(self, filename: str, *, may_repair: bool = False) -> Outcome | None:
+        """Fetch a file if it is missing. Returns None if no record names it."""
+        if (file := (await self._catalog.files()).get(filename)) is None:
+            return None
+        copy = await self._checker.check(file, "changed")
+        if not _needs_transfer(copy, may_repair=may_repair):
+            return copy
+        async with self._transferring:
+            try:
+                outcome = await self._bring(file, may_repair=may_repair)
+            except CopyFailed as err:
+                copy = await self._checker.check(file, "changed")  # A head that shares the directory may have won.
+                if _needs_transfer(copy, may_repair=True):
+                    self.failures[filename] = replace(copy, cause=err.cause, reason=err.reason)
+                    return self.failures[filename]
+                outcome = copy
+        self.failures.pop(filename, None)
+        self.settled.set()
+        if copy.state is CopyState.MISSING and outcome.state is CopyState.INTACT and not outcome.action:
+            return replace(outcome, action="fetched")  # By the transfer that this call waited for.
+        return outcome
+
+    async def delete_needless_parts(self) -> None:
+        """Delete the parts that no fetch will continue."""
+        async with self._transferring:
+            files = await self._parts.files_with_parts((await self._catalog.files()).values())
+            states = await self._checker.look(files)
+            await self._parts.sweep(
+                [file for file in files if states[file.filename] in (CopyState.MISSING, CopyState.DAMAGED)]
+            )
+
+    async def _bring(self, file: NamedFile, *, may_repair: bool) -> Outcome:
+        name = file.filename
+        copy = await self._checker.check(file, "changed")
+        if copy.state is CopyState.MISSING and await self._trash.restore_referenced([name]):
+            # If it differs, it goes back to the trash: nobody has put it into the store on purpose.
+            copy, may_repair = replace(await self._checker.check(file, "changed"), action="restored"), True
+        if not _needs_transfer(copy, may_repair=may_repair):
+            return copy
+        is_repair = copy.state is CopyState.DAMAGED
+        if not is_repair and await self._store.stat_files([name]):
+            raise CopyFailed(Cause.STORE, "a link that leads nowhere has its name. Remove the link")
+        stamp = await self._checker.last_stamp(name) if is_repair else None
+        fetched = await self._fetcher.fetch(
+            file,
+            lambda: self._rates.get(name, self._live.config.files.fetch_rate),
+            partial(self._displace, name, stamp),
+        )
+        await self._checker.remember(file, fetched.status, fetched.checksum)
+        size = fetched.status.st_size
+        if is_repair:
+            await self._trash.measure()
+            log.warning("File repaired: the copy that differed is in the trash", filename=name, head_uid=fetched.source)
+        else:
+            log.info("File fetched", filename=name, bytes=size, head_uid=fetched.source)
+        state = CopyState.INTACT if file.checksum else CopyState.UNCHECKED
+        return Outcome(name, state, size, str(fetched.checksum), "repaired" if is_repair else "fetched", fetched.source)
+
+    async def _displace(self, filename: str, stamp: Stamp | None) -> None:
+        """Move a damaged copy to the trash, if it is still the one that was read."""
+        try:
+            self.check_may_add()
+            for copy in await self._store.stat_files([filename]) if stamp else ():
+                if not copy.is_regular:
+                    raise CopyFailed(Cause.STORE, "it is a link, and a repair replaces only regular files")
+                if Stamp(copy.inode, copy.size, copy.mtime, copy.ctime) != stamp:
+                    raise CopyFailed(Cause.CHANGED, "it has changed since it was checked")
+                await self._store.prepare_removal()
+                if obstacle := (await self._store.move_to_trash([copy]))[0]:
+                    raise CopyFailed(Cause.STORE, f"the damaged copy {obstacle.reason}")
+        except AgentError as err:
+            raise CopyFailed(Cause.STORE, err.reason) from err
+
+
+def log_failure(outcome: Outcome) -> None:
+    """Write to the journal that a file was not fetched."""
+    log.warning("File not fetched", filename=outcome.filename, cause=str(outcome.cause), reason=outcome.reason)
+
+
+def _needs_transfer(copy: Outcome, *, may_repair: bool) -> bool:
+    """A copy with a `cause` cannot be fetched, for example because its checksum is not known."""
+    return copy.cause is None and (copy.state is CopyState.MISSING or (may_repair and copy.state is CopyState.DAMAGED))
+
+
+def _select(files: Mapping[str, NamedFile], filenames: Sequence[str]) -> list[str]:
+    if unknown := [name for name in filenames if name not in files]:
+        reason = f"no object names {unknown[0][:300]}. To list the files of all objects: cw-headctl files references"
+        raise NotFound(reason, code="no-file")
+    return in_order([files[name] for name in set(filenames)] or files.values())

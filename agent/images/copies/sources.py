@@ -1,0 +1,110 @@
+"""The other heads as sources of files."""
+
+from __future__ import annotations
+
+import random
+from collections.abc import AsyncGenerator, Callable, Mapping
+from urllib.parse import quote, urlencode
+
+import msgspec
+
+from agent.base.checksums import Checksum, parse_checksum
+from agent.base.errors import NotFound, Unavailable
+from agent.images.copies.jobs import JobStatus
+from agent.images.copies.outcome import CopyState
+from agent.peers.client import HttpPeerClient
+from agent.peers.head_status import ClusterView, HeadState, HeadStatus
+from agent.peers.messages import PeerResponse
+from agent.tls.cluster_members import ClusterMembers
+
+CONTENT_PATH, VERIFY_PATH, JOBS_PATH = "/head/files/content", "/head/files/verify", "/head/files/jobs"
+_BUFFER_BYTES = 2**20
+_MAX_IDLE_POLLS = 60
+"""Answers in a row without progress, after which a head that reads its copy has stalled."""
+_SILENT_STATES = (HeadState.SUSPECT, HeadState.UNKNOWN)
+_REFUSALS = {CopyState.MISSING: "it does not have the file", CopyState.DAMAGED: "its copy is damaged"}
+_TOO_OLD = "its agent is older than 0.3.0, and sends no files"
+
+
+def rank_sources(members: ClusterMembers, states: Mapping[str, HeadStatus]) -> tuple[list[str], dict[str, str]]:
+    """Return the heads to ask for a file, the best first, and why each of the others is not asked.
+
+    Among equals the order is random, so that the heads do not all ask the same one.
+    """
+    ranked, skipped = [], {}
+    for uid, head in members.heads.items():
+        if uid == members.self_uid or head.witness or not head.url:
+            continue
+        state = states[uid].state if uid in states else HeadState.UNKNOWN
+        if state is HeadState.DOWN:
+            skipped[uid] = "it is down"
+        elif (head.version or "").startswith("0.2."):
+            skipped[uid] = _TOO_OLD
+        else:
+            ranked.append((state in _SILENT_STATES, random.random(), uid))
+    return [uid for *_, uid in sorted(ranked)], skipped
+
+
+class Sources:
+    """Asks other heads for files. Methods raise Unavailable."""
+
+    def __init__(
+        self, peers: HttpPeerClient, members: Callable[[], ClusterMembers], view: Callable[[], ClusterView]
+    ) -> None:
+        self._peers = peers
+        self._members = members
+        self._view = view
+
+    def rank(self) -> tuple[list[str], dict[str, str]]:
+        """Return what `rank_sources` does now."""
+        return rank_sources(self._members(), self._view().statuses)
+
+    def heard(self) -> set[str]:
+        """Return the sources whose heartbeats arrive."""
+        states = self._view().statuses
+        return {uid for uid in self.rank()[0] if uid in states and states[uid].state not in _SILENT_STATES}
+
+    async def read(self, uid: str, filename: str, offset: int) -> AsyncGenerator[bytes, None]:
+        """Yield the bytes of a head's copy, from `offset` on."""
+        path = f"{CONTENT_PATH}?{urlencode({'filename': filename})}"
+        headers = {"Range": f"bytes={offset}-"} if offset else {}
+        try:
+            async with self._peers.stream(uid, path, headers, buffer=_BUFFER_BYTES) as answer:
+                if isinstance(answer, PeerResponse):
+                    raise _refusal(answer)
+                async for chunk in answer:
+                    yield chunk
+        except NotFound as err:
+            raise Unavailable(err.reason) from err
+
+    async def measure(self, uid: str, filename: str) -> tuple[Checksum, int]:
+        """Let a head read its copy. Returns the checksum and the size. A head with a damaged copy learns of it so."""
+        job = await self._ask_job(uid, "POST", VERIFY_PATH, {"filenames": [filename], "read": "all"})
+        idle = 0
+        while job.running:
+            before, job = job.progress, await self._ask_job(uid, "GET", f"{JOBS_PATH}/{quote(job.id, safe='')}")
+            idle = idle + 1 if job.progress == before else 0
+            if idle == _MAX_IDLE_POLLS:
+                raise Unavailable("it has stalled while it read its copy")
+        for copy in job.files:
+            if copy.state in _REFUSALS:
+                raise Unavailable(_REFUSALS[copy.state])
+            if (checksum := parse_checksum(copy.chksum)) and copy.size is not None and 0 <= copy.size < 2**63:
+                return checksum, copy.size
+        raise Unavailable("it cannot read its copy, or that is not a regular file in its store")
+
+    async def _ask_job(self, uid: str, method: str, path: str, body: object = None) -> JobStatus:
+        try:
+            response = await self._peers.request(uid, method, path, body)
+        except NotFound as err:
+            raise Unavailable(err.reason) from err
+        if response.status >= 400:
+            raise _refusal(response)
+        try:
+            return msgspec.convert(response.data, JobStatus)
+        except msgspec.ValidationError as err:
+            raise Unavailable(f"its answer has an unknown form: {err}") from err
+
+
+def _refusal(response: PeerResponse) -> Unavailable:
+    return Unavailable(_TOO_OLD if response.code == "no-such-path" else response.reason)

@@ -1,0 +1,157 @@
+"""What a head does for its copies without a command: it fetches uploaded files, and verifies awaited ones."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from contextlib import suppress
+from typing import NamedTuple
+
+from agent.base.errors import Conflict, Unavailable
+from agent.images.copies.catalog import Catalog, NamedFile
+from agent.images.copies.checker import Checker
+from agent.images.copies.fetcher import Fetcher
+from agent.images.copies.kept_files import KeptFiles
+from agent.images.copies.outcome import Cause, CopyState
+from agent.images.copies.service import CopyService, in_order, log_failure
+from agent.images.copies.sources import Sources
+from agent.records.record import OBJECT_KINDS, Kind
+
+LOOK_INTERVAL = 30.0
+"""Seconds between two looks into the store. No signal says that somebody has deleted a file."""
+FIRST_RETRY_DELAY, MAX_RETRY_DELAY = 1.0, 120.0
+"""Seconds. The delay doubles with each failure, and ends when a head comes back."""
+QUIET_FAILURES = 2
+"""Failures that are neither logged nor reported: the other heads may not have the new record yet."""
+_TICK = 1.0
+_PAUSE = 0.2
+"""Seconds after each round, so that a series of changes costs few rounds."""
+
+
+class Retry(NamedTuple):
+    """The failures in a row of one file, the monotonic time of its next attempt, and the cause in the journal."""
+
+    failures: int = 0
+    due: float = 0.0
+    logged: Cause | None = None
+
+    def after_failure(self, cause: Cause | None, now: float) -> Retry:
+        """Return the state after one more failure."""
+        delay = min(MAX_RETRY_DELAY, FIRST_RETRY_DELAY * 2 ** min(self.failures, 20))
+        return Retry(self.failures + 1, now + delay, cause if self.failures >= QUIET_FAILURES else None)
+
+
+class Upkeep:
+    """Two loops, because a transfer can take hours. It is also the `LocalCopies` of the inventory."""
+
+    def __init__(
+        self,
+        service: CopyService,
+        catalog: Catalog,
+        checker: Checker,
+        fetcher: Fetcher,
+        kept: KeptFiles,
+        sources: Sources,
+    ) -> None:
+        self._service = service
+        self._catalog = catalog
+        self._checker = checker
+        self._fetcher = fetcher
+        self._kept = kept
+        self._sources = sources
+        self._must_look = asyncio.Event()
+        self._retries: dict[str, Retry] = {}
+
+    def on_change(self, kinds: frozenset[Kind]) -> None:
+        """Look at once when objects change."""
+        if not kinds.isdisjoint(OBJECT_KINDS):
+            self._must_look.set()
+            self._service.settled.set()
+
+    async def arriving(self) -> set[str]:
+        """Return the files that are being fetched, and those that would be without a command if they were missing."""
+        progress = self._fetcher.progress
+        running = {progress.filename} if progress and progress.source else set()
+        failing = {name for name, retry in self._retries.items() if retry.failures > QUIET_FAILURES}
+        return running | {file.filename for file in await self._uploaded() if file.filename not in failing}
+
+    def failure(self, filename: str) -> str | None:
+        """Return why the last fetch of a file failed, or None."""
+        failed = self._service.failures.get(filename)
+        return failed.reason if failed else None
+
+    async def damaged(self) -> set[str]:
+        """Return the files that have failed the check of their checksum."""
+        return await self._service.damaged()
+
+    async def run_fetches(self) -> None:
+        """Fetch the uploaded files that are missing. Never returns."""
+        heard: set[str] = set()
+        next_look = 0.0
+        while True:
+            with suppress(Unavailable):  # The database and the store have findings of their own.
+                if self._retries:
+                    before, heard = heard, self._sources.heard()
+                    if heard - before:
+                        self._retries = {name: one._replace(due=0.0) for name, one in self._retries.items()}
+                now = time.monotonic()
+                if self._must_look.is_set() or min([next_look, *(one.due for one in self._retries.values())]) <= now:
+                    self._must_look.clear()
+                    next_look = now + LOOK_INTERVAL
+                    await self._fetch_missing()
+            await asyncio.sleep(_PAUSE)
+            await _wait(self._must_look, _TICK if self._retries else next_look - time.monotonic())
+
+    async def run_checks(self) -> None:
+        """Verify the files that replace others, and damaged ones that may have changed. Never returns."""
+        while True:
+            self._service.settled.clear()
+            with suppress(Unavailable):
+                for file in await self._kept.awaited():
+                    await self._checker.check(file, "changed")
+                await self._kept.awaited()
+                files = await self._service.named_files()
+                await self._checker.forget_others(files)
+                for filename in files.keys() & await self._checker.differing():
+                    await self._checker.check(files[filename], "changed")
+            await self._checker.save()
+            await asyncio.sleep(_PAUSE)
+            await _wait(self._service.settled, LOOK_INTERVAL)
+
+    async def _fetch_missing(self) -> None:
+        await self._service.delete_needless_parts()
+        files, failures = await self._catalog.files(), self._service.failures
+        uploaded = await self._uploaded()
+        states = await self._checker.look([*uploaded, *(files[name] for name in failures if name in files)])
+        for name in [name for name in failures if states.get(name) not in (CopyState.MISSING, CopyState.DAMAGED)]:
+            del failures[name]
+        missing = in_order([file for file in uploaded if states[file.filename] is CopyState.MISSING])
+        self._retries = {name: self._retries[name] for name in missing if name in self._retries}
+        for name in missing:
+            retry = self._retries.get(name, Retry())
+            if retry.due > time.monotonic():
+                continue
+            outcome = await self._service.bring(name)
+            if outcome is None or name not in failures:
+                self._retries.pop(name, None)
+            else:
+                self._retries[name] = retry.after_failure(outcome.cause, time.monotonic())
+                if self._retries[name].logged != retry.logged:
+                    log_failure(outcome)
+            if self._must_look.is_set():
+                return
+        await self._service.delete_needless_parts()
+
+    async def _uploaded(self) -> list[NamedFile]:
+        """Return the files that this head fetches by itself."""
+        try:
+            self._service.check_may_add()
+        except Conflict:
+            return []
+        return [file for file in (await self._catalog.files()).values() if file.is_uploaded and file.checksum]
+
+
+async def _wait(event: asyncio.Event, seconds: float) -> None:
+    with suppress(TimeoutError):
+        async with asyncio.timeout(seconds):
+            await event.wait()
