@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import time
 from argparse import ArgumentParser, Namespace, _SubParsersAction
 from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Any
 
 from agent.base.service_names import is_pattern
+from agent.config.system_files import AGENT_UNIT
 from agent.ctl.agent_client import get_cluster_info, request
 from agent.ctl.parser import add_command, parse_seconds
 from agent.ctl.result import CliError, CommandResult, ExitStatus, degraded_if
@@ -17,6 +19,9 @@ from agent.ctl.service_names import SERVICE_HELP, ServiceNames, is_old_version, 
 
 _ACTIONS = {"start": "", "stop": "", "restart": "", "reload": "", "enable": "start", "disable": "stop"}
 """The actions on services, each with the action that --now adds."""
+_WATCHED_ACTIONS = ("start", "restart", "reload")
+_SETTLE = 1.0
+"""Seconds. systemd calls these actions done before most programs have read their configuration."""
 
 
 def add_action_commands(commands: _SubParsersAction[ArgumentParser]) -> None:
@@ -32,9 +37,13 @@ def add_action_commands(commands: _SubParsersAction[ArgumentParser]) -> None:
         summary = f"{name.capitalize()} services, and wait for the result"
         action = add_command(commands, name, restart if name == "restart" else run_action, summary, changes=True)
         action.add_argument("service", metavar="SERVICE", nargs="+", action=ServiceNames, help=SERVICE_HELP)
-        action.set_defaults(action=name, now=False)
+        action.set_defaults(action=name, now=False, settle=None)
         if now:
             action.add_argument("--now", action="store_true", help=f"also {now} them")
+        if name in _WATCHED_ACTIONS or now in _WATCHED_ACTIONS:
+            rolling = f", and {DEFAULT_SETTLE:g} with --rolling" if name == "restart" else ""
+            text = f"how long to watch that they stay up (default: {_SETTLE:g}{rolling})"
+            action.add_argument("--settle", metavar="SECONDS", type=parse_seconds, help=text)
         if name == "restart":
             _add_rolling_options(action)
 
@@ -44,16 +53,14 @@ def _add_rolling_options(parser: ArgumentParser) -> None:
     parser.add_argument("--rolling", action="store_true", help=text)
     text = f"with --rolling: how long a service may take to be ready (default: {DEFAULT_WAIT:g})"
     parser.add_argument("--wait", metavar="SECONDS", type=parse_seconds, help=text)
-    text = f"with --rolling: how long it must stay ready (default: {DEFAULT_SETTLE:g})"
-    parser.add_argument("--settle", metavar="SECONDS", type=parse_seconds, help=text)
 
 
 def restart(arguments: Namespace) -> CommandResult:
     """Restart services: on one head, or with --rolling on all."""
     if arguments.rolling and not arguments.all_heads:
         raise CliError("--rolling takes one head after the other. Add --all-heads", ExitStatus.USAGE)
-    if not arguments.rolling and (arguments.wait, arguments.settle) != (None, None):
-        raise CliError("--wait and --settle work only with --rolling", ExitStatus.USAGE)
+    if not arguments.rolling and arguments.wait is not None:
+        raise CliError("--wait works only with --rolling", ExitStatus.USAGE)
     return restart_rolling(arguments) if arguments.rolling else run_action(arguments)
 
 
@@ -74,7 +81,10 @@ def run_action(arguments: Namespace) -> CommandResult:
     failed = {service["name"]: None for service, step in steps if step["result"] not in ("done", "skipped")}
     lines = [] if results else ["Nothing was done. To include a service that was skipped, name it."]
     down_again = _find_down_again(arguments, services)
-    lines += [f"{name} was started, and is down again." for name in down_again]
+    lines += [
+        f"{name} {'ended after its reload' if action == 'reload' else 'was started, and is down again'}."
+        for name in down_again
+    ]
     lines += [Verbatim(f"{service['name']}: {line}") for service, step in steps for line in step.get("journal", ())]
     if names := [*failed, *down_again]:
         lines.append(f"To see why: {logs_command(names)}")
@@ -112,23 +122,37 @@ def _explain_patterns(arguments: Namespace, doing: str) -> Iterator[None]:
 
 
 def _find_down_again(arguments: Namespace, services: list[dict[str, Any]]) -> list[str]:
-    """Return the services that failed right after a successful start. One that did its work and ended is fine."""
-    started = {
-        service["name"]: service.get("state")
-        for service in services
-        if service["status"] == "down"
-        and service["actions"][-1]["action"] in ("start", "restart")
-        and service["actions"][-1]["result"] == "done"
-    }
-    if all(started.values()):  # An agent of 0.2 tells no state.
-        return [name for name, state in started.items() if state in ("failed", "crashing")]
+    """Return the services that ended soon after a successful action, and give all their present state."""
+    watched = {service["name"]: service for service in services if _is_watched(service)}
+    if not watched:
+        return []
+    if any(service["status"] == "up" for service in watched.values()):
+        time.sleep(_SETTLE if arguments.settle is None else arguments.settle)
     try:
         current = request(arguments.agent, "GET", "/head/services", doing="list the services").data
     except CliError:
         return []  # The actions are done, and their results must be shown.
-    return [
-        row["name"] for row in current if row["name"] in started and row["active_state"] in ("failed", "activating")
-    ]
+    ended = []
+    for row in current:
+        if service := watched.get(row["name"]):
+            ended += [row["name"]] * _has_ended(service, row)
+            service.update({name: row[name] for name in ("status", "state", "reason", "command") if name in row})
+    return ended
+
+
+def _is_watched(service: dict[str, Any]) -> bool:
+    step = service["actions"][-1]
+    is_new = step.get("changed", service["status"] == "down")
+    return is_new and step["action"] in _WATCHED_ACTIONS and step["result"] == "done" and service["name"] != AGENT_UNIT
+
+
+def _has_ended(service: dict[str, Any], row: dict[str, Any]) -> bool:
+    """Compare the result of an action with the present row. A service that did its work and ended is fine."""
+    if "state" not in row:  # An agent of 0.2.
+        return row["active_state"] in ("failed", "activating")
+    was_started_again = row["restarts"] > 0 and service["actions"][-1]["action"] != "reload"  # A start resets it.
+    has_stopped = row["state"] == "stopped" and (service["status"] == "up" or row["should_run"])
+    return was_started_again or has_stopped or row["state"] in ("failed", "crashing", "no-process")
 
 
 def pause_restarts(arguments: Namespace) -> CommandResult:

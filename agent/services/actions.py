@@ -118,11 +118,11 @@ class ActionRunner:
             log.warning("Service action", unit=unit, **fields)
         return result
 
-    async def _observe(self, action: ServiceAction, unit: str) -> str | int | None:
-        """What an action can change: the state of the unit file, or `since` of a unit that runs. Otherwise None."""
+    async def _observe(self, action: ServiceAction, unit: str) -> list[str] | int | None:
+        """What an action can change: the states of unit files, or `since` of a unit that runs. Otherwise None."""
         if action not in _JOB_TYPES:
             with suppress(AgentError):
-                return await self._manager.file_state(unit)
+                return await self._manager.read_file_states(unit)
             return None
         known = self._find(unit)
         return None if known is None or known.active_state in ("inactive", "failed") else known.since
@@ -142,7 +142,8 @@ class ActionRunner:
         self._permissions.record(unit, is_refused=False)
         now = self._find(unit)
         has_failed = now is not None and now.active_state == "failed"
-        if job_result == "done" and starts and has_failed:
+        has_ended = now is None or now.has_ended
+        if job_result == "done" and ((starts and has_failed) or (action is ServiceAction.RELOAD and has_ended)):
             job_result = "failed"
         if job_result != "done":
             status = ActionStatus.TIMEOUT if job_result == "timeout" else ActionStatus.FAILED
@@ -150,7 +151,9 @@ class ActionRunner:
             return status, result_messages.describe_job_failure(action, unit, job_result, now, details)
         if action is ServiceAction.STOP:
             exit_description = (await self._details(unit)).exit_description if has_failed else ""
-            return ActionStatus.DONE, result_messages.describe_stop(before, exit_description)
+            return ActionStatus.DONE, result_messages.describe_stop(
+                unit, before, exit_description, await self._list_processes(unit)
+            )
         if starts and now is not None and now.active_state == "inactive" and not now.condition_met:
             return ActionStatus.SKIPPED, result_messages.describe_unmet_conditions(await self._details(unit))
         return ActionStatus.DONE, result_messages.describe_start(action, unit, before)
@@ -161,6 +164,13 @@ class ActionRunner:
             return await self._manager.read_details(unit)
         except AgentError:
             return UnitDetails()
+
+    async def _list_processes(self, unit: str) -> list[int]:
+        """The processes of a unit that is stopped. systemd refuses the call if it has unloaded the unit."""
+        known = self._find(unit)
+        with suppress(AgentError):
+            return await self._manager.list_processes(unit) if known is None or known.has_ended else []
+        return []
 
     async def _enable_or_disable(
         self, action: ServiceAction, unit: str, timeout: float

@@ -55,13 +55,21 @@ def advise_reset(unit: Unit) -> Advice:
     return Advice(f"run `{log_command(unit.name)}`, then `{command}`", command)
 
 
+def advise_thaw(unit: Unit) -> Advice:
+    """Advise how to let a frozen service continue."""
+    if unit.freezer_state != "frozen":
+        return advise_reading(unit.name, ", and thaw the slice that contains it")
+    command = f"systemctl thaw {shell_quote(unit.name)}"
+    return Advice(f"run `{command}`", command)
+
+
 def advise_start(facts: ServiceFacts, *, or_disable: bool = False) -> Advice:
     """Advise how to get a new process: a start of a service that is down, a restart of one that is active."""
     unit = facts.unit
-    verb = "restart" if unit.active_state == "active" else "start"
+    verb = "restart" if unit.active_state in ("active", "reloading") else "start"
     if unit.load_state != "loaded":
         return advise_repair(unit)
-    if unit.job_id or unit.active_state not in ("active", "inactive", "failed"):
+    if not unit.is_stuck_in_reload and (unit.job_id or unit.active_state not in ("active", "inactive", "failed")):
         return advise_reading(unit.name)  # systemd is at work on it.
     if unit.refuses_start or (verb == "restart" and unit.refuses_stop):
         return advise_reading(unit.name, f". Its unit file refuses a manual {verb}: only another unit can start it")

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 from agent.base.shell import shell_quote
 from agent.services.action_requests import ServiceAction
 from agent.services.unit_status import join_short_names
@@ -32,6 +34,8 @@ def describe_job_failure(
         return f"an assertion failed: {', '.join(details.conditions) or 'systemd does not say which'}. {look}"
     if job_result in _JOB_RESULTS:
         return f"{_JOB_RESULTS[job_result]}. {look}"
+    if action is ServiceAction.RELOAD and (now is None or now.has_ended):
+        return f"it ended during the reload, with {details.exit_description or 'no error'}. {look}"
     if action is ServiceAction.RELOAD:
         end = f" ({details.reload_exit})" if details.reload_exit else ""
         return f"its reload command failed{end}; it continues with its old settings. {look}"
@@ -44,11 +48,14 @@ def describe_unmet_conditions(details: UnitDetails) -> str:
     return f"a condition is not met, so it was not started: {', '.join(details.conditions) or 'see its unit file'}"
 
 
-def describe_stop(before: UnitDetails, exit_description: str) -> str | None:
+def describe_stop(unit: str, before: UnitDetails, exit_description: str, left_pids: Sequence[int]) -> str | None:
     """Describe the effects of a stop. `exit_description` is empty if the service ended without an error."""
     effects = [f"it ended with {exit_description}"] if exit_description else []
     if before.also_stops:
         effects.append(f"this stopped {join_short_names(before.also_stops)} too, which depends on it")
+    if left_pids:
+        pids = ", ".join(map(str, left_pids[:5])) + (", ..." if len(left_pids) > 5 else "")
+        effects.append(f"processes of it still run (PID {pids}). To end them: systemctl kill {shell_quote(unit)}")
     if before.triggered_by:
         names = " ".join(map(shell_quote, before.triggered_by))
         effects.append(f"{', '.join(before.triggered_by)} will start it again. Run: systemctl stop {names}")
@@ -60,6 +67,8 @@ def describe_start(action: ServiceAction, unit: str, before: UnitDetails) -> str
     effects = []
     if before.conflicts and action is not ServiceAction.RELOAD:
         effects.append(f"this stopped {join_short_names(before.conflicts)}: they conflict")
+    if before.also_stops and action is ServiceAction.RESTART:
+        effects.append(f"this restarts {join_short_names(before.also_stops)} too, which depends on it")
     if before.needs_daemon_reload:
         effects.append(
             "its unit files changed on disk after systemd loaded them, so it runs with the old settings. "

@@ -20,6 +20,7 @@ from agent.services.advice import (
     advise_repair,
     advise_reset,
     advise_start,
+    advise_thaw,
     advise_trigger,
 )
 from agent.services.service_facts import ServiceFacts
@@ -147,6 +148,8 @@ def _find_active_state(facts: ServiceFacts) -> tuple[ServiceState, str]:
     has_exited = unit.sub_state == "exited"
     if has_exited and unit.type != ONE_SHOT and (unit.was_killed or (unit.had_process and unit.type in _DAEMON_TYPES)):
         return ServiceState.NO_PROCESS, "its process has ended"
+    if _is_frozen(unit) or unit.is_stuck_in_reload:
+        return ServiceState.UNHEALTHY, "it does not work, although systemd calls it active"
     runs = "it has done its work, and left no process" if has_exited else "it runs"
     if health is None:
         return ServiceState.READY, runs
@@ -210,6 +213,12 @@ def _find_run_problem(facts: ServiceFacts, state: ServiceState, *, should_run: b
         detail = "its process has ended, but systemd still calls it active (exited)"
         level = Level.WARNING if facts.pause_reason else Level.FAILED
         return Problem("no-process", level, detail, advise_start(facts))
+    if _is_frozen(unit):
+        level = Level.WARNING if facts.pause_reason else Level.FAILED
+        return Problem("frozen", level, "it is frozen: its processes get no processor time", advise_thaw(unit))
+    if unit.is_stuck_in_reload:
+        detail = "its reload has not ended within systemd's time limit"
+        return Problem("reload-stuck", Level.WARNING, detail, advise_start(facts))
     if is_starting(unit):
         advice = Advice("wait; `systemctl list-jobs` shows which jobs come first", "systemctl list-jobs")
         return Problem("start-queued", Level.WARNING, "it is starting: systemd has queued its start", advice)
@@ -256,6 +265,10 @@ def _find_health_problem(facts: ServiceFacts) -> Problem | None:
     )
     advice = advise_start(facts) if health.restart_may_help else advise_reading(unit.name, correct)
     return Problem(HEALTH_CHECK_FAILED, Level.FAILED, detail, advice)
+
+
+def _is_frozen(unit: Unit) -> bool:
+    return unit.active_state == "active" and unit.freezer_state.startswith("frozen")
 
 
 def _describe_load_fault(unit: Unit) -> str:

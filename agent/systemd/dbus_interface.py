@@ -50,14 +50,17 @@ _PROPERTY_FIELDS = {
     "NRestarts": "restarts",
     "Result": "result",
     "ConditionResult": "condition_met",
+    "FreezerState": "freezer_state",
+    "ReloadResult": "reload_result",
 }
 """Property -> field of Unit."""
 _SIGNALLED_PROPERTIES = {
-    SERVICE_INTERFACE: ("MainPID", "NRestarts", "Result", "ExecMainCode"),
+    SERVICE_INTERFACE: ("MainPID", "NRestarts", "Result", "ReloadResult", "ExecMainCode"),
     UNIT_INTERFACE: (
         "ActiveState",
         "SubState",
         "Job",
+        "FreezerState",
         "ConditionResult",
         "ConditionTimestamp",
         "InactiveEnterTimestamp",

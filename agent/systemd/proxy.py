@@ -251,6 +251,9 @@ class SystemdProxy:
         )
         fields = {"main_pid": main_pid, "restarts": restarts, "result": result, "type": kind, "since": since}
         fields |= {"refuses_start": refuses_start, "refuses_stop": refuses_stop}
+        if active_state in ("active", "reloading"):
+            freezer_state, reload_result = await asyncio.gather(unit("FreezerState"), service("ReloadResult"))
+            fields |= {"freezer_state": freezer_state, "reload_result": reload_result}
         if active_state == "inactive":
             tested, met = await asyncio.gather(unit("ConditionTimestamp"), unit("ConditionResult"))
             fields["condition_met"] = not tested or bool(met)

@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+import asyncio
 import os
+import re
 import signal
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
+from pathlib import Path
 from typing import Any
 
 from agent.systemd.proxy import SystemdProxy
@@ -34,8 +37,10 @@ _START_DEPENDENCIES = ("Requires", "BindsTo", "Wants")
 _STOP_DEPENDENTS = ("RequiredBy", "RequisiteOf", "BoundBy", "ConsistsOf")
 _CONFLICTS = ("Conflicts", "ConflictedBy")
 _RELATIONS = {*_REQUIREMENTS, *_START_DEPENDENCIES, *_STOP_DEPENDENTS, *_CONFLICTS, "TriggeredBy"}
+_START_COMMANDS = ("ExecCondition", "ExecStartPre", "ExecStart", "ExecStartPost")
 _PROPERTIES = (
     *_RELATIONS,
+    *_START_COMMANDS,
     "ActiveEnterTimestampMonotonic",
     "ActiveExitTimestampMonotonic",
     "Asserts",
@@ -50,6 +55,8 @@ _PROPERTIES = (
     "NeedDaemonReload",
     "ReloadResult",
     "RestartPreventExitStatus",
+    "Result",
+    "Type",
     "StopWhenUnneeded",
 )
 _CLD_EXITED = 1
@@ -62,7 +69,8 @@ async def read_details(systemd: SystemdProxy, unit: str) -> UnitDetails:
     requires = _related_units(found, *_REQUIREMENTS)
     starts, conflicts = await _start_effects(systemd, unit, found, states)
     return UnitDetails(
-        exit_description=_format_exit(found.get("ExecMainCode", 0), found.get("ExecMainStatus", 0)),
+        exit_description=_failed_start_command(found)
+        or _format_exit(found.get("ExecMainCode", 0), found.get("ExecMainStatus", 0)),
         restart_prevented=_is_restart_prevented(found),
         reload_exit=_reload_exit(found),
         conditions=_failed_conditions([*found.get("Conditions", ()), *found.get("Asserts", ())]),
@@ -82,6 +90,23 @@ async def read_details(systemd: SystemdProxy, unit: str) -> UnitDetails:
         active_exit_time=int(found.get("ActiveExitTimestampMonotonic", 0)),
         inactive_enter_time=int(found.get("InactiveEnterTimestampMonotonic", 0)),
     )
+
+
+async def read_file_states(systemd: SystemdProxy, unit: str) -> list[str]:
+    """The state of a unit file, and of those that its Also= names. systemd has no property for them."""
+    found = await systemd.properties(unit, ("FragmentPath", "DropInPaths"))
+    others = await asyncio.to_thread(_read_also, [found.get("FragmentPath", ""), *found.get("DropInPaths", ())])
+    return [await systemd.file_state(name) for name in (unit, *others[:MAX_UNITS])]
+
+
+def _read_also(paths: Iterable[str]) -> list[str]:
+    names: list[str] = []
+    for path in paths:
+        with suppress(OSError):
+            names += " ".join(
+                re.findall(r"(?m)^[ \t]*Also[ \t]*=(.*)", Path(path).read_text("utf-8", "replace"))
+            ).split()
+    return names
 
 
 async def _read_unit(systemd: SystemdProxy, unit: str) -> tuple[Properties, dict[str, str]]:
@@ -128,6 +153,20 @@ def _is_restart_prevented(found: Properties) -> bool:
     code, status = found.get("ExecMainCode", 0), found.get("ExecMainStatus", 0)
     statuses, signals = found.get("RestartPreventExitStatus", ((), ()))
     return bool(code) and status in (statuses if code == _CLD_EXITED else signals)
+
+
+def _failed_start_command(found: Properties) -> str:
+    """How the command ended that failed the start, unless it is the main process.
+
+    The third field of a command says that its failure is ignored. The last two are its exit code and status.
+    """
+    if found.get("Result") not in ("exit-code", "signal", "core-dump"):
+        return ""
+    for setting in _START_COMMANDS:
+        ends = [_format_exit(command[-2], command[-1]) for command in found.get(setting, ()) if not command[2]]
+        if end := next((end for end in ends if end not in ("", "exit status 0")), None):
+            return "" if setting == "ExecStart" and found.get("Type") != "forking" else f"{end} of {setting}="
+    return ""
 
 
 def _reload_exit(found: Properties) -> str:

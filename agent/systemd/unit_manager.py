@@ -133,9 +133,16 @@ class SystemdUnitManager:
         """See ServiceManager."""
         return await self._run_job(f"{verb} {unit}", verb, unit, timeout, "replace" if replace else "fail")
 
-    async def file_state(self, unit: str) -> str:
+    async def read_file_states(self, unit: str) -> list[str]:
         """See ServiceManager."""
-        return await self._query(f"examine {unit}", lambda systemd: systemd.file_state(unit))
+        return await self._query(f"examine {unit}", lambda systemd: unit_details.read_file_states(systemd, unit))
+
+    async def list_processes(self, unit: str) -> list[int]:
+        """See ServiceManager."""
+        (rows,) = await self._query(
+            f"examine {unit}", lambda systemd: systemd.call_manager("GetUnitProcesses", "(s)", unit)
+        )
+        return [pid for _group, pid, _command in rows]
 
     async def resolve_names(self, names: Sequence[str]) -> dict[str, str]:
         """See ServiceManager."""

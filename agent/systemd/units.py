@@ -53,11 +53,20 @@ class Unit:
     """systemd has generated it from a script in init.d."""
     is_wanted: bool = False
     """It is generated, and a target starts it. That is how a generator enables a unit."""
+    freezer_state: str = "running"
+    """frozen after `systemctl freeze`."""
+    reload_result: str = "success"
+    """How its last reload ended."""
 
     @property
     def has_ended(self) -> bool:
         """True if it is inactive or has failed."""
         return self.active_state in ("inactive", "failed")
+
+    @property
+    def is_stuck_in_reload(self) -> bool:
+        """True if its reload has timed out, and it still has not reported that it is ready."""
+        return self.active_state == "reloading" and self.reload_result == "timeout"
 
 
 @dataclass(frozen=True, slots=True)
@@ -85,7 +94,7 @@ class UnitDetails:
     """More about one unit. The agent reads it only when it is needed."""
 
     exit_description: str = ""
-    """How the main process ended: `exit status 3` or `signal KILL`. Empty if it has not run."""
+    """How its last run ended, such as `signal KILL` or `exit status 1 of ExecStartPre=`. Empty without one."""
     restart_prevented: bool = False
     """RestartPreventExitStatus= contains that exit status or signal."""
     reload_exit: str = ""
@@ -229,8 +238,12 @@ class ServiceManager(UnitManager, Protocol):
         """Disable a unit. Returns the new state of its unit file."""
         ...
 
-    async def file_state(self, unit: str) -> str:
-        """Read the state of a unit file from the disk. Empty without a file."""
+    async def read_file_states(self, unit: str) -> list[str]:
+        """Read from the disk the state of a unit file, and of those that `enable` takes along (Also=)."""
+        ...
+
+    async def list_processes(self, unit: str) -> list[int]:
+        """The IDs of the processes in the control group of a unit."""
         ...
 
     async def resolve_names(self, names: Sequence[str]) -> dict[str, str]:

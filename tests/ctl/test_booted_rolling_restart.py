@@ -103,7 +103,7 @@ def test_an_address_alone_does_not_open_the_journal(machines: list[Head]) -> Non
 
 def test_an_operator_who_may_not_read_the_journal_is_never_told_that_it_is_empty(machines: list[Head]) -> None:
     head = machines[0]
-    lines = head.run(*_OPERATOR, "cw-headctl", "services", "logs", WEB, "--json").stdout.splitlines()
+    lines = head.run(*_OPERATOR, "cw-headctl", "services", "logs", WEB, "-n", "all", "--json").stdout.splitlines()
     assert any("starts on" in json.loads(line)["MESSAGE"] for line in lines)
     own = head.run(*_OPERATOR, "cw-headctl", "logs", check=False)
     assert (own.returncode, own.stdout, "may not read" in own.stderr) == (5, "", True)

@@ -89,6 +89,8 @@ class FakeUnit:
             "SubState": Variant("s", self.sub_state),
             "Job": Variant("(uo)", [self.job, f"/org/freedesktop/systemd1/job/{self.job}" if self.job else "/"]),
             "MainPID": Variant("u", self.pid),
+            "FreezerState": Variant("s", "running"),
+            "ReloadResult": Variant("s", "success"),
             "NRestarts": Variant("u", self.restarts),
             "Result": Variant("s", self.result),
             "ExecMainCode": Variant("i", 2 if self.result == "signal" else 1 if self.main_exit else 0),
