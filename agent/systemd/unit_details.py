@@ -11,6 +11,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
+from agent.systemd.bus import BusError
 from agent.systemd.proxy import SystemdProxy
 from agent.systemd.units import UnitDetails
 
@@ -94,7 +95,9 @@ async def read_details(systemd: SystemdProxy, unit: str) -> UnitDetails:
 
 async def read_file_states(systemd: SystemdProxy, unit: str) -> list[str]:
     """The state of a unit file, and of those that its Also= names. systemd has no property for them."""
-    found = await systemd.properties(unit, ("FragmentPath", "DropInPaths"))
+    found: Properties = {}
+    with suppress(BusError):
+        found = await systemd.properties(unit, ("FragmentPath", "DropInPaths"))
     others = await asyncio.to_thread(_read_also, [found.get("FragmentPath", ""), *found.get("DropInPaths", ())])
     return [await systemd.file_state(name) for name in (unit, *others[:MAX_UNITS])]
 

@@ -213,6 +213,9 @@ class FakeSystemd:
             self._changed(unit)
         return "", []
 
+    def _call_GetUnitProcesses(self, _: str, _name: str) -> tuple[str, list[Any]]:
+        return "a(sus)", [[]]
+
     def _call_StartUnit(self, _: str, name: str, mode: str) -> tuple[str, list[Any]]:
         unit = self._units.get(self._primary(name))
         if mode == "fail" and unit is not None and unit.job and unit.job_method == "StopUnit":
