@@ -19,7 +19,7 @@ WATCHABLE = frozenset(
         *("status", "doctor", "ca", "ca show", "config", "config check", "config show", "token ls"),
         *("heads", "heads ls", "heads show", "heads down", "heads ok-to-stop"),
         *("services", "services ls", "services status", "services show"),
-        *("files", "files unused", "files references", "files missing", "files trash"),
+        *("files", "files unused", "files references", "files missing", "files trash", "files usage"),
         *("database", "database check", "database backups"),
         *("images", "images ls", "bootconfigs", "bootconfigs ls", "repos", "repos ls"),
         *("images show", "bootconfigs show", "repos show"),

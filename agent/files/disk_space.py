@@ -10,11 +10,19 @@ from dataclasses import dataclass, field
 from agent.files.file_entries import Extent, FileContent, FileStat
 from agent.files.file_kinds import BACKING_KINDS
 from agent.files.file_store import FileStore
-from agent.files.finder import batches
+from agent.files.finder import batches, format_timestamp
 from agent.files.references import References
 
 _MIN_SHARING_SIZE = 2**20
 """Bytes. To open each smaller file of a mirror, only to ask for shared blocks, would take too long."""
+
+
+@dataclass(frozen=True, slots=True)
+class FileSummary:
+    """The length of a file in bytes, and its time in RFC 3339."""
+
+    size: int | None = None
+    modified: str | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -98,13 +106,15 @@ class DiskSpace:
         shared = {name: sum(length for _, length in contents[name].shared_extents) for name in files}
         return RemovableFiles(files, shared, Counter(file.inode for file in trash))
 
-    async def sizes(self, filenames: Iterable[str]) -> dict[str, int]:
-        """Return the length in bytes of those paths that lead to a file."""
-        sizes = dict[str, int]()
+    async def describe(self, filenames: Iterable[str]) -> dict[str, FileSummary]:
+        """Return those paths that lead to a file, also through links."""
+        found = dict[str, FileSummary]()
         for batch in batches(filenames):
-            statuses = await self._store.stat_paths(batch)
-            sizes |= {path: status.size for path, status in statuses.items() if status.size is not None}
-        return sizes
+            files = await self._store.stat_files(batch)
+            times = {file.filename: format_timestamp(file.mtime) for file in files}
+            statuses = (await self._store.stat_paths(batch)).items()
+            found |= {path: FileSummary(one.size, times.get(path)) for path, one in statuses if one.size is not None}
+        return found
 
     async def _stat(self, filenames: Iterable[str]) -> AsyncIterator[list[FileStat]]:
         """Yield the regular files on the store's own disk, in batches."""

@@ -59,7 +59,7 @@ class UnusedMeta(Totals):
     scanned: int
     took: float
     kept: list[KeptFile]
-    """Unreferenced files that the agent keeps, at most 1000, each with the reason."""
+    """Files that are kept although nothing, or only free text, refers to them: at most 1000, each with the reason."""
     kept_total: int
     skipped: list[KeptFile]
     """Directories that the agent cannot read, each with the reason."""
@@ -197,14 +197,16 @@ async def list_trash(request: RequestContext, files: FileService) -> Result:
     body=RestoreFilesRequest,
     data=list[TrashEntry],
     meta=Totals,
-    extra_fields={"kept": list[KeptFile]},
+    extra_fields={"kept": list[KeptFile], "other_copies": list[TrashEntry]},
 )
 async def restore_files(request: RequestContext, files: FileService, live: LiveConfig) -> Result:
     """Restore files from the trash: all named files, or none. Never replaces another file."""
     body = await request.body_as(RestoreFilesRequest)
     request.audit_fields["filename"] = filenames = await _names_in_store(live, body.filenames)
     restored, kept = await files.trash.restore(filenames, body.slot)
-    return _trash_result(restored, kept)
+    names = {file.filename for file in restored}
+    others = [_trash_entry(file) for file in await files.trash.list_files() if file.filename in names]
+    return _trash_result(restored, kept, other_copies=others)
 
 
 @Route(
@@ -223,8 +225,8 @@ async def empty_trash(request: RequestContext, files: FileService) -> Result:
     return _trash_result(deleted, kept)
 
 
-def _trash_result(files: Sequence[TrashedFile], kept: Sequence[KeptFile]) -> Result:
-    return Result([_trash_entry(file) for file in files], meta=_totals(files), extra_fields={"kept": kept})
+def _trash_result(files: Sequence[TrashedFile], kept: Sequence[KeptFile], **more: object) -> Result:
+    return Result([_trash_entry(file) for file in files], meta=_totals(files), extra_fields={"kept": kept, **more})
 
 
 def _trash_entry(file: TrashedFile) -> dict[str, Any]:

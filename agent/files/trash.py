@@ -83,12 +83,15 @@ class TrashService:
                 f"named more than once: {_join_names(repeated)}",
                 fields=_filename_errors(repeated, "is named more than once"),
             )
-        newest = {
-            escape_non_utf8(file.filename): file for file in await self._store.list_trash() if slot in (None, file.slot)
-        }
+        trash = await self._store.list_trash()
+        chosen = [file for file in trash if slot is None or slot.lstrip("0") == file.slot.lstrip("0")]
+        newest = {escape_non_utf8(file.filename): file for file in chosen}
         if missing := [name for name in filenames if name not in newest]:
+            slots = [file.slot for file in trash if escape_non_utf8(file.filename) == missing[0]]
+            place = f"slot {slot!s:.20} of the trash" if slots else "the trash"
+            hint = f" {missing[0]} is in slot {_join_names(slots)}." if slots else ""
             raise NotFound(
-                f"not in the trash: {_join_names(missing)}. No file was restored. To list the trash: "
+                f"not in {place}: {_join_names(missing)}.{hint} No file was restored. To list the trash: "
                 "cw-headctl files trash",
                 fields=_filename_errors(missing, "is not there"),
             )

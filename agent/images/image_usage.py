@@ -12,7 +12,7 @@ from msgspec import Struct
 from agent.base.environment import Clock
 from agent.base.formatting import rfc3339
 from agent.base.shell import shell_quote
-from agent.files.disk_space import RemovableFiles
+from agent.files.disk_space import FileSummary, RemovableFiles
 from agent.files.file_service import FileService
 from agent.files.finder import SearchResult
 from agent.files.references import References, ReferenceSearch
@@ -44,6 +44,8 @@ class ImageUsage(Struct, frozen=True, kw_only=True):
     filename: str | None
     size: int | None
     """Bytes of its file on this head, or null if this head does not have it."""
+    modified: str | None
+    """The time of that file. It has no part in `unused_for`."""
     frozen: bool
     used_by: list[ImageUser]
     unused_for: float | None = None
@@ -119,8 +121,8 @@ class UsageService:
         contents = await asyncio.to_thread(
             lambda: [name for one in sighting.objects if one.kind == Kind.IMAGE for name in content_of(one)]
         )
-        sizes = await self._files.space.sizes(contents)
-        images = await asyncio.to_thread(_describe_images, sighting, files, removable, sizes, self._clock.now())
+        found = await self._files.space.describe(contents)
+        images = await asyncio.to_thread(_describe_images, sighting, files, removable, found, self._clock.now())
         return Survey(images, files, removable)
 
     async def measure_store(self, result: SearchResult | None = None) -> StoreUsage:
@@ -150,21 +152,26 @@ class UsageService:
 
 
 def _describe_images(
-    sighting: Sighting, files: UnusedImageFiles, removable: RemovableFiles, sizes: Mapping[str, int], now: datetime
+    sighting: Sighting,
+    files: UnusedImageFiles,
+    removable: RemovableFiles,
+    found: Mapping[str, FileSummary],
+    now: datetime,
 ) -> list[ImageUsage]:
     users = find_users(sighting.objects)
 
     def describe(image: StoredObject) -> ImageUsage:
         key, filename = key_of(image), next(iter(content_of(image)), None)
         seconds, source = sighting.seconds.get(key), source_of(image)
-        is_unused = seconds is not None
+        is_unused, file = seconds is not None, found.get(filename or "", FileSummary())
         return ImageUsage(
             uid=image.uid,
             name=image.name,
             source=source,
             revision=image.revision if isinstance(image, Record) else None,
             filename=filename,
-            size=sizes.get(filename or ""),
+            size=file.size,
+            modified=file.modified,
             frozen=bool(image.body.get("frozen")),
             used_by=users[key],
             unused_for=None if seconds is None else round(seconds, 3),

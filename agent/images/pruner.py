@@ -42,6 +42,8 @@ class PruneResult(Struct, frozen=True):
     bytes: int
     """What this head's disk gets back when the files of all these images are removed."""
     kept: list[KeptImage]
+    older_than: float
+    """Seconds."""
     younger: int
     """The number of unused images that are not old enough."""
     prune: str | None
@@ -59,7 +61,7 @@ class RestoredImage(Struct, frozen=True):
     name: str | None
 
 
-class RestoreResult(Struct, frozen=True):
+class UndoResult(Struct, frozen=True):
     """What the undo of a prune did. Images that already exist are in neither list."""
 
     images: list[RestoredImage]
@@ -97,7 +99,7 @@ class Pruner:
     async def prune(self, older_than: float, shown: Mapping[str, int] | None, *, dry_run: bool) -> PruneResult:
         """Delete the images that have been unused for `older_than` seconds. With `shown`, delete no others.
 
-        Raises Conflict (`busy`). If an error ends the prune after a deletion, it names the command that undoes it.
+        Raises Conflict (`busy`). An error after a deletion has the code `partly-pruned`, and names the undo.
         """
         if dry_run:
             self._maintenance_lock.check_quorum("prune images")
@@ -105,7 +107,7 @@ class Pruner:
         async with self._lock, self._maintenance_lock.hold("prune images") as lock:
             return await self._prune(older_than, shown, lock)
 
-    async def restore(self, prune: str) -> RestoreResult:
+    async def restore(self, prune: str) -> UndoResult:
         """Add the images that a prune has deleted, and take their files out of the trash. Changes no other record."""
         async with self._lock:
             self._maintenance_lock.check_quorum("restore images")
@@ -120,7 +122,7 @@ class Pruner:
             uids, reason = {image.uid for image in restored}, "has a name that another image has now. Rename that one"
             kept = [KeptImage(record.uid, record.name, reason) for record in absent if record.uid not in uids]
             missing = {file.filename for file in await self._files.missing.check(uses)}
-            return RestoreResult(restored, kept, sorted(files), sorted(missing))
+            return UndoResult(restored, kept, sorted(files), sorted(missing))
 
     async def _prune(
         self, older_than: float, shown: Mapping[str, int] | None, lock: RenewableLock | None
@@ -134,7 +136,8 @@ class Pruner:
             due = [image for image in due if image.uid not in reasons]
         younger = sum((image.unused_for or 0.0) < older_than for image in survey.unused)
         freed, config = await asyncio.to_thread(survey.freed_by, due), self._live.config.files
-        return PruneResult(due, freed, kept, younger, prune if due else None, config.min_age, config.trash_ttl)
+        prune = prune if due else None
+        return PruneResult(due, freed, kept, older_than, younger, prune, config.min_age, config.trash_ttl)
 
     async def _delete_all(self, due: Sequence[ImageUsage], lock: RenewableLock) -> tuple[str, dict[str, str]]:
         """Return the id of the prune, and why images stay, by uid. The records are saved before any deletion."""
@@ -154,7 +157,7 @@ class Pruner:
             if not deleted:
                 raise
             undo = f"{len(deleted)} of {len(due)} images are pruned. To undo that: cw-headctl images restore {prune}"
-            raise type(err)(f"{err.reason}. {undo}", code=err.code) from err
+            raise type(err)(f"{err.reason}. {undo}", code="partly-pruned") from err
         finally:
             for record in deleted:
                 log.info("Image pruned", object=record.uid, name=record.name, prune=prune)

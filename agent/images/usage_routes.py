@@ -9,7 +9,7 @@ from msgspec import Struct
 
 from agent.config.values import duration
 from agent.images.image_usage import ImageUsage, StoreUsage, UsageService
-from agent.images.pruner import Pruner, PruneResult, RestoreResult
+from agent.images.pruner import Pruner, PruneResult, UndoResult
 from agent.web.request_context import RequestContext, Result, parse_duration
 from agent.web.router import Route, RouteAccess
 
@@ -60,7 +60,7 @@ async def prune_images(request: RequestContext, pruner: Pruner) -> Result:
     return Result(result)
 
 
-@Route("POST", "/images/restore", RouteAccess.TOKEN, "ImagesWrite", body=RestoreImagesRequest, data=RestoreResult)
+@Route("POST", "/images/restore", RouteAccess.TOKEN, "ImagesWrite", body=RestoreImagesRequest, data=UndoResult)
 async def restore_images(request: RequestContext, pruner: Pruner) -> Result:
     """Bring back the images that a prune on this head has deleted, with their files."""
     body = await request.body_as(RestoreImagesRequest)

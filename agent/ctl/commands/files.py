@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import os
 from argparse import ArgumentParser, Namespace
+from collections import Counter
 from typing import Any
 from urllib.parse import quote
 
 from agent.base.formatting import format_bytes
+from agent.base.shell import shell_quote
 from agent.ctl import file_copies
 from agent.ctl.agent_client import ApiResponse, request
 from agent.ctl.output import check_plan_not_grown, confirm, format_count
@@ -15,6 +17,7 @@ from agent.ctl.parser import add_command, add_subcommands, set_command
 from agent.ctl.progress import show_progress
 from agent.ctl.result import CliError, CommandResult, degraded_if
 from agent.ctl.screen import Prose, age
+from agent.ctl.store_usage import show_usage
 
 _PROGRESS_ROUTE = "/head/files/progress"
 _FILE_COLUMNS = ("file", "kind", "size", "modified", Prose("reason"))
@@ -45,10 +48,12 @@ def add_arguments(parser: ArgumentParser) -> None:
     empty = add_command(commands, "accept-empty", accept_empty, summary, scope="this head", changes=True, root=True)
     empty.add_argument("kind", choices=("images", "bootconfigs", "repos"), help="the kind without files")
 
+    add_command(commands, "usage", show_usage, "Show what uses the disk: booted files, unused ones, and the trash")
     add_command(commands, "trash", list_trash, "List the removed files that can be restored")
     summary = "Restore removed files; status 3 if some were not restored"
     restoration = add_command(commands, "restore", restore, summary, changes=True)
     restoration.add_argument("filename", metavar="FILE", nargs="+", help="a name as `cw-headctl files trash` lists it")
+    restoration.add_argument("--slot", help="of several copies with one name, the one in this slot (default: newest)")
     summary = "Delete everything in the trash permanently, to free the space now"
     emptying = add_command(commands, "empty-trash", empty_trash, summary, scope="this head", changes=True)
     emptying.add_argument("--dry-run", action="store_true", help="only show what would be deleted")
@@ -172,16 +177,27 @@ def list_trash(arguments: Namespace) -> CommandResult:
     """List the removed files that can be restored."""
     files = request(arguments.agent, "GET", "/head/files/trash", doing="list the trash").data
     lines = [f"{_format_sum(files)}." if files else "The trash is empty."]
-    return CommandResult(files, _TRASH_COLUMNS, _trash_rows(files), lines)
+    copies = Counter(file["filename"] for file in files)
+    repeated = next((file for file in files if copies[file["filename"]] > 1), None)
+    if repeated is None:
+        return CommandResult(files, _TRASH_COLUMNS, _trash_rows(files), lines)
+    command = f"cw-headctl files restore --slot {repeated['slot']} -- {shell_quote(repeated['filename'])}"
+    lines.append(f"Of several copies with one name, the newest is restored. To choose another: {command}")
+    rows = [(*row, file["slot"]) for row, file in zip(_trash_rows(files), files, strict=True)]
+    return CommandResult(files, (*_TRASH_COLUMNS, "slot"), rows, lines)
 
 
 def restore(arguments: Namespace) -> CommandResult:
     """Restore removed files. Degraded if some were not restored."""
-    body = {"filenames": arguments.filename}
+    body = {"filenames": arguments.filename} | ({} if arguments.slot is None else {"slot": arguments.slot})
     reply = request(arguments.agent, "POST", "/head/files/restore", body, doing="restore the files")
     kept = reply.envelope["kept"]
     lines = [f"Restored {file['filename']}" for file in reply.data]
     lines += [f"Not restored: {file['filename']}: {file['reason']}" for file in kept]
+    if others := reply.envelope.get("other_copies"):  # The agent of an earlier release does not send it.
+        names = ", ".join(dict.fromkeys(file["filename"] for file in others))
+        slots = ", ".join(dict.fromkeys(file["slot"] for file in others))
+        lines.append(f"The trash has further copies of {names}, in slot {slots}. To choose one, add --slot.")
     return CommandResult(
         {"restored": reply.data, "kept": kept}, lines=lines, exit_status=degraded_if(kept), changed=bool(reply.data)
     )
@@ -227,12 +243,16 @@ def _format_reasons(label: str, files: list[dict[str, Any]], total: int) -> list
     def rank(file: dict[str, Any]) -> tuple[bool, int, str]:
         return not file["command"], -(file.get("size") or 0), file["filename"]
 
+    groups: dict[object, list[dict[str, Any]]] = {}  # One text can keep a whole directory.
+    for number, file in enumerate(sorted(files, key=rank)):
+        groups.setdefault((file["uid"], file["field"]) if "field" in file else number, []).append(file)
     lines = []
-    for file in sorted(files, key=rank)[:_MAX_REASONS]:
-        size = f", {format_bytes(file['size'])}" if file.get("size") else ""
-        lines.append(f"{label} {file['filename']}{size}: {file['reason']}")
-    if total > len(lines):
-        lines.append(f"{label} {total - len(lines)} more. To list them: cw-headctl files unused --json")
+    for first, *others in list(groups.values())[:_MAX_REASONS]:
+        size, total = sum(file.get("size") or 0 for file in (first, *others)), total - 1 - len(others)
+        what = first["filename"] + (f" and {len(others)} more" if others else "")
+        lines.append(f"{label} {what}{f', {format_bytes(size)}' if size else ''}: {first['reason']}")
+    if total > 0:
+        lines.append(f"{label} {total} more. To list them: cw-headctl files unused --json")
     return lines
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from argparse import ArgumentParser
 
-from agent.ctl import image_list
+from agent.ctl import image_list, image_prune
 from agent.ctl.object_changes import FIELD_PREFIX
 from agent.ctl.object_commands import FILE_HELP, add_commands, add_field, add_flag
 from agent.ctl.objects import IMAGE
@@ -18,6 +18,7 @@ def add_arguments(parser: ArgumentParser) -> None:
     adding, setting = add_commands(commands, IMAGE, _add_fields)
     adding.add_argument(f"{FIELD_PREFIX}content", metavar="FILE", help=f"the packed image; {FILE_HELP}")
     add_field(setting, "content", "FILE", f"the new packed image; {FILE_HELP}")
+    image_prune.add_commands(commands)
 
 
 def _add_fields(parser: ArgumentParser) -> None:
