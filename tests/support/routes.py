@@ -15,6 +15,7 @@ _MODULES = (
     "cluster.routes",
     "cluster.ca_routes",
     "services.routes",
+    "services.inspection_routes",
     "files.routes",
     "database.routes",
     "tokens.routes",
