@@ -30,7 +30,7 @@ from agent.records.released_names import find_certain_names
 log = structlog.get_logger()
 
 COLLECTION_NAMES: dict[str, str] = {Kind.IMAGE: "images", Kind.BOOTCONFIG: "bootconfigs", Kind.REPO: "repos"}
-"""The name of each kind in the platform's URLs and in `cw-headctl files accept-empty`."""
+"""The name of each kind in the platform's URLs and in the command `files accept-empty`."""
 OPTIONAL_KINDS = {"gitrepo": "gitrepos", "distro": "distros"}
 """The same for kinds that a platform may lack, or have without files. The agent has no records of these kinds."""
 STATE_FILE = "platform.json"

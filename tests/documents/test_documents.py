@@ -37,9 +37,9 @@ def routed(method: str, path: str) -> str | None:
     return None
 
 
-def typed(words: list[str], capsys: pytest.CaptureFixture[str]) -> str | None:
-    """Return the error for a command line of cw-headctl, or None if it is valid."""
-    if not words or " ".join(words) in NAMED or {"COMMAND", "--help"} & {*words}:
+def typed(words: list[str], capsys: pytest.CaptureFixture[str], *, whole: bool = False) -> str | None:
+    """Return the error for a command line of cw-headctl, or None. If it must be `whole`, its name is not enough."""
+    if not words or (" ".join(words) in NAMED and not whole) or {"COMMAND", "--help"} & {*words}:
         return None
     try:
         parse_arguments(words)
@@ -105,7 +105,8 @@ def test_every_document_is_linked() -> None:
 def test_commands_in_messages_are_valid(capsys: pytest.CaptureFixture[str]) -> None:
     output = [found for source in MESSAGES for found in commands(advice(source), "cw-headctl")]
     for said, words in output:
-        assert (wrong := typed(words[1:], capsys)) is None, f"{said.where}: {said.text}: {wrong}"
+        whole = said.where.startswith("agent/")  # A terminal shows these as commands to copy.
+        assert (wrong := typed(words[1:], capsys, whole=whole)) is None, f"{said.where}: {said.text}: {wrong}"
     assert len(output) > 100
 
 
