@@ -59,13 +59,11 @@ def _send_if_invited(sock: socket.socket, file: LocalFile) -> None:
 
 
 def stored_checksum(agent: AgentEndpoint, route: str, size: int) -> Checksum | None:
-    """Hash the file that the agent serves. None if this head has none of this size. Raises CliError."""
+    """Hash the file that the agent serves. None if it cannot send one of this size. Raises CliError."""
     doing = "compare with the file in the store"
     with closing(http.client.HTTPConnection("localhost")) as connection:
         try:
             response = send_request(connection, agent, "GET", route)
-            if response.status not in (200, 404):
-                parse_envelope(response.status, response.read(), agent, doing)
             if response.status != 200 or response.length != size:
                 return None
             hasher = Hasher()
@@ -73,8 +71,6 @@ def stored_checksum(agent: AgentEndpoint, route: str, size: int) -> Checksum | N
                 while block := response.read(BLOCK_BYTES):
                     hasher.update(block)
                     progress.advance(len(block))
-            if response.length:
-                raise http.client.IncompleteRead(b"", response.length)
         except (OSError, http.client.HTTPException) as err:
             raise connection_error(err, agent, doing) from None
-    return hasher.checksum
+    return None if response.length else hasher.checksum

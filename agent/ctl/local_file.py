@@ -74,12 +74,8 @@ def open_local_file(stack: ExitStack, agent: AgentEndpoint, path: str) -> LocalF
 
 def _find_in_store(agent: AgentEndpoint, name: str) -> dict[str, Any] | None:
     route = f"/head/files/stat?filename={quote(os.fsencode(name), safe='')}"
-    try:
-        return dict(request(agent, "GET", route, doing=f"use {name}").data)
-    except CliError as err:
-        if err.code != "no-file":
-            raise
-    return None
+    found: dict[str, Any] | None = request(agent, "GET", route, doing=f"use {name}").data
+    return found
 
 
 @contextmanager

@@ -11,7 +11,7 @@ from agent.ctl.agent_client import AgentEndpoint
 from agent.ctl.content_client import stored_checksum
 from agent.ctl.local_file import LocalFile, open_local_file
 from agent.ctl.object_edit import ObjectEdit
-from agent.ctl.objects import BOOTCONFIG, IMAGE, Fields, ObjectKind, StoredObject, find_object, get_object, list_objects
+from agent.ctl.objects import BOOTCONFIG, IMAGE, Fields, ObjectKind, StoredObject, get_object, list_objects
 from agent.ctl.result import CliError, CommandResult, ExitStatus
 
 FIELD_PREFIX = "field:"
@@ -24,9 +24,10 @@ def add_object(arguments: Namespace) -> CommandResult:
     doing = f"add {kind.noun} {arguments.name}"
     with ExitStack() as stack:
         fields, files = _read_arguments(arguments, stack, doing)
-        before = find_object(agent, kind, arguments.name)
-        if before is None or before.name != arguments.name:  # The agent refuses a name that is a uid.
-            before, fields = None, {"name": arguments.name, **fields}
+        exists = any(one["name"] == arguments.name for one in list_objects(agent, kind))
+        before = get_object(agent, kind, arguments.name, doing) if exists else None
+        if before is None:
+            fields = {"name": arguments.name, **fields}
         else:
             lacking = {field: file for field, file in files.items() if not before.fields.get(field)}
             other = [name for name in _differing(before, fields) if not (name == "frozen" and lacking)]

@@ -13,7 +13,6 @@ from agent.ctl.objects import (
     IMAGE,
     ObjectKind,
     StoredObject,
-    find_object,
     format_size,
     get_object,
     list_objects,
@@ -83,8 +82,8 @@ def show_object(arguments: Namespace) -> CommandResult:
     data = stored.fields if kind is BOOTCONFIG else {**stored.fields, "booted_by": _booted_by(agent, stored)}
     shown = dict(data)
     if uid := shown.get("image"):
-        image = find_object(agent, IMAGE, uid)
-        shown["image"] = f"{image.name if image else 'deleted'} ({uid})"
+        name = next((image["name"] for image in list_objects(agent, IMAGE) if image["uid"] == uid), "deleted")
+        shown["image"] = f"{name} ({uid})"
     rows = [row for name, value in shown.items() for row in _format_field(name, value, is_file=name in kind.files)]
     width = max(len(name) for name, _ in rows)
     return CommandResult(data, lines=[Verbatim(f"{name:<{width}}  {value}") for name, value in rows])

@@ -83,21 +83,11 @@ class StoredObject:
 
 
 def get_object(agent: AgentEndpoint, kind: ObjectKind, key: str, doing: str) -> StoredObject:
-    """Return the object with this name or uid. Raises CliError, with the code `not-found` if there is none."""
+    """Return the object with this name or uid. Raises CliError."""
     if not key:
         raise CliError(f"cannot {doing.strip()}: the name of the {kind.noun} is empty", ExitStatus.USAGE)
     route = f"/{kind.singular}/{quote(key, safe='', errors='surrogateescape')}"
     return StoredObject.of_answer(kind, request(agent, "GET", route, doing=doing))
-
-
-def find_object(agent: AgentEndpoint, kind: ObjectKind, key: str) -> StoredObject | None:
-    """Return the object with this name or uid, or None."""
-    try:
-        return get_object(agent, kind, key, f"find {kind.noun} {key}")
-    except CliError as err:
-        if err.code != "not-found":
-            raise
-    return None
 
 
 def list_objects(agent: AgentEndpoint, kind: ObjectKind) -> list[Fields]:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import os
 from collections.abc import Mapping
+from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -116,20 +117,24 @@ def _filename(record: Record, field: str) -> str:
     return str(reference["filename"])
 
 
-@Route("GET", "/head/files/stat", RouteAccess.LOCAL, parameters=("filename",), data=FileInStore)
+@Route("GET", "/head/files/stat", RouteAccess.LOCAL, parameters=("filename",), data=FileInStore | None)
 async def find_in_store(request: RequestContext, uploads: Uploads, live: LiveConfig) -> Result:
-    """Describe a file that an object can name, by its name in the store or its absolute path."""
+    """Describe a file that an object can name, by its name in the store or its absolute path.
+
+    The answer for any other path is null, and no error: `cw-headctl` asks before each upload.
+    """
     uploads.check_holds_files()
     root = live.config.files.root
     (filename,) = await asyncio.to_thread(names_in_store, [request.query_param("filename")], root)
     try:
         check_filename(filename)
     except ValueError:
-        raise NotFound("this is no file of the store that an object can name", code="no-file") from None
-    with request.transfers.admit(local=True):
+        return Result(None)
+    with request.transfers.admit(local=True), suppress(NotFound):
         async with open_stored_file(root, filename) as file:
-            mtime = format_timestamp(file.status.st_mtime_ns)
-            return Result(FileInStore(filename, os.path.join(root, filename), file.status.st_ino, file.size, mtime))
+            path, mtime = os.path.join(root, filename), format_timestamp(file.status.st_mtime_ns)
+            return Result(FileInStore(filename, path, file.status.st_ino, file.size, mtime))
+    return Result(None)
 
 
 def _describe(schema: RecordSchema, permission: str, field: str, what: str) -> tuple[Route, Route]:

@@ -4,20 +4,22 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping
+from dataclasses import replace as replace_fields
 from functools import partial
 from typing import Any, NotRequired, TypedDict
 
-from agent.base.errors import Unavailable
+from agent.base.errors import NotFound, Unavailable
 from agent.config import LiveConfig
 from agent.files.file_service import FileService
 from agent.images.change_warnings import new_files, warn_about_bootconfig, warn_about_users
 from agent.images.object_types import BOOTCONFIGS, IMAGES, REPOS
+from agent.images.platform_commands import PLATFORM_COMMANDS
 from agent.records.object_links import iter_links
 from agent.records.record import Kind, Record
 from agent.records.record_collection import RecordCollection
 from agent.records.record_schema import Body, Guard, RecordSchema
 from agent.web.request_context import RequestContext, Result
-from agent.web.router import Route, RouteAccess
+from agent.web.router import Handler, Route, RouteAccess
 
 _ChangeMetaOf = Callable[[Record | None, Record | None], Awaitable[dict[str, Any] | None]]
 
@@ -35,6 +37,7 @@ def _routes_of_kind(
     permission: str,
     objects: Mapping[Kind, RecordCollection],
     change_meta: _ChangeMetaOf,
+    live: LiveConfig,
 ) -> list[Route]:
     """Return the routes of one kind. The names of its permissions begin with `permission`."""
     access, read, write = RouteAccess.TOKEN, f"{permission}Read", f"{permission}Write"
@@ -135,7 +138,22 @@ def _routes_of_kind(
         record = await objects[schema.kind].delete(request.path_param("uid"), request.if_match)
         return Result(record.uid, meta=await change_meta(record, None))
 
-    return [route.bind() for route in (list_all, create, describe, read_one, patch, replace, delete)]
+    bound = (route.bind() for route in (list_all, create, describe, read_one, patch, replace, delete))
+    return [
+        replace_fields(route, handler=partial(_name_platform_command, route.handler, schema.kind, live))
+        for route in bound
+    ]
+
+
+async def _name_platform_command(handler: Handler, kind: Kind, live: LiveConfig, request: RequestContext) -> Result:
+    """Call a handler. On a head of the platform, an object that is not found is probably one of the platform."""
+    try:
+        return await handler(request)
+    except NotFound as err:
+        if not (live.config.store_from_platform or live.config.files.platform_url):
+            raise
+        advice = f"For an object of the platform, use its command: {PLATFORM_COMMANDS[kind]} --help"
+        raise NotFound(f"{err.reason} in the agent's records. {advice}", code=err.code) from err
 
 
 async def _change_meta(
@@ -168,7 +186,7 @@ def routes(objects: Mapping[Kind, RecordCollection], files: FileService, live: L
     """Return the routes of all kinds."""
     change_meta = partial(_change_meta, objects, files, live)
     return [
-        *_routes_of_kind(IMAGES, "/images", "/image", "Images", objects, change_meta),
-        *_routes_of_kind(BOOTCONFIGS, "/bootconfigs", "/bootconfig", "BootConfigs", objects, change_meta),
-        *_routes_of_kind(REPOS, "/repos", "/repo", "Repos", objects, change_meta),
+        *_routes_of_kind(IMAGES, "/images", "/image", "Images", objects, change_meta, live),
+        *_routes_of_kind(BOOTCONFIGS, "/bootconfigs", "/bootconfig", "BootConfigs", objects, change_meta, live),
+        *_routes_of_kind(REPOS, "/repos", "/repo", "Repos", objects, change_meta, live),
     ]

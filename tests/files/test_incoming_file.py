@@ -1,5 +1,6 @@
 """Files that arrive in the store, and reading them again."""
 
+import asyncio
 import hashlib
 import os
 
@@ -51,6 +52,18 @@ async def test_a_resumable_file_is_continued_by_one_transfer_at_a_time(tmp_path)
         assert (tmp_path / ".a.part").read_bytes() == DATA
         file.discard()
     assert not os.listdir(tmp_path)
+
+
+async def test_a_time_limit_that_ends_a_wait_for_the_disk_is_a_timeout_and_loses_nothing(tmp_path):
+    async def receive():
+        async with receive_file(tmp_path, ".a.part", 2 * len(DATA), NONE, resumable=True) as file, asyncio.timeout(0):
+            await file.write(DATA)
+            await file.write(DATA)
+            await asyncio.Event().wait()
+
+    with pytest.raises(TimeoutError):
+        await receive()
+    assert (tmp_path / ".a.part").read_bytes() == 2 * DATA
 
 
 @pytest.mark.parametrize("size", [1, None])

@@ -12,6 +12,7 @@ from types import SimpleNamespace
 import pytest
 
 from agent.base.checksums import BLOCK_BYTES
+from agent.base.errors import Unavailable
 from agent.config import Config, LiveConfig
 from agent.files.disk import upload_traces
 from agent.images.dead_uploads import DeadUploads
@@ -20,6 +21,7 @@ from agent.images.upload_names import is_uploaded
 from agent.images.uploads import Uploads
 from agent.records.sqlite.store import SqliteStore
 from agent.web.transfers import MAX_TRANSFERS
+from tests.support.etcd import etcd, open_store
 from tests.support.http import client, served
 from tests.support.routes import agent_routes
 from tests.support.small_disk import small_disk
@@ -30,7 +32,7 @@ OLD, NEW = b"0123456789", os.urandom(2 * BLOCK_BYTES + 7)
 
 
 @asynccontextmanager
-async def serving(directory):
+async def serving(directory, database=None):
     """An agent's routes, with the image `a` whose content is OLD."""
     root = directory / "store"
     root.mkdir(exist_ok=True)
@@ -42,7 +44,7 @@ async def serving(directory):
 
     async with AsyncExitStack() as stack:
         head.stack = stack
-        head.store = await stack.enter_async_context(SqliteStore.open(directory / "agent.db"))
+        head.store = await stack.enter_async_context(database or SqliteStore.open(directory / "agent.db"))
         head.dead = DeadUploads(root, head.store, list_released)
         uploads = Uploads(head.store, head.dead, lambda: head.is_witness, live)
         routes = agent_routes(objects=object_records(head.store), uploads=uploads, live=live)
@@ -202,6 +204,7 @@ async def test_a_frozen_object_a_witness_and_the_store_of_the_platform_take_no_u
     answer = (await announce(head))[0]
     assert error(answer) == (409, "platform-store")
     assert b"cw-imgctl" in answer.body
+    assert b"cw-bootctl" in (await ask(head, "DELETE", "/bootconfig/of-the-platform")).body
     await assert_unchanged(head)
     head.is_witness = True
     assert error((await announce(head))[0]) == error(await ask(head, "GET", CONTENT)) == (409, "witness")
@@ -263,6 +266,30 @@ async def test_a_file_whose_record_cannot_be_written_is_removed(head):
     assert error(await finish()) == (503, "changing")
     assert await head.dead.sweep()
     await assert_unchanged(head)
+
+
+@pytest.mark.release
+async def test_without_a_quorum_at_the_end_the_file_waits_for_the_outcome(tmp_path):
+    with etcd(3, heartbeat=50, election=500) as cluster:
+        async with serving(tmp_path, open_store(cluster, "/upload/")) as head:
+            finish = await begin(head)
+            for member in cluster.members[1:]:
+                member.kill()
+            assert error(await finish()) == (503, "no-quorum")
+            await wait_for(lambda: not head.store.has_quorum)
+            assert error((await announce(head))[0]) == (503, "no-quorum")
+            (head.root / "doubted").write_text("x")
+            upload_traces.create_mark(head.root, "doubted")
+            with pytest.raises(Unavailable):
+                await head.dead.sweep()
+            await asyncio.to_thread(cluster.start, *cluster.members[1:], state="existing")
+            await wait_for(lambda: head.store.has_quorum, seconds=60)
+            await ask(head, "POST", "/images", json={"name": "after-all-earlier-changes"})
+            assert not await head.dead.sweep()
+            assert (head.root / "doubted").exists()
+            assert await head.dead.sweep()
+            in_force = only(await ask(head, "GET", "/image/a"))["content"]["filename"]
+            assert set(os.listdir(head.root)) == {head.old, in_force}
 
 
 async def test_a_sweep_removes_only_the_marked_files_that_no_record_has_or_had(head):

@@ -18,7 +18,9 @@ class FileThread:
 
     def run(self, work: Callable[[], T]) -> asyncio.Future[T]:
         """Start `work` after all earlier work."""
-        return asyncio.wrap_future(self._executor.submit(work))
+        future = asyncio.wrap_future(self._executor.submit(work))
+        future.add_done_callback(lambda done: done.cancelled() or done.exception())  # A cancelled caller never looks.
+        return future
 
     async def close(self, last_work: Callable[[], None]) -> None:
         """Do `last_work` and end the thread, also if the caller is cancelled."""

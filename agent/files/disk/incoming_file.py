@@ -100,7 +100,7 @@ class IncomingFile:
     async def _wait(self) -> None:
         if self._writing is not None:
             with self._explained():
-                await self._writing  # It stays, so that nothing is appended after a failure.
+                await asyncio.shield(self._writing)  # It stays, so that nothing is appended after a failure.
 
     async def _run(self, work: Callable[[], None]) -> None:
         with self._explained():

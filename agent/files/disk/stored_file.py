@@ -13,6 +13,7 @@ from pathlib import Path
 from agent.base.checksums import BLOCK_BYTES, DEFAULT_ALGORITHM, Checksum, Hasher
 from agent.base.errors import NotFound, Unavailable
 from agent.files.disk.file_thread import FileThread
+from agent.files.disk.permission_problems import read_problem
 from agent.files.disk.scanner import resolve_symlinks
 from agent.files.disk.store_root import FILE_FLAGS, REMOVED_ERRORS, StoreRoot, check_path
 from agent.files.paths import escape_non_utf8
@@ -92,9 +93,13 @@ def _open(root: Path, filename: str, keep: Callable[[int], None]) -> os.stat_res
             if not path or "/." in f"/{path}":
                 raise not_regular
             directory, name = store.open_parent(path)  # It follows no link that was made meanwhile.
-            if not stat.S_ISREG(os.stat(name, dir_fd=directory, follow_symlinks=False).st_mode):
+            status = os.stat(name, dir_fd=directory, follow_symlinks=False)
+            if not stat.S_ISREG(status.st_mode):
                 raise not_regular  # Even to open a device can have an effect.
-            keep(fd := os.open(name, FILE_FLAGS, dir_fd=directory))
+            try:
+                keep(fd := os.open(name, FILE_FLAGS, dir_fd=directory))
+            except PermissionError as err:
+                raise Unavailable(f"{shown} {read_problem(store.full_path(path), status, store.group).reason}") from err
         except OSError as err:
             if err.errno in (*REMOVED_ERRORS, errno.ENAMETOOLONG):
                 raise NotFound(f"{shown} is not in the store of this head", code="no-file") from err
