@@ -94,7 +94,7 @@ async def build_agent(
         runtime, store, registry, heads, (upgrade.records, copy_records.kept), services.units.clock_is_synchronized
     )
     copies = build_copies(runtime, store, registry, peers, heads, files, copy_records)
-    images: Images = build_images(runtime, store, registry, peers, heads, files, copies.upkeep)
+    images: Images = build_images(runtime, store, registry, peers, heads, files, copies.upkeep, copy_records.catalog)
     maintenance = build_maintenance(
         runtime,
         store,
@@ -119,6 +119,7 @@ async def build_agent(
         *upgrade.checks,
         *tokens.checks,
         *files.checks,
+        *images.checks,
         *maintenance.checks,
         *agent_checks(
             loops, lambda: [files.service.totals.failure, registry.problem], lost_log_lines, config_path, live, clock

@@ -21,7 +21,7 @@ from agent.cluster.membership_manager import MembershipManager
 from agent.cluster.results import JoinResult, LeaveResult, MigrationResult, RecoveryPlan, RecoveryResult, Step
 from agent.config import LiveConfig
 from agent.heads.service import HeadService
-from agent.heads.sole_files import RemovalMeta, removal_meta
+from agent.heads.sole_files import SoleFilesMeta, sole_files_meta
 from agent.records.record_store import RecordStore
 from agent.tls.cluster_members import ClusterMembers
 from agent.tls.identity import HeadIdentity
@@ -117,11 +117,11 @@ async def abort_join(request: RequestContext, membership: MembershipManager) -> 
     return Result(await membership.abort_join())
 
 
-@Route("POST", "/database/leave", RouteAccess.KNOWN_HEAD, data=LeaveResult, meta=RemovalMeta)
+@Route("POST", "/database/leave", RouteAccess.KNOWN_HEAD, data=LeaveResult, meta=SoleFilesMeta)
 async def leave(request: RequestContext, membership: MembershipManager, heads: HeadService) -> Result:
     """Leave the cluster. This head continues alone with a copy of the records."""
     sole_files = await heads.sole_files([heads.self_uid])
-    return Result(await membership.leave(), meta=removal_meta(sole_files) or None)
+    return Result(await membership.leave(), meta=sole_files_meta(sole_files) or None)
 
 
 @Route("POST", "/database/migrate", RouteAccess.ROOT, data=MigrationResult)

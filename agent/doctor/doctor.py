@@ -149,7 +149,7 @@ class Doctor:
 
 
 def _with_id(finding: Finding) -> Finding:
-    return finding if finding.level is Level.OK else replace(finding, id=compute_id(finding))
+    return finding if finding.level is Level.OK or finding.id else replace(finding, id=compute_id(finding))
 
 
 async def _run_check(check: DoctorCheck, timeout: float) -> DoctorCheckResult:

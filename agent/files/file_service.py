@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Collection, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from typing import Any
 
@@ -88,6 +89,7 @@ class FileService:
         self._is_removing = False
         self._removal_progress: Progress | None = None
         self._has_warned = False
+        self._scan_callbacks: list[Callable[[SearchResult], Awaitable[object]]] = []
         self.finder = UnusedFileFinder(store, references, live, clock)
         self.removed = FileTotals()
         self.space = DiskSpace(store, references)
@@ -193,6 +195,10 @@ class FileService:
         if self.trash.content.files and not kinds.isdisjoint(OBJECT_KINDS):
             self._trash_wakeup.set()
 
+    def on_scan(self, callback: Callable[[SearchResult], Awaitable[object]]) -> None:
+        """Call `callback` with the result of each periodic scan. Its Unavailable is ignored."""
+        self._scan_callbacks.append(callback)
+
     async def run_scans(self) -> None:
         """Scan the store every ten minutes, for the doctor and the metrics. Never returns."""
         await run_periodically(self._scan_loop, self._scan)
@@ -202,9 +208,12 @@ class FileService:
         await run_periodically(self._trash_loop, self._maintain_trash, wake=self._trash_wakeup)
 
     async def _scan(self) -> None:
-        await self.finder.find()
+        search = await self.finder.find()
         await self.missing.refresh(cached=True)  # The search has just asked the platform.
         await self.missing.compare_with_other_heads()
+        for callback in self._scan_callbacks:
+            with suppress(Unavailable):  # The scan itself has succeeded.
+                await callback(search)
         if not self._store.has_reliable_leases and not self._has_warned:
             self._has_warned = True
             log.warning(

@@ -27,41 +27,31 @@ FULL_PERCENT, NEARLY_FULL_PERCENT = 98.0, 90.0
 """Percent of the blocks or inodes from which a disk is full, or nearly full."""
 WARN_BEFORE_EXPIRY = 7 * DAY
 """Seconds before the platform's token expires."""
-_STORE = "file store"
+STORE = "file store"
 _MAX_SHOWN = 3
 _STORE_DISK_TODO = (
     "`cw-headctl files rm` moves unused files into the trash, `cw-headctl files empty-trash` deletes them permanently"
 )
 # The last scan, and the platform's last answer, can be ten minutes old.
 _RESCAN = FindingAction("Rescan", "GET", "/head/files/unused")
-_RESCAN_MISSING = FindingAction("Rescan", "GET", "/head/files/missing")
+RESCAN_MISSING = FindingAction("Rescan", "GET", "/head/files/missing")
 
 
 def file_checks(
     files: FileService, platform: PlatformClient, is_witness: Callable[[], bool], live: LiveConfig, clock: Clock
 ) -> list[DoctorCheck]:
-    """Return the doctor's checks of the file store."""
+    """Return the doctor's checks of the file store. `agent.images` checks for missing files, on all heads."""
     return [
-        DoctorCheck(_STORE, partial(_examine_files, files, is_witness)),
+        DoctorCheck(STORE, partial(_examine_scan, files)),
         DoctorCheck("files to keep", partial(_examine_keep_patterns, files, is_witness, live)),
         DoctorCheck("platform", partial(_examine_platform, platform, live, clock)),
         DoctorCheck("disk", partial(_examine_disk, files, live, clock)),
     ]
 
 
-async def _examine_files(files: FileService, is_witness: Callable[[], bool]) -> DoctorCheckResult:
-    totals, missing = files.totals, files.missing
-    if is_witness():  # No node boots from it.
-        return DoctorCheckResult(check_scan(totals.failure, totals.failure_code, totals.skipped))
-    await missing.recheck()
-    return DoctorCheckResult(
-        [
-            *check_scan(totals.failure, totals.failure_code, totals.skipped),
-            check_missing_files(missing.referenced_count, sorted(missing.on_this_head), sorted(missing.on_all_heads)),
-            *check_incomplete_files(missing.incomplete),
-            *check_missing_objects([(one.name, one.kind, one.target) for one in missing.objects]),
-        ]
-    )
+async def _examine_scan(files: FileService) -> DoctorCheckResult:
+    totals = files.totals
+    return DoctorCheckResult(check_scan(totals.failure, totals.failure_code, totals.skipped))
 
 
 async def _examine_keep_patterns(
@@ -119,10 +109,10 @@ def check_scan(failure: str | None, failure_code: str, skipped: Sequence[KeptFil
     """
     if failure is not None:
         todo = "until this is fixed, unused files can be neither listed nor removed: cw-headctl files unused"
-        return [failed("unused files", _STORE, failure, todo, _RESCAN, cause=failure_code)]
+        return [failed("unused files", STORE, failure, todo, _RESCAN, cause=failure_code)]
     unreadable = [directory for directory in skipped if directory.command]
     if not unreadable:
-        return [ok("unused files", _STORE, "every directory can be read")]
+        return [ok("unused files", STORE, "every directory can be read")]
     return [
         warning(
             "unused files",
@@ -141,43 +131,44 @@ def check_missing_files(referenced: int, here: Sequence[str], everywhere: Sequen
     """Check the files that objects refer to. `here` are missing on this head, `everywhere` on all heads."""
     todo = "cw-headctl files missing"
     if not here:
-        return ok("missing files", _STORE, f"all {referenced} files that objects refer to are there")
+        return ok("missing files", STORE, f"all {referenced} files that objects refer to are there")
     if len(here) == referenced > 1:
         detail = f"objects refer to {referenced} files, and none of them is there. Is the store's file system mounted?"
         todo = f"findmnt; mount -a; {todo}"
-        return failed("missing files", _STORE, detail, todo, _RESCAN_MISSING, cause="store-empty")
+        return failed("missing files", STORE, detail, todo, RESCAN_MISSING, cause="store-empty")
     if everywhere:
         detail = f"{_format_names(everywhere)} missing on every head: nodes that need them cannot boot"
-        return failed("missing files", _STORE, detail, todo, _RESCAN_MISSING, cause="file-missing")
-    return ok("missing files", _STORE, f"{_format_names(here)} missing here, but not on another head")
+        return failed("missing files", STORE, detail, todo, RESCAN_MISSING, cause="file-missing")
+    return ok("missing files", STORE, f"{_format_names(here)} missing here, but not on another head")
 
 
 def check_incomplete_files(problems: Mapping[str, str]) -> list[Finding]:
     """Report files that are empty or too short, by name. Nodes get this head's copy even if another head has it all."""
     if not problems:
         return []
-    detail = _join([f"{filename} {problem}" for filename, problem in problems.items()])
+    detail = join_some([f"{filename} {problem}" for filename, problem in problems.items()])
     todo = "copy the whole file into the store, or correct the object: cw-headctl files missing"
     detail = f"{detail}: nodes that need it cannot boot"
-    return [failed("incomplete files", _STORE, detail, todo, _RESCAN_MISSING, cause="file-incomplete")]
+    return [failed("incomplete files", STORE, detail, todo, RESCAN_MISSING, cause="file-incomplete")]
 
 
 def check_missing_objects(missing: Sequence[tuple[str, str, str]]) -> list[Finding]:
     """Report boot configurations that name what does not exist: each one's name, and the kind and key that it names."""
     if not missing:
         return []
-    detail = _join([f"{name} names {NOUNS[kind]} {key}, which does not exist" for name, kind, key in missing])
+    detail = join_some([f"{name} names {NOUNS[kind]} {key}, which does not exist" for name, kind, key in missing])
     todo = "change or delete the boot configuration: cw-headctl files missing"
-    return [failed("missing objects", "boot configurations", detail, todo, _RESCAN_MISSING, cause="object-missing")]
+    return [failed("missing objects", "boot configurations", detail, todo, RESCAN_MISSING, cause="object-missing")]
 
 
-def _join(texts: Sequence[str]) -> str:
+def join_some(texts: Sequence[str]) -> str:
+    """Return the first few texts, and the number of the others."""
     more = len(texts) - _MAX_SHOWN
     return ", ".join(sorted(texts)[:_MAX_SHOWN]) + (f" and {more} more" if more > 0 else "")
 
 
 def _format_names(filenames: Sequence[str]) -> str:
-    return f"{_join(filenames)} {'is' if len(filenames) == 1 else 'are'}"
+    return f"{join_some(filenames)} {'is' if len(filenames) == 1 else 'are'}"
 
 
 def check_keep_patterns(unmatched: Sequence[str]) -> list[Finding]:
@@ -221,11 +212,11 @@ def check_disk(subject: str, usage: DiskUsage, todo: str, watermark: float = NEA
 def check_trash(files: int, size: int, oldest: float, ttl: float, expiry_blocked_reason: str | None) -> Finding:
     """Check whether the trash expires. `oldest` and `ttl` are seconds."""
     if not files:
-        return ok("trash", _STORE, "the trash is empty")
+        return ok("trash", STORE, "the trash is empty")
     detail = f"{files} files, {format_bytes(size)} in the trash"
     if oldest <= ttl + DAY:
-        return ok("trash", _STORE, detail)
+        return ok("trash", STORE, detail)
     reason = expiry_blocked_reason or "the agent cannot tell which files are needed"
     detail += f" should have expired {format_duration(oldest - ttl)} ago, but {reason}"
     todo = "timedatectl; chronyc tracking; to free the space now: cw-headctl files empty-trash"
-    return warning("trash", _STORE, detail, todo, cause="trash-overdue")
+    return warning("trash", STORE, detail, todo, cause="trash-overdue")

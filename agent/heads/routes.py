@@ -12,7 +12,7 @@ from agent.config import LiveConfig
 from agent.config.values import duration
 from agent.heads.eviction import DownHead, KeptHead, RecordSource
 from agent.heads.service import HeadService
-from agent.heads.sole_files import RemovalMeta, SoleFiles, removal_meta
+from agent.heads.sole_files import SoleFiles, SoleFilesMeta, sole_files_meta
 from agent.heads.stop_check import StopCheck
 from agent.peers.head_record import HEADS, HeadNew, check_identity_unchanged
 from agent.peers.head_status import ClusterView, HeadState, QuorumState
@@ -46,7 +46,7 @@ class HeadsMeta(ClusterViewMeta):
     witnesses: NotRequired[dict[str, dict[str, Any]]]
 
 
-class EvictionMeta(ClusterViewMeta, RemovalMeta):
+class EvictionMeta(ClusterViewMeta, SoleFilesMeta):
     """`alone` is true if this head left the other one of a cluster of two. `records` then says what it kept."""
 
     dry_run: bool
@@ -161,7 +161,7 @@ async def delete_down_heads(
             recovery["records"] = RecordSource(done.source, done.reason)
     uids = request.audit_fields["head_uid"] = [head["uid"] for head in removed]
     meta = {"dry_run": dry_run, "alone": alone, **recovery, **_cluster_view_meta(heads.cluster_view())}
-    meta |= removal_meta({uid: sole for uid, sole in sole_files.items() if uid in uids})
+    meta |= sole_files_meta({uid: sole for uid, sole in sole_files.items() if uid in uids})
     return Result(removed, extra_fields={"kept": kept}, meta=meta)
 
 
@@ -218,12 +218,12 @@ async def replace_head(request: RequestContext, heads: HeadService) -> Result:
     return _head_result(heads, record)
 
 
-@Route("DELETE", "/head/{uid}", RouteAccess.TOKEN, "HeadsWrite", data=str, meta=RemovalMeta, has_etag=True)
+@Route("DELETE", "/head/{uid}", RouteAccess.TOKEN, "HeadsWrite", data=str, meta=SoleFilesMeta, has_etag=True)
 async def delete_head(request: RequestContext, heads: HeadService) -> Result:
     """Remove another head from the cluster, whether it is up or down."""
     uid, expect = request.path_param("uid"), request.if_match
     sole_files = await heads.sole_files([uid])
-    return Result((await heads.remove(uid, expect)).uid, meta=removal_meta(sole_files) or None)
+    return Result((await heads.remove(uid, expect)).uid, meta=sole_files_meta(sole_files) or None)
 
 
 @Route(

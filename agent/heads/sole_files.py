@@ -30,14 +30,14 @@ class SoleFiles(Struct, frozen=True):
     is_complete: bool = True
 
 
-class RemovalMeta(TypedDict):
+class SoleFilesMeta(TypedDict):
     """The files that only the heads that go have, by uid. A head that surely has none is left out."""
 
     sole_files: NotRequired[dict[str, SoleFiles]]
 
 
-def removal_meta(by_head: Mapping[str, SoleFiles]) -> dict[str, Any]:
-    """Return the `RemovalMeta` for these heads."""
+def sole_files_meta(by_head: Mapping[str, SoleFiles]) -> dict[str, Any]:
+    """Return the `SoleFilesMeta` for these heads."""
     at_risk = {uid: sole for uid, sole in by_head.items() if sole.total or sole.possible_total or not sole.is_complete}
     return {"sole_files": at_risk} if at_risk else {}
 

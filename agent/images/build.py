@@ -3,16 +3,20 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from functools import partial
 
 from agent.base.state_file import JsonStateFile
 from agent.feature import Feature, Periodic, Runtime
 from agent.files.build import Files
 from agent.heads.build import Heads
 from agent.images import content_routes, holder_routes, image_watch, pruned_records, usage_routes
+from agent.images.copies.catalog import Catalog
 from agent.images.dead_uploads import DeadUploads
+from agent.images.holder_findings import holder_checks
 from agent.images.holders import STATE_FILE, Holders
 from agent.images.image_usage import UsageService
 from agent.images.inventory import LocalCopies, OwnFiles
+from agent.images.metrics import image_metrics
 from agent.images.object_types import object_records
 from agent.images.pruner import Pruner
 from agent.images.routes import routes
@@ -39,6 +43,7 @@ def build_images(
     heads: Heads,
     files: Files,
     copies: LocalCopies,
+    catalog: Catalog,
 ) -> Images:
     """Build the objects, and the view of their files on all heads."""
     live, clock, state = runtime.live, runtime.clock, runtime.live.config.state.directory
@@ -61,6 +66,7 @@ def build_images(
         store, files.references, files.service.totals, ages, lambda: registry.members, live, clock
     )
     usage = UsageService(watch, files.service, files.references, clock)
+    files.service.on_scan(usage.measure_store)
     pruned = pruned_records.PrunedRecords(state / pruned_records.DIRECTORY)
     pruner = Pruner(usage, objects[Kind.IMAGE], store, files.references, files.service, heads.lock, pruned, live)
     return Images(
@@ -72,6 +78,8 @@ def build_images(
             *holder_routes.routes(own_files, holders),
             *usage_routes.routes(usage, pruner),
         ],
+        checks=holder_checks(holders, files.service.missing, catalog, lambda: registry.is_witness, clock),
+        metrics=[partial(image_metrics, watch, usage, holders)],
         periodic=[
             Periodic(
                 "unused images", image_watch.LOOK_INTERVAL, watch.keep_watching, watch.changed, image_watch.FIRST_DELAY

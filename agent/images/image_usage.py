@@ -114,6 +114,8 @@ class UsageService:
         self._files = files
         self._references = references
         self._clock = clock
+        self.last_usage: StoreUsage | None = None
+        """The last result of `measure_store`, for the metrics."""
 
     async def survey(self) -> Survey:
         """Describe all images."""
@@ -143,7 +145,8 @@ class UsageService:
         trash = Share(len(trashed), sum(file.size for file in trashed))
         shares, disk = (Share(len(booted), booted_bytes), images, unused, kept, trash), await self._files.disk_usage()
         other = max(0, disk.size - disk.free - sum(share.bytes for share in shares))
-        return StoreUsage(*shares, other, disk.free, disk.size)
+        self.last_usage = StoreUsage(*shares, other, disk.free, disk.size)
+        return self.last_usage
 
     async def _find_unused(self, search: ReferenceSearch) -> tuple[Sighting, UnusedImageFiles, RemovableFiles]:
         sighting = await self._watch.look(cached=True)  # The search has just asked the platform.

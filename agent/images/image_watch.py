@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
@@ -48,6 +49,20 @@ class Sighting:
     seconds: Mapping[ImageKey, float]
 
 
+@dataclass(frozen=True, slots=True)
+class ObjectCounts:
+    """The number of objects of each kind, and of the unused images."""
+
+    by_kind: Mapping[str, int]
+    unused: int
+
+
+def count_objects(objects: Sequence[StoredObject], unused: int) -> ObjectCounts:
+    """Count the objects. Kinds that only the platform has are left out."""
+    counts = Counter(one.kind for one in objects)
+    return ObjectCounts({kind.value: counts[kind] for kind in OBJECT_KINDS}, unused)
+
+
 class ImageWatch:
     """This head's memory of the unused images. `searches` tells whether the platform's last answer is usable."""
 
@@ -73,6 +88,8 @@ class ImageWatch:
         self._is_saved = True
         self._lock = asyncio.Lock()
         self._next_look = 0.0
+        self.counts: ObjectCounts | None = None
+        """The result of the last look, for the metrics."""
         self.changed = asyncio.Event()
         """Set when `keep_watching` has work."""
         store.on_change(self._on_change)
@@ -85,6 +102,7 @@ class ImageWatch:
             objects = await self._references.objects(cached=cached)
             releases = await list_releases(self._store, with_marks=True)  # Later, so that it has each use that ended.
             unused, members = await asyncio.to_thread(find_unused, objects), self._members()
+            self.counts = count_objects(objects, len(unused))
             has_old_head = any(head.version == _OLD_VERSION for head in members.heads.values())
             look = Look(self._clock.now().timestamp(), self._clock.monotonic(), members.cluster, has_old_head)
             min_age = self._live.config.files.min_age

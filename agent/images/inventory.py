@@ -49,7 +49,7 @@ class LocalCopies(Protocol):
 class OwnFiles:
     """Looks into this head's store. Methods raise Unavailable if the objects or the store cannot be read."""
 
-    def __init__(self, references: References, missing: MissingFiles, copies: LocalCopies | None = None) -> None:
+    def __init__(self, references: References, missing: MissingFiles, copies: LocalCopies) -> None:
         self._references = references
         self._missing = missing
         self._copies = copies
@@ -62,10 +62,10 @@ class OwnFiles:
         """Return the state of the files of these fields."""
         filenames, copies = {use.filename for use in uses}, self._copies
         # Before the look into the store, because a transfer may end meanwhile.
-        arriving = await copies.arriving() if copies else set()
+        arriving = await copies.arriving()
         unusable = await self._missing.check(uses)
-        damaged = await copies.damaged() if copies else set()
-        failures = {use.filename: why for use in unusable if copies and (why := copies.failure(use.filename))}
+        damaged = await copies.damaged()
+        failures = {use.filename: why for use in unusable if (why := copies.failure(use.filename))}
         return await asyncio.to_thread(build_inventory, filenames, unusable, damaged, arriving, failures)
 
     async def answer(self, known_digest: str) -> InventoryAnswer:

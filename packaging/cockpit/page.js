@@ -4,12 +4,13 @@ import { element, render, withCode, withNames } from "./elements.js";
 import { renderFiles, setUpFiles } from "./files.js";
 import { renderFindings } from "./findings.js";
 import { renderHeads } from "./heads.js";
+import { clearImages, followImages } from "./images.js";
 import { renderServices } from "./services.js";
 
 const $ = id => document.getElementById(id);
 const own = new Agent(); // This head: its list of heads is the cluster's.
 const shown = new Agent(); // The head that was chosen.
-let cluster = { data: {}, meta: {} }, report = null, services = new Map(), files = "";
+let cluster = { data: {}, meta: {} }, report = null, services = new Map(), files = "", images = "";
 let unfollow = () => {};
 
 const nameOf = uid => cluster.data[uid]?.description || uid;
@@ -49,6 +50,11 @@ const onHeads = (_, heads) => {
 const onReport = async (_, data) => {
     report = data;
     const figures = JSON.stringify([report.store?.trash_files, report.store?.trash_bytes, report.store?.scan?.unused]);
+    // What a head lacks is a finding.
+    const outline = figures + report.findings.map(finding => finding.id).join("");
+    if (outline !== images)
+        followImages(shown, nameOf);
+    images = outline;
     if (figures === files)
         return;
     files = figures;
@@ -118,6 +124,8 @@ async function begin(administrator) {
         if (!administrator.allowed) {
             const { name } = await cockpit.user();
             unfollow();
+            clearImages();
+            images = "";
             document.querySelector("main").hidden = true;
             return setProblem("rights", `The user ${name} may not manage the heads. Turn on administrative access, or have an `
                 + `administrator run \`usermod -aG clusterware-admin ${name}\`, then log in again.`);
@@ -130,7 +138,8 @@ async function begin(administrator) {
 
 $("head").addEventListener("change", event => {
     shown.head = event.target.value === cluster.meta.self ? "" : event.target.value;
-    files = "";
+    files = images = "";
+    clearImages();
     $("unused").replaceChildren();
     $("trash").replaceChildren();
     follow();

@@ -199,6 +199,24 @@ groups:
           description: "Nodes that boot from these images, kernels or ISOs fail. If all are missing, the store's file system may not be mounted."
           action: "`cw-headctl files missing`"
 
+      - alert: ClusterWareHeadLacksFiles
+        expr: clusterware_head_files_obtainable > 0 unless on (instance, job) clusterware_head:maintenance
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} lacks {{ $value }} files that another head has"
+          description: "Nodes that boot from this head and need these files fail. No transfer is under way."
+          action: "`cw-headctl status` names the files, the heads that have them, and why a transfer failed. Then run `cw-headctl files sync`."
+
+      - alert: ClusterWareFilesDamaged
+        expr: clusterware_head_files_copies{state="damaged"} > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has damaged copies of {{ $value }} files"
+          description: "They are empty, too short, or differ from their recorded checksums. Nodes that boot from this head get these copies."
+          action: "`cw-headctl files verify` lists them, and `cw-headctl files sync` repairs them from another head."
+
       - alert: ClusterWareCertificateEnds
         expr: clusterware_head_certificate_expiry_timestamp_seconds{certificate="head"} - time() < 14 * 86400
         labels: {severity: critical}

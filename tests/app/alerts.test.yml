@@ -178,6 +178,26 @@ tests:
       - expr: 'ALERTS{alertstate="firing"}'
         eval_time: 45m
         exp_samples: [{labels: 'ALERTS{alertname="ClusterWareFilesMissing",alertstate="firing",instance="h1",job="clusterware-heads",severity="warning",state="everywhere"}', value: 1}]
+  - name: ClusterWareHeadLacksFiles
+    interval: 1m
+    input_series:
+      - {series: 'clusterware_head_files_obtainable{instance="h1",job="clusterware-heads"}', values: '0x10 2x60'}
+      - {series: 'clusterware_head_files_copies{instance="h2",job="clusterware-heads",state="fetching"}', values: '3x70'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 30m, exp_samples: []}
+      - expr: 'ALERTS{alertstate="firing"}'
+        eval_time: 45m
+        exp_samples: [{labels: 'ALERTS{alertname="ClusterWareHeadLacksFiles",alertstate="firing",instance="h1",job="clusterware-heads",severity="warning"}', value: 1}]
+  - name: ClusterWareFilesDamaged
+    interval: 1m
+    input_series:
+      - {series: 'clusterware_head_files_copies{instance="h1",job="clusterware-heads",state="damaged"}', values: '0x5 1x20'}
+      - {series: 'clusterware_head_files_copies{instance="h1",job="clusterware-heads",state="present"}', values: '3x25'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 12m, exp_samples: []}
+      - expr: 'ALERTS{alertstate="firing"}'
+        eval_time: 20m
+        exp_samples: [{labels: 'ALERTS{alertname="ClusterWareFilesDamaged",alertstate="firing",instance="h1",job="clusterware-heads",severity="warning",state="damaged"}', value: 1}]
   - name: ClusterWareCertificateEnds
     interval: 1m
     input_series:

@@ -25,6 +25,7 @@ from tests.support.routes import ROUTES
 LABELS = {
     *("head", "state", "standing", "description", "version", "direction", "unit", "action", "result", "engine"),
     *("route", "method", "code", "python", "cluster", "dependency", "loop", "certificate", "cause", "level"),
+    *("kind", "use"),
 }
 """Each label has few values, and none that a client chooses."""
 METRICS = [row for rows in metrics().values() for row in rows]

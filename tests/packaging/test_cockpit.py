@@ -10,7 +10,7 @@ import shlex
 from collections.abc import Callable, Iterator
 
 import pytest
-from playwright.sync_api import Browser, Page, expect, sync_playwright
+from playwright.sync_api import Browser, Locator, Page, expect, sync_playwright
 
 from tests.demo import images
 from tests.demo.throwaway import create_objects, furnish
@@ -27,6 +27,7 @@ PASSWORD = "correct horse"
 AGENT = ("clusterware-head-agent.socket", UNIT)
 SECONDS = 60.0
 """That a busy machine may take for anything."""
+USES = ("booted", "unused images", "unused files", "kept", "trash", "outside the store", "free")
 expect.set_options(timeout=SECONDS * 1000)
 
 
@@ -45,6 +46,7 @@ def cluster(heads: Heads) -> Iterator[Cluster]:
         head.run("chpasswd", stdin=f"{name}:{PASSWORD}\n")
     head.systemctl("start", "cockpit.socket")
     made.settled(seconds=SECONDS)
+    head.run("cw-headctl", "--all-heads", "files", "sync", "--yes")
     yield made
     heads.shut_down_all(machines)
 
@@ -139,6 +141,41 @@ def test_a_file_is_removed_and_restored(page: Page, head: Head) -> None:
     assert file.exists()
 
 
+def image_row(page: Page, name: str) -> Locator:
+    return page.locator("#images tr", has=page.get_by_text(name, exact=True))
+
+
+def test_the_bar_divides_the_disk(page: Page, head: Head) -> None:
+    usage = head.api("GET", "/head/files/usage").data
+    bar, free = page.locator("#disk .bar"), page.locator("#disk .bar .free")
+    expect(page.locator("#disk li")).to_have_text([re.compile(rf"^{use} [\d.]+ \w?i?B$") for use in USES])
+    share = free.bounding_box()["width"] / bar.bounding_box()["width"]
+    assert share == pytest.approx(usage["free"] / usage["size"], abs=0.05)
+    assert page.locator("#disk .bar .booted").bounding_box()["width"] > 0
+
+
+def test_an_image_shows_its_use_and_its_heads_and_its_name_stays_text(page: Page, cluster: Cluster) -> None:
+    one, _, three = cluster.heads
+    expect(image_row(page, "compute")).to_contain_text("3 of 3")
+    hostile, filename = "<img src=x onerror=alert(1)> `id` " + "w" * 200, "<b>`id`.img"
+    for head in cluster.heads[:2]:
+        (head.path(head.store) / filename).write_text("content")
+    uid = one.api("POST", "/images", {"name": hostile, "content": {"filename": filename}}).data
+    row = image_row(page, hostile)
+    expect(row).to_contain_text("unused since")
+    expect(row).to_contain_text("2 of 3, missing on head3")
+    finding = page.locator("#findings li", has_text=f"head3 lacks 1 file: {filename}")
+    expect(finding.locator("code")).to_have_text([f"cw-headctl --head {three.uid} files sync"])
+    expect(page.locator("main img, #images code")).to_have_count(0)
+    assert page.evaluate("document.documentElement.scrollWidth") == page.viewport_size["width"]
+    page.screenshot(path=CHECKOUT / "build/cockpit-images.png", full_page=True)
+
+    one.run(*shlex.split(finding.locator("code").inner_text()), "--yes")
+    expect(row).to_contain_text("3 of 3")
+    one.api("DELETE", f"/image/{uid}")
+    expect(row).to_have_count(0)
+
+
 def test_another_head_is_shown_and_a_head_that_stops_is_seen_at_once(page: Page, cluster: Cluster) -> None:
     third = cluster.heads[2]
     page.get_by_role("combobox").select_option("head3")
@@ -165,7 +202,7 @@ def test_a_description_never_gets_into_a_command(page):
 def test_without_an_agent_the_page_says_so_and_goes_on_when_it_is_back(page: Page, head: Head) -> None:
     head.systemctl("stop", *AGENT)
     expect(page.get_by_role("status")).to_contain_text("The agent of this head does not answer")
-    expect(page.locator("section.old")).to_have_count(4)
+    expect(page.locator("section.old")).to_have_count(5)
     page.reload()
     expect(page.get_by_role("status")).to_contain_text("The agent of this head does not answer")
     head.systemctl("start", *AGENT)

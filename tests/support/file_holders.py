@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from urllib.parse import parse_qs, urlsplit
 
 import msgspec
@@ -24,6 +24,24 @@ ONE, TWO, THREE = UIDS = tuple(f"head{number}".ljust(32, "0") for number in (1, 
 
 
 @dataclass
+class KnownCopies:
+    """`LocalCopies` from sets."""
+
+    coming: set[str] = field(default_factory=set)
+    differing: set[str] = field(default_factory=set)
+    failures: dict[str, str] = field(default_factory=dict)
+
+    async def arriving(self) -> set[str]:
+        return self.coming
+
+    def failure(self, filename: str) -> str | None:
+        return self.failures.get(filename)
+
+    async def damaged(self) -> set[str]:
+        return self.differing
+
+
+@dataclass
 class ThreeStores:
     """Three heads. Objects name the files in `named`, and each store is empty at first."""
 
@@ -35,7 +53,10 @@ class ThreeStores:
         self.records = {uid: Head(SOME_KEY, uid[:5], version="0.3.0") for uid in UIDS}
         self.stores = {uid: MemoryFiles() for uid in UIDS}
         self.files = {uid: FilesSetup(self.stores[uid], SetReferences(self.named)) for uid in UIDS}
-        self.own = {uid: OwnFiles(one.all_references, one.service.missing) for uid, one in self.files.items()}
+        self.copies = {uid: KnownCopies() for uid in UIDS}
+        self.own = {
+            uid: OwnFiles(one.all_references, one.service.missing, self.copies[uid]) for uid, one in self.files.items()
+        }
         self.disks = {uid: MemoryState() for uid in UIDS}
         self.peers = MemoryPeers(dict.fromkeys(UIDS, self._respond))
         self.holders = {uid: self.start(uid) for uid in UIDS}
@@ -61,6 +82,11 @@ class ThreeStores:
     def change(self, uid: str, **fields: object) -> None:
         """Change the record of a head."""
         self.records[uid] = msgspec.structs.replace(self.records[uid], **fields)
+
+    def use_platform_store(self) -> None:
+        """Make each store the platform's."""
+        for setup in self.files.values():
+            setup.live.config = replace(setup.live.config, store_from_platform=True)
 
     async def _respond(self, asked: Asked) -> PeerResponse:
         try:

@@ -24,6 +24,11 @@ from agent.files.trash import FileTotals
 from agent.heads.etcd_member import EtcdMemberStatus
 from agent.heads.metrics import head_metrics
 from agent.heartbeat.metrics import heartbeat_metrics
+from agent.images.copies.metrics import transfer_metrics
+from agent.images.file_view import FileView, HeadAnswer, Holding, Inventory
+from agent.images.image_usage import Share, StoreUsage
+from agent.images.image_watch import count_objects
+from agent.images.metrics import image_metrics
 from agent.peers.head_status import ClusterView, HeadState, HeadStatus, QuorumState
 from agent.records.backup_directory import Backup
 from agent.records.commit_gate import CommitGate
@@ -87,6 +92,13 @@ def metric_sources(*, readable=True) -> dict[str, list[MetricSource]]:
         missing=SimpleNamespace(on_this_head=("a",), on_all_heads=()),
         trash=SimpleNamespace(disk_usage=50.0, content=FileTotals(), restored=FileTotals(), purged=FileTotals()),
     )
+    watch = SimpleNamespace(counts=count_objects((), 0))
+    usage = SimpleNamespace(last_usage=StoreUsage(*[Share(1, 100)] * 5, other=100, free=400, size=1000))
+    inventories = dict.fromkeys(UIDS, Inventory({"a": Holding.PRESENT}))
+    holders = SimpleNamespace(
+        last=FileView(UIDS[0], ["a"], dict.fromkeys(UIDS, HeadAnswer("", answered=True)), inventories)
+    )
+    fetcher = SimpleNamespace(progress=None, results={"done": 1, "failed": 0}, received_bytes=100)
     records = {uid: Head(ssh_public="", description="a head", version="0.2.0") for uid in UIDS}
     members = partial(read, ClusterMembers("c" * 32, UIDS[0], records, {}, 1))
     statuses = dict.fromkeys(UIDS, HeadStatus(HeadState.UP, heard_by=dict.fromkeys(UIDS, 0.5)))
@@ -108,6 +120,7 @@ def metric_sources(*, readable=True) -> dict[str, list[MetricSource]]:
         ],
         "Services": [partial(service_metrics, supervisor, checker)],
         "Files": [partial(file_metrics, files, LiveConfig(Config()), clock)],
+        "Images": [partial(image_metrics, watch, usage, holders), partial(transfer_metrics, fetcher)],
         "Database": [partial(database_metrics, store, CommitGate(), backups), partial(member_metrics, etcd)],
         "HTTP": [partial(request_metrics, http_metrics(), ConnectionLimits(), ())],
         "The agent": [partial(agent_metrics, UIDS[0], members, partial(read, own), dependencies, loops, int, clock)],

@@ -1,0 +1,238 @@
+"""Findings about the files that objects name: which head lacks them, which has them, and how to get them there."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Collection, Container, Mapping, Sequence
+from dataclasses import dataclass, replace
+from datetime import datetime
+from functools import partial
+
+from agent.base.environment import Clock
+from agent.base.errors import Unavailable
+from agent.base.formatting import format_duration
+from agent.doctor.doctor import DoctorCheck, DoctorCheckResult
+from agent.doctor.finding import THIS_HEAD, Finding, failed, ok, warning
+from agent.doctor.ignored import compute_id
+from agent.files.findings import (
+    RESCAN_MISSING,
+    STORE,
+    check_incomplete_files,
+    check_missing_files,
+    check_missing_objects,
+    join_some,
+)
+from agent.files.missing_files import MissingFiles
+from agent.images.copies.catalog import Catalog
+from agent.images.file_view import FileHolders, FileView, Holding
+from agent.images.holders import Holders
+
+_MISSING, _DAMAGED = "missing files", "damaged files"
+_PLATFORM_TODO = (
+    "the agent adds no file to the platform's store: copy them from {sources}, or upload them again with the "
+    "platform's cw-imgctl or cw-bootctl"
+)
+
+
+@dataclass(frozen=True, slots=True)
+class HolderFacts:
+    """The cluster's view, and this head's own last look into its store, which a witness does not have."""
+
+    view: FileView
+    now: datetime
+    own_objects: Container[str] = ()
+    """The files that the agent's records name. `files sync` copies no others."""
+    with_checksum: Container[str] = ()
+    """Those of them that `files sync` can repair."""
+    referenced: int = 0
+    missing: Collection[str] = ()
+    missing_everywhere: Container[str] = ()
+    """The missing files that no other head has, by a route that an agent of 0.2 answers too."""
+    incomplete: Mapping[str, str] | None = None
+
+
+def holder_checks(
+    holders: Holders, missing: MissingFiles, catalog: Catalog, is_witness: Callable[[], bool], clock: Clock
+) -> list[DoctorCheck]:
+    """Return the doctor's check of the files that objects name."""
+    return [DoctorCheck(STORE, partial(_examine, holders, missing, catalog, is_witness, clock))]
+
+
+async def _examine(
+    holders: Holders, missing: MissingFiles, catalog: Catalog, is_witness: Callable[[], bool], clock: Clock
+) -> DoctorCheckResult:
+    try:
+        has_store = not is_witness()  # No node boots from a witness.
+        recheck = missing.recheck() if has_store else asyncio.sleep(0)
+        view, named, _ = await asyncio.gather(holders.survey(), catalog.files(), recheck)
+    except Unavailable:
+        return DoctorCheckResult([], is_complete=False)  # The database has a finding of its own.
+    facts = HolderFacts(view, clock.now(), named, {name for name, file in named.items() if file.checksum})
+    objects = []
+    if has_store:
+        facts = replace(
+            facts,
+            referenced=missing.referenced_count,
+            missing=missing.on_this_head,
+            missing_everywhere=missing.on_all_heads,
+            incomplete=missing.incomplete,
+        )
+        objects = check_missing_objects([(one.name, one.kind, one.target) for one in missing.objects])
+    findings = await asyncio.to_thread(check_holders, facts)
+    # A finding about a head stays ignored while that head reboots.
+    silent = [inventory for uid, inventory in view.inventories.items() if not view.heads[uid].answered]
+    may_last = any({Holding.MISSING, Holding.DAMAGED}.intersection(one.files.values()) for one in silent)
+    return DoctorCheckResult([*findings, *objects], is_complete=not may_last)
+
+
+def check_holders(facts: HolderFacts) -> list[Finding]:
+    """Check the files of each head. A head that could not be asked has no finding here."""
+    view = facts.view
+    files = [file for file in view if file.missing or file.damaged]
+    findings = []
+    if view.self_uid in view.heads:
+        findings += [*_check_missing_here(facts), *_check_damaged_here(facts, files)]
+    for uid in view.heads:
+        if uid != view.self_uid:
+            # What every head lacks is one finding, and this head has made it, unless it is a witness.
+            lacked = [
+                file for file in files if uid in file.missing and (file.present or view.self_uid not in view.heads)
+            ]
+            findings += _check_lacking(facts, uid, lacked)
+            findings += _check_damaged(facts, uid, [file for file in files if uid in file.damaged])
+    return findings
+
+
+def _check_missing_here(facts: HolderFacts) -> list[Finding]:
+    view, me = facts.view, facts.view.self_uid
+    # The view can be newer, and then a transfer may have ended.
+    absent = [file for file in map(view.of, sorted(facts.missing)) if me not in (*file.present, *file.damaged)]
+    missing = [file for file in absent if me not in file.fetching or not (file.present or file.unknown)]
+    nowhere = [
+        file for file in missing if not file.present and (file.filename in facts.missing_everywhere or not file.unknown)
+    ]
+    if not missing:
+        if absent:
+            return [ok(_MISSING, STORE, f"this head is fetching {join_some([file.filename for file in absent])}")]
+        return [check_missing_files(facts.referenced, (), ())]
+    lost = [file.filename for file in nowhere]
+    elsewhere = sorted({*missing} - {*nowhere}, key=lambda file: file.filename)
+    alone = check_missing_files(facts.referenced, [file.filename for file in missing], lost)
+    if alone.cause == "store-empty":
+        return [_check_empty_store(facts, alone, missing)]
+    findings = _check_lacking(facts, me, elsewhere)
+    if nowhere and (unasked := _describe_unasked(facts, nowhere)):
+        detail = f"this head lacks {join_some(lost)}, and no head that answered has a copy; {unasked}"
+        todo = "start the heads that are down; the objects: cw-headctl files missing"
+        findings.append(_reword(alone, detail=detail, todo=todo))
+    elif nowhere:
+        findings.append(alone)
+    return findings
+
+
+def _check_empty_store(facts: HolderFacts, alone: Finding, files: Sequence[FileHolders]) -> Finding:
+    """`alone` is the finding for a head without others. Its store is either new or not mounted."""
+    available = [file for file in files if file.present]
+    detail = f"objects refer to {len(files)} files, and none of them is there"
+    if not available:
+        unasked = _describe_unasked(facts, files)
+        return _reword(alone, detail=f"{alone.detail} {unasked}") if unasked else alone
+    share = "them" if len(available) == len(files) else f"{len(available)} of them"
+    detail += f"; {_name_sources(facts.view, available)} can supply {share}"
+    detail += _describe_failure(facts.view, facts.view.self_uid, files)
+    todo, command = _advise(facts, facts.view.self_uid, available, facts.own_objects)
+    todo = f"if the store has a file system of its own, check with `findmnt` that it is mounted; {todo}"
+    return _reword(alone, detail=detail, todo=todo, command=command)
+
+
+def _check_lacking(facts: HolderFacts, uid: str, files: Sequence[FileHolders]) -> list[Finding]:
+    if not files:
+        return []
+    view, is_here = facts.view, uid == facts.view.self_uid
+    detail = f"{'it' if is_here else view.heads[uid].name} lacks {_count(files)}: {_list_with_sources(view, files)}"
+    if unasked := _describe_unasked(facts, [file for file in files if not file.present]):
+        detail += f"; {unasked}"
+    detail += _describe_failure(view, uid, files)
+    todo, command = _advise(facts, uid, files, facts.own_objects)
+    subject, action = (THIS_HEAD, RESCAN_MISSING) if is_here else (uid, None)
+    return [warning(_MISSING, subject, detail, todo, action, cause="head-lacks-files", command=command)]
+
+
+def _check_damaged_here(facts: HolderFacts, files: Sequence[FileHolders]) -> list[Finding]:
+    me, incomplete = facts.view.self_uid, facts.incomplete or {}
+    findings = check_incomplete_files(incomplete)
+    if available := [file for file in map(facts.view.of, incomplete) if file.present]:
+        todo, command = _advise(facts, me, available, facts.with_checksum)
+        detail = f"{findings[0].detail}; {_name_sources(facts.view, available)} can supply a whole copy"
+        findings = [_reword(findings[0], detail=detail, todo=todo, command=command)]
+    differing = [file for file in files if me in file.damaged and file.filename not in incomplete]
+    return [*findings, *_check_damaged(facts, me, differing)]
+
+
+def _check_damaged(facts: HolderFacts, uid: str, files: Sequence[FileHolders]) -> list[Finding]:
+    """A damaged copy fails the head that has it, because its nodes get that copy."""
+    if not files:
+        return []
+    view, is_here = facts.view, uid == facts.view.self_uid
+    name = "it" if is_here else view.heads[uid].name
+    detail = f"{name} has a damaged copy of {_count(files)}: {_list_with_sources(view, files)}"
+    todo, command = _advise(facts, uid, files, facts.with_checksum)
+    finding, subject = (failed, THIS_HEAD) if is_here else (warning, uid)
+    return [finding(_DAMAGED, subject, detail, todo, cause="file-damaged", command=command)]
+
+
+def _advise(
+    facts: HolderFacts, uid: str, files: Sequence[FileHolders], syncable: Container[str]
+) -> tuple[str, str | None]:
+    """Return how the head `uid` gets these files, and the command if there is one that works."""
+    view = facts.view
+    ctl = "cw-headctl" if uid == view.self_uid else f"cw-headctl --head {uid}"
+    available = [file for file in files if file.present]
+    if not available:
+        return f"copy them into the store, or upload them again; the objects: {ctl} files references", None
+    # By uid, because an operator may copy this text, and anyone with HeadsWrite chooses the names.
+    sources = " or ".join(sorted({source for file in available for source in file.present}))
+    if not view.can_sync:
+        return _PLATFORM_TODO.format(sources=sources), None
+    if not any(file.filename in syncable for file in available):
+        return f"copy them from {sources} into the store; the objects: {ctl} files missing", None
+    return f"run `{ctl} files sync`", f"{ctl} files sync"
+
+
+def _reword(finding: Finding, *, detail: str, todo: str | None = None, command: str | None = None) -> Finding:
+    """Return a finding in other words. It keeps its ID, which an operator may have ignored."""
+    return replace(finding, id=compute_id(finding), detail=detail, todo=todo or finding.todo, command=command)
+
+
+def _count(files: Sequence[FileHolders]) -> str:
+    return "1 file" if len(files) == 1 else f"{len(files)} files"
+
+
+def _name_sources(view: FileView, files: Sequence[FileHolders]) -> str:
+    return ", ".join(sorted({view.heads[uid].name for file in files for uid in file.present}))
+
+
+def _list_with_sources(view: FileView, files: Sequence[FileHolders]) -> str:
+    return join_some(
+        [f"{file.filename} (whole on {_name_sources(view, [file]) or 'no head that answered'})" for file in files]
+    )
+
+
+def _describe_failure(view: FileView, uid: str, files: Sequence[FileHolders]) -> str:
+    failures = view.inventories[uid].failures if uid in view.inventories else {}
+    reason = next((failures[file.filename] for file in files if file.filename in failures), None)
+    return f"; the last fetch failed: {reason}" if reason else ""
+
+
+def _describe_unasked(facts: HolderFacts, files: Sequence[FileHolders]) -> str:
+    """Say which other heads could not be asked about these files, and whether they had one of them."""
+    view, parts = facts.view, []
+    had = {uid for file in files for uid in file.last_had}
+    for uid in sorted({uid for file in files for uid in file.unknown} - {view.self_uid}):
+        head = view.heads[uid]
+        part = f"{head.name} could not be asked ({head.reason or 'it does not know the object yet'})"
+        if uid in had and head.as_of:
+            age = max(0.0, (facts.now - datetime.fromisoformat(head.as_of)).total_seconds())
+            part += f", and had {'it' if len(files) == 1 else 'some'} {format_duration(age)} ago"
+        parts.append(part)
+    return "; ".join(parts)

@@ -1,0 +1,163 @@
+"""`status` on any head names the head that lacks files, the heads that have them, and a command that works."""
+
+from __future__ import annotations
+
+import pytest
+
+from agent.doctor.doctor import Doctor
+from agent.doctor.finding import Finding, Level
+from agent.doctor.ignored import IgnoredFindings
+from agent.images.copies.catalog import Catalog
+from agent.images.holder_findings import holder_checks
+from agent.peers.head_status import HeadState
+from agent.records.record import Kind
+from agent.records.record_store import Put
+from tests.support.file_holders import ONE, THREE, TWO, ThreeStores
+from tests.support.memory_state import MemoryState
+from tests.support.memory_store import MemoryStore
+
+CHECKSUM = "sha256:" + "0" * 64
+
+
+@pytest.fixture
+def heads() -> ThreeStores:
+    heads = ThreeStores()
+    heads.add("kernel", ONE, TWO, THREE)
+    return heads
+
+
+async def doctor(heads: ThreeStores, uid: str, chksum: str | None = CHECKSUM) -> Doctor:
+    records, setup = MemoryStore(), heads.files[uid]
+    for name in heads.named:
+        await records.commit(Put(Kind.IMAGE, name, {"content": {"filename": name, "chksum": chksum}}, name))
+    catalog = Catalog(records, setup.live.config.files.root)
+    checks = holder_checks(
+        heads.holders[uid], setup.service.missing, catalog, lambda: heads.records[uid].witness, heads.clock
+    )
+    about = {"uid": uid, "description": "", "version": ""}
+    return Doctor(checks, lambda: about, heads.clock, IgnoredFindings(MemoryState()), check_timeout=60)
+
+
+async def status(heads: ThreeStores, uid: str, chksum: str | None = CHECKSUM) -> list[Finding]:
+    report = await (await doctor(heads, uid, chksum)).examine(local=True)
+    return [finding for finding in report.findings if finding.level is not Level.OK]
+
+
+async def test_every_head_names_the_one_that_lacks_a_file(heads: ThreeStores) -> None:
+    heads.add("a", ONE, TWO)
+    for uid in (ONE, TWO):
+        (finding,) = await status(heads, uid)
+        assert (finding.level, finding.subject) == (Level.WARNING, THREE)
+        assert finding.detail == "head3 lacks 1 file: a (whole on head1, head2)"
+        assert finding.command == f"cw-headctl --head {THREE} files sync"
+    (finding,) = await status(heads, THREE)
+    assert (finding.detail, finding.command) == ("it lacks 1 file: a (whole on head1, head2)", "cw-headctl files sync")
+
+
+async def test_a_new_head_is_told_to_sync_and_keeps_the_id_of_an_empty_store(heads: ThreeStores) -> None:
+    heads.named.clear()
+    heads.add("a")
+    heads.add("b")
+    (unmounted,) = await status(heads, THREE)
+    assert "mount -a" in unmounted.todo
+    heads.add("a", ONE, TWO)
+    heads.add("b", ONE, TWO)
+    (new,) = await status(heads, THREE)
+    assert new.detail == "objects refer to 2 files, and none of them is there; head1, head2 can supply them"
+    assert (new.id, new.level, new.command) == (unmounted.id, Level.FAILED, "cw-headctl files sync")
+    assert "mount -a" not in new.todo
+
+
+async def test_a_transfer_is_no_problem_until_it_fails(heads: ThreeStores) -> None:
+    heads.add("a", ONE, TWO)
+    heads.add("b", ONE, TWO)
+    heads.named.remove("kernel")
+    heads.copies[THREE].coming |= {"a", "b"}
+    assert await status(heads, ONE) == await status(heads, THREE) == []
+    heads.copies[THREE].coming.remove("a")
+    heads.copies[THREE].failures["a"] = "the disk has no room"
+    for uid in (ONE, THREE):
+        (finding,) = await status(heads, uid)
+        assert finding.detail.endswith("1 file: a (whole on head1, head2); the last fetch failed: the disk has no room")
+
+
+async def test_a_file_that_no_head_has_is_one_finding_even_if_it_is_awaited(heads: ThreeStores) -> None:
+    heads.add("a")
+    heads.copies[ONE].coming.add("a")
+    (finding,) = await status(heads, ONE)
+    assert (finding.level, finding.id, finding.command) == (Level.FAILED, "a3d1b7", None)
+    assert finding.detail.startswith("a is missing on every head")
+
+
+async def test_a_head_that_is_down_is_never_said_to_lack_a_file(heads: ThreeStores) -> None:
+    heads.add("a", THREE)
+    heads.add("b", ONE, TWO)
+    await heads.holders[ONE].survey()
+    heads.states[THREE] = HeadState.DOWN
+    heads.clock.move(7200)
+    (finding,) = await status(heads, ONE)
+    assert (finding.level, finding.id) == (Level.FAILED, "a3d1b7")
+    assert finding.detail == (
+        "this head lacks a, and no head that answered has a copy; "
+        "head3 could not be asked (it is down), and had it 2 hours ago"
+    )
+
+
+async def test_a_file_that_an_old_head_may_have_is_no_failure(heads: ThreeStores) -> None:
+    heads.add("a", THREE)
+    heads.change(THREE, version="0.2.0")
+    heads.files[ONE].missing_elsewhere += [{"a"}, set()]
+    (finding,) = await status(heads, ONE)
+    assert (finding.level, finding.command) == (Level.WARNING, None)
+    assert "head3 could not be asked (its agent is older than 0.3.0)" in finding.detail
+
+
+async def test_a_witness_lacks_nothing_and_names_the_others(heads: ThreeStores) -> None:
+    heads.change(THREE, witness=True)
+    heads.add("a", ONE, TWO)
+    assert await status(heads, ONE) == await status(heads, THREE) == []
+    heads.add("b", ONE)
+    assert [finding.subject for finding in await status(heads, THREE)] == [TWO]
+
+
+async def test_a_damaged_copy_fails_its_head_and_warns_on_the_others(heads: ThreeStores) -> None:
+    heads.copies[TWO].differing.add("kernel")
+    (there,), (elsewhere,) = await status(heads, TWO), await status(heads, ONE)
+    assert (there.level, there.command) == (Level.FAILED, "cw-headctl files sync")
+    assert (elsewhere.level, elsewhere.command) == (Level.WARNING, f"cw-headctl --head {TWO} files sync")
+    assert elsewhere.detail == "head2 has a damaged copy of 1 file: kernel (whole on head1, head3)"
+
+
+async def test_a_repair_is_advised_only_with_a_checksum(heads: ThreeStores) -> None:
+    heads.stores[TWO].put("kernel", b"")
+    (finding,) = await status(heads, TWO)
+    assert (finding.check, finding.command) == ("incomplete files", "cw-headctl files sync")
+    for uid in (ONE, TWO):
+        (finding,) = await status(heads, uid, chksum=None)
+        assert (finding.command, "files sync" in finding.todo) == (None, False)
+
+
+async def test_sync_is_not_advised_on_the_store_of_the_platform(heads: ThreeStores) -> None:
+    heads.add("a", ONE, TWO)
+    heads.use_platform_store()
+    (finding,) = await status(heads, THREE)
+    assert (finding.command, "cw-imgctl" in finding.todo) == (None, True)
+
+
+async def test_a_name_gets_into_no_advice(heads: ThreeStores) -> None:
+    heads.change(ONE, description="`reboot`")
+    heads.change(TWO, description="`halt`")
+    heads.add("`poweroff`", ONE)
+    heads.stores[THREE].put("`poweroff`", b"")
+    findings = await status(heads, ONE, chksum=None)
+    assert len(findings) == 2
+    assert not [word for word in ("reboot", "halt", "poweroff") for one in findings if word in one.todo]
+
+
+async def test_a_finding_stays_ignored_while_its_head_reboots(heads: ThreeStores) -> None:
+    heads.add("a", ONE, TWO)
+    examiner = await doctor(heads, ONE)
+    await examiner.ignore((await examiner.examine(local=True)).findings[0].id)
+    for state in (HeadState.DOWN, HeadState.UP):
+        heads.states[THREE] = state
+        assert (await examiner.examine(local=True)).level is Level.OK
