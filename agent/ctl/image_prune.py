@@ -36,7 +36,7 @@ def prune(arguments: Namespace) -> CommandResult:
     if not plan["images"]:
         return CommandResult(plan, lines=[*lines, "Nothing to prune."], changed=False)
     age = format_duration(plan["older_than"])
-    lines.append(f"{_format_total(plan)} would be pruned on all heads: unused for {age} or more.")
+    lines.append(f"Unused for {age} or more: {_format_total(plan)}.")
     shown = CommandResult(plan, UNUSED_COLUMNS, unused_rows(plan["images"]), lines)
     if arguments.dry_run:
         return shown
@@ -74,7 +74,7 @@ def restore(arguments: Namespace) -> CommandResult:
 
 
 def _format_total(result: Fields) -> str:
-    return f"{format_count(len(result['images']), 'image')} with {format_bytes(result['bytes'])} to free"
+    return f"{format_count(len(result['images']), 'image')}, {format_bytes(result['bytes'])} to free"
 
 
 def _format_kept(label: str, result: Fields) -> list[str]:

@@ -19,9 +19,10 @@ from agent.base.threads import run_in_thread
 from agent.config import LiveConfig
 from agent.database.object_changes import ObjectChange, compare_objects, read_objects
 from agent.records.backup_directory import Backup, BackupDirectory, is_due, select_surplus
+from agent.records.image_uses import ALL_IMAGES
 from agent.records.record import OBJECT_KINDS
 from agent.records.record_store import Put, RecordStore
-from agent.records.released_names import build_restore_releases, is_like_filename
+from agent.records.released_names import build_mark, build_restore_releases, is_like_filename
 
 log = structlog.get_logger()
 
@@ -211,6 +212,8 @@ class BackupManager:
 
         replaced = await self._store.restore(source, OBJECT_KINDS, build_releases)
         await self._on_restore()
+        with suppress(AgentError):  # The releases show the restore, too, but they expire.
+            await self._store.commit(build_mark(ALL_IMAGES, now))
         names = sorted(name for put in releases for name in put.body.get("names", ()) if is_like_filename(name))
         return RestoreResult(
             name,

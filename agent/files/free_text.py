@@ -8,6 +8,7 @@ from __future__ import annotations
 import heapq
 import re
 from collections.abc import Sequence
+from itertools import islice
 from pathlib import Path
 
 from agent.files.file_referrers import FileReferrer, iter_filename_fields
@@ -16,6 +17,8 @@ from agent.files.references import ReferenceSearch
 from agent.records.file_references import extract_names, iter_texts
 from agent.records.object_links import StoredObject
 
+_FIELDS_AT_ONCE = 200
+"""Most fields keep none of the files, and one pass over the files shows that for many fields."""
 _FREE_TEXT_FIELD = re.compile(r"(?:name|full_name|description|parent|urls|mirrors)(?:\[\d+\])?")
 
 
@@ -29,8 +32,11 @@ def find_mentioned(search: ReferenceSearch, objects: Sequence[StoredObject], roo
 
     Other text, such as a kernel command line, counts as free text for the files in a directory that it names.
     """
-    named = {use.filename for use in iter_filename_fields(objects, root)}
-    files = [filename for filename in search.list_referenced() if filename not in named]
+    texts = (text for one in objects for field, text, _ in iter_texts(one.body) if is_free_text(field))
+    words = {name for text in texts for name in extract_names(text) if name[0] != "/"}
+    files = [*(filename for filename in search.scan.referenced if filename in words), *search.list_implied()]
+    named = {use.filename for use in iter_filename_fields(objects, root)} if files else set()
+    files = [filename for filename in files if filename not in named]
     if not files:
         return []
     names = {name for filename in named for name in extract_names(filename, is_file=True)}
@@ -51,10 +57,12 @@ def find_mentions(
     """Return a field that keeps each file, for at most `limit` files. Those at the top of the store come first."""
     first = heapq.nsmallest(limit, files, key=lambda filename: (filename.count("/"), filename))
     index, mentions = FileIndex(first, search.texts, search.links), dict[str, FileReferrer]()
-    for one in objects:
-        if len(mentions) == len(first):
-            break
-        for field, text, is_file in iter_texts(one.body):
-            for filename in index.select_kept(extract_names(text, is_file=is_file)) - mentions.keys():
+    fields = ((one, *text) for one in objects for text in iter_texts(one.body))
+    while len(mentions) < len(first) and (batch := list(islice(fields, _FIELDS_AT_ONCE))):
+        names = [extract_names(text, is_file=is_file) for _, _, text, is_file in batch]
+        pending = index.select_kept(set[str]().union(*names)) - mentions.keys()
+        for (one, field, *_), own in zip(batch, names, strict=True):
+            for filename in index.select_kept(own, pending) if pending else ():
                 mentions[filename] = FileReferrer(filename, one.kind, one.uid, one.name, field)
+                pending.remove(filename)
     return [mentions[filename] for filename in first if filename in mentions]

@@ -74,14 +74,16 @@ class FileIndex:
             for part in {part for path in paths_of(filename, links) for part in _parts_in_names(path)}:
                 self._by_part.setdefault(part, []).append(filename)
 
-    def select_kept(self, names: Set[str]) -> set[str]:
-        """Return the files that the names keep."""
-        return _follow(names, self._look_up, self._texts, self._links, is_meant) & self._files
+    def select_kept(self, names: Set[str], among: Set[str] | None = None) -> set[str]:
+        """Return the files that the names keep: of all files, or of those `among` them."""
+        files = self._files if among is None else among
 
-    def _look_up(self, names: Set[str]) -> Iterable[str]:
-        if any("*" in name for name in names):
-            return chain(self._files, self._texts)
-        return {filename for name in names for filename in self._by_part.get(last_part(name), ())}
+        def look_up(names: Set[str]) -> Iterable[str]:
+            if any("*" in name and name != "*" for name in names):
+                return chain(files, self._texts)
+            return {filename for name in names for filename in self._by_part.get(last_part(name), ())}
+
+        return {name for name in _follow(names, look_up, self._texts, self._links, is_meant) if name in files}
 
 
 def _parts_in_names(path: str) -> Iterable[str]:

@@ -44,8 +44,14 @@ class ReferenceSearch(NamedTuple):
 
     def list_referenced(self) -> list[str]:
         """Return the files to which objects refer, after a search of the whole store."""
+        return [*self.scan.referenced, *self.list_implied()]
+
+    def list_implied(self) -> list[str]:
+        """Return those of them whose path is not itself a name in an object, such as the files of a directory."""
+        if len(self.unreferenced) == len(self.scan.unreferenced):
+            return []
         unreferenced = set(self.unreferenced)
-        return [*self.scan.referenced, *(name for name in self.scan.unreferenced if name not in unreferenced)]
+        return [name for name in self.scan.unreferenced if name not in unreferenced]
 
 
 class RecordObjects:

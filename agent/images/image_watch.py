@@ -20,7 +20,7 @@ from agent.files.finder import SearchTotals
 from agent.files.references import References
 from agent.images.unused_ages import Look, UnusedAges, advance
 from agent.images.unused_images import ImageKey, find_unused
-from agent.records.image_uses import USE, mark_uid
+from agent.records.image_uses import ALL_IMAGES, USE, mark_uid
 from agent.records.object_links import StoredObject, targets_of
 from agent.records.record import OBJECT_KINDS, Kind
 from agent.records.record_store import Delete, RecordStore
@@ -153,7 +153,7 @@ class ImageWatch:
 
     async def _delete_marks(self, objects: Sequence[StoredObject], releases: Sequence[ReleasedNames]) -> None:
         """Delete the marks for images that do not exist."""
-        marked = {release.name for release in releases if release.why == USE and release.name}
+        marked = {release.name for release in releases if release.why == USE and release.name} - {ALL_IMAGES}
         if not marked:
             return
         gone = marked - await asyncio.to_thread(lambda: {key for one in objects for _, key in targets_of(one)})

@@ -12,7 +12,7 @@ from msgspec import Struct
 from agent.files.remembered_names import seconds_since
 from agent.images.unused_images import ImageKey, content_of, source_of
 from agent.records.file_references import extract_names
-from agent.records.image_uses import USE
+from agent.records.image_uses import ALL_IMAGES, USE
 from agent.records.object_links import StoredObject, targets_of
 from agent.records.record import Kind
 from agent.records.released_names import ReleasedNames
@@ -61,7 +61,8 @@ def find_traces(
     for key, image in images.items():
         keys = [target for _, target in targets_of(image)]
         words = (word for target in keys for word in extract_names(target)) if dropped else ()
-        found = {marks[target] for target in keys if target in marks}.union(*(dropped.get(word, ()) for word in words))
+        found = {marks[target] for target in (*keys, ALL_IMAGES) if target in marks}
+        found.update(*(dropped.get(word, ()) for word in words))
         traces[key] = frozenset((*found, *restores, *content_of(image)))
     return traces
 

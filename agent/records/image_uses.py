@@ -16,8 +16,10 @@ from agent.records.record import Kind, Record
 
 USE = "use"
 """`why` in a mark. Its `name` is the uid or the name by which the image was used."""
+ALL_IMAGES = "/"
+"""`name` in the mark of a restored backup, which may have ended any use. No image can have this name."""
 _MAX_KEY_LENGTH = 255
-"""No image has a longer name, but `parent` can be any text."""
+"""No name of an image is longer or has a slash, but `parent` can be any text."""
 
 
 def iter_image_links(one: StoredObject) -> Iterator[tuple[str, Target]]:
@@ -38,7 +40,7 @@ def find_ended_uses(before: Record, after: dict[str, Any] | None) -> set[str]:
         is_unfrozen = before.body.get("frozen") and not after.get("frozen")
         if is_unfrozen or before.name != changed.name:  # A link by the old name has ended.
             ended.add(before.uid)
-    return {key for key in ended if len(key) <= _MAX_KEY_LENGTH}
+    return {key for key in ended if len(key) <= _MAX_KEY_LENGTH and "/" not in key}
 
 
 def mark_uid(key: str) -> str:

@@ -8,6 +8,7 @@ from typing import Protocol
 
 import pytest
 
+from agent.files.file_entries import FileContent
 from agent.files.file_store import FileStore
 
 Link = Callable[[str, str], None]
@@ -45,6 +46,10 @@ class FileStoreContract:
         (facts,) = await files.stat_files(["nowhere", "a", "no/where"])
         assert (facts.filename, facts.size, facts.link_count, facts.allocated) == ("a", 5, 1, 4096)
         assert (facts.is_regular, facts.on_other_filesystem, facts.obstacle) == (True, False, None)
+
+    async def test_a_description_has_the_kind(self, files: FileStore, put: Put) -> None:
+        put("d/a", b"hsqs")
+        assert await files.describe_files(["d/a", "nowhere"]) == [FileContent("squashfs"), FileContent("other")]
 
     async def test_an_inspection_returns_the_kind(self, files: FileStore, put: Put) -> None:
         put("a", b"hsqs")

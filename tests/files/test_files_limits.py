@@ -51,4 +51,5 @@ async def test_a_repository_with_12000_urls_takes_little_memory(tmp_path: Path) 
             (head.store / name).write_bytes(b"\0")
         head.cap_memory(100 * MIB)
         answer = await head.ask("GET", "/head/files/unused")
-        assert (answer["meta"]["scanned"], answer["meta"]["files"] + answer["meta"]["kept_total"]) == (20, 19)
+        assert (answer["meta"]["scanned"], answer["meta"]["files"] + answer["meta"]["kept_total"]) == (20, 20)
+        assert answer["meta"]["kept"][-1]["field"] == "urls[11999]"

@@ -10,11 +10,13 @@ from typing import Any
 
 import pytest
 
+from agent.database.backups import BackupManager
 from agent.images.image_watch import STATE_FILE
 from agent.images.unused_ages import Look, UnusedAge, UnusedAges, advance
 from agent.records.record import Kind, Record
 from agent.records.record_store import Delete
 from agent.records.released_names import build_change_releases, build_restore_releases, list_releases
+from agent.records.sqlite.store import SqliteStore
 from agent.tls.cluster_members import Head
 from tests.support.image_site import DAY, ImageSite, image_site
 from tests.support.memory_store import MemoryStore
@@ -95,6 +97,17 @@ async def test_a_restored_backup_starts_the_age_again_once(site: ImageSite) -> N
     site.clock.move(30 * DAY)
     await site.references.recently_released()
     assert await days(site) == 30
+
+
+async def test_a_restore_counts_although_it_removed_no_name(tmp_path: Path) -> None:
+    async with SqliteStore.open(tmp_path / "agent.db") as records, image_site(tmp_path, records) as site:
+        await site.add_image("old")
+        await site.wait(DAY)
+        backups = BackupManager(records, tmp_path / "backups", site.live, site.clock, site.watch.look)
+        await backups.restore((await backups.create()).name)
+        assert await days(site) == 0
+        site.clock.move(DAY)
+        assert await days(site) == 1
 
 
 async def test_a_join_starts_the_age_again(site: ImageSite) -> None:

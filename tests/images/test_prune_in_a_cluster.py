@@ -1,0 +1,48 @@
+"""Two heads on one etcd: a use on the other head counts, and its trash follows the undo of a prune."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+from contextlib import AsyncExitStack, asynccontextmanager
+from pathlib import Path
+
+from agent.base.clock import SystemClock
+from agent.records.etcd.store import EtcdStore
+from agent.records.record import Kind
+from tests.support.etcd import Etcd, one_etcd
+from tests.support.image_site import DAY, ImageSite, image_site
+from tests.support.waiting import eventually
+
+__all__ = ["one_etcd"]
+
+
+@asynccontextmanager
+async def head(etcd: Etcd, directory: Path) -> AsyncIterator[ImageSite]:
+    directory.mkdir()
+    async with AsyncExitStack() as stack:
+        client = etcd.client()
+        stack.push_async_callback(client.close)
+        opening = EtcdStore.open(client, directory.name * 32, SystemClock(), directory / "copy.db", root="/prune/")
+        yield await stack.enter_async_context(image_site(directory, await stack.enter_async_context(opening)))
+
+
+async def test_a_prune_and_its_undo_in_a_cluster(one_etcd: Etcd, tmp_path: Path) -> None:
+    async with head(one_etcd, tmp_path / "a") as one, head(one_etcd, tmp_path / "b") as two:
+        for name in ("brief", "old"):
+            await one.add_image(name)
+            two.write(f"{name}.img")
+        await one.wait(40 * DAY)
+        await eventually(two.image_names, lambda names: names == ["brief", "old"])
+        await two.add_bootconfig("trial", image="brief")
+        await two.objects[Kind.BOOTCONFIG].delete("trial")
+        await two.references.recently_released()
+
+        result = await one.pruner.prune(30 * DAY, None, dry_run=False)
+        assert [image.name for image in result.images] == ["old"]
+        assert await one.records.list_records(Kind.LOCK) == []
+        assert [file.filename for file in (await two.files.remove(force=True)).removed] == ["old.img"]
+
+        await one.pruner.restore(str(result.prune))
+        await eventually(two.image_names, lambda names: names == ["brief", "old"])
+        await two.files.trash.maintain()
+        assert (two.root / "old.img").exists()
