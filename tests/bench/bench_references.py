@@ -63,9 +63,9 @@ async def measure(title: str, case: Case, directory: Path) -> None:
 
 def main() -> None:
     """Measure each case in two sizes."""
-    with tempfile.TemporaryDirectory() as directory:
-        for build, counts in ((many_urls, (1200, 12_000)), (many_objects, (500, 5000))):
-            for count in counts:
+    for build, counts in ((many_urls, (1200, 12_000)), (many_objects, (500, 5000))):
+        for count in counts:
+            with tempfile.TemporaryDirectory() as directory:
                 asyncio.run(measure(f"{build.__name__} {count}", build(count), Path(directory)))
 
 

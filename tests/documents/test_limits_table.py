@@ -13,6 +13,7 @@ from agent.files import platform_answers, platform_client, text_files
 from agent.files.finder import MAX_KEPT_LISTED
 from agent.heads import routes as heads
 from agent.images import object_types
+from agent.images.pruned_records import MAX_PRUNES
 from agent.log.journald import MAX_VALUE_LENGTH
 from agent.peers.head_record import HEADS
 from agent.peers.messages import MAX_LIST_RESPONSE_BYTES
@@ -78,6 +79,7 @@ LIMITS = {
     "pause of the restart policy": longest(services.PAUSE_DURATION),
     "invalid fields of a record that one error lists": MAX_ERRORS,
     "kept files that one answer lists": MAX_KEPT_LISTED,
+    "prunes of one head that can be undone": MAX_PRUNES,
     "findings that a check or clean of the database lists": MAX_FINDINGS,
     "value in a line of the journal": MAX_VALUE_LENGTH,
     "actions in one request for services": action_requests._MAX_ACTIONS,
