@@ -13,7 +13,7 @@ from agent.ctl.head_lookup import head_label, with_witnesses
 from agent.ctl.output import confirm, eprint
 from agent.ctl.remote_advice import add_head_option
 from agent.ctl.result import CliError, CommandResult, ExitStatus, degraded_if
-from agent.ctl.screen import Prose
+from agent.ctl.screen import Prose, Verbatim
 from agent.ctl.service_names import UnknownServiceError, get_services, is_old_version, logs_command
 from agent.ctl.service_readiness import wait_until_ready
 
@@ -97,7 +97,7 @@ def _plan(arguments: Namespace) -> list[_Turn]:
                 _check_head(turn, heads[uid], arguments.service)
                 unknown = _find_services(turn, arguments.service) | unknown
             except CliError as err:
-                raise _refusal(turn, err) from None
+                raise _refusal(turn, err, has_quorum=reply.stale_seconds is None) from None
     for name, error in unknown.items():
         if not any(name in turn.names for turn in turns):
             raise CliError(str(error), ExitStatus.USAGE)
@@ -133,9 +133,11 @@ def _find_services(turn: _Turn, names: Sequence[str]) -> dict[str, CliError]:
     return unknown
 
 
-def _refusal(turn: _Turn, err: CliError) -> CliError:
-    leave_out = f"cw-headctl heads maintenance {turn.uid} --for 1h"
-    text = f"cannot restart on all heads: {turn.label}: {err.reason}. Nothing was changed. To leave it out: {leave_out}"
+def _refusal(turn: _Turn, err: CliError, *, has_quorum: bool) -> CliError:
+    todo = "Restart each of the others with --head"
+    if has_quorum:  # A maintenance is a change of the records.
+        todo = f"To leave it out: cw-headctl heads maintenance {turn.uid} --for 1h"
+    text = f"cannot restart on all heads: {turn.label}: {err.reason}. Nothing was changed. {todo}"
     return CliError(text, err.exit_status, err.http_status, err.code)
 
 
@@ -170,6 +172,7 @@ def _summarize(turns: Sequence[_Turn]) -> CommandResult:
         for turn in untouched:
             turn.detail = f"{failed.label} failed before its turn"
         lines.append(f"Stopped at {failed.label}." + (f" Not touched: {_labels(untouched)}." if untouched else ""))
+        lines += [Verbatim(line) for service in failed.answer for line in service["actions"][0].get("journal", ())]
         if failed.culprit:
             lines.append(failed.direct(f"To see why: {logs_command([failed.culprit])}"))
     is_incomplete = any(turn.needs_attention for turn in turns) or not any(turn.result == READY for turn in turns)

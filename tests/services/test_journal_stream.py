@@ -1,0 +1,29 @@
+"""The lines of a service's journal, as the agent sends them and cw-headctl prints them."""
+
+from __future__ import annotations
+
+import json
+from typing import Any
+
+import pytest
+
+from agent.ctl.service_logs import format_entry
+from agent.services.journal_stream import parse_entry
+
+
+@pytest.mark.parametrize(
+    ("message", "printed"),
+    [
+        ("listening", ["listening"]),
+        ("login with password=hunter2", ["login with password=***"]),
+        (list(b"\x1b[2Jred \xff"), ["?[2Jred \ufffd"]),
+        (["one", list(b"two")], ["one", "two"]),
+        (None, ["[more than 4096 bytes; journalctl on that head shows them]"]),
+        ("", [""]),
+    ],
+)
+def test_every_form_of_a_message_is_printed_as_text(message: Any, printed: list[str]) -> None:
+    entry = {"__REALTIME_TIMESTAMP": "1798302641623990", "SYSLOG_IDENTIFIER": "dhcpd", "_PID": "7", "MESSAGE": message}
+    lines = format_entry(parse_entry(json.dumps(entry).encode()))
+    start = lines[0].index("dhcpd[7]: ") + len("dhcpd[7]: ")
+    assert [line[start:] for line in lines] == printed
