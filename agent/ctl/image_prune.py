@@ -23,7 +23,7 @@ def add_commands(commands: _SubParsersAction[ArgumentParser]) -> None:
     pruning.add_argument("--dry-run", action="store_true", help="only show what would be deleted")
     summary = "Bring back the images of a prune, with their files; status 3 if an image or a file is missing"
     restoration = add_command(commands, "restore", restore, summary, scope="this head", changes=True)
-    restoration.add_argument("prune", metavar="PRUNE", help="the id that `cw-headctl images prune` printed")
+    restoration.add_argument("prune", metavar="PRUNE", help="the id that `images prune` printed")
 
 
 def prune(arguments: Namespace) -> CommandResult:

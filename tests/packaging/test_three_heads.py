@@ -188,7 +188,7 @@ def _remove_files(head: Head) -> None:
     wait_for(lambda: "is only" not in said(head, "cw-headctl files unused"), "the file to be old enough")
     assert "kept" not in said(head, "cw-headctl files unused")
     assert "add --yes" in said(head, "cw-headctl files rm", status=USAGE)
-    assert "files restore FILE" in said(head, "cw-headctl files rm --yes")
+    assert "cw-headctl files restore " in said(head, "cw-headctl files rm --yes")
     assert "old.iso" in said(head, "cw-headctl files trash")
     types(head, README, "cw-headctl files restore rescue.iso", rescue="old")
     assert head.path(f"{STORE}/old.iso").exists()

@@ -89,7 +89,9 @@ def remove(arguments: Namespace) -> CommandResult:
     lines = [f"Removed {file['filename']}, {format_bytes(file['size'])}" for file in _largest_first(reply.data)]
     lines += _format_kept(reply, named=bool(arguments.filename))
     if reply.data:
-        lines.append(f"In the trash: {_format_total(reply)}. To restore one: cw-headctl files restore FILE")
+        largest = _largest_first(reply.data)[0]["filename"]
+        operand = f"{'-- ' if largest.startswith('-') else ''}{shell_quote(largest)}"
+        lines.append(f"In the trash: {_format_total(reply)}. To restore one: cw-headctl files restore {operand}")
         lines.append(
             "The disk gets the space back when the trash expires. To free it now: cw-headctl files empty-trash"
         )
