@@ -20,11 +20,13 @@ from agent.ctl.objects import (
 from agent.ctl.output import confirm
 from agent.ctl.parser import add_command
 from agent.ctl.result import CliError, CommandResult
-from agent.ctl.screen import Verbatim
+from agent.ctl.screen import UserText, Verbatim
 from agent.records.link_targets import iter_link_targets
 
 FILE_HELP = "a file of the store is registered, any other is uploaded"
 
+_LINE_TYPES: dict[str, type[str]] = {"description": UserText, "mtime": str}
+"""A terminal shows the other fields as they are."""
 _ALWAYS_SET = ("name", "boot_style", "frozen", "disable", "check", "rhel_entitlement")
 """The fields that --unset does not take."""
 
@@ -86,7 +88,8 @@ def show_object(arguments: Namespace) -> CommandResult:
         shown["image"] = f"{name} ({uid})"
     rows = [row for name, value in shown.items() for row in _format_field(name, value, is_file=name in kind.files)]
     width = max(len(name) for name, _ in rows)
-    return CommandResult(data, lines=[Verbatim(f"{name:<{width}}  {value}") for name, value in rows])
+    lines = [_LINE_TYPES.get(name.strip(), Verbatim)(f"{name:<{width}}  {value}") for name, value in rows]
+    return CommandResult(data, lines=lines)
 
 
 def _format_field(name: str, value: Any, *, is_file: bool) -> Iterator[tuple[str, str]]:

@@ -10,7 +10,7 @@ from agent.base.shell import shell_quote
 from agent.ctl.parser import build_parser, walk
 from agent.ctl.prose import split_commands
 from agent.ctl.result import CommandResult
-from agent.ctl.screen import Command, Variant, Verbatim
+from agent.ctl.screen import Command, UserText, Variant, Verbatim
 
 _ABOUT_ONE_HEAD = ("services", "files")
 _COMMAND = re.compile(rf"(?<![\w/-])cw-headctl (?=({'|'.join(_ABOUT_ONE_HEAD)})( [a-z-]+)?)")
@@ -36,7 +36,7 @@ def add_head_option(line: str, uid: str) -> str:
     if isinstance(line, Variant):
         text = None if line.is_only_for_screen else _COMMAND.sub(add, line)
         return Variant(text, *(add_head_option(one, uid) for one in line.on_screen))
-    return line if type(line) is Verbatim else type(line)(_COMMAND.sub(add, line))
+    return line if type(line) in (Verbatim, UserText) else type(line)(_COMMAND.sub(add, line))
 
 
 def _on_screen(line: str) -> list[str]:

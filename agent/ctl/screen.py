@@ -39,6 +39,12 @@ class Verbatim(str):
     __slots__ = ()
 
 
+class UserText(Verbatim):
+    """A line with sentences of a user. It is wrapped, but nothing in it counts as a command, a time or a head."""
+
+    __slots__ = ()
+
+
 class Command(Verbatim):
     """A line that is a command to copy."""
 

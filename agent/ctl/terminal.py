@@ -17,7 +17,7 @@ from rich.table import Table as RichTable
 from rich.text import Text
 
 from agent.ctl.prose import split_commands, with_ages
-from agent.ctl.screen import Command, Extra, Prose, Table, Time, Variant, Verbatim, format_age, sanitize
+from agent.ctl.screen import Command, Extra, Prose, Table, Time, UserText, Variant, Verbatim, format_age, sanitize
 
 _COLOURS = {
     "green": "up ok ready done +",
@@ -79,27 +79,29 @@ class Terminal:
         if isinstance(line, Command):
             yield self._command(line.lstrip(" "), line.removesuffix(line.lstrip(" ")))
             return
-        if isinstance(line, Verbatim):
+        if type(line) is Verbatim:
             yield Text(self._printable(line))
             return
-        line = self._printable(line)
+        is_ours, line = not isinstance(line, UserText), self._printable(line)
         label = next(_LABEL.finditer(line))[0]
-        margin = " " * cell_len(label)
-        for number, part in enumerate(split_commands(line)):
+        margin, level = " " * cell_len(label), label.rstrip()
+        for number, part in enumerate(split_commands(line) if is_ours else [line]):
             if isinstance(part, Command):
                 yield self._command(part, f"{margin}  ")
-            elif number:
-                yield from (Text(margin + one) for one in self._wrap(part, len(margin)))
             elif part.strip() != "->":
-                first, *rest = self._wrap(part[len(label) :], len(margin))
-                level = label.rstrip()
-                yield Text.assemble((level, _STYLES.get(level, "")), label[len(level) :], first)
-                yield from (Text(margin + one) for one in rest)
+                text = part if number else part[len(label) :]
+                wrapped = self._wrap(self._for_people(text) if is_ours else text, len(margin))
+                if not number:
+                    yield Text.assemble((level, _STYLES.get(level, "")), label[len(level) :], wrapped.pop(0))
+                yield from (Text(margin + one) for one in wrapped)
+
+    def _for_people(self, text: str) -> str:
+        return self.name_heads(with_ages(text, self.now))
 
     def _wrap(self, text: str, margin: int) -> list[str]:
         """Wrap between words. rich would cut a long word, and textwrap does not know wide characters."""
         lines = [""]
-        for space, word in _WORD.findall(self._printable(self.name_heads(with_ages(text, self.now)))):
+        for space, word in _WORD.findall(text):
             if lines[-1] and margin + cell_len(lines[-1] + space + word) > self.width:
                 lines.append(word)
             else:
@@ -109,7 +111,7 @@ class Terminal:
     def _cell(self, column: str, value: Any) -> str:
         text = format_age(value, self.now) if isinstance(value, Time) else "-" if value is None else str(value)
         if isinstance(column, Prose) and split_commands(text) == [text]:
-            text = self.name_heads(with_ages(text, self.now))
+            text = self._for_people(text)
         return self._printable(self.name_heads(text) if column in ("head", "heads") else text)
 
     def _table(self, table: Table) -> Iterator[Text | RichTable]:

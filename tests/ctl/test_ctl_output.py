@@ -10,7 +10,7 @@ from agent.base.formatting import format_bytes
 from agent.ctl.output import format_result
 from agent.ctl.prose import split_commands
 from agent.ctl.result import CommandResult
-from agent.ctl.screen import Command, Extra, Prose, Table, Verbatim, age, format_age
+from agent.ctl.screen import Command, Extra, Prose, Table, UserText, Verbatim, age, format_age
 from agent.ctl.terminal import Terminal
 
 HOSTILE = "a\x1b[2Jb\x9b31mc\x07\u202ed\nx"
@@ -107,6 +107,11 @@ def test_lines_are_wrapped_below_their_label_and_by_cells() -> None:
 )
 def test_times_in_sentences_are_ages(text: str, seconds: int, shown: str) -> None:
     assert Terminal(80, NOW + seconds).render([text]) == [shown]
+
+
+def test_a_description_is_only_wrapped() -> None:
+    lines = Terminal(30, NOW).render([UserText(f"note  Run: rm -r x at {NOON}")])
+    assert lines == ["note  Run: rm -r x at", f"      {NOON}"]
 
 
 def test_text_of_users_stays_text() -> None:

@@ -15,7 +15,7 @@ from agent.ctl.head_lookup import find_head, find_roles, name_heads, with_witnes
 from agent.ctl.output import check_plan_not_grown, confirm, format_count, is_for_screen
 from agent.ctl.parser import add_command, add_config_option, add_subcommands, parse_seconds, set_command
 from agent.ctl.result import CliError, CommandResult, ExitStatus, degraded_if
-from agent.ctl.screen import Extra, Prose, Table, Variant, Verbatim, age
+from agent.ctl.screen import Extra, Prose, Table, UserText, Variant, Verbatim, age
 from agent.ctl.sole_files import KEEP_ITS_DISK, as_field, describe_sole_files, request_sole_files
 
 _STATE_ORDER = ("down", "unknown", "suspect", "maintenance", "up")
@@ -209,7 +209,9 @@ def evict(arguments: Namespace) -> CommandResult:
     if arguments.compromised:
         return evict_compromised(arguments, head)
     sole_files = request(arguments.agent, "DELETE", f"/head/{uid}", doing=doing).meta.get("sole_files", {})
-    return CommandResult(uid, lines=[f"Removed {uid}", *describe_sole_files(sole_files, KEEP_ITS_DISK)], changed=True)
+    return CommandResult(
+        uid, lines=[_say_removed(head, f"Removed {uid}"), *describe_sole_files(sole_files, KEEP_ITS_DISK)], changed=True
+    )
 
 
 def _evict_down(arguments: Namespace) -> CommandResult:
@@ -240,7 +242,7 @@ def _evict_down(arguments: Namespace) -> CommandResult:
         if reply.meta.get("alone"):
             wait_for_restart(agent, run, doing)
     kept = reply.envelope["kept"]
-    lines = [Variant(f"Removed {head['uid']}  {head['description']}", f"Removed {head['uid']}") for head in reply.data]
+    lines = [_say_removed(head, f"Removed {head['uid']}  {head['description']}") for head in reply.data]
     lines += [f"Kept {head['uid']}: {head['reason']}" for head in kept]
     lines += describe_source(reply.meta.get("records", {}))
     sole_files = reply.meta.get("sole_files", {})
@@ -249,6 +251,11 @@ def _evict_down(arguments: Namespace) -> CommandResult:
     return CommandResult(
         data, lines=lines or ["No head is down."], exit_status=degraded_if(kept), changed=bool(reply.data)
     )
+
+
+def _say_removed(head: dict[str, Any], in_pipe: str) -> str:
+    """The list of heads no longer has the name."""
+    return Variant(in_pipe, UserText(f"Removed {head['description'] or head['uid']}"))
 
 
 def _find_uid(arguments: Namespace) -> str:
