@@ -55,7 +55,7 @@ def build_heads(
     etcd_members: Callable[[], Awaitable[Sequence[EtcdMemberStatus]]] | None,
     has_etcd_member: Callable[[str], Awaitable[bool]] | None,
     recover: Callable[[], Awaitable[RecordSource]],
-    find_sole_files: FindSoleFiles,
+    find_sole_files: FindSoleFiles | None = None,
 ) -> Heads:
     """The two functions about etcd are None unless the agents run it. `recover` makes this head continue alone."""
     live, clock, members = runtime.live, runtime.clock, lambda: registry.members
