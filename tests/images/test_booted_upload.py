@@ -4,10 +4,8 @@ import json
 
 import pytest
 
-from agent.config import Config
-
 pytestmark = pytest.mark.release
-STORE = Config().files.root
+STORE = "/srv/store"
 
 
 def test_a_file_that_the_agent_cannot_see_is_uploaded_for_every_user_to_read(fresh):

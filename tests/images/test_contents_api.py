@@ -270,7 +270,7 @@ async def test_a_file_whose_record_cannot_be_written_is_removed(head):
 
 @pytest.mark.release
 async def test_without_a_quorum_at_the_end_the_file_waits_for_the_outcome(tmp_path):
-    with etcd(3, heartbeat=50, election=500) as cluster:
+    with etcd(3) as cluster:
         async with serving(tmp_path, open_store(cluster, "/upload/")) as head:
             finish = await begin(head)
             for member in cluster.members[1:]:

@@ -99,7 +99,8 @@ def _open(root: Path, filename: str, keep: Callable[[int], None]) -> os.stat_res
             try:
                 keep(fd := os.open(name, FILE_FLAGS, dir_fd=directory))
             except PermissionError as err:
-                raise Unavailable(f"{shown} {read_problem(store.full_path(path), status, store.group).reason}") from err
+                problem = read_problem(store.full_path(path), status, store.group)
+                raise Unavailable(f"{shown} {problem.reason}", code="unreadable") from err
         except OSError as err:
             if err.errno in (*REMOVED_ERRORS, errno.ENAMETOOLONG):
                 raise NotFound(f"{shown} is not in the store of this head", code="no-file") from err
