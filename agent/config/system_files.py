@@ -13,6 +13,7 @@ import stat
 from collections.abc import Callable, Iterable, Sequence
 from pathlib import Path
 
+from agent.base.service_names import full_name
 from agent.config import Config
 from agent.config.sections import EtcdConfig, StateConfig
 
@@ -31,6 +32,8 @@ ETCD_DROP_IN = Path(f"/etc/systemd/system/{ETCD_UNIT}.d/50-config.conf")
 
 _HEADER = "This follows the agent's configuration. Written by `cw-headctl config apply`: change that, not this."
 """As in version 0.1: if the socket's file changes, an upgrade asks for a restart of the socket."""
+_ALLOWED = "# polkit allows: "
+"""Begins the line of the service's drop-in from which the agent learns what the rule allows."""
 _UNIT_NAME_CHARACTER = r"[A-Za-z0-9_.:@\\-]"
 """The characters that a unit's name can have (systemd.unit(5))."""
 
@@ -45,7 +48,7 @@ def render(config: Config, store_gid: int | None = None, primaries: Sequence[str
     rule = _render_polkit_rule((*patterns, *primaries))
     return {
         POLKIT_RULE: rule,
-        SERVICE_DROP_IN: _render_service_drop_in(config, _render_polkit_rule(patterns), store_gid),
+        SERVICE_DROP_IN: _render_service_drop_in(config, _render_polkit_rule(patterns), store_gid, primaries),
         SOCKET_DROP_IN: _render_socket_drop_in(config),
         ETCD_DROP_IN: _render_etcd_drop_in(config),
     }
@@ -81,11 +84,25 @@ def read_drop_ins() -> dict[str, str | None]:
 
     def read(path: Path) -> str | None:
         try:
-            return path.read_text("utf-8", errors="replace")
+            return without_allowed_units(path.read_text("utf-8", errors="replace"))
         except OSError:
             return None
 
     return {SERVICE_UNIT: read(SERVICE_DROP_IN), ETCD_UNIT: read(ETCD_DROP_IN)}
+
+
+def read_allowed_units() -> list[str] | None:
+    """Return the patterns of the units that the polkit rule allows. None if the drop-in does not say. Blocks."""
+    try:
+        lines = SERVICE_DROP_IN.read_text("utf-8", errors="replace").splitlines()
+    except OSError:
+        return None
+    return next((line.removeprefix(_ALLOWED).split() for line in lines if line.startswith(_ALLOWED)), None)
+
+
+def without_allowed_units(text: str) -> str:
+    """Return a file without the list of allowed units. A change of that list needs no restart."""
+    return re.sub(f"(?m)^{_ALLOWED}.*\n", "", text)
 
 
 def is_booted() -> bool:
@@ -201,11 +218,12 @@ def _render_polkit_rule(patterns: tuple[str, ...]) -> str:
 """
 
 
-def _render_service_drop_in(config: Config, rule: str, store_gid: int | None) -> str:
+def _render_service_drop_in(config: Config, rule: str, store_gid: int | None, primaries: Sequence[str]) -> str:
     writable = dict.fromkeys([config.files.root])
     if not config.state.directory.is_relative_to(StateConfig().directory):
         writable[config.state.directory] = None
-    lines = [f"# {_HEADER}", f"# polkit rule: {hashlib.sha256(rule.encode()).hexdigest()}", "[Service]"]
+    lines = [f"# {_HEADER}", f"# polkit rule: {hashlib.sha256(rule.encode()).hexdigest()}"]
+    lines += [f"{_ALLOWED}{' '.join(map(full_name, (*config.services.patterns, *primaries)))}", "[Service]"]
     # With the dash, the agent starts even if the path is missing, and reports it.
     lines += [f"ReadWritePaths={quote_word(f'-{path}')}" for path in writable]
     if store_gid is not None:  # A name from Active Directory can have spaces and backslashes.

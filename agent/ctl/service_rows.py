@@ -16,7 +16,7 @@ def with_state(service: dict[str, Any]) -> dict[str, Any]:
     return {
         **service,
         "state": "starting" if service.get("starting") else state,
-        "reason": f"systemd calls it {service['active_state']} ({service['sub_state']}); its agent tells no more",
+        "reason": f"systemd calls it {service['active_state']}; an agent of 0.2 tells no more",
         "level": "failed" if should_run and not is_up else "ok",
         "command": None,
         "expected": is_up or should_run,

@@ -74,6 +74,8 @@ class Finding:
     """What is wrong, as a stable word for programs. None if the level is `ok`."""
     command: str | None = None
     """The shell command of the next step, if root can run it on this head as it is."""
+    journal: tuple[str, ...] = ()
+    """The last lines of a program that has failed, without secrets."""
 
 
 def ok(check: str, subject: str, detail: str) -> Finding:
@@ -148,6 +150,7 @@ def redact_paths(findings: Sequence[Finding]) -> list[Finding]:
             detail=_PATH.sub(_REDACTED_PATH, finding.detail),
             todo=_PATH.sub(_REDACTED_PATH, finding.todo) if finding.todo else None,
             command=None if _PATH.search(finding.command or "") else finding.command,
+            journal=tuple(_PATH.sub(_REDACTED_PATH, line) for line in finding.journal),
         )
         for finding in findings
     ]

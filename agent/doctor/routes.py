@@ -3,7 +3,10 @@
 from __future__ import annotations
 
 import asyncio
+from dataclasses import replace
 from pathlib import Path
+
+from msgspec import structs
 
 from agent.doctor import support_data
 from agent.doctor.doctor import Doctor
@@ -20,7 +23,7 @@ MAX_REPORT_AGE = 5.0
 @Route("GET", "/head/doctor", RouteAccess.KNOWN_HEAD, data=Report)
 async def show_report(request: RequestContext, doctor: Doctor) -> Result:
     """Show the findings and measurements of this head. Only the Unix socket shows paths."""
-    return Result(await doctor.examine(local=request.caller.local))
+    return Result(_for_caller(request, await doctor.examine(local=request.caller.local)))
 
 
 @Route("GET", "/head/doctor/events", RouteAccess.KNOWN_HEAD, media_types=(EVENT_STREAM_TYPE,))
@@ -28,7 +31,7 @@ async def follow_report(request: RequestContext, doctor: Doctor) -> Result:
     """Follow the same report as Server-Sent Events: the whole report first, and again after each change."""
 
     async def read() -> tuple[Report, Report]:
-        report = await doctor.examine(local=request.caller.local, max_age=MAX_REPORT_AGE)
+        report = _for_caller(request, await doctor.examine(local=request.caller.local, max_age=MAX_REPORT_AGE))
         return report, without_measurements(report)
 
     return await request.stream(snapshot_stream("report", read))
@@ -39,7 +42,7 @@ async def ignore_finding(request: RequestContext, doctor: Doctor) -> Result:
     """Ignore a finding of GET /head/doctor, by its `id`, until it gets worse or comes back."""
     request.audit_fields["finding"] = request.path_param("id")
     finding, changed = await doctor.ignore(request.path_param("id"))
-    return Result(finding, meta=Changed(changed=changed))
+    return Result(replace(finding, journal=()), meta=Changed(changed=changed))
 
 
 @Route("DELETE", "/head/doctor/ignored/{id}", RouteAccess.KNOWN_HEAD, data=str)
@@ -54,6 +57,13 @@ async def unignore_finding(request: RequestContext, doctor: Doctor) -> Result:
 async def collect_support_files(request: RequestContext, config_path: Path) -> Result:
     """Collect this head's configuration and journal for support, by file name. Secrets are masked."""
     return Result(await asyncio.to_thread(support_data.collect_files, config_path))
+
+
+def _for_caller(request: RequestContext, report: Report) -> Report:
+    """Keep the lines of programs from a caller without a certificate. Every user of a head has its address."""
+    if request.caller.authenticated_by != "address":
+        return report
+    return structs.replace(report, findings=tuple(replace(finding, journal=()) for finding in report.findings))
 
 
 def routes(doctor: Doctor, config_path: Path) -> list[Route]:

@@ -15,8 +15,10 @@ from agent.base.errors import AgentError, Conflict, DependencyFailed, Forbidden,
 from agent.base.shell import shell_quote
 from agent.services import result_messages
 from agent.services.action_requests import ServiceAction
+from agent.services.last_lines import LastLines
 from agent.services.permissions import Permissions
 from agent.services.service_state import ServiceState
+from agent.services.unit_status import has_lost_process
 from agent.systemd.units import ENABLED_STATES, JobType, ServiceManager, Unit, UnitDetails
 
 log = structlog.get_logger()
@@ -48,6 +50,8 @@ class ActionResult(Struct, frozen=True):
     took: float
     changed: bool = False
     """False if all is as before, as after a start of a running service."""
+    journal: tuple[str, ...] = ()
+    """If the program failed: its last lines, without secrets."""
 
 
 class ServiceResult(Struct, frozen=True):
@@ -70,9 +74,15 @@ class ActionRunner:
     """Runs actions on units. `find` returns the current state of a unit."""
 
     def __init__(
-        self, manager: ServiceManager, find: Callable[[str], Unit | None], clock: Clock, permissions: Permissions
+        self,
+        manager: ServiceManager,
+        find: Callable[[str], Unit | None],
+        clock: Clock,
+        permissions: Permissions,
+        last_lines: LastLines,
     ) -> None:
         self._permissions = permissions
+        self._last_lines = last_lines
         self._manager = manager
         self._find = find
         self._clock = clock
@@ -96,10 +106,13 @@ class ActionRunner:
             return ActionResult(action, ActionStatus.SKIPPED, f"because {failed.action} was not done", 0.0)
         started_at = self._clock.monotonic()
         before = await self._observe(action, unit)
+        began, has_run = self._clock.now().timestamp(), False
         try:
             status, detail = await self._run(action, unit, timeout, replace=replace)
+            has_run = True
         except TimedOut as err:
             status, detail = ActionStatus.TIMEOUT, err.reason
+            has_run = True
         except Conflict as err:
             status, detail = ActionStatus.UNSUPPORTED if err.code == "unsupported" else ActionStatus.FAILED, err.reason
         except Forbidden as err:
@@ -109,7 +122,9 @@ class ActionRunner:
             status, detail = ActionStatus.FAILED, result_messages.add_unmask_command(err.reason, unit, self._find(unit))
         took = round(self._clock.monotonic() - started_at, 3)
         changed = _has_changed(action, status, before, await self._observe(action, unit))
-        result = ActionResult(action, status, detail, took, changed)
+        # Nobody reads the result of a restart by the agent, which is the only one without `replace`.
+        journal = await self._explain(action, status, unit, began) if has_run and replace else ()
+        result = ActionResult(action, status, detail, took, changed, journal)
         self.result_counts[action, status] += 1
         fields = {"action": str(action), "result": str(status), "detail": detail, "took": result.took}
         if status is ActionStatus.DONE:
@@ -117,6 +132,16 @@ class ActionRunner:
         else:
             log.warning("Service action", unit=unit, **fields)
         return result
+
+    async def _explain(self, action: ServiceAction, status: ActionStatus, unit: str, began: float) -> tuple[str, ...]:
+        """What a program has written since `began`, if it has failed, or a service that it requires."""
+        now = self._find(unit)
+        has_ended = now is not None and (now.active_state == "failed" or now.sub_state.startswith("auto-restart"))
+        has_failed = status in (ActionStatus.FAILED, ActionStatus.TIMEOUT)
+        if action not in _JOB_TYPES or not (has_failed or (has_ended and action is not ServiceAction.STOP)):
+            return ()
+        required = [name for name in (await self._details(unit)).missing_requirements if self._find(name)]
+        return await self._last_lines.since([unit, *required], began)
 
     async def _observe(self, action: ServiceAction, unit: str) -> list[str] | int | None:
         """What an action can change: the states of unit files, or `since` of a unit that runs. Otherwise None."""
@@ -148,7 +173,7 @@ class ActionRunner:
         if job_result != "done":
             status = ActionStatus.TIMEOUT if job_result == "timeout" else ActionStatus.FAILED
             details = await self._details(unit)
-            return status, result_messages.describe_job_failure(action, unit, job_result, now, details)
+            return status, result_messages.describe_job_failure(action, job_result, now, details)
         if action is ServiceAction.STOP:
             exit_description = (await self._details(unit)).exit_description if has_failed else ""
             return ActionStatus.DONE, result_messages.describe_stop(
@@ -156,6 +181,8 @@ class ActionRunner:
             )
         if starts and now is not None and now.active_state == "inactive" and not now.condition_met:
             return ActionStatus.SKIPPED, result_messages.describe_unmet_conditions(await self._details(unit))
+        if starts and now is not None and has_lost_process(now):
+            return ActionStatus.FAILED, result_messages.describe_lost_process(action, unit)
         return ActionStatus.DONE, result_messages.describe_start(action, unit, before)
 
     async def _details(self, unit: str) -> UnitDetails:

@@ -20,15 +20,15 @@ class Advice(Struct, frozen=True):
 
     todo: str
     """For people, with commands in backquotes."""
-    command: str
-    """What root runs on this head."""
+    command: str | None
+    """What root runs on this head. None if no command helps."""
     action: str | None = None
     """The action of POST /head/services that does the same as `command`."""
 
 
 def log_command(unit: str) -> str:
     """Return the command that shows the journal of a unit."""
-    return f"journalctl -n 50 -u {shell_quote(unit)}"
+    return _agent_command("logs", unit) if unit.endswith(".service") else f"journalctl -n 50 -u {shell_quote(unit)}"
 
 
 def advise_reading(unit: str, then: str = "") -> Advice:
@@ -38,20 +38,24 @@ def advise_reading(unit: str, then: str = "") -> Advice:
 
 def advise_repair(unit: Unit | Trigger) -> Advice:
     """Advise how to get a unit file that systemd loads."""
-    name = shell_quote(unit.name)
+    name = _arguments(unit.name)
     if unit.load_state == "masked":
         command = f"systemctl unmask{' --runtime' if unit.file_state == 'masked-runtime' else ''} {name}"
         return Advice(f"if it should start again, run `{command}`", command)
     if unit.load_state == "not-found":
-        command = "systemctl daemon-reload"
-        return Advice(f"install its unit file again, then run `{command}`", f"systemctl status {name}")
+        return Advice("install its unit file again, then run `systemctl daemon-reload`", None)
     command = f"systemd-analyze verify {name}"
     return Advice(f"run `{command}`, correct the unit file, then run `systemctl daemon-reload`", command)
 
 
+def advise_applying() -> Advice:
+    """Advise how to let the agent act on a service."""
+    return Advice(f"run `{APPLY_COMMAND}` as root: until then, the agent may not start or stop it", APPLY_COMMAND)
+
+
 def advise_reset(unit: Unit) -> Advice:
     """Advise how to clear the failure of a service that need not run."""
-    command = f"systemctl reset-failed {shell_quote(unit.name)}"
+    command = f"systemctl reset-failed {_arguments(unit.name)}"
     return Advice(f"run `{log_command(unit.name)}`, then `{command}`", command)
 
 
@@ -59,7 +63,7 @@ def advise_thaw(unit: Unit) -> Advice:
     """Advise how to let a frozen service continue."""
     if unit.freezer_state != "frozen":
         return advise_reading(unit.name, ", and thaw the slice that contains it")
-    command = f"systemctl thaw {shell_quote(unit.name)}"
+    command = f"systemctl thaw {_arguments(unit.name)}"
     return Advice(f"run `{command}`", command)
 
 
@@ -73,16 +77,16 @@ def advise_start(facts: ServiceFacts, *, or_disable: bool = False) -> Advice:
         return advise_reading(unit.name)  # systemd is at work on it.
     if unit.refuses_start or (verb == "restart" and unit.refuses_stop):
         return advise_reading(unit.name, f". Its unit file refuses a manual {verb}: only another unit can start it")
-    look, name = f"run `{log_command(unit.name)}`", shell_quote(unit.name)
+    look, name = f"run `{log_command(unit.name)}`", _arguments(unit.name)
     if facts.permission is Permission.NEVER or _is_protected(unit.name, verb):
         reset = f"systemctl reset-failed {name} && " if unit.active_state == "failed" else ""
         command = f"{reset}systemctl {verb} {name}"
         return Advice(f"{look}, then `{command}`", command)
     if facts.permission is Permission.NOT_APPLIED:
-        return Advice(f"run `{APPLY_COMMAND}` as root: until then, the agent may not {verb} it", APPLY_COMMAND)
-    command = _agent_command(verb, unit)
+        return advise_applying()
+    command = _agent_command(verb, unit.name)
     can_disable = or_disable and unit.file_state == "enabled" and not _is_protected(unit.name, "disable")
-    other = f"; or `{_agent_command('disable', unit)}`" if can_disable else ""
+    other = f"; or `{_agent_command('disable', unit.name)}`" if can_disable else ""
     return Advice(f"{look}, then `{command}`{other}", command, verb)
 
 
@@ -95,13 +99,13 @@ def advise_trigger(trigger: Trigger, service: Unit | None) -> Advice:
     running = service if service and trigger.name.endswith(".socket") and not service.has_ended else None
     if trigger.refuses_start or (running and (running.refuses_stop or running.refuses_start)):
         return advise_reading(trigger.name)
-    name = shell_quote(trigger.name)
+    name = _arguments(trigger.name)
     steps = [f"systemctl start {name}"]
     if running:
-        steps = [f"systemctl stop {shell_quote(running.name)}", *steps, f"systemctl start {shell_quote(running.name)}"]
-    failed = [shell_quote(unit.name) for unit in (trigger, service) if unit and unit.active_state == "failed"]
+        steps = [f"systemctl stop {_arguments(running.name)}", *steps, f"systemctl start {_arguments(running.name)}"]
+    failed = [unit.name for unit in (trigger, service) if unit and unit.active_state == "failed"]
     if trigger.result in _START_LIMITS and failed:
-        steps.insert(0, f"systemctl reset-failed {' '.join(failed)}")
+        steps.insert(0, f"systemctl reset-failed {_arguments(*failed)}")
     command = " && ".join(steps)
     return Advice(f"run `{log_command(trigger.name)}`, then `{command}`", command)
 
@@ -121,9 +125,13 @@ def possible_actions(facts: ServiceFacts) -> tuple[str, ...]:
     )
 
 
-def _agent_command(verb: str, unit: Unit) -> str:
-    name = short_name(unit.name)
-    return f"cw-headctl services {verb} {'-- ' if name.startswith('-') else ''}{shell_quote(name)}"
+def _agent_command(verb: str, unit: str) -> str:
+    return f"cw-headctl services {verb} {_arguments(short_name(unit))}"
+
+
+def _arguments(*names: str) -> str:
+    """Quote names for a shell, so that none is taken for an option."""
+    return "-- " * any(name.startswith("-") for name in names) + " ".join(map(shell_quote, names))
 
 
 def _is_protected(unit: str, verb: str) -> bool:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
+from dataclasses import replace
 from fnmatch import fnmatchcase
 from functools import partial
 
@@ -61,8 +62,14 @@ async def _examine_services(supervisor: Supervisor) -> DoctorCheckResult:
     ready = sum(state.is_available for state in states.values())
     expected = sum(state.is_expected for state in states.values())
     line = ServicesLine(sum(map(is_up, supervisor.units)), len(states), supervisor.paused_until, ready, expected)
-    found = _findings_of("services", states)
-    found += [to_finding(name, problem) for name, problem in supervisor.states.find_lone_problems().items()]
+    failed = [unit for unit in supervisor.units if states[short_name(unit.name)].has_failed]
+    lone = supervisor.states.find_lone_problems()
+    journals = await supervisor.last_lines.of_last_runs(failed)
+    found = [
+        replace(finding, journal=journals.get(full_name(finding.subject), ()))
+        for finding in _findings_of("services", states)
+    ]
+    found += [to_finding(name, problem) for name, problem in lone.items()]
     return DoctorCheckResult(
         found or [ok("services", "all services", f"{ready} of {expected} ready")], {"services": line}
     )

@@ -1,10 +1,10 @@
-"""The journal of services as Server-Sent Events, for callers who cannot read it themselves."""
+"""Reads the journal of services: as Server-Sent Events for callers who cannot read it, and for the agent itself."""
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Sequence
-from contextlib import suppress
+from collections.abc import AsyncIterator, Sequence
+from contextlib import asynccontextmanager, suppress
 from typing import Any
 
 import msgspec
@@ -32,45 +32,72 @@ class JournalStreams:
         if self._slots.locked():
             raise Unavailable(f"{MAX_READERS} readers of the journal are open. Close some", code="readers")
         async with self._slots:
-            if not await asyncio.to_thread(can_read_journal, user_units=self._user_units):
-                raise Unavailable("there is no journal that the agent may read. Run there as root: journalctl -n 5")
+            await _check_readable(user_units=self._user_units)
         return self._stream(unit_journal_command(units, lines, follow=follow, user_units=self._user_units))
 
     async def _stream(self, command: Sequence[str]) -> Chunks:
-        async with self._slots:
-            try:
-                process = await asyncio.create_subprocess_exec(
-                    *command,
-                    *("--quiet", "--output=json", f"--output-fields={_FIELDS}"),
-                    env=journalctl_environment(),
-                    stdout=asyncio.subprocess.PIPE,
-                    stderr=asyncio.subprocess.DEVNULL,
-                    limit=MAX_EVENT_BYTES // 2,
-                )
-            except OSError as err:
-                raise DependencyFailed(f"cannot run journalctl: {err.strerror}") from err
-            try:
-                assert process.stdout is not None
-                while event := await _next_event(process.stdout):
-                    yield event
-                if status := await process.wait():
-                    raise DependencyFailed(f"journalctl ended with status {status}")
-                yield encode_event("done", {})
-            finally:
-                if process.returncode is None:
-                    with suppress(ProcessLookupError):
-                        process.kill()
-                    await process.communicate()
+        async with self._slots, _run_journalctl(command) as output:
+            while event := await _next_event(output):
+                yield event
+        yield encode_event("done", {})
+
+
+async def read_entries(units: Sequence[str], lines: int, *, user_units: bool) -> list[dict[str, str]]:
+    """Return the last entries of units. Raises Unavailable, DependencyFailed."""
+    await _check_readable(user_units=user_units)
+    command = unit_journal_command(units, str(lines), follow=False, user_units=user_units)
+    entries = []
+    async with _run_journalctl(command) as output:
+        while entry := await _next_entry(output):
+            entries.append(entry)
+    return entries
+
+
+async def _check_readable(*, user_units: bool) -> None:
+    if not await asyncio.to_thread(can_read_journal, user_units=user_units):
+        raise Unavailable("there is no journal that the agent may read. Run there as root: journalctl -n 5")
+
+
+@asynccontextmanager
+async def _run_journalctl(command: Sequence[str]) -> AsyncIterator[asyncio.StreamReader]:
+    """Yield the output of journalctl, which the block reads to its end. Raises DependencyFailed."""
+    try:
+        process = await asyncio.create_subprocess_exec(
+            *command,
+            *("--quiet", "--output=json", f"--output-fields={_FIELDS}"),
+            env=journalctl_environment(),
+            stdout=asyncio.subprocess.PIPE,
+            stderr=asyncio.subprocess.DEVNULL,
+            limit=MAX_EVENT_BYTES // 2,
+        )
+    except OSError as err:
+        raise DependencyFailed(f"cannot run journalctl: {err.strerror}") from err
+    try:
+        assert process.stdout is not None
+        yield process.stdout
+        if status := await process.wait():
+            raise DependencyFailed(f"journalctl ended with status {status}")
+    finally:
+        if process.returncode is None:
+            with suppress(ProcessLookupError):
+                process.kill()
+            await process.communicate()
 
 
 async def _next_event(output: asyncio.StreamReader) -> bytes:
     """The event for the next line, or a comment if none comes for some time. Empty at the end."""
     try:
-        async with asyncio.timeout(KEEP_ALIVE_INTERVAL):
-            line = await output.readline()
-        return line and encode_event("line", await asyncio.to_thread(parse_entry, line))
+        entry = await _next_entry(output, KEEP_ALIVE_INTERVAL)
     except TimeoutError:
         return KEEP_ALIVE_COMMENT
+    return encode_event("line", entry) if entry else b""
+
+
+async def _next_entry(output: asyncio.StreamReader, timeout: float | None = None) -> dict[str, str] | None:
+    try:
+        async with asyncio.timeout(timeout):
+            line = await output.readline()
+        return await asyncio.to_thread(parse_entry, line) if line else None
     except (ValueError, msgspec.DecodeError) as err:
         raise DependencyFailed("journalctl printed a line that is too long, or is not JSON") from err
 

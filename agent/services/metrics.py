@@ -9,6 +9,7 @@ from prometheus_client.metrics_core import Metric
 from agent.base.service_names import short_name
 from agent.services.health_checker import HealthChecker
 from agent.services.restarter import RestartCount
+from agent.services.service_state import HEALTH_CHECK_FAILED
 from agent.services.supervisor import Supervisor
 from agent.services.unit_status import is_enabled, is_up
 from agent.web.exposition import counter, gauge
@@ -22,6 +23,7 @@ async def service_metrics(supervisor: Supervisor, checker: HealthChecker) -> Asy
     checks = {name: checker.state(unit) for name, unit in units.items()}
     states = {name: supervisor.states.assess(unit) for name, unit in units.items()}
     problems = [(name, problem) for name, state in states.items() for problem in state.problems]
+    unhealthy = {name for name, problem in problems if problem.cause == HEALTH_CHECK_FAILED}
     problems += supervisor.states.find_lone_problems().items() if supervisor.problem is None else ()
     yield gauge(
         "service_state",
@@ -85,7 +87,7 @@ async def service_metrics(supervisor: Supervisor, checker: HealthChecker) -> Asy
     yield gauge(
         "unit_check_failed",
         "1 if the service is up and fails its health check. Services without a health check have no series.",
-        {name: state.failed for name, state in checks.items() if state is not None},
+        {name: name in unhealthy for name, state in checks.items() if state is not None or name in unhealthy},
         "unit",
     )
     yield counter(

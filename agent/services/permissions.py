@@ -2,25 +2,54 @@
 
 from __future__ import annotations
 
+import asyncio
+from collections.abc import Collection
+
+from agent.base.service_names import full_name
 from agent.config import LiveConfig
 from agent.config.mode import SystemdAccess
+from agent.config.system_files import AGENT_UNIT, read_allowed_units
 from agent.services.service_facts import Permission
+from agent.systemd.dbus_interface import UnitFilter
 from agent.systemd.units import Unit
 
 
 class Permissions:
-    """The agent may not read polkit's rule. It learns from its own drop-in, and from each refusal."""
+    """The agent may not read polkit's rule. It learns from a line of its own drop-in, and from each refusal."""
 
     def __init__(self, live: LiveConfig) -> None:
         self._live = live
+        self._allowed: UnitFilter | None = None
         self._refused: set[str] = set()
 
     def of(self, unit: Unit) -> Permission:
         """Return whether the agent may start and stop a unit."""
         if self._live.mode.systemd is SystemdAccess.READ_ONLY:
             return Permission.NEVER
-        return Permission.NOT_APPLIED if unit.name in self._refused else Permission.GRANTED
+        if unit.name in self._refused or not self._is_listed(unit.name):
+            return _find_missing_permission(unit, self._live.config.services.patterns)
+        return Permission.GRANTED
 
     def record(self, unit: str, *, is_refused: bool) -> None:
         """Record whether polkit has refused a job."""
         (self._refused.add if is_refused else self._refused.discard)(unit)
+
+    def forget_refusals(self) -> None:
+        """Call this after a daemon-reload, which `cw-headctl config apply` causes."""
+        self._refused.clear()
+
+    async def read(self) -> None:
+        """Read what `cw-headctl config apply` has allowed."""
+        if self._live.mode.owner is None:  # With --dev, the drop-in belongs to another agent.
+            patterns = await asyncio.to_thread(read_allowed_units)
+            self._allowed = None if patterns is None else UnitFilter(patterns)
+
+    def _is_listed(self, unit: str) -> bool:
+        return self._allowed is None or unit in self._allowed or unit.startswith(AGENT_UNIT)
+
+
+def _find_missing_permission(unit: Unit, patterns: Collection[str]) -> Permission:
+    """Return whether `cw-headctl config apply` would allow a unit. It resolves only aliases without a wildcard."""
+    whole = [full_name(pattern) for pattern in patterns]
+    is_named = unit.name in UnitFilter(whole) or not unit.aliases.isdisjoint(whole)
+    return Permission.NOT_APPLIED if is_named else Permission.NEVER

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from agent.base.service_names import short_name
 from agent.base.shell import shell_quote
 from agent.services.action_requests import ServiceAction
 from agent.services.unit_status import join_short_names
@@ -18,34 +19,39 @@ _JOB_RESULTS = {
 """Job result (JobRemoved in org.freedesktop.systemd1(5)) -> reason."""
 
 
-def describe_job_failure(
-    action: ServiceAction, unit: str, job_result: str, now: Unit | None, details: UnitDetails
-) -> str:
+def describe_job_failure(action: ServiceAction, job_result: str, now: Unit | None, details: UnitDetails) -> str:
     """Explain why a job failed."""
     if job_result == "canceled":
         state = now.active_state if now is not None else "inactive"
         return f"another request replaced it; the service is {state} now"
-    look = f"Run: journalctl -n 50 -u {shell_quote(unit)}"
     if job_result == "dependency":
-        units = " ".join(f"-u {shell_quote(name)}" for name in details.missing_requirements or [unit])
-        look = f"Run: journalctl -n 50 {units}"
-        return f"{join_short_names(details.missing_requirements) or 'a unit'}, which it requires, did not start. {look}"
+        missing = details.missing_requirements
+        look = f". Run: systemctl status {' '.join(map(shell_quote, missing))}" if missing else ""
+        return f"{join_short_names(missing) or 'a unit'}, which it requires, did not start{look}"
     if job_result == "assert":
-        return f"an assertion failed: {', '.join(details.conditions) or 'systemd does not say which'}. {look}"
+        return f"an assertion failed: {', '.join(details.conditions) or 'systemd does not say which'}"
     if job_result in _JOB_RESULTS:
-        return f"{_JOB_RESULTS[job_result]}. {look}"
+        return _JOB_RESULTS[job_result]
     if action is ServiceAction.RELOAD and (now is None or now.has_ended):
-        return f"it ended during the reload, with {details.exit_description or 'no error'}. {look}"
+        return f"it ended during the reload, with {details.exit_description or 'no error'}"
     if action is ServiceAction.RELOAD:
         end = f" ({details.reload_exit})" if details.reload_exit else ""
-        return f"its reload command failed{end}; it continues with its old settings. {look}"
+        return f"its reload command failed{end}; it continues with its old settings"
     why = now.result if now is not None and now.result != "success" else job_result
-    return f"it ended with {details.exit_description or why}{f' ({why})' if details.exit_description else ''}. {look}"
+    return f"it ended with {details.exit_description or why}{f' ({why})' if details.exit_description else ''}"
 
 
 def describe_unmet_conditions(details: UnitDetails) -> str:
     """Explain why systemd did not start a service although the job succeeded."""
     return f"a condition is not met, so it was not started: {', '.join(details.conditions) or 'see its unit file'}"
+
+
+def describe_lost_process(action: ServiceAction, unit: str) -> str:
+    """Explain why a service has no process although the job succeeded."""
+    if action is ServiceAction.RESTART:
+        return "its start has left no process"
+    command = f"cw-headctl services restart {shell_quote(short_name(unit))}"
+    return f"its process has ended, but systemd calls it active and starts nothing. Run: {command}"
 
 
 def describe_stop(unit: str, before: UnitDetails, exit_description: str, left_pids: Sequence[int]) -> str | None:

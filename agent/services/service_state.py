@@ -16,6 +16,7 @@ from agent.base.service_names import short_name
 from agent.doctor.finding import Level
 from agent.services.advice import (
     Advice,
+    advise_applying,
     advise_reading,
     advise_repair,
     advise_reset,
@@ -23,14 +24,13 @@ from agent.services.advice import (
     advise_thaw,
     advise_trigger,
 )
-from agent.services.service_facts import ServiceFacts
-from agent.services.unit_status import ONE_SHOT, is_enabled, is_starting, is_up
+from agent.services.service_facts import Permission, ServiceFacts
+from agent.services.unit_status import ONE_SHOT, has_lost_process, is_enabled, is_starting, is_up
 from agent.systemd.units import Trigger, Unit
 
 LONG_START = 300.0
 """Seconds after which a start that has not finished is a problem."""
 HEALTH_CHECK_FAILED = "health-check-failed"
-_DAEMON_TYPES = ("forking", "notify", "notify-reload", "dbus")
 _LOAD_FAULTS = {"masked": "it is masked", "not-found": "its unit file is gone"}
 
 
@@ -83,6 +83,11 @@ class Assessment(Struct, frozen=True):
     def command(self) -> str | None:
         """The next command. None if there is nothing to do."""
         return self.problems[0].advice.command if self.problems else None
+
+    @property
+    def has_failed(self) -> bool:
+        """Its program has ended, so its last lines may say why."""
+        return self.state in (ServiceState.FAILED, ServiceState.CRASHING, ServiceState.NO_PROCESS)
 
     @property
     def is_available(self) -> bool:
@@ -146,7 +151,7 @@ def _find_state(facts: ServiceFacts) -> tuple[ServiceState, str]:
 def _find_active_state(facts: ServiceFacts) -> tuple[ServiceState, str]:
     unit, health = facts.unit, facts.health
     has_exited = unit.sub_state == "exited"
-    if has_exited and unit.type != ONE_SHOT and (unit.was_killed or (unit.had_process and unit.type in _DAEMON_TYPES)):
+    if has_lost_process(unit):
         return ServiceState.NO_PROCESS, "its process has ended"
     if _is_frozen(unit) or unit.is_stuck_in_reload:
         return ServiceState.UNHEALTHY, "it does not work, although systemd calls it active"
@@ -196,6 +201,9 @@ def _find_problems(facts: ServiceFacts, state: ServiceState, *, should_run: bool
     if unit.load_state != "loaded" and is_up(unit):
         detail = f"it runs, but will not start again: {_describe_load_fault(unit)}"
         yield Problem("unit-not-loadable", Level.WARNING, detail, advise_repair(unit))
+    elif facts.permission is Permission.NOT_APPLIED and state is ServiceState.READY:
+        detail = "the agent may not restart it: polkit's rule does not have it yet"
+        yield Problem("not-allowed", Level.WARNING, detail, advise_applying())
 
 
 def _find_run_problem(facts: ServiceFacts, state: ServiceState, *, should_run: bool) -> Problem | None:
@@ -243,8 +251,7 @@ def _find_down_problem(facts: ServiceFacts, *, should_run: bool) -> Problem | No
         return Problem("service-down", Level.FAILED, detail, advise_start(facts, or_disable=True))
     if unit.active_state == "failed":
         detail = f"it failed ({unit.result}), and is not enabled"
-        is_on_demand = any(trigger.active_state == "active" for trigger in facts.triggers)
-        if is_on_demand:
+        if facts.triggers:
             detail += f": {', '.join(trigger.name for trigger in facts.triggers)} starts it"
         return Problem("service-failed", Level.WARNING, detail, advise_reset(unit))
     if unit.load_state not in ("loaded", *_LOAD_FAULTS):

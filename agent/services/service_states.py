@@ -3,21 +3,25 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
+from dataclasses import replace
 
 import structlog
 
 from agent.base.environment import Clock
+from agent.doctor.finding import Level
 from agent.services.crash_loops import CrashLoopDetector
 from agent.services.permissions import Permissions
 from agent.services.restarter import Restarter
 from agent.services.service_events import ServiceEvents
 from agent.services.service_facts import Health, ServiceFacts
 from agent.services.service_row import Service, to_service
-from agent.services.service_state import Assessment, Problem, assess, assess_trigger
+from agent.services.service_state import Assessment, Problem, ServiceState, assess, assess_trigger
 from agent.services.unit_status import OWN_UNIT
 from agent.systemd.units import Trigger, Unit
 
 log = structlog.get_logger()
+
+_PASSING = (ServiceState.STARTING, ServiceState.STOPPING)
 
 
 class ServiceStates:
@@ -37,7 +41,8 @@ class ServiceStates:
         self._clock = clock
         self._health = health
         self.crash_loops = CrashLoopDetector(clock)
-        self.events = ServiceEvents(self.service, _log_change)
+        self.events = ServiceEvents(self.service, self._log_change)
+        self._logged: dict[str, tuple[ServiceState, Level]] = {}
         self.triggers: Sequence[Trigger] = ()
         self.start_errors: dict[str, str] = {}
         """Unit -> why the agent could not restart it. Removed when the unit is up."""
@@ -54,6 +59,12 @@ class ServiceStates:
         """Return the problems of triggers that have no service in the table, such as a socket with Accept=yes."""
         lone = [trigger for trigger in self.triggers if self._units.keys().isdisjoint(trigger.starts)]
         return {trigger.name: problem for trigger in lone if (problem := assess_trigger(trigger))}
+
+    def forget(self, name: str) -> None:
+        """Forget a unit that no longer exists."""
+        self.crash_loops.forget(name)
+        self.start_errors.pop(name, None)
+        self._logged.pop(name, None)
 
     def refresh(self, name: str | None = None) -> None:
         """Publish the changes of one unit, or of all, that came from time or from the agent and not from systemd."""
@@ -79,13 +90,20 @@ class ServiceStates:
             start_error=self.start_errors.get(unit.name, ""),
         )
 
-
-def _log_change(old: Service | None, new: Service) -> None:
-    fields = {"unit": new.unit, "service_state": str(new.state), "reason": new.reason}
-    if old is not None and old.status == new.status:
-        if (old.state, old.level) != (new.state, new.level):
-            log.info("Service state changed", **fields, todo=new.command)
-    elif new.status == "up":
-        log.info("Service is up", **fields, state=new.active_state, sub_state=new.sub_state)
-    else:
-        log.info("Service is down", **fields, state=new.active_state, sub_state=new.sub_state, result=new.result)
+    def _log_change(self, old: Service | None, row: Service) -> None:
+        """Log each change of the status, and those of the state that are no step of a job."""
+        unit = self._units.get(row.unit, Unit(row.unit))
+        new = to_service(self._facts(replace(unit, job_id=0))) if row.starting else row
+        fields = {"unit": new.unit, "service_state": str(new.state)}
+        before = self._logged.get(new.unit) or (old and (old.state, old.level))
+        if old is None or old.status != new.status:
+            fields |= {"state": new.active_state, "sub_state": new.sub_state}
+            if new.status == "up":
+                log.info("Service is up", **fields)
+            else:
+                log.info("Service is down", **fields, result=new.result)
+        elif before != (new.state, new.level) and not (unit.job_id and new.state in _PASSING and new.level is Level.OK):
+            log.info("Service state changed", **fields, reason=new.reason, todo=new.command)
+        else:
+            return
+        self._logged[new.unit] = new.state, new.level

@@ -18,8 +18,10 @@ from agent.base.loops import Loops, run_forever, run_periodically
 from agent.base.persistent_state import PersistentState
 from agent.base.service_names import describe_unknown, find_units, full_name, short_name
 from agent.config import ConfigError, LiveConfig
+from agent.config.mode import SystemdAccess
 from agent.services.action_requests import ActionRequest, ServiceAction, parse_request, parse_services, unknown_names
 from agent.services.actions import ActionResult, ActionRunner, ActionStatus, ServiceResult
+from agent.services.last_lines import LastLines
 from agent.services.permissions import Permissions
 from agent.services.request_runner import RequestRunner
 from agent.services.restart_policy import DecisionType
@@ -88,7 +90,8 @@ class Supervisor:
             head_pause_reason,
             self._permissions,
         )
-        self.action_runner = ActionRunner(manager, self.unit, clock, self._permissions)
+        self.last_lines = LastLines(manager, user_units=live.mode.systemd is SystemdAccess.USER)
+        self.action_runner = ActionRunner(manager, self.unit, clock, self._permissions, self.last_lines)
         self._request_runner = RequestRunner(self.action_runner, live, clock, self._saved)
         self._units: dict[str, Unit] = {}
         self.states = ServiceStates(self._units, self.restarter, self._permissions, clock, health)
@@ -279,6 +282,7 @@ class Supervisor:
     async def _run_once(self) -> None:
         if self._outage is None:
             try:
+                await self._permissions.read()
                 await self.restarter.run_once(self._units)
             finally:
                 self.states.refresh()
@@ -311,6 +315,7 @@ class Supervisor:
         match event:
             case UnitSnapshot(units, boot, triggers):
                 self.states.triggers = triggers
+                self._permissions.forget_refusals()
                 self._on_snapshot(units, boot)
             case TriggersChanged(triggers):
                 self.states.triggers = triggers
@@ -366,7 +371,7 @@ class Supervisor:
         self._update_names(self._units.pop(name), None)
         self.restarter.forget(name)
         self._saved.forget(name)
-        self.states.crash_loops.forget(name)
+        self.states.forget(name)
         log.info("Service vanished", unit=name)
 
     def _update_names(self, old: Unit | None, new: Unit | None) -> None:

@@ -13,6 +13,8 @@ OWN_UNIT = "clusterware-head-agent.service"
 ONE_SHOT = "oneshot"
 """The type of services that run once and end (systemd.service(5))."""
 
+_DAEMON_TYPES = ("forking", "notify", "notify-reload", "dbus")
+
 
 def join_short_names(units: Iterable[str]) -> str:
     """The names of units for a sentence."""
@@ -37,3 +39,9 @@ def is_starting(unit: Unit) -> bool:
 def is_enabled(unit: Unit) -> bool:
     """Return whether a unit starts at boot."""
     return unit.file_state in ENABLED_STATES or unit.is_wanted
+
+
+def has_lost_process(unit: Unit) -> bool:
+    """Return whether systemd calls a unit active although its daemon has ended (RemainAfterExit=, init scripts)."""
+    is_daemon = unit.was_killed or (unit.had_process and unit.type in _DAEMON_TYPES)
+    return unit.sub_state == "exited" and unit.type != ONE_SHOT and is_daemon

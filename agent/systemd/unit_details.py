@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Any
 
 from agent.systemd.bus import BusError
+from agent.systemd.dbus_interface import CLD_EXITED
 from agent.systemd.proxy import SystemdProxy
 from agent.systemd.units import UnitDetails
 
@@ -53,6 +54,7 @@ _PROPERTIES = (
     "ExecReload",
     "FragmentPath",
     "InactiveEnterTimestampMonotonic",
+    "InactiveExitTimestamp",
     "NeedDaemonReload",
     "ReloadResult",
     "RestartPreventExitStatus",
@@ -60,8 +62,6 @@ _PROPERTIES = (
     "Type",
     "StopWhenUnneeded",
 )
-_CLD_EXITED = 1
-"""CLD_EXITED of waitid(2): the status is an exit status. Otherwise it is a signal."""
 
 
 async def read_details(systemd: SystemdProxy, unit: str) -> UnitDetails:
@@ -87,6 +87,7 @@ async def read_details(systemd: SystemdProxy, unit: str) -> UnitDetails:
         bound_by=_related_units(found, "BoundBy"),
         stop_when_unneeded=bool(found.get("StopWhenUnneeded", False)),
         start_attempted=bool(found.get("ConditionTimestampMonotonic", 0)),
+        started_at=int(found.get("InactiveExitTimestamp", 0)),
         active_enter_time=int(found.get("ActiveEnterTimestampMonotonic", 0)),
         active_exit_time=int(found.get("ActiveExitTimestampMonotonic", 0)),
         inactive_enter_time=int(found.get("InactiveEnterTimestampMonotonic", 0)),
@@ -143,7 +144,7 @@ def _related_units(properties: Properties, *relations: str) -> tuple[str, ...]:
 def _format_exit(code: int, status: int) -> str:
     if not code:
         return ""
-    if code == _CLD_EXITED:
+    if code == CLD_EXITED:
         return f"exit status {status}"
     try:
         return f"signal {signal.Signals(status).name.removeprefix('SIG')}"
@@ -155,7 +156,7 @@ def _is_restart_prevented(found: Properties) -> bool:
     """Return whether RestartPreventExitStatus= contains the exit status or the signal of the main process."""
     code, status = found.get("ExecMainCode", 0), found.get("ExecMainStatus", 0)
     statuses, signals = found.get("RestartPreventExitStatus", ((), ()))
-    return bool(code) and status in (statuses if code == _CLD_EXITED else signals)
+    return bool(code) and status in (statuses if code == CLD_EXITED else signals)
 
 
 def _failed_start_command(found: Properties) -> str:

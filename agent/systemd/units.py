@@ -123,6 +123,8 @@ class UnitDetails:
     """systemd stops it when no active unit needs it (StopWhenUnneeded=)."""
     start_attempted: bool = True
     """True if systemd has tried to start it since the boot."""
+    started_at: int = 0
+    """When its last start began, in microseconds since 1970; 0 if never."""
     active_enter_time: int = 0
     """When it last became active, in microseconds of the monotonic clock; 0 if never."""
     active_exit_time: int = 0

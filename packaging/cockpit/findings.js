@@ -12,7 +12,7 @@ export function renderFindings(report, named, perform) {
         element("details", { hidden: !ignored.length }, element("summary", {}, `${ignored.length} ignored`), list(ignored)));
 }
 
-function item({ id, level, check, subject, detail, todo, action, ignored }, named, perform) {
+function item({ id, level, check, subject, detail, todo, action, ignored, journal = [] }, named, perform) {
     const name = named(subject);
     const act = action && button(action.title, name, () =>
         perform(`${action.title.toLowerCase()} ${name}`, action.method, action.path, action.body));
@@ -20,6 +20,7 @@ function item({ id, level, check, subject, detail, todo, action, ignored }, name
         perform("change what is ignored", ignored ? "DELETE" : "PUT", `/head/doctor/ignored/${id}`));
     return element("li", {}, badge(level, level),
         element("div", {}, element("b", {}, `${check}, ${name}: `), named(detail),
+            journal.map(line => element("div", {}, element("samp", {}, line))),
             todo ? element("div", { class: "dim" }, withCode(named(todo))) : null),
         element("div", { class: "actions" }, act, ignore));
 }

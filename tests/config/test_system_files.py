@@ -22,6 +22,7 @@ from agent.config.system_files import (
     render,
     store_group_id,
     unit_pattern_regex,
+    without_allowed_units,
 )
 
 
@@ -187,11 +188,13 @@ def test_a_changed_rule_is_found_without_reading_it() -> None:
     assert list(find_differences(changed, read)) == [SERVICE_DROP_IN]
 
 
-def test_primary_names_are_only_in_the_rule() -> None:
+def test_primary_names_change_the_rule_and_no_setting_of_a_unit() -> None:
     plain, resolved = render(Config()), render(Config(), primaries=["chrony.service"])
     assert unit_pattern_regex("chrony.service") in resolved[POLKIT_RULE]
     assert unit_pattern_regex("chrony.service") not in plain[POLKIT_RULE]
-    assert {path for path in plain if plain[path] != resolved[path]} == {POLKIT_RULE}
+    assert "chrony.service" in resolved[SERVICE_DROP_IN]
+    differing = {path for path in plain if without_allowed_units(plain[path]) != without_allowed_units(resolved[path])}
+    assert differing == {POLKIT_RULE}
 
 
 def test_by_default_the_drop_in_of_etcd_changes_nothing() -> None:

@@ -141,7 +141,7 @@ def test_tftp_was_dead_a_while_after_its_start(units: UnitFiles) -> None:
 
     units.wait("clusterware-i", "inactive")
     status, details = services(units, "status", "clusterware-i")
-    assert (status, details["service"]["state"], units.finding("clusterware-i")) == (0, "idle", None)
+    assert (status, details["service"]["state"], units.finding("clusterware-i")) == (3, "idle", None)
 
 
 def test_a_restart_reached_other_services(units: UnitFiles) -> None:

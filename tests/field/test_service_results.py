@@ -161,7 +161,7 @@ def test_a_pasted_command_named_another_service(units: UnitFiles) -> None:
     units.head.systemctl("start", name, check=False)
     wait_for(lambda: units.state(name) == "failed", "it to fail")
 
-    entry = units.wait_finding(name, "journalctl")
+    entry = units.wait_finding(name, "services logs")
     assert f"'{name}" in entry["todo"]
     assert name in entry["todo"].replace(f"'{name}", "") or entry["todo"].count(name) == entry["todo"].count(f"'{name}")
 

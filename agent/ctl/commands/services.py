@@ -9,10 +9,11 @@ from typing import Any
 from agent.ctl.agent_client import request
 from agent.ctl.parser import add_command, add_subcommands, set_command
 from agent.ctl.result import CommandResult, degraded_if
-from agent.ctl.screen import Extra, age
+from agent.ctl.screen import Command, Extra, Table, Variant, age
 from agent.ctl.service_actions import add_action_commands
 from agent.ctl.service_logs import add_logs_command, last_lines
 from agent.ctl.service_names import SERVICE_HELP, ServiceNames, get_services
+from agent.ctl.service_rows import with_state
 from agent.ctl.service_watch import print_events
 
 
@@ -21,9 +22,9 @@ def add_arguments(parser: ArgumentParser) -> None:
     set_command(parser, list_services)
     parser.set_defaults(has_user_units=False)
     commands = add_subcommands(parser, required=False)
-    summary = "List the services of a head; status 3 if an enabled one is down"
+    summary = "List the services of a head; status 3 if one does not work"
     add_command(commands, "ls", list_services, summary, aliases=["list"])
-    summary = "Show state, restart policy and journal of services; status 3 if one is down"
+    summary = "Show state, restart policy and journal of services; status 3 if one is not ready"
     status = add_command(commands, "status", show_status, summary)
     status.add_argument("service", metavar="SERVICE", nargs="+", action=ServiceNames, help=SERVICE_HELP)
     show = add_command(commands, "show", show_properties, "Show all fields of services, as name=value")
@@ -37,26 +38,40 @@ def add_arguments(parser: ArgumentParser) -> None:
 
 
 def list_services(arguments: Namespace) -> CommandResult:
-    """List the services. Degraded if one is down that should run."""
-    services = request(arguments.agent, "GET", "/head/services", doing="list the services").data
+    """List the services. Degraded if one does not work that should."""
+    given = request(arguments.agent, "GET", "/head/services", doing="list the services").data
+    services = [with_state(service) for service in given]
     rows = [
-        (
-            service["name"],
-            service["status"],
-            service["enabled"],
-            "starting" if service["starting"] else service["active_state"],
-            age(service["since"]),
-            service["description"],
-        )
-        for service in services
+        (one["name"], one["status"], one["enabled"], _state_in_pipe(one), one["since"], one["description"])
+        for one in services
     ]
-    return CommandResult(
-        services,
-        ("name", "status", "enabled", "state", "since", Extra("description")),
-        rows,
-        [] if rows else ["This head has no services."],
-        degraded_if(any(service["status"] == "down" and service["should_run"] for service in services)),
+    screen = Table(
+        ("name", "state", "enabled", "since", Extra("description")),
+        [(one["name"], one["state"], one["enabled"], age(one["since"]), one["description"]) for one in services],
     )
+    problems = [line for service in services if service["level"] != "ok" for line in _describe_problem(service)]
+    is_degraded = any(one["level"] == "failed" or (one["should_run"] and one["status"] == "down") for one in services)
+    return CommandResult(
+        given,
+        ("name", "status", "enabled", "state", "since", "description"),
+        rows,
+        [Variant(None, *problems)] if rows else ["This head has no services."],
+        degraded_if(is_degraded),
+        screen=screen,
+    )
+
+
+def _state_in_pipe(service: dict[str, Any]) -> str:
+    """Programs know systemd's words in this column. They remain, unless they hide that the service does not work."""
+    is_hidden = service["active_state"] in ("active", "reloading") and service["state"] != "ready"
+    return str(service["state" if is_hidden or service["starting"] or service["state"] == "failed" else "active_state"])
+
+
+def _describe_problem(service: dict[str, Any]) -> Iterator[str]:
+    yield ""
+    yield f"{service['name']}: {service['reason']}"
+    if service["command"]:
+        yield Command(f"  {service['command']}")
 
 
 def watch_services(arguments: Namespace) -> None:
@@ -65,13 +80,13 @@ def watch_services(arguments: Namespace) -> None:
 
 
 def show_status(arguments: Namespace) -> CommandResult:
-    """Show each service in some lines, with the end of its journal. Degraded if one is down."""
+    """Show each service in some lines, with the end of its journal. Degraded if one is not ready."""
     found = get_services(arguments.agent, arguments.service, "show")
     lines: list[str] = []
     for details in found:
         lines += [*_describe_service(details), "", *last_lines(arguments, details["service"]["unit"]), ""]
-    down = any(details["service"]["status"] == "down" for details in found)
-    return CommandResult(found, lines=lines[:-1], exit_status=degraded_if(down))
+    is_ready = all(with_state(details["service"])["state"] == "ready" for details in found)
+    return CommandResult(found, lines=lines[:-1], exit_status=degraded_if(not is_ready))
 
 
 def show_properties(arguments: Namespace) -> CommandResult:
@@ -86,10 +101,11 @@ def show_properties(arguments: Namespace) -> CommandResult:
 
 
 def _describe_service(details: dict[str, Any]) -> Iterator[str]:
-    service = details["service"]
+    service = with_state(details["service"])
     since = f" since {service['since']}" if service["since"] else ""
     missing, conflicts = ", ".join(details["missing"]), ", ".join(details["conflicts"])
     fields = {
+        "state": f"{service['state']}: {service['reason']}",
         "status": f"{service['status']}: {service['active_state']} ({service['sub_state']}){since}",
         "enabled": service["enabled"],
         "main process": service["pid"],
@@ -105,6 +121,8 @@ def _describe_service(details: dict[str, Any]) -> Iterator[str]:
     }
     yield f"{service['name']}: {service['description']}"
     yield from (f"  {name:<13} {value}" for name, value in fields.items() if value)
+    if service["command"]:
+        yield Variant(f"  {'next':<13} {service['command']}", "  next", Command(f"    {service['command']}"))
 
 
 def _not_started_reason(details: dict[str, Any]) -> str | None:

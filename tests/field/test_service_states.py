@@ -1,0 +1,201 @@
+"""States that only a real systemd shows. In each case all views agree, and the advised command helps."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator
+
+import pytest
+
+from tests.support.heads import Head, Heads
+from tests.support.heads.head import wait_for
+from tests.support.unit_files import INSTALL, SLEEP, UNITS, UnitFiles
+
+pytestmark = pytest.mark.release
+
+_CONFIG = """
+[services]
+heal = no
+patterns = clusterware*, timed
+
+[check clusterware-web]
+tcp = 127.0.0.1:8099
+interval = 1s
+failures = 1
+start_period = 0
+"""
+_SCRIPT = """#!/bin/sh
+### BEGIN INIT INFO
+# Provides: {name}
+# Default-Start: 2 3 4 5
+# Default-Stop: 0 1 6
+### END INIT INFO
+[ "$1" != start ] || {start}
+"""
+
+
+@pytest.fixture(scope="module")
+def head(heads: Heads) -> Iterator[Head]:
+    one = heads.boot("states")
+    one.start_agent(_CONFIG)
+    yield one
+    heads.shut_down(one)
+
+
+def ctl(units: UnitFiles, *words: str):
+    return units.head.run("cw-headctl", *words, check=False)
+
+
+def wait_state(units: UnitFiles, name: str, state: str, level: str = "ok") -> dict:
+    """Wait for a state in the table, and compare the other views with it."""
+
+    def row():
+        found = units.row(name)
+        return found if found and (found["state"], found["level"]) == (state, level) else None
+
+    try:
+        found = wait_for(row, f"{name} to be {state}", 60)
+    except TimeoutError as err:
+        raise AssertionError(units.row(name)) from err
+    status = ctl(units, "services", "status", name)
+    assert (status.returncode, f" {state}: " in status.stdout) == (0 if state == "ready" else 3, True), status.stdout
+    metrics = units.head.run("curl", "-s", "--unix-socket", "/run/clusterware-head-agent.sock", "http://h/metrics")
+    assert f'clusterware_head_service_state{{state="{state}",unit="{name}"}} 1' in metrics.stdout
+    findings = [one for one in units.head.api("GET", "/head/doctor").data["findings"] if one["subject"] == name]
+    shown = [(one["level"], one["detail"], one["command"]) for one in findings if one["cause"] != "pattern-unmatched"]
+    assert shown[:1] == ([] if level == "ok" else [(level, found["reason"], found["command"])])
+    return found
+
+
+def follow(units: UnitFiles, advised: dict) -> None:
+    units.head.run("sh", "-ec", advised["command"])
+
+
+def test_the_unused_etcd_of_a_single_head_is_not_counted(units: UnitFiles) -> None:
+    line = json.loads(ctl(units, "--json", "status").stdout)["services"]
+    assert (line["ready"], line["expected"], line["up"], line["all"]) == (1, 1, 1, 2)
+    assert "1 of 1 ready" in ctl(units, "status").stdout
+
+
+def test_a_service_that_fails_its_health_check_is_unhealthy(units: UnitFiles) -> None:
+    listen = "exec systemd-socket-activate --accept --listen 127.0.0.1:8099 true"
+    units.run("clusterware-web", f"ExecStart=/bin/sh -c 'test -e /run/well || exec sleep infinity; {listen}'")
+
+    row = wait_state(units, "clusterware-web", "unhealthy", "failed")
+
+    listing = ctl(units, "services")
+    assert (row["status"], listing.returncode, "unhealthy" in listing.stdout) == ("up", 3, True)
+    wait_for(lambda: "service_state=unhealthy" in units.head.journal(), "the state in the journal")
+    units.head.write("/run/well", "")
+    follow(units, row)
+    wait_state(units, "clusterware-web", "ready")
+
+
+def test_a_service_that_is_not_ready_yet_is_starting(units: UnitFiles) -> None:
+    units.add("clusterware-slow", f"Type=notify\nTimeoutStartSec=infinity\n{SLEEP}")
+    units.head.systemctl("start", "--no-block", "clusterware-slow")
+    units.wait("clusterware-slow", "activating")
+
+    assert wait_state(units, "clusterware-slow", "starting")["status"] == "up"
+
+
+@pytest.mark.parametrize(
+    ("kind", "settings"),
+    [("socket", "ListenDatagram=127.0.0.1:69"), ("timer", "OnCalendar=yearly"), ("path", "PathExists=/run/never")],
+)
+def test_the_unit_that_starts_a_service_is_down(units: UnitFiles, kind: str, settings: str) -> None:
+    name = units.add(f"clusterware-by{kind}", install="", load=False)
+    trigger = f"{name}.{kind}"
+    units.head.write(
+        f"{UNITS}/{trigger}",
+        f"[Unit]\nStartLimitBurst=1\nStartLimitIntervalSec=1h\n[{kind.title()}]\n{settings}\n{INSTALL}",
+    )
+    units.names.append(trigger)
+    units.head.systemctl("enable", "--now", trigger)
+    wait_state(units, name, "idle")
+
+    units.head.systemctl("stop", trigger)
+    wait_state(units, name, "stopped", "failed")
+    units.head.systemctl("start", trigger, check=False)
+    row = wait_state(units, name, "failed", "failed")
+
+    assert trigger in row["reason"]
+    follow(units, row)
+    wait_state(units, name, "idle")
+
+
+def test_a_socket_that_starts_instances_has_failed(units: UnitFiles) -> None:
+    units.add("clusterware-tftp@", install="", load=False)
+    units.add("clusterware-tftp.socket", "[Socket]\nListenStream=/run/a/tftp\nAccept=yes\nExecStartPre=test -e /run/ok")
+    units.head.systemctl("enable", "--now", "clusterware-tftp.socket", check=False)
+
+    finding = units.wait_finding("clusterware-tftp.socket", "has failed")
+
+    units.head.write("/run/ok", "")
+    follow(units, finding)
+    wait_for(lambda: units.finding("clusterware-tftp.socket") is None, "the finding to go")
+
+
+def test_the_daemon_of_an_init_script_has_died(units: UnitFiles) -> None:
+    scripts = {"clusterware-old": "sleep infinity &", "clusterware-modules": "true"}
+    for name, start in scripts.items():
+        units.head.write(f"/etc/init.d/{name}", _SCRIPT.format(name=name, start=start), 0o755)
+        units.head.run("sh", "-ec", f"mkdir -p /etc/rc2.d; ln -s ../init.d/{name} /etc/rc2.d/S50{name}")
+        units.names.append(f"{name}.service")
+    try:
+        units.head.systemctl("daemon-reload")
+        units.head.systemctl("start", *scripts)
+        assert wait_state(units, "clusterware-old", "ready")["enabled"] == "enabled"
+
+        units.head.systemctl("kill", "--signal=KILL", "clusterware-old")
+        wait_state(units, "clusterware-old", "no-process", "failed")
+        units.restart_agent()
+        row = wait_state(units, "clusterware-old", "no-process", "failed")
+
+        wait_state(units, "clusterware-modules", "ready")
+        assert row["command"] == "cw-headctl services restart clusterware-old"
+        start = ctl(units, "services", "start", "clusterware-old")
+        assert (start.returncode != 0, row["command"] in start.stdout) == (True, True)
+        follow(units, row)
+        wait_state(units, "clusterware-old", "ready")
+    finally:
+        units.head.run("sh", "-c", "rm /etc/init.d/clusterware-* /etc/rc2.d/S50clusterware-*")
+
+
+@pytest.mark.parametrize("damage", ["echo ExecStart=a/b >>", "rm", "ln -sf /dev/null"])
+def test_the_unit_file_of_a_running_service_no_longer_loads(units: UnitFiles, damage: str) -> None:
+    units.add("clusterware-edited", install="")
+    units.head.systemctl("start", "clusterware-edited")
+
+    units.head.run("sh", "-ec", f"{damage} {UNITS}/clusterware-edited.service; systemctl daemon-reload")
+
+    row = wait_state(units, "clusterware-edited", "ready", "warning")
+    assert ("will not start again" in row["reason"], row["possible_actions"]) == (True, ["stop"])
+
+
+def test_a_service_was_installed_after_the_setup(units: UnitFiles) -> None:
+    """As chrony on Debian: the configuration has its alias, and polkit gets its primary name."""
+    units.add("timekeeper", install=f"{INSTALL}Alias=timed.service\n")
+    units.head.systemctl("enable", "timekeeper")
+    wait_for(lambda: (units.row("timekeeper") or {}).get("command") == "cw-headctl config apply", "the advice")
+    assert "config apply" in units.result("start", "timed")["detail"]
+
+    follow(units, wait_state(units, "timekeeper", "stopped", "failed"))
+
+    wait_for(lambda: units.row("timekeeper")["command"] == "cw-headctl services start timekeeper", "the next advice")
+    follow(units, units.row("timekeeper"))
+    wait_state(units, "timekeeper", "ready")
+    findings = units.head.api("GET", "/head/doctor").data["findings"]
+    assert {one["level"] for one in findings if one["check"] in ("configuration", "static files")} == {"ok"}
+
+
+def test_a_failed_start_shows_the_last_lines_of_the_program(units: UnitFiles) -> None:
+    units.head.write("/run/fails", "echo 'dhcpd.conf line 3: no semicolon password=hunter2' >&2; exit 1")
+    units.add("clusterware-typo", "Type=notify\nExecStart=/bin/sh /run/fails")
+    line = "dhcpd.conf line 3: no semicolon password=***"
+
+    start = ctl(units, "services", "enable", "--now", "clusterware-typo")
+
+    assert (start.returncode, line in start.stdout, "journalctl" in start.stdout) == (1, True, False), start.stdout
+    wait_for(lambda: units.finding("clusterware-typo")["journal"] == [line], "the line in the finding", 60)
+    wait_for(lambda: line in ctl(units, "status").stdout, "the line in the status", 60)

@@ -1,0 +1,245 @@
+"""The one state of a service, and the advice that goes with it."""
+
+from __future__ import annotations
+
+import re
+import shlex
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+from hypothesis import given, settings
+from hypothesis import strategies as st
+
+from agent.config.system_files import ETCD_UNIT, SERVICE_UNIT
+from agent.doctor.finding import Level
+from agent.services.last_lines import MAX_LINE_LENGTH, select_lines
+from agent.services.service_facts import Health, Permission, ServiceFacts
+from agent.services.service_row import to_service
+from agent.services.service_state import ServiceState, assess, assess_trigger
+from agent.systemd.dbus_interface import has_run_before_exit
+from agent.systemd.units import Trigger, Unit
+
+RUNS = Unit("x.service", "", "loaded", "active", "running", "enabled", main_pid=7, type="simple", had_process=True)
+STOPPED = replace(RUNS, active_state="inactive", sub_state="dead", main_pid=0, since=1)
+FAILED = replace(STOPPED, active_state="failed", sub_state="failed", result="exit-code")
+ON_DEMAND = replace(STOPPED, file_state="static")
+SCRIPT = replace(RUNS, file_state="generated", type="forking", main_pid=0, is_init_script=True, is_wanted=True)
+EXITED = replace(SCRIPT, sub_state="exited")
+SOCKET = Trigger("x.socket", ("x.service",))
+DEAD_SOCKET = replace(SOCKET, active_state="failed", result="resources")
+START, RESTART, LOGS = (f"cw-headctl services {verb} x" for verb in ("start", "restart", "logs"))
+
+
+def check(**fields):
+    return Health(target="localhost:80", **fields)
+
+
+CASES = [
+    (ServiceFacts(RUNS), "ready", None, None),
+    (ServiceFacts(RUNS, health=check(has_passed=True)), "ready", None, None),
+    (ServiceFacts(RUNS, health=check(in_start_period=True)), "starting", None, None),
+    (ServiceFacts(RUNS, health=check()), "unchecked", None, None),
+    (ServiceFacts(RUNS, health=check(error="refused")), "unhealthy", "health-check-failed", RESTART),
+    (ServiceFacts(replace(RUNS, active_state="activating", sub_state="start")), "starting", None, None),
+    (ServiceFacts(replace(STOPPED, active_state="activating", sub_state="start-pre")), "starting", None, None),
+    (ServiceFacts(replace(STOPPED, job_id=3)), "starting", "start-queued", "systemctl list-jobs"),
+    (ServiceFacts(RUNS, crash_loop=True), "crashing", "crash-loop", LOGS),
+    (
+        ServiceFacts(replace(FAILED, active_state="activating", sub_state="auto-restart")),
+        *("crashing", "service-down", LOGS),
+    ),
+    (ServiceFacts(EXITED), "no-process", "no-process", RESTART),
+    (ServiceFacts(replace(EXITED, had_process=False)), "ready", None, None),
+    (ServiceFacts(replace(EXITED, type="oneshot")), "ready", None, None),
+    (ServiceFacts(replace(RUNS, sub_state="exited", was_killed=True)), "no-process", "no-process", RESTART),
+    (ServiceFacts(replace(SCRIPT, active_state="inactive")), "stopped", "service-down", START),
+    (ServiceFacts(FAILED), "failed", "service-down", START),
+    (ServiceFacts(replace(FAILED, refuses_start=True)), "failed", "service-down", LOGS),
+    (ServiceFacts(STOPPED, permission=Permission.NOT_APPLIED), "stopped", "service-down", "cw-headctl config apply"),
+    (ServiceFacts(RUNS, permission=Permission.NOT_APPLIED), "ready", "not-allowed", "cw-headctl config apply"),
+    (ServiceFacts(STOPPED, permission=Permission.NEVER), "stopped", "service-down", "systemctl start x.service"),
+    (ServiceFacts(ON_DEMAND), "stopped", None, None),
+    (ServiceFacts(STOPPED, (SOCKET,)), "idle", None, None),
+    (ServiceFacts(ON_DEMAND, (DEAD_SOCKET,)), "failed", "trigger-failed", "systemctl start x.socket"),
+    (
+        ServiceFacts(ON_DEMAND, (replace(SOCKET, name="x.timer", active_state="inactive"),)),
+        *("stopped", "trigger-stopped", "systemctl start x.timer"),
+    ),
+    (
+        ServiceFacts(ON_DEMAND, (replace(SOCKET, active_state="inactive", file_state="disabled"),)),
+        "stopped",
+        None,
+        None,
+    ),
+    (ServiceFacts(replace(STOPPED, type="oneshot")), "finished", None, None),
+    (ServiceFacts(replace(STOPPED, condition_met=False)), "skipped", None, None),
+    (ServiceFacts(replace(ON_DEMAND, active_state="deactivating")), "stopping", None, None),
+    (ServiceFacts(replace(STOPPED, load_state="masked", file_state="masked")), "masked", None, None),
+    (
+        ServiceFacts(replace(STOPPED, load_state="bad-setting")),
+        *("broken", "service-down", "systemd-analyze verify x.service"),
+    ),
+    (
+        ServiceFacts(replace(RUNS, load_state="bad-setting")),
+        *("ready", "unit-not-loadable", "systemd-analyze verify x.service"),
+    ),
+    (ServiceFacts(replace(RUNS, load_state="not-found", file_state="")), "ready", "unit-not-loadable", None),
+    (
+        ServiceFacts(replace(FAILED, load_state="not-found", file_state="")),
+        *("not-installed", "service-failed", "systemctl reset-failed x.service"),
+    ),
+    (ServiceFacts(replace(ON_DEMAND, active_state="a-state-to-come")), "unknown", None, None),
+]
+
+
+@pytest.mark.parametrize(("facts", "state", "cause", "command"), CASES)
+def test_a_service_has_one_state_and_a_next_command(facts, state, cause, command):
+    found = assess(facts)
+    assert (found.state, next((problem.cause for problem in found.problems), None)) == (state, cause)
+    assert found.command == command
+
+
+def test_each_state_has_a_case_and_a_row_in_the_manual():
+    assert {state for _, state, _, _ in CASES} == set(ServiceState)
+    manual = (Path(__file__).parents[2] / "docs/services.md").read_text()
+    assert [state for state in ServiceState if f"\n| `{state}` |" not in manual] == []
+
+
+def test_only_services_that_should_run_are_counted():
+    units = [ServiceFacts(RUNS), ServiceFacts(ON_DEMAND), ServiceFacts(ON_DEMAND, (SOCKET,)), ServiceFacts(EXITED)]
+    counted = [(found.is_available, found.is_expected) for found in map(assess, units)]
+    assert counted == [(True, True), (False, False), (True, True), (False, True)]
+
+
+def test_an_init_script_is_shown_as_enabled_or_disabled():
+    assert to_service(ServiceFacts(SCRIPT)).enabled == "enabled"
+    assert to_service(ServiceFacts(replace(SCRIPT, is_wanted=False))).enabled == "disabled"
+
+
+def test_a_failed_socket_without_a_service_is_a_problem():
+    problem = assess_trigger(replace(DEAD_SOCKET, starts=()))
+    assert (problem.level, problem.advice.command) == (Level.FAILED, "systemctl start x.socket")
+
+
+def test_a_reload_does_not_look_like_the_end_of_a_daemon():
+    reload = ("/bin/true", [], False, 0, 8_000_000, 0, 9_000_000, 77, 1, 0)
+    assert not has_run_before_exit(5, 5, [])
+    assert has_run_before_exit(5, 9_000_100, [])
+    assert not has_run_before_exit(5, 9_000_100, [reload])
+    assert has_run_before_exit(5, 60_000_000, [reload])
+
+
+_STATES = [
+    *(("active", "running"), ("active", "exited"), ("reloading", "reload"), ("inactive", "dead"), ("failed", "failed")),
+    *(("activating", "start"), ("activating", "auto-restart"), ("deactivating", "stop")),
+]
+_FILES = [
+    *(("loaded", state) for state in ("enabled", "enabled", "enabled-runtime", "disabled", "static", "generated")),
+    *(("masked", "masked"), ("masked", "masked-runtime"), ("not-found", ""), ("bad-setting", "enabled")),
+]
+_RESULTS = st.sampled_from(["success", "exit-code", "start-limit-hit"])
+_SELDOM = st.sampled_from([False, False, False, True])
+
+
+@st.composite
+def any_facts(draw):
+    name = draw(st.sampled_from(["x.service", r"-a\x2db@c.service", SERVICE_UNIT, ETCD_UNIT]))
+    (active, sub), (load, file) = draw(st.sampled_from(_STATES)), draw(st.sampled_from(_FILES))
+    unit = Unit(name, "", load, active, sub, file, result=draw(_RESULTS), job_id=int(draw(_SELDOM)))
+    flags = {key: draw(_SELDOM) for key in ("refuses_start", "refuses_stop", "had_process", "was_killed")}
+    kind = draw(st.sampled_from(["simple", "forking", "oneshot"]))
+    unit = replace(unit, **flags, type=kind, is_wanted=file == "generated", condition_met=not draw(_SELDOM))
+    trigger = st.builds(
+        Trigger,
+        st.sampled_from(["x.socket", "x.timer"]),
+        st.just((name,)),
+        st.sampled_from(["loaded", "loaded", "masked", "not-found"]),
+        st.sampled_from(["active", "inactive", "failed"]),
+        result=_RESULTS,
+        refuses_start=_SELDOM,
+    )
+    return ServiceFacts(
+        unit,
+        tuple(draw(st.lists(trigger, max_size=1))),
+        draw(st.sampled_from([None, check(), check(error="refused")])),
+        draw(st.sampled_from(Permission)),
+        reached_limit=active == "failed" and draw(_SELDOM),
+        crash_loop=draw(_SELDOM),
+        pause_reason=draw(st.sampled_from(["", "paused"])),
+    )
+
+
+def try_command(command, facts):
+    """Run a command on a model of systemd and the agent. It asserts that each step is accepted and has an effect."""
+    units = {unit.name: unit for unit in (facts.unit, *facts.triggers)}
+    for step in command.split(" && "):
+        match shlex.split(step):
+            case ["cw-headctl", "config", "apply"]:
+                assert facts.permission is Permission.NOT_APPLIED
+            case ["cw-headctl", "services", verb, *names] if verb != "logs":
+                assert names[0] == "--" or not names[0].startswith("-")
+                name = f"{names[-1]}.service"
+                assert facts.permission is Permission.GRANTED
+                assert name != SERVICE_UNIT or verb == "restart"
+                if verb == "disable":
+                    assert (name != ETCD_UNIT, units[name].file_state) == (True, "enabled")
+                else:
+                    units[name] = replace(units[name], result="success")  # The agent resets the start limit.
+                    try_job(verb, name, units, facts.unit.name)
+            case ["systemctl", verb, *names] if names:
+                assert "--" in names or not any(name.startswith("-") for name in names if name != "--runtime")
+                for name in units.keys() & names:
+                    try_job(verb, name, units, facts.unit.name)
+
+
+def try_job(verb, name, units, service):
+    unit = units[name]
+    has_ended = unit.active_state in ("inactive", "failed")
+    if verb == "unmask":
+        assert unit.load_state == "masked"
+    if verb == "reset-failed":
+        assert unit.active_state == "failed"
+        units[name] = replace(unit, active_state="inactive", result="success")
+    if verb in ("stop", "restart"):
+        assert not has_ended
+        assert not unit.refuses_stop
+        units[name] = replace(unit, active_state="inactive")
+    if verb in ("start", "restart"):
+        assert verb == "restart" or has_ended
+        assert (unit.load_state, unit.refuses_start) == ("loaded", False)
+        assert (unit.active_state, unit.result) != ("failed", "start-limit-hit")
+        assert name == service or units[service].load_state == "loaded"
+        assert not name.endswith(".socket") or units[service].has_ended
+
+
+@settings(max_examples=400, deadline=None, derandomize=True)
+@given(any_facts())
+def test_advice_names_no_command_that_is_refused_or_does_nothing(facts):
+    for problem in assess(facts).problems:
+        named = re.findall("`([^`]*)`", problem.advice.todo)
+        assert problem.advice.command in (*named, None)
+        for command in named:
+            try_command(command, facts)
+    row = to_service(facts)
+    for verb in row.possible_actions:
+        if not facts.unit.job_id:
+            try_command(f"cw-headctl services {verb} -- {shlex.quote(row.name)}", facts)
+    assert row.level is not Level.FAILED or row.state is not ServiceState.READY
+
+
+def lines_of(*messages, **fields):
+    return select_lines({"MESSAGE": message, "_PID": "7", "PRIORITY": "6", **fields} for message in messages)
+
+
+def test_the_error_is_kept_although_other_lines_follow_it():
+    lines = lines_of("version 4", "dhcpd.conf line 3: semicolon expected.", *(f"advice {n}" for n in "abcdefgh"))
+    assert lines == ("dhcpd.conf line 3: semicolon expected.", "advice f", "advice g", "advice h")
+
+
+def test_last_lines_are_short_printable_and_not_those_of_systemd():
+    assert lines_of("\x1b[31mbad\x1b[0m \x1b]0;title\x07\u202e", "x" * 9999, "", "x" * 9999) == (
+        "bad ?]0;title??",
+        "x" * MAX_LINE_LENGTH,
+    )
+    assert lines_of("Failed to start x.", _PID="1") == ()
