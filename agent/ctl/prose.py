@@ -15,10 +15,10 @@ _PROGRAM = (
     r"|chgrp|setfacl|restorecon|namei|mkdir|install -d|cd|cp|ln|ls|mv|rm|df|du|kill)(?![\w.:/-])"
 )
 _QUOTED = r"""\$'(?:[^'\\]|\\.)*'|'[^']*'|"[^"]*\""""
-_END = r"[.,](?: |$)|; (?!" + _PROGRAM + r")| \(|$"
+_END = r"\.$|(?<![/= ])\. |\. (?=[A-Z])|,(?: |$)|; (?!" + _PROGRAM + r")| \(|$"
 _COMMAND = re.compile(
     rf"`(?P<marked>{_PROGRAM}[^`]*)`|(?:(?<=: )|(?<=-> ))"
-    rf"(?P<last>(?:{_PROGRAM}|(?<=Run: )[a-z/])(?:{_QUOTED}|[^`'\"])*?)(?={_END})"
+    rf"(?P<last>(?:{_PROGRAM}|(?<=Run: )[a-z/])(?>{_QUOTED}|[^`'\"])*?)(?={_END})"
 )
 _AFTER_NAME = re.compile(r"\S+ (?:is|has|does|cannot|failed|of|would|will)\b")
 """A sentence about a program, such as `systemctl does not answer`."""

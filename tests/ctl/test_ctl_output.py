@@ -77,6 +77,8 @@ def test_no_width_loses_a_value(width: int) -> None:
             "Run: systemctl stop a && systemctl start b",
             ["Run:", "$systemctl stop a && systemctl start b"],
         ),
+        ("run: cp -a /old/. /new. Then wait", ["run:", "$cp -a /old/. /new", "Then wait"]),
+        (": rm " + "$''" * 100 + "`", [": rm " + "$''" * 100 + "`"]),
         ("run: cw-headctl leave (POST /leave)", ["run:", "$cw-headctl leave", "(POST /leave)"]),
         ("systemd: systemctl does not answer", ["systemd: systemctl does not answer"]),
         ("cw-headctl: `*.iso` matches nothing: rm.iso", ["cw-headctl: `*.iso` matches nothing: rm.iso"]),

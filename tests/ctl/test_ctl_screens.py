@@ -14,7 +14,7 @@ from msgspec import to_builtins
 from agent.ctl.result import ExitStatus
 from agent.doctor.finding import Finding, failed, ok
 from tests.support import scripted_agent
-from tests.support.ctl import ONE, ROOT, THREE, THREE_HEADS, TWO, ctl, head, heads_answer, service
+from tests.support.ctl import ONE, ROOT, THREE, THREE_HEADS, TWO, ctl, files, head, heads_answer, service
 from tests.support.scripted_agent import Answers, Envelope, Request, refused, scripted
 from tests.support.terminal import at_terminal, on_screen
 
@@ -122,6 +122,13 @@ def test_the_doctor_shows_problems_and_counts_the_rest(tmp_path: Path) -> None:
     assert "2 checks, 1 failed, 0 warnings. --verbose shows all." in brief
     assert not any("10 % used" in line for line in brief)
     assert "ok       disk, file store: 10 % used" in verbose
+
+
+def test_the_name_of_a_file_is_not_taken_for_a_command(tmp_path: Path) -> None:
+    name = f"notes. Run: rm -r {TWO} {'long ' * 12}.txt"
+    kept = [{"filename": name, "reason": "it is open", "command": None}]
+    with scripted(tmp_path, {**cluster(), "GET /head/files/unused": files([], kept)}) as agent:
+        assert on_screen(agent.socket, "files") == ["No file is unused.", f"Kept {name}:", "  it is open"]
 
 
 def test_a_terminal_without_utf_8_gets_an_aligned_table(tmp_path: Path) -> None:

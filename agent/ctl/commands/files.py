@@ -16,7 +16,7 @@ from agent.ctl.output import check_plan_not_grown, confirm, format_count
 from agent.ctl.parser import add_command, add_subcommands, set_command
 from agent.ctl.progress import show_progress
 from agent.ctl.result import CliError, CommandResult, degraded_if
-from agent.ctl.screen import Prose, age
+from agent.ctl.screen import Prose, Variant, Verbatim, age
 from agent.ctl.store_usage import show_usage
 
 _PROGRESS_ROUTE = "/head/files/progress"
@@ -86,7 +86,7 @@ def remove(arguments: Namespace) -> CommandResult:
             check_plan_not_grown(doing, reply.data, _request_removal(arguments, doing, "?dry_run=1").data, "filename")
         reply = _request_removal(arguments, doing, "?force=1" if arguments.force else "")
     kept = reply.meta["kept"]
-    lines = [f"Removed {file['filename']}, {format_bytes(file['size'])}" for file in _largest_first(reply.data)]
+    lines = [_about(f"Removed {file['filename']}, {format_bytes(file['size'])}") for file in _largest_first(reply.data)]
     lines += _format_kept(reply, named=bool(arguments.filename))
     if reply.data:
         largest = _largest_first(reply.data)[0]["filename"]
@@ -194,8 +194,8 @@ def restore(arguments: Namespace) -> CommandResult:
     body = {"filenames": arguments.filename} | ({} if arguments.slot is None else {"slot": arguments.slot})
     reply = request(arguments.agent, "POST", "/head/files/restore", body, doing="restore the files")
     kept = reply.envelope["kept"]
-    lines = [f"Restored {file['filename']}" for file in reply.data]
-    lines += [f"Not restored: {file['filename']}: {file['reason']}" for file in kept]
+    lines = [_about(f"Restored {file['filename']}") for file in reply.data]
+    lines += [_about(f"Not restored: {file['filename']}", file["reason"]) for file in kept]
     if others := reply.envelope.get("other_copies"):  # The agent of an earlier release does not send it.
         names = ", ".join(dict.fromkeys(file["filename"] for file in others))
         slots = ", ".join(dict.fromkeys(file["slot"] for file in others))
@@ -220,7 +220,7 @@ def empty_trash(arguments: Namespace) -> CommandResult:
     query = "?force=1" if arguments.force else ""
     reply = request(arguments.agent, "DELETE", f"/head/files/trash{query}", doing="empty the trash")
     lines = [f"Deleted permanently: {_format_sum(reply.data)}."]
-    lines += [f"Not removed: {file['filename']}: {file['reason']}" for file in reply.envelope["kept"]]
+    lines += [_about(f"Not removed: {file['filename']}", file["reason"]) for file in reply.envelope["kept"]]
     return CommandResult({"removed": reply.data}, lines=lines, changed=bool(reply.data))
 
 
@@ -231,7 +231,7 @@ def _format_kept(reply: ApiResponse, *, named: bool = False) -> list[str]:
         f"Warning: `{pattern}` of [files] keep matches no file, so it protects nothing." for pattern in patterns
     ]
     if named:
-        return [*(f"Not removed: {file['filename']}: {file['reason']}" for file in reply.meta["kept"]), *warnings]
+        return [*(_about(f"Not removed: {file['filename']}", file["reason"]) for file in reply.meta["kept"]), *warnings]
     return [
         *_format_reasons("Kept", reply.meta["kept"], reply.meta["kept_total"]),
         *_format_reasons("Not scanned:", reply.meta["skipped"], len(reply.meta["skipped"])),
@@ -252,10 +252,15 @@ def _format_reasons(label: str, files: list[dict[str, Any]], total: int) -> list
     for first, *others in list(groups.values())[:_MAX_REASONS]:
         size, total = sum(file.get("size") or 0 for file in (first, *others)), total - 1 - len(others)
         what = first["filename"] + (f" and {len(others)} more" if others else "")
-        lines.append(f"{label} {what}{f', {format_bytes(size)}' if size else ''}: {first['reason']}")
+        lines.append(_about(f"{label} {what}{f', {format_bytes(size)}' if size else ''}", first["reason"]))
     if total > 0:
         lines.append(f"{label} {total} more. To list them: cw-headctl files unused --json")
     return lines
+
+
+def _about(file: str, reason: str = "") -> str:
+    """Return a line about a file. A terminal keeps the part with its name whole, and does not interpret it."""
+    return Variant(f"{file}: {reason}", Verbatim(f"{file}:"), f"  {reason}") if reason else Verbatim(file)
 
 
 def _file_rows(files: list[dict[str, Any]]) -> list[tuple[Any, ...]]:
