@@ -8,7 +8,6 @@ from __future__ import annotations
 import heapq
 import re
 from collections.abc import Sequence
-from itertools import islice
 from pathlib import Path
 
 from agent.files.file_referrers import FileReferrer, iter_filename_fields
@@ -17,8 +16,6 @@ from agent.files.references import ReferenceSearch
 from agent.records.file_references import extract_names, iter_texts
 from agent.records.object_links import StoredObject
 
-_FIELDS_AT_ONCE = 200
-"""Most fields keep none of the files, and one pass over the files shows that for many fields."""
 _FREE_TEXT_FIELD = re.compile(r"(?:name|full_name|description|parent|urls|mirrors)(?:\[\d+\])?")
 
 
@@ -56,13 +53,11 @@ def find_mentions(
 ) -> list[FileReferrer]:
     """Return a field that keeps each file, for at most `limit` files. Those at the top of the store come first."""
     first = heapq.nsmallest(limit, files, key=lambda filename: (filename.count("/"), filename))
-    index, mentions = FileIndex(first, search.texts, search.links), dict[str, FileReferrer]()
-    fields = ((one, *text) for one in objects for text in iter_texts(one.body))
-    while len(mentions) < len(first) and (batch := list(islice(fields, _FIELDS_AT_ONCE))):
-        names = [extract_names(text, is_file=is_file) for _, _, text, is_file in batch]
-        pending = index.select_kept(set[str]().union(*names)) - mentions.keys()
-        for (one, field, *_), own in zip(batch, names, strict=True):
-            for filename in index.select_kept(own, pending) if pending else ():
-                mentions[filename] = FileReferrer(filename, one.kind, one.uid, one.name, field)
-                pending.remove(filename)
-    return [mentions[filename] for filename in first if filename in mentions]
+    fields = (
+        ((one, field), extract_names(text, is_file=is_file))
+        for one in objects
+        for field, text, is_file in iter_texts(one.body)
+    )
+    keepers = FileIndex(first, search.texts, search.links).find_keepers(fields)
+    found = ((filename, *keepers[filename]) for filename in first if filename in keepers)
+    return [FileReferrer(filename, one.kind, one.uid, one.name, field) for filename, one, field in found]

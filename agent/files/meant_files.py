@@ -4,16 +4,21 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Collection, Iterable, Set
-from itertools import chain
+from itertools import chain, islice
+from typing import TypeVar
 
 from agent.files.paths import Links, add_aliases
 from agent.files.text_files import TextNames
 from agent.files.unused_rules import is_rsync_leftover
 from agent.records.file_references import DIRECTORY_SUFFIX, ReferenceMatcher, extract_names
 
+T = TypeVar("T")
+
 PLAIN_PATH = re.compile(r"[\w./-]+", re.ASCII)
 """A path that has only one spelling in a text."""
 
+_KEEPERS_AT_ONCE = 200
+"""Most sets of names keep none of the files, and one pass over the files shows that for many sets."""
 _CHECKSUM_SUFFIXES = frozenset(
     ["asc", "md5", "md5sum", "sha1", "sha1sum", "sha256", "sha256sum", "sha512", "sha512sum", "sig"]
 )
@@ -84,6 +89,17 @@ class FileIndex:
             return {filename for name in names for filename in self._by_part.get(last_part(name), ())}
 
         return {name for name in _follow(names, look_up, self._texts, self._links, is_meant) if name in files}
+
+    def find_keepers(self, candidates: Iterable[tuple[T, Set[str]]]) -> dict[str, T]:
+        """Return for each file the first candidate whose names keep it."""
+        keepers, rest = dict[str, T](), iter(candidates)
+        while len(keepers) < len(self._files) and (batch := list(islice(rest, _KEEPERS_AT_ONCE))):
+            pending = self.select_kept(set[str]().union(*(names for _, names in batch))) - keepers.keys()
+            for candidate, names in batch:
+                for filename in self.select_kept(names, pending) if pending else ():
+                    keepers[filename] = candidate
+                    pending.remove(filename)
+        return keepers
 
 
 def _parts_in_names(path: str) -> Iterable[str]:

@@ -113,12 +113,7 @@ def find_booted_by_file(
     """Return a boot configuration for each image whose content one names as a file, for example in a URL."""
     contents = {key_of(image): content_of(image) for image in images}
     index = FileIndex((name for names in contents.values() for name in names), search.texts, search.links)
-    booted = {
-        filename: label(one)
-        for one in objects
-        if one.kind == Kind.BOOTCONFIG
-        for filename in index.select_kept(_names_for_booting(one))
-    }
+    booted = index.find_keepers((label(one), _names_for_booting(one)) for one in objects if one.kind == Kind.BOOTCONFIG)
     return {key: booted[name] for key, names in contents.items() for name in names if name in booted}
 
 

@@ -76,7 +76,7 @@ def test_a_renamed_name_of_each_part_is_noticed(tmp_path, today):
         "api": "kept_total",
         "error-codes": "local-only",
         "commands": "--unignore",
-        "keys": "trash_ttl",
+        "keys": "trash_watermark",
         "metrics": "clusterware_head_build_info",
         "alerts": min(today["alerts"]),
         "message-ids": min(today["message-ids"]),
