@@ -39,7 +39,7 @@ def describe_sole_files(by_head: Mapping[str, Mapping[str, Any]], advice: str = 
 
 def _describe(uid: str, sole: Mapping[str, Any], advice: str) -> list[str]:
     if not sole["total"] and not sole["possible_total"]:
-        unknown = f"The agent cannot tell which files only head {uid} has. To see why: cw-headctl files missing"
+        unknown = f"The agent cannot tell which files only {uid} has. To see why: cw-headctl files missing"
         return [] if sole["is_complete"] else [unknown]
     lines = []
     if not sole["answered"]:
@@ -47,13 +47,13 @@ def _describe(uid: str, sole: Mapping[str, Any], advice: str) -> list[str]:
         if sole["as_of"]:
             age = max(0.0, (datetime.now(UTC) - datetime.fromisoformat(sole["as_of"])).total_seconds())
             known = f"It last told which files it has {format_duration(age)} ago."
-        lines.append(f"Head {uid} could not be asked. {known}")
+        lines.append(f"{uid} could not be asked. {known}")
     if sole["total"]:
         verb = "has" if sole["answered"] else "had"
-        lines.append(f"Only head {uid} {verb} {format_count(sole['total'], 'file')} that objects name:")
+        lines.append(f"Only {uid} {verb} {format_count(sole['total'], 'file')} that objects name:")
         lines += _list(sole["files"], sole["total"])
     if sole["possible_total"]:
-        lines.append(f"Head {uid} may have the only copy of {format_count(sole['possible_total'], 'file')}:")
+        lines.append(f"{uid} may have the only copy of {format_count(sole['possible_total'], 'file')}:")
         lines += _list(sole["possible"], sole["possible_total"])
     if sole["unasked"]:
         lines.append(f"These heads could not be asked, and may have copies: {', '.join(sole['unasked'])}.")

@@ -89,6 +89,7 @@ def test_every_command_of_the_page_works(heads: Heads, three_alone: list[Head]) 
 
     three.kill_for_good()
     wait_for(lambda: _down(one) == {three.uid}, "the head to be down", TIMEOUT + SLACK)
+    assert three.uid in operator.types(one, "cw-headctl heads evict --down --dry-run").stdout
     assert three.uid in operator.types(one, "cw-headctl heads evict --down", "--yes").stdout
     remains(one, two)
     heads.power_off(two)

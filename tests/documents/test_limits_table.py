@@ -12,7 +12,8 @@ from agent.database.cleaner import MAX_FINDINGS
 from agent.files import platform_answers, platform_client, text_files
 from agent.files.finder import MAX_KEPT_LISTED
 from agent.heads import routes as heads
-from agent.images import object_types
+from agent.heads.sole_files import MAX_SOLE_FILES
+from agent.images import inventory, object_types
 from agent.images.pruned_records import MAX_PRUNES
 from agent.log.journald import MAX_VALUE_LENGTH
 from agent.peers.head_record import HEADS
@@ -79,6 +80,8 @@ LIMITS = {
     "pause of the restart policy": longest(services.PAUSE_DURATION),
     "invalid fields of a record that one error lists": MAX_ERRORS,
     "kept files that one answer lists": MAX_KEPT_LISTED,
+    "files of which a head tells the others": (inventory.MAX_FILES, inventory.MAX_NAME_BYTES),
+    "files that only one head has, in one answer": MAX_SOLE_FILES,
     "prunes of one head that can be undone": MAX_PRUNES,
     "findings that a check or clean of the database lists": MAX_FINDINGS,
     "value in a line of the journal": MAX_VALUE_LENGTH,

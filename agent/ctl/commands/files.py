@@ -150,6 +150,8 @@ def list_missing(arguments: Namespace) -> CommandResult:
             f"Missing here: {missing} of {format_count(referenced, 'file')} that objects refer to. "
             f"Missing on every head: {reply.meta['missing_everywhere']}. Nodes that boot from this head need them."
         )
+    if elsewhere := missing - reply.meta["missing_everywhere"]:
+        lines.append(f"Other heads have {elsewhere} of them. To see which, and how to get them: cw-headctl status")
     if missing and missing == referenced:
         lines.append("None of them is there. Is the store's file system mounted? Run: findmnt")
     lines += dict.fromkeys(
