@@ -5,6 +5,7 @@ from __future__ import annotations
 import threading
 from argparse import Namespace
 from collections.abc import Callable, Mapping, Sequence
+from itertools import dropwhile
 from typing import Any
 
 from agent.ctl.agent_client import AgentEndpoint, request
@@ -53,7 +54,7 @@ def merge_results(results: Mapping[str, CommandResult | CliError], labels: Mappi
     columns: tuple[str, ...] = ()
     rows: list[tuple[Any, ...]] = []
     lines: list[str] = []
-    screen = Table((), [])
+    screen, is_brief = Table((), []), all(map(_is_brief, results.values()))
     for uid, result in results.items():
         label = labels[uid]
         if isinstance(result, CliError):
@@ -66,17 +67,26 @@ def merge_results(results: Mapping[str, CommandResult | CliError], labels: Mappi
         rows += [(label, *row) for row in result.rows]
         if (table := result.screen or Table(result.columns, result.rows)).rows:
             screen = Table(("head", *table.columns), [*screen.rows, *((uid, *row) for row in table.rows)])
-        lines += _label_lines(uid, label, result.lines)
+        lines += _label_lines(uid, label, result.lines, is_brief=is_brief)
     exit_status = _merge_exit_statuses([result.exit_status for result in results.values()])
     return CommandResult(data, columns, rows, lines, exit_status, screen=screen, is_keyed=True)
 
 
-def _label_lines(uid: str, label: str, lines: Sequence[str]) -> list[str]:
-    """Put the head before each line. A terminal shows it once, above several lines."""
+def _label_lines(uid: str, label: str, lines: Sequence[str], *, is_brief: bool) -> list[str]:
+    """Put the head before each line. Unless all heads are brief, a terminal shows it once, above its lines."""
     labelled = [f"{label}: {line}" for line in lines if line]
-    if len(lines) == 1 and lines[0] and type(lines[0]) is str:
-        return [Variant(labelled[0], f"{uid}: {lines[0]}")]
-    return [Variant(None, "", f"{uid}:", *lines), *map(Variant, labelled)] if lines else []
+    shown = list(dropwhile(lambda line: not line, _on_screen(lines)))
+    heading = [f"{uid}: {line}" for line in shown] if is_brief else ["", f"{uid}:", *shown] if shown else []
+    return [Variant(labelled[0] if labelled else None, *heading), *map(Variant, labelled[1:])]
+
+
+def _on_screen(lines: Sequence[str]) -> list[str]:
+    return [shown for line in lines for shown in (_on_screen(line.on_screen) if isinstance(line, Variant) else [line])]
+
+
+def _is_brief(result: CommandResult | CliError) -> bool:
+    """Return whether the result has at most one plain line for a terminal."""
+    return isinstance(result, CliError) or [type(line) for line in _on_screen(result.lines)] in ([], [str])
 
 
 def _merge_exit_statuses(statuses: list[ExitStatus]) -> ExitStatus:

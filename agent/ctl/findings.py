@@ -8,7 +8,7 @@ from typing import Any
 
 from agent.ctl.output import format_count
 from agent.ctl.prose import split_commands
-from agent.ctl.screen import Command, Variant, Verbatim
+from agent.ctl.screen import Command, UserText, Variant
 from agent.doctor.finding import Finding, FindingAction, Level
 
 _INDENT = " " * 9
@@ -34,7 +34,7 @@ def format_findings(findings: Iterable[Finding]) -> list[str]:
         level = "ignored" if finding.ignored else finding.level
         id_ = f" [{finding.id}]" if finding.id else ""
         lines.append(f"{level:<8} {finding.check}, {finding.subject}: {finding.detail}{id_}")
-        lines += [Verbatim(f"{_INDENT}| {line}") for line in finding.journal]
+        lines += [UserText(f"{_INDENT}| {line}") for line in finding.journal]
         if finding.todo:
             lines.append(_format_advice(f"{_INDENT}-> {finding.todo}", finding.command))
     return lines

@@ -18,8 +18,8 @@ from agent.ctl.screen import Command
 
 _NAME = re.compile(r"(?!(?i:self|this head|[a-z0-9]{32})$)(?=.{1,32}$)\w[\w.-]*(?: [\w.-]+)*", re.ASCII)
 """A name that cannot pass for an option, a part of a message, or another name."""
-_UID_IN_TEXT = re.compile(r"(?<![\w/.=@-])(?<!uid )()([a-z0-9]{32})(?![\w/-]|\.\w)")
-"""A uid as a word of its own, unless the text speaks of the uid itself."""
+_UID_IN_TEXT = re.compile(r"(?<![\w/.=@-])(?<!uid )((?:[Hh]ead )?)([a-z0-9]{32})(?![\w/-]|\.\w)")
+"""A uid as a word of its own, unless the text speaks of the uid itself. "head head1" loses its first word."""
 _UID_ARGUMENT = re.compile(r"(?<=^cw-headctl )(--head |heads [a-z-]+ )([a-z0-9]{32})(?!\S)")
 _NAMES_TIMEOUT = 2.0
 """Seconds for the list of heads, and for which it is used."""
@@ -118,5 +118,11 @@ class HeadNamer:
                 reply = request(self._agent, "GET", "/heads", doing="list the heads", timeout=_NAMES_TIMEOUT)
                 self._names |= name_heads(with_witnesses(reply))
             self._asked = time.monotonic()
-        quote = shell_quote if is_command else str
-        return pattern.sub(lambda match: match[1] + quote(self._names.get(match[2], match[2])), text)
+
+        def replace(match: re.Match[str]) -> str:
+            before, name = match[1], self._names.get(match[2], match[2])
+            if is_command:
+                return before + shell_quote(name)
+            return name if match[2] in self._names and name.lower().startswith("head") else before + name
+
+        return pattern.sub(replace, text)

@@ -40,7 +40,7 @@ class Verbatim(str):
 
 
 class UserText(Verbatim):
-    """A line with sentences of a user. It is wrapped, but nothing in it counts as a command, a time or a head."""
+    """A line from a user or a service. It is wrapped, but nothing in it counts as a command, a time or a head."""
 
     __slots__ = ()
 

@@ -28,10 +28,10 @@ _STYLES = {word: colour for colour, words in _COLOURS.items() for word in words.
 _GAP = 2
 _LEAST_PROSE, _LEAST_EXTRA, _LEAST_WHOLE = 24, 12, 8
 """The widths below which a column is of no use."""
-_WORD = re.compile(r"( *)((?:`[^`]{1,60}`|[^ ])+)")
-"""A word with the spaces before it. A short text in backquotes counts as one word."""
-_LABEL = re.compile(r" *-> |.{0,22}?\S {2,}| *")
-"""The beginning of a line, below which its other lines stay empty: an arrow, a label, or the indentation."""
+_WORD = re.compile(r"( *)((?:`[^`]{1,60}`|\d (?=(?:[KMGT]iB|B|s|min|h|%)(?!\w))|[^ ])+)")
+"""A word with the spaces before it. A number with its unit, and a short text in backquotes, count as one word."""
+_LABEL = re.compile(r" *(?:->|\|) |.{0,22}?\S {2,}| *")
+"""The beginning of a line, below which its other lines stay empty: an arrow, a bar, a label, or the indentation."""
 
 
 @dataclass(frozen=True)
@@ -67,9 +67,9 @@ class Terminal:
                 yield from self._table(block) if isinstance(block, Table) else self._line(block)
 
     def _command(self, command: str, indent: str) -> Text:
-        """A command that is too long for its indentation begins at the edge."""
+        """A long command is indented only as far as it fits."""
         command = self._printable(self.name_heads(Command(command)))
-        return Text.assemble(indent if len(indent) + cell_len(command) <= self.width else "", (command, "bold"))
+        return Text.assemble(indent[: max(self.width - cell_len(command), 0)], (command, "bold"))
 
     def _printable(self, text: str) -> str:
         return sanitize(text).encode(self.encoding, "replace").decode(self.encoding)

@@ -92,6 +92,19 @@ def test_advice_of_another_head_acts_on_that_head(tmp_path: Path, option: tuple[
     assert ("cw-headctl services start dnsmasq" in screen) is (option == ("--all-heads",))
 
 
+def test_all_heads_names_only_the_heads_that_have_something_to_say(tmp_path: Path) -> None:
+    with scripted(tmp_path, cluster(broken=TWO)) as agent:
+        screen = on_screen(agent.socket, "--all-heads", "services")
+    assert [line for line in screen if line.startswith("rack-") and line.endswith(":")] == ["rack-b:"]
+
+
+@pytest.mark.parametrize(("name", "shown"), [("head2", "head2 is odd"), ("rack-b", "head rack-b is odd")])
+def test_an_error_names_the_head(tmp_path: Path, name: str, shown: str) -> None:
+    answers = {**cluster(heads={TWO: head(TWO, name)}), "GET /head/files/trash": refused(500, f"head {TWO} is odd")}
+    with scripted(tmp_path, answers) as agent:
+        assert on_screen(agent.socket, "files", "trash") == [f"cw-headctl: cannot list the trash: {shown}"]
+
+
 def test_status_shows_the_services_of_all_heads(tmp_path: Path) -> None:
     with scripted(tmp_path, cluster(broken=TWO, silent=THREE)) as agent:
         screen = on_screen(agent.socket, "status")
