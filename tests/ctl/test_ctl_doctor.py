@@ -17,7 +17,7 @@ from tests.support.daemon import ROOT, configure
 from tests.support.scripted_agent import Answers, Envelope, Request, ok, refused, scripted
 from tests.support.small_disk import small_disk
 
-FINDING = to_builtins(warning("clock", TWO, "it is off", "set it", cause="clock-offset"))
+FINDING = json.loads(json.dumps(to_builtins(warning("clock", TWO, "it is off", "set it", cause="clock-offset"))))
 REPORT = {"uid": TWO, "description": "rack-b", "version": "0.2.0", "findings": [FINDING]}
 
 

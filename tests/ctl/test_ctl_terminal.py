@@ -18,7 +18,8 @@ from tests.support.ctl import ROOT, files, service
 from tests.support.scripted_agent import Answers, Envelope, Request, ok, restarting, scripted
 from tests.support.terminal import at_terminal
 
-SERVICES: Answers = {"GET /head/services": ok([service("chronyd", "down", description="d" * 300)])}
+FAILED = service("chronyd", "down", active_state="failed", sub_state="failed", description="d" * 300)
+SERVICES: Answers = {"GET /head/services": ok([FAILED])}
 
 
 @pytest.mark.parametrize(
@@ -34,7 +35,7 @@ def test_a_terminal_gets_colours_and_short_lines(
         at_terminal(agent.socket, "services", columns=90, environment=environment) as session,
     ):
         assert session.wait() == ExitStatus.DEGRADED
-    assert ("\x1b[31mdown" in session.output) is coloured
+    assert ("\x1b[31mfailed" in session.output) is coloured
     assert "d" * 300 not in session.output
 
 
