@@ -63,6 +63,7 @@ class HealthChecker:
         state = self._state_since_start(name, unit)
         failure = state.last_result if state.failed else None
         return Health(
+            name=name,
             target=check.tcp or check.url,
             has_passed=state.has_answered,
             error=failure.error if failure else None,
@@ -117,20 +118,27 @@ class HealthChecker:
         due = now()
         while True:
             is_due, before = now() >= due, find(full_name(name))
-            if before is not None and self._is_checked(before) and (is_due or self._is_awaited(name, before)):
-                attempt = await self._connect(check)
-                unit = find(full_name(name))
-                # Ignore the result if the service stopped or restarted during the attempt.
-                is_current = unit is not None and unit.since == before.since and self._is_checked(unit)
-                if unit is not None and is_current and (is_due or attempt.error is None):
-                    self._record_result(name, unit, attempt, check)
+            if before is not None and is_checked(before, paused=False):
+                counts = is_due and not self._is_paused(before.name)
+                if counts or self._is_awaited(name, before, check, is_due=is_due):
+                    attempt = await self._connect(check)
+                    unit = find(full_name(name))
+                    # Ignore the result if the service stopped or restarted during the attempt.
+                    is_current = unit is not None and unit.since == before.since and is_checked(unit, paused=False)
+                    if unit and is_current and (attempt.error is None or (counts and self._is_checked(unit))):
+                        self._record_result(name, unit, attempt, check)
             if is_due:
                 due = now() + check.interval
             await asyncio.sleep(min(READY_INTERVAL, due - now()))
 
-    def _is_awaited(self, name: str, unit: Unit) -> bool:
+    def _is_awaited(self, name: str, unit: Unit, check: CheckConfig, *, is_due: bool) -> bool:
+        """Return whether to make an extra attempt, which counts only if it succeeds."""
         state = self._state_since_start(name, unit)
-        return not state.has_answered and not state.failed
+        if state.has_answered and not state.failed:
+            return False
+        if self._is_paused(unit.name):
+            return is_due or self._clock.monotonic() < state.started_at + check.start_period
+        return not state.failed
 
     def _state_since_start(self, name: str, unit: Unit) -> CheckState:
         state = self._states.get(name)

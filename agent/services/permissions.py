@@ -34,9 +34,10 @@ class Permissions:
         """Record whether polkit has refused a job."""
         (self._refused.add if is_refused else self._refused.discard)(unit)
 
-    def forget_refusals(self) -> None:
-        """Call this after a daemon-reload, which `cw-headctl config apply` causes."""
-        self._refused.clear()
+    def forget_refusals(self) -> set[str]:
+        """Return and forget the refused units. Call this after a daemon-reload, which `config apply` causes."""
+        refused, self._refused = self._refused, set()
+        return refused
 
     async def read(self) -> None:
         """Read what `cw-headctl config apply` has allowed."""

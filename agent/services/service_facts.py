@@ -21,6 +21,8 @@ class Permission(StrEnum):
 class Health(Struct, frozen=True, kw_only=True):
     """The health check of a service that runs."""
 
+    name: str = ""
+    """The name in [check NAME]. It may be an alias of the service."""
     target: str
     """What the agent connects to."""
     has_passed: bool = False

@@ -12,7 +12,6 @@ from enum import StrEnum
 from msgspec import Struct
 
 from agent.base.formatting import format_duration
-from agent.base.service_names import short_name
 from agent.doctor.finding import Level
 from agent.services.advice import (
     Advice,
@@ -158,8 +157,10 @@ def _find_active_state(facts: ServiceFacts) -> tuple[ServiceState, str]:
     runs = "it has done its work, and left no process" if has_exited else "it runs"
     if health is None:
         return ServiceState.READY, runs
+    if health.is_paused and health.has_passed and health.error is None:
+        return ServiceState.READY, f"{runs}, and passed its health check, which is paused now"
     if health.is_paused:
-        return ServiceState.READY, f"{runs}; its health check is paused"
+        return ServiceState.UNCHECKED, f"{runs}, but has not passed its health check, which is paused now"
     if health.error is not None:
         return ServiceState.UNHEALTHY, health.error
     if health.has_passed:
@@ -267,8 +268,7 @@ def _find_health_problem(facts: ServiceFacts) -> Problem | None:
     if facts.start_error:
         detail += f"; the agent could not restart it: {facts.start_error}"
     correct = (
-        f"; if the service is right, correct [check {short_name(unit.name)}], "
-        "then run `systemctl reload clusterware-head-agent`"
+        f"; if the service is right, correct [check {health.name}], then run `systemctl reload clusterware-head-agent`"
     )
     advice = advise_start(facts) if health.restart_may_help else advise_reading(unit.name, correct)
     return Problem(HEALTH_CHECK_FAILED, Level.FAILED, detail, advice)

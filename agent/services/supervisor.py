@@ -315,7 +315,8 @@ class Supervisor:
         match event:
             case UnitSnapshot(units, boot, triggers):
                 self.states.triggers = triggers
-                self._permissions.forget_refusals()
+                for name in self._permissions.forget_refusals():
+                    self.states.start_errors.pop(name, None)
                 self._on_snapshot(units, boot)
             case TriggersChanged(triggers):
                 self.states.triggers = triggers

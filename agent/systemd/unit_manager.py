@@ -61,6 +61,9 @@ REFRESH_TIMEOUT = 2.0
 RECONNECT_TIMEOUT = 2.0
 """Seconds that a call waits for systemd to come back to the bus. It leaves the bus during a daemon-reexec."""
 
+FROZEN_INTERVAL = 1.0
+"""Seconds."""
+
 MAX_PARALLEL_HELPERS = 4
 """How many units are enabled or disabled at once. Each time, systemd reloads all units and answers no calls."""
 
@@ -262,7 +265,7 @@ class SystemdUnitManager:
                 self._on_event(SystemdDisconnected("systemd is not on the system bus"))
             while not bus.closed:
                 if not self._is_read_due:
-                    await self._wake.wait()
+                    await self._wait_for_change()
                 self._wake.clear()
                 if self._full_read_due:
                     await self._read_all_units(systemd)
@@ -280,6 +283,15 @@ class SystemdUnitManager:
             self._set_disconnected()
             await bus.close()
         return listed
+
+    async def _wait_for_change(self) -> None:
+        """Wait for a signal. Frozen units are read again after some time: systemd does not always signal a thaw."""
+        frozen = {name for name, unit in self._units.items() if unit.freezer_state != "running"}
+        try:
+            async with asyncio.timeout(FROZEN_INTERVAL if frozen else None):
+                await self._wake.wait()
+        except TimeoutError:
+            self._newly_loaded |= frozen
 
     @property
     def _is_read_due(self) -> bool:
@@ -345,6 +357,8 @@ class SystemdUnitManager:
         else:
             self._units[name] = new
             self._on_event(UnitChanged(new))
+            if new.freezer_state != "running":
+                self._wake.set()
             if old is not None and old.has_ended and not new.has_ended and not new.type:
                 self._on_loaded(name)  # It was inactive when systemd loaded it, so its properties were not read.
 

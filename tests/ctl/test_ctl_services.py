@@ -95,3 +95,13 @@ def test_a_pause_is_for_named_services_or_all(tmp_path: Path) -> None:
     assert done.stdout.splitlines()[1].split() == ["all", "services", "2026-11-24"]
     assert unclear.returncode == ExitStatus.USAGE
     assert [request.body for request in agent.requests] == [{"duration": "2h", "services": []}]
+
+
+@pytest.mark.parametrize(("active_state", "state", "status"), [("active", "ready", 0), ("activating", "starting", 3)])
+def test_the_status_has_a_state_with_an_agent_that_sends_none(tmp_path: Path, active_state, state, status) -> None:
+    row = service("dns", unit="dns.service", active_state=active_state, sub_state="running", pid=7, restarts=0)
+    details = dict.fromkeys(("exit", "decision", "next_restart", "paused", "attempted", "stale"))
+    details |= {"service": row, "triggers": [], "conflicts": [], "missing": [], "conditions": []}
+    with scripted(tmp_path, {"GET /head/service/dns": ok(details)}) as agent:
+        done = ctl(agent.socket, "services", "status", "dns")
+    assert (done.returncode, f"  state         {state}: " in done.stdout) == (status, True)

@@ -110,6 +110,9 @@ def test_a_service_is_stopped_in_the_table_and_started_where_it_is_missed(page: 
     confirm(page)
     finding = page.locator("#findings li", has_text="clusterware-dhcpd")
     expect(finding).to_contain_text("it is enabled and down")
+    row = page.locator("#services tr", has_text="clusterware-dhcpd")
+    expect(row.locator(".badge.failed")).to_have_text("stopped")
+    expect(row.locator("code")).to_have_text("cw-headctl services start clusterware-dhcpd")
     assert head.show("clusterware-dhcpd", "ActiveState") == "inactive"
     page.screenshot(path=CHECKOUT / "build/cockpit.png")
 

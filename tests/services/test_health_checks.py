@@ -49,6 +49,7 @@ class Setting:
             self.clock,
             paused=self.paused.__contains__,
             on_failure=self.supervisor.restarter.wake.set,
+            on_result=self.supervisor.states.refresh,
         )
 
     async def connect(self, check: CheckConfig) -> ProbeResult:
@@ -93,6 +94,7 @@ async def setting(tmp_path: Path) -> AsyncIterator[Setting]:
         Loops(),
         clock,
         restart_wanted=lambda unit: made.checker.needs_restart(unit),
+        health=lambda unit: made.checker.health(unit),
     )
     made = Setting(systemd, supervisor, live, clock)
     running = [asyncio.create_task(work) for work in (supervisor.run(), made.checker.run(supervisor.unit))]
@@ -197,3 +199,27 @@ async def test_a_start_error_is_kept_until_the_service_is_up(setting: Setting) -
     setting.systemd.denied = set()
     await setting.systemd.ended(setting.systemd.start(ONE))
     await wait_for(lambda: ONE not in setting.supervisor.states.start_errors)
+
+
+def state_of(setting: Setting) -> str:
+    return setting.supervisor.events.service(ONE).state
+
+
+async def test_the_table_of_services_follows_the_health_check(setting: Setting) -> None:
+    setting.attempt = HANGS
+    setting.configure(one=CHECK)
+    await wait_for(lambda: state_of(setting) == "unhealthy")
+    setting.attempt = ProbeResult()
+    await wait_for(lambda: state_of(setting) == "ready")
+
+
+@pytest.mark.parametrize("paused", [set(), {ONE}])
+async def test_a_service_is_ready_at_its_first_answer_and_not_after_the_interval(setting: Setting, paused) -> None:
+    setting.attempt = HANGS
+    setting.paused.update(paused)
+    setting.configure(one=replace(CHECK, interval=3600.0, start_period=3e9))
+    await wait_for(lambda: setting.attempts)
+    setting.supervisor.states.refresh()
+    assert state_of(setting) == ("unchecked" if paused else "starting")
+    setting.attempt = ProbeResult()
+    await wait_for(lambda: state_of(setting) == "ready")

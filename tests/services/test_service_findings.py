@@ -28,7 +28,7 @@ def test_a_failed_restart_is_in_the_finding() -> None:
 
 
 def test_a_restart_is_not_suggested_if_it_cannot_help() -> None:
-    found = find("a", Health(target="b:1", error="its certificate", restart_may_help=False))
+    found = find("a", Health(name="a", target="b:1", error="its certificate", restart_may_help=False))
     assert "restart" not in found.todo
     assert "correct [check a]" in found.todo
 

@@ -40,6 +40,7 @@ CASES = [
     (ServiceFacts(RUNS, health=check(has_passed=True)), "ready", None, None),
     (ServiceFacts(RUNS, health=check(in_start_period=True)), "starting", None, None),
     (ServiceFacts(RUNS, health=check()), "unchecked", None, None),
+    (ServiceFacts(RUNS, health=check(has_passed=True, error="refused", is_paused=True)), "unchecked", None, None),
     (ServiceFacts(RUNS, health=check(error="refused")), "unhealthy", "health-check-failed", RESTART),
     (ServiceFacts(replace(RUNS, active_state="activating", sub_state="start")), "starting", None, None),
     (ServiceFacts(replace(STOPPED, active_state="activating", sub_state="start-pre")), "starting", None, None),

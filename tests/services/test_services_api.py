@@ -359,3 +359,16 @@ async def test_other_patterns_take_effect_at_once(setting: Setting) -> None:
     setting.supervisor.apply_config()
     await wait_for(lambda: rows(setting.supervisor)[0].name == "httpd")
     assert list(await setting.table()) == ["httpd"]
+
+
+async def test_a_refused_start_is_not_advised_again(setting: Setting) -> None:
+    setting.systemd.switch("httpd.service", "enabled")
+    await setting.shows("httpd", command="cw-headctl services start httpd")
+    await setting.settled()
+    setting.systemd.denied.add(("StartUnit", "httpd.service"))
+
+    _, body = await setting.act("start", "httpd")
+
+    assert body["data"][0]["command"] == "cw-headctl config apply"
+    setting.systemd.reload()
+    await setting.shows("httpd", command="cw-headctl services start httpd")
