@@ -105,6 +105,10 @@ def test_it_supervises_the_units_of_the_users_own_systemd(machine):
         session.run("echo '# changed' >> .config/systemd/user/mine.service")
         assert "Run: systemctl --user daemon-reload" in session.run("cw-headctl services status mine").stdout
 
+        assert "Service action" in session.run("cw-headctl logs --unit 'm?ne'").stdout
+        closed = session.run("cw-headctl services logs mine", check=False)  # In /run, all lines are root's.
+        assert (closed.returncode, closed.stdout, "cannot read the journal" in closed.stderr) == (1, "", True)
+
         act("stop")
         assert show("ActiveState") == "inactive"
         act("disable")
@@ -123,6 +127,8 @@ def test_otherwise_it_shows_the_systems_units_and_changes_none(machine, user):
     before = state()
     with dev_agent(machine, user) as (session, said):
         assert "read-only" in said
+        journal = session.run("cw-headctl services logs theirs -n 1", check=False)
+        assert ("Started" in journal.stdout, "cannot read" in journal.stderr) == (user == "root", user != "root")
         assert "theirs" in session.run("cw-headctl services", check=False).stdout
         assert session.findings() == []
         for action in ("start", "stop", "restart", "reload", "enable", "disable"):
