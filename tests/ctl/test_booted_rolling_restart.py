@@ -6,6 +6,7 @@ import json
 import subprocess
 from collections.abc import Iterator
 from contextlib import ExitStack
+from pathlib import Path
 
 import pytest
 
@@ -19,7 +20,7 @@ pytestmark = pytest.mark.release
 WEB = "clusterware-web"
 _CONFIG = "[services]\nheal = no\n[check clusterware-www]\ntcp = localhost:8099\ninterval = 1h\n"
 _SERVER = """\
-echo "password=hunter2 starts on $(hostname)"
+echo "starts with password=hunter2"
 [ -e /run/dies ] && sleep 1 && exit 3
 [ -e /run/deaf ] && exec sleep infinity
 sleep 1
@@ -79,15 +80,16 @@ def test_a_fault_reaches_only_one_head(machines: list[Head], fault: str, words: 
     assert [head.show(WEB, "MainPID") for head in others] == pids
 
 
-def test_the_journal_of_another_head_is_followed(machines: list[Head]) -> None:
+def test_the_journal_of_another_head_is_followed(machines: list[Head], tmp_path: Path) -> None:
     here, there = machines[:2]
     follow = here.argv("cw-headctl", "--head", there.uid, "services", "logs", "clusterware-www", "-n", "all", "-f")
-    with subprocess.Popen(follow, stdout=subprocess.PIPE, text=True) as process:
+    output = tmp_path / "output"
+    with output.open("w") as file, subprocess.Popen(follow, stdout=file, stderr=file):
         try:
-            assert process.stdout is not None
-            assert "password=***" in next(line for line in process.stdout if "starts on" in line)
+            wait_for(lambda: "starts with password=***" in output.read_text(), "the old lines", 60)
             there.systemctl("restart", WEB)
-            assert any(f"[{there.show(WEB, 'MainPID')}]" in line for line in process.stdout)
+            pid = there.show(WEB, "MainPID")
+            wait_for(lambda: f"[{pid}]: starts with password=***" in output.read_text(), "the new line", 60)
         finally:
             here.kill_entered()
     wait_for(lambda: len(there.processes()) == 1, "the agent to end its journalctl")
@@ -103,8 +105,8 @@ def test_an_address_alone_does_not_open_the_journal(machines: list[Head]) -> Non
 
 def test_an_operator_who_may_not_read_the_journal_is_never_told_that_it_is_empty(machines: list[Head]) -> None:
     head = machines[0]
-    lines = head.run(*_OPERATOR, "cw-headctl", "services", "logs", WEB, "-n", "all", "--json").stdout.splitlines()
-    assert any("starts on" in json.loads(line)["MESSAGE"] for line in lines)
+    lines = head.run(*_OPERATOR, "cw-headctl", "services", "logs", WEB, "--json").stdout.splitlines()
+    assert any("starts with" in json.loads(line)["MESSAGE"] for line in lines)
     own = head.run(*_OPERATOR, "cw-headctl", "logs", check=False)
     assert (own.returncode, own.stdout, "may not read" in own.stderr) == (5, "", True)
 
