@@ -31,6 +31,7 @@ from agent.records.released_names import build_mark
 
 log = structlog.get_logger()
 
+_PARTLY_PRUNED = "partly-pruned"
 _IMAGES_PER_CHECK = 50
 """Images that are deleted between two checks. A check reads all objects, also those of the platform."""
 
@@ -99,7 +100,7 @@ class Pruner:
     async def prune(self, older_than: float, shown: Mapping[str, int] | None, *, dry_run: bool) -> PruneResult:
         """Delete the images that have been unused for `older_than` seconds. With `shown`, delete no others.
 
-        Raises Conflict (`busy`). An error after a deletion has the code `partly-pruned`, and names the undo.
+        Raises Conflict (`busy`). An error in or after a deletion has the code `partly-pruned`, and names the undo.
         """
         if dry_run:
             self._maintenance_lock.check_quorum("prune images")
@@ -154,10 +155,11 @@ class Pruner:
             for batch in batches(records, _IMAGES_PER_CHECK):
                 reasons |= await self._delete(batch, deleted, lock)
         except AgentError as err:
-            if not deleted:
+            if not deleted and err.code != _PARTLY_PRUNED:
                 raise
-            undo = f"{len(deleted)} of {len(due)} images are pruned. To undo that: cw-headctl images restore {prune}"
-            raise type(err)(f"{err.reason}. {undo}", code="partly-pruned") from err
+            done = f"At least {len(deleted)} of {len(due)} images are pruned" if deleted else "An image may be pruned"
+            undo = f"To undo that: cw-headctl images restore {prune}"
+            raise type(err)(f"{err.reason}. {done}. {undo}", code=_PARTLY_PRUNED) from err
         finally:
             for record in deleted:
                 log.info("Image pruned", object=record.uid, name=record.name, prune=prune)
@@ -178,6 +180,8 @@ class Pruner:
                     deleted.append(await self._images.delete(record.uid, record.revision))
                 except (PreconditionFailed, NotFound) as err:
                     reasons[record.uid] = GONE if isinstance(err, NotFound) else CHANGED
+                except AgentError as err:  # The deletion may have been made all the same.
+                    raise type(err)(err.reason, code=_PARTLY_PRUNED) from err
         gone = [record for record in records if record.uid not in reasons]
         needed = await self._find_needed(gone, lock)
         for record in gone:

@@ -10,7 +10,7 @@ from functools import partial
 from uuid import uuid4
 
 from agent.base.checksums import Checksum
-from agent.base.errors import AgentError, Conflict, InvalidValue, Unavailable
+from agent.base.errors import AgentError, Conflict, InvalidValue, NotFound, PreconditionFailed, Unavailable
 from agent.base.threads import run_in_thread
 from agent.config import LiveConfig
 from agent.files.disk import upload_traces
@@ -28,6 +28,8 @@ ReadBody = Callable[[Callable[[bytes], Awaitable[None]]], Awaitable[None]]
 """Passes each piece of the file to its argument."""
 
 _EMPTY = "the body is empty. Send the file as the body, as `curl -T FILE` does"
+_REFUSALS = (Conflict, InvalidValue, NotFound, PreconditionFailed)
+"""After any other error of the database, the change may still be made."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -108,8 +110,8 @@ class Uploads:
                     target.uid, {target.field: reference}, target.revision, target.guard
                 )
             except AgentError as err:
-                with suppress(Unavailable):  # With Unavailable, the change may still be made.
-                    await self._dead.settle(filename, is_decided=not isinstance(err, Unavailable))
+                with suppress(Unavailable):  # The sweep tries again.
+                    await self._dead.settle(filename, is_decided=isinstance(err, _REFUSALS))
                 self._dead.wake()
                 raise
             with suppress(Unavailable):  # The next start removes the mark.

@@ -5,14 +5,14 @@ import hashlib
 import io
 import json
 import os
-from contextlib import AsyncExitStack, asynccontextmanager
+from contextlib import AsyncExitStack, asynccontextmanager, nullcontext
 from dataclasses import replace
 from types import SimpleNamespace
 
 import pytest
 
 from agent.base.checksums import BLOCK_BYTES
-from agent.base.errors import Unavailable
+from agent.base.errors import DependencyFailed, Unavailable
 from agent.config import Config, LiveConfig
 from agent.files.disk import upload_traces
 from agent.images.dead_uploads import DeadUploads
@@ -23,6 +23,7 @@ from agent.records.sqlite.store import SqliteStore
 from agent.web.transfers import MAX_TRANSFERS
 from tests.support.etcd import etcd, open_store
 from tests.support.http import client, served
+from tests.support.memory_store import MemoryStore
 from tests.support.routes import agent_routes
 from tests.support.small_disk import small_disk
 from tests.support.waiting import wait_for
@@ -266,6 +267,28 @@ async def test_a_file_whose_record_cannot_be_written_is_removed(head):
     assert error(await finish()) == (503, "changing")
     assert await head.dead.sweep()
     await assert_unchanged(head)
+
+
+class LateStore(MemoryStore):
+    """With a list in `on_the_way`, a commit fails and waits there, as one does that an etcd member still has."""
+
+    on_the_way = None
+
+    async def commit(self, *changes):
+        if self.on_the_way is None:
+            return await super().commit(*changes)
+        self.on_the_way += changes
+        raise DependencyFailed("etcd refuses the request. It is not known whether the change was made")
+
+
+async def test_only_a_refusal_of_the_record_removes_the_file_at_once(tmp_path):
+    async with serving(tmp_path, nullcontext(LateStore(backend="etcd"))) as head:
+        head.store.on_the_way = changes = []
+        assert (await ask(head, "PUT", CONTENT, data=b"new")).status == 502
+        head.store.on_the_way = None
+        await head.store.commit(*changes)
+        assert await head.dead.sweep()
+        assert (await ask(head, "GET", CONTENT)).body == b"new"
 
 
 @pytest.mark.release

@@ -8,12 +8,13 @@ from typing import Any
 
 import pytest
 
-from agent.base.errors import NotFound
+from agent.base.errors import NotFound, Unavailable
 from agent.images.pruned_records import MAX_PRUNES, PrunedRecords
 from agent.records.record import Kind
-from agent.records.record_store import Put
+from agent.records.record_store import Change, Delete, Put
 from agent.records.sqlite.store import SqliteStore
 from tests.support.image_site import BLOCK, DAY, ImageSite, image_site
+from tests.support.memory_store import MemoryStore
 
 MONTH = {"older_than": "30d"}
 
@@ -148,9 +149,28 @@ async def test_a_failure_after_a_deletion_names_the_undo(site: ImageSite) -> Non
 
     site.before_answer = fail
     reason = (await site.ask("POST", "/images/prune", MONTH, 503))["reason"]
-    assert reason.startswith("away. 2 of 2 images are pruned. To undo that: cw-headctl images restore ")
+    assert reason.startswith("away. At least 2 of 2 images are pruned. To undo that: cw-headctl images restore ")
     await site.ask("POST", "/images/restore", {"prune": reason.split()[-1]})
     assert len(await site.image_names()) == 4
+
+
+class LosingStore(MemoryStore):
+    """Deletes an image, and loses the answer."""
+
+    async def commit(self, *changes: Change) -> int:
+        revision = await super().commit(*changes)
+        if any(isinstance(one, Delete) and one.kind == Kind.IMAGE for one in changes):
+            raise Unavailable("it is not known whether the change was made")
+        return revision
+
+
+async def test_a_deletion_with_an_unknown_outcome_names_the_undo(tmp_path: Path) -> None:
+    async with image_site(tmp_path, LosingStore()) as site:
+        await site.add_image("a")
+        failure = await site.ask("POST", "/images/prune", {"older_than": 0}, 503)
+        assert (failure["code"], await site.image_names()) == ("partly-pruned", [])
+        await site.ask("POST", "/images/restore", {"prune": failure["reason"].split()[-1]})
+        assert await site.image_names() == ["a"]
 
 
 @pytest.mark.parametrize("older_than", [None, "", "soon", "3M", "-1d", -1, "nan", "inf", True, "1,5d"])
