@@ -10,6 +10,7 @@ from typing import Any
 from urllib.parse import quote
 
 from agent.base.checksums import BLOCK_BYTES, DEFAULT_ALGORITHM, Checksum, Hasher
+from agent.base.shell import shell_quote
 from agent.ctl.agent_client import AgentEndpoint, request
 from agent.ctl.progress import show_transfer
 from agent.ctl.result import CliError
@@ -55,9 +56,11 @@ def open_local_file(stack: ExitStack, agent: AgentEndpoint, path: str) -> LocalF
 
     Raises CliError if it is no regular file with some content.
     """
-    may_be_name = path and not path.startswith(("/", "./", "../")) and not os.path.lexists(path)
-    if may_be_name and (found := _find_in_store(agent, path)):
-        path = found["path"]
+    if path and not path.startswith(("./", "../")) and not os.path.lexists(path):
+        if not path.startswith("/") and (found := find_in_store(agent, path)):
+            path = found["path"]
+        else:
+            _check_not_in_trash(agent, path)
     with _explain_errors(path):
         status = os.stat(path)
         if not stat.S_ISREG(status.st_mode):
@@ -66,13 +69,21 @@ def open_local_file(stack: ExitStack, agent: AgentEndpoint, path: str) -> LocalF
             raise CliError(f"cannot use {path}: it is empty")
         stack.callback(os.close, fd := os.open(path, os.O_RDONLY | os.O_NONBLOCK))
     file = LocalFile(path, fd)
-    found = _find_in_store(agent, os.path.realpath(path))
+    found = find_in_store(agent, os.path.realpath(path))
     if found and (found["inode"], found["size"]) == (status.st_ino, file.size):  # The socket may be another machine's.
         file.in_store = found
     return file
 
 
-def _find_in_store(agent: AgentEndpoint, name: str) -> dict[str, Any] | None:
+def _check_not_in_trash(agent: AgentEndpoint, path: str) -> None:
+    for file in request(agent, "GET", "/head/files/trash", doing=f"use {path}").data:
+        if path == (name := file["filename"]) or (path.startswith("/") and path.endswith(f"/{name}")):
+            command = f"cw-headctl files restore -- {shell_quote(name)}"
+            raise CliError(f"cannot read {path}: it does not exist, but the trash has {name}. Run: {command}")
+
+
+def find_in_store(agent: AgentEndpoint, name: str) -> dict[str, Any] | None:
+    """Describe a regular file of this head's store, by its name there or its absolute path. None for any other."""
     route = f"/head/files/stat?filename={quote(os.fsencode(name), safe='')}"
     found: dict[str, Any] | None = request(agent, "GET", route, doing=f"use {name}").data
     return found

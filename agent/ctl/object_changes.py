@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from argparse import Namespace
 from contextlib import ExitStack
 
@@ -9,7 +10,7 @@ from agent.base.checksums import parse_checksum
 from agent.base.shell import shell_quote
 from agent.ctl.agent_client import AgentEndpoint
 from agent.ctl.content_client import stored_checksum
-from agent.ctl.local_file import LocalFile, open_local_file
+from agent.ctl.local_file import LocalFile, find_in_store, open_local_file
 from agent.ctl.object_edit import ObjectEdit
 from agent.ctl.objects import BOOTCONFIG, IMAGE, Fields, ObjectKind, StoredObject, get_object, list_objects
 from agent.ctl.result import CliError, CommandResult, ExitStatus
@@ -37,10 +38,10 @@ def add_object(arguments: Namespace) -> CommandResult:
                 if field not in lacking and not _is_recorded(agent, before, field, files[field])
             ]
             if other:
-                raise _exists_error(arguments, before, other, doing)
+                reason = f"cannot {doing}: it exists, and differs in: {', '.join(other)}"
+                raise CliError(f"{reason}. To change it: {_set_command(arguments, before, other)}", code="exists")
             if not lacking:
-                line = f"Nothing changed: {before.label} exists, and is the same."
-                return CommandResult({**before.fields, "warnings": []}, lines=[line], changed=False)
+                return _report_same(arguments, before, files)
             fields, files = _differing(before, fields), lacking
         edit = ObjectEdit(agent, kind, before, doing)
         edit.apply(fields, files, only_new_files=True)
@@ -85,6 +86,11 @@ def _read_arguments(arguments: Namespace, stack: ExitStack, doing: str) -> tuple
         if name.startswith(FIELD_PREFIX) and value is not None
     }
     files = {name: open_local_file(stack, agent, fields.pop(name)) for name in arguments.kind.files if name in fields}
+    for name, value in {"name": arguments.name, **fields}.items():
+        try:
+            json.dumps(value, ensure_ascii=False).encode()
+        except UnicodeEncodeError:
+            raise CliError(f"cannot {doing}: the value of {name} is not UTF-8", ExitStatus.USAGE) from None
     if "image" in fields:
         fields["image"] = get_object(agent, IMAGE, fields["image"], doing).uid
     return fields, files
@@ -119,18 +125,27 @@ def _is_stored(agent: AgentEndpoint, stored: StoredObject, field: str, file: Loc
     return checksum is not None and checksum == file.checksum()
 
 
-def _exists_error(arguments: Namespace, stored: StoredObject, other: list[str], doing: str) -> CliError:
-    """Return the error for an object that exists with other values, with the command that sets these."""
+def _report_same(arguments: Namespace, stored: StoredObject, files: dict[str, LocalFile]) -> CommandResult:
+    """Return the result of an `add` whose object is already recorded."""
+    warnings = []
+    if absent := [field for field in files if not find_in_store(arguments.agent, stored.fields[field]["filename"])]:
+        command = _set_command(arguments, stored, absent)
+        warnings.append(f"this head does not have its {' and '.join(absent)}. If no other head has it, run: {command}")
+    lines = [f"Nothing changed: {stored.label} exists, and is the same.", *(f"Warning: {one}" for one in warnings)]
+    return CommandResult({**stored.fields, "warnings": warnings}, lines=lines, changed=False)
+
+
+def _set_command(arguments: Namespace, stored: StoredObject, names: list[str]) -> str:
+    """Return the command that gives these fields the values of the arguments."""
     words = ["cw-headctl", stored.kind.plural, "set", stored.argument]
-    for name in other:
+    for name in names:
         value, option = getattr(arguments, FIELD_PREFIX + name), name.replace("_", "-")
         if isinstance(value, bool):
             words.append(f"--{'' if value else 'no-'}{option}")
             continue
         option, values = (option.removesuffix("s"), value) if isinstance(value, list) else (option, [value])
         words += [f"--{option}{'=' if one.startswith('-') else ' '}{shell_quote(one)}" for one in values]
-    reason = f"cannot {doing}: it exists, and differs in: {', '.join(other)}. To change it: {' '.join(words)}"
-    return CliError(reason, code="exists")
+    return " ".join(words)
 
 
 def _warn_about_old_names(

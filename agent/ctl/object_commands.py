@@ -137,6 +137,15 @@ def _check_not_booted(arguments: Namespace, stored: StoredObject, doing: str) ->
 
 
 def _booted_by(agent: AgentEndpoint, stored: StoredObject) -> list[str]:
+    """Return the names of the boot configurations. For an image also the platform's, if the agent can ask it."""
+    try:
+        usage = request(agent, "GET", "/images/usage", doing="tell what boots it").data if stored.kind is IMAGE else ()
+        for image in usage:
+            if (image["source"], image["uid"]) == ("agent", stored.uid):
+                return sorted({one["name"] or one["uid"] for one in image["used_by"] if one["kind"] == "bootconfig"})
+    except CliError as err:
+        if err.http_status not in (404, 503):
+            raise
     targets = {(stored.kind.singular, key) for key in (stored.uid, stored.name)}
     bootconfigs = list_objects(agent, BOOTCONFIG)
     return [one["name"] for one in bootconfigs if any(target in targets for _, target in iter_link_targets(one))]

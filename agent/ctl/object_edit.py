@@ -13,6 +13,9 @@ from agent.ctl.objects import Fields, ObjectKind, StoredObject
 from agent.ctl.output import eprint
 from agent.ctl.result import CliError, after_changes
 
+_BEFORE_UPLOADS = ("name", "distro")
+"""The fields whose value the agent may refuse. The others, such as a command line, belong to the new files."""
+
 
 class ObjectEdit:
     """The steps of one `add` or `set`. All methods raise CliError."""
@@ -39,6 +42,8 @@ class ObjectEdit:
                 fields = last
             elif self.now.fields.get("frozen") and fields.get("frozen") is False:
                 self._patch({"frozen": False})  # The agent allows nothing else in this request.
+            if uploads and (first := {name: fields.pop(name) for name in _BEFORE_UPLOADS if name in fields}):
+                self._patch(first)
             for field, file in uploads.items():
                 self._upload(field, file, {"If-None-Match": "*"} if only_new_files else {})
             if fields:

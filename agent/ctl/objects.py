@@ -92,8 +92,16 @@ def get_object(agent: AgentEndpoint, kind: ObjectKind, key: str, doing: str) -> 
 
 def list_objects(agent: AgentEndpoint, kind: ObjectKind) -> list[Fields]:
     """Return the objects of a kind, each with its `uid`, sorted by name."""
-    by_uid = request(agent, "GET", f"/{kind.plural}", doing=f"list the {kind.plural}").data
-    return sorted(({"uid": uid, **fields} for uid, fields in by_uid.items()), key=lambda one: one["name"])
+    return list_with_remark(agent, kind)[0]
+
+
+def list_with_remark(agent: AgentEndpoint, kind: ObjectKind) -> tuple[list[Fields], list[str]]:
+    """Return what `list_objects` does, and the lines below their table."""
+    reply = request(agent, "GET", f"/{kind.plural}", doing=f"list the {kind.plural}")
+    objects = sorted(({"uid": uid, **fields} for uid, fields in reply.data.items()), key=lambda one: one["name"])
+    if command := reply.meta.get("platform_command"):
+        return objects, [f"The platform's objects are not listed. For them, run: {command} --help"]
+    return objects, [] if objects else [f"There is no {kind.noun}."]
 
 
 def format_size(file: Mapping[str, Any] | None) -> str | None:

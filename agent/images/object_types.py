@@ -177,7 +177,7 @@ REPOS = RecordSchema(
     checks={"name": _check_repo_name, "iso": _check_file},
     limits={"iso": _limit_file, "urls": _limit_list, "mirrors": _limit_list, "keys": _limit_list},
 )
-# To add a kind of object, define its fields above, its RecordSchema here, and its routes in `agent/api/`.
+# To add a kind of object, define its fields above, its RecordSchema here, and its routes in `routes.py`.
 
 
 def object_records(store: RecordStore) -> Mapping[Kind, RecordCollection]:

@@ -30,6 +30,12 @@ class ChangeMeta(TypedDict):
     warnings: NotRequired[list[str]]
 
 
+class ListMeta(TypedDict):
+    """On a head of the platform: its command for its own objects, which are not in the list."""
+
+    platform_command: NotRequired[str]
+
+
 def _routes_of_kind(
     schema: RecordSchema,
     plural: str,
@@ -58,9 +64,10 @@ def _routes_of_kind(
         before = Record(after.kind, after.uid, 0, replaced[-1], replaced[-1].get("name"))
         return record_result(after, await change_meta(before, after))
 
-    @Route("GET", plural, access, read, summary=f"List the {plural[1:]} by uid", data=by_uid)
+    @Route("GET", plural, access, read, summary=f"List the {plural[1:]} by uid", data=by_uid, meta=ListMeta)
     async def list_all(request: RequestContext) -> Result:
-        return Result(await objects[schema.kind].list_all())
+        meta = {"platform_command": PLATFORM_COMMANDS[schema.kind]} if _has_platform(live) else None
+        return Result(await objects[schema.kind].list_all(), meta=meta)
 
     @Route(
         "POST",
@@ -145,12 +152,16 @@ def _routes_of_kind(
     ]
 
 
+def _has_platform(live: LiveConfig) -> bool:
+    return bool(live.config.store_from_platform or live.config.files.platform_url)
+
+
 async def _name_platform_command(handler: Handler, kind: Kind, live: LiveConfig, request: RequestContext) -> Result:
     """Call a handler. On a head of the platform, an object that is not found is probably one of the platform."""
     try:
         return await handler(request)
     except NotFound as err:
-        if not (live.config.store_from_platform or live.config.files.platform_url):
+        if not _has_platform(live):
             raise
         advice = f"For an object of the platform, use its command: {PLATFORM_COMMANDS[kind]} --help"
         raise NotFound(f"{err.reason} in the agent's records. {advice}", code=err.code) from err

@@ -19,7 +19,7 @@ from tests.support.waiting import eventually
 THEIRS = "p" * 32
 PLATFORM = {
     "images": {THEIRS: {"name": "theirs", "content": {"filename": "theirs.img"}}},
-    "bootconfigs": {"b" * 32: {"name": "stock", "kernel": {"filename": "vmlinuz"}}},
+    "bootconfigs": {"b" * 32: {"name": "stock", "image": "ours", "kernel": {"filename": "vmlinuz"}}},
     "repos": {"r" * 32: {"name": "dvd", "iso": {"filename": "dvd.iso"}}},
 }
 OLD = "it's old"
@@ -61,6 +61,7 @@ async def test_from_the_list_to_the_prune_and_back(tmp_path: Path) -> None:
         await head.ask("POST", "/images", {"name": OLD, "content": {"filename": "old.img"}})
         new = {"name": "new", "content": {"filename": "new.img"}, "description": "from a.tar and b.tar"}
         await head.ask("POST", "/images", new)
+        await head.ask("POST", "/images", {"name": "ours"})
         await head.ask("POST", "/bootconfigs", {"name": "compute", "image": "new"})
 
         listed = rows(await run(head, "images"))
@@ -86,10 +87,17 @@ async def test_from_the_list_to_the_prune_and_back(tmp_path: Path) -> None:
         assert "Image pruned" in head.agent.log
 
         await remove(head, "old.img")
+        for typed in ("old.img", str(head.store / "old.img")):
+            refusal = await head.ctl("images", "set", "new", "--content", typed)
+            assert printed(refusal.stderr, "files restore") == ["files", "restore", "--", "old.img"]
         undo = printed(text, "images restore")
         assert await run(head, *undo) == f"Restored image {OLD}\nRestored old.img from the trash\n"
         assert (await data(head, *undo))["changed"] is False
         assert rows(await run(head, "images"))[OLD][0] == "4.0 KiB"
+
+        assert "boot configuration stock boots it" in (await head.ctl("images", "rm", "ours", "--yes")).stderr
+        assert "cw-bootctl" in await run(head, "bootconfigs")
+        assert "cw-clusterctl repos" in await run(head, "repos")
 
         name = "-two copies"
         for content in ("first", "second"):

@@ -87,6 +87,8 @@ def test_an_object_is_added_once_changed_and_removed(agent, command, option, fie
         ("images add no huge --frozen", 1, "does not fit"),
         ("images add no/slash one", 2, "without /"),
         ("images add .. one", 2, "must not"),
+        ("images add no\udcff one", 2, "the value of name is not UTF-8"),
+        ("repos add no --url a --url b\udcff", 2, "the value of urls is not UTF-8"),
         ("bootconfigs add no --image typo --kernel one", 1, "no image has the uid or name 'typo'"),
         ("bootconfigs add no --kernel one --initramfs typo", 1, "cannot read typo"),
         ("bootconfigs add no --kernel one --initramfs huge", 1, "does not fit"),
@@ -106,6 +108,23 @@ def test_a_failed_set_brings_the_old_kernel_back(agent):
     before = run(agent, "bootconfigs show pair")
     assert not run(agent, "bootconfigs set pair --kernel two --initramfs huge --cmdline new", 1)["changed"]
     assert run(agent, "bootconfigs show pair") == before
+
+
+@pytest.mark.parametrize("mistake", ["--name taken", "--name a/b", "--distro rocky"])
+def test_a_wrong_value_is_found_before_the_upload(agent, mistake):
+    run(agent, "images add taken one")
+    run(agent, "images add careful one")
+    names = set(os.listdir(agent.directory / "store"))
+    assert ctl(agent.unix, "images", "set", "careful", "--content", "two", *mistake.split()).returncode
+    assert set(os.listdir(agent.directory / "store")) == names
+
+
+def test_add_again_says_that_the_file_is_lost(agent):
+    stored(agent, run(agent, "images add lost one")["content"]).unlink()
+    again = run(agent, "images add lost one")
+    assert not again["changed"]
+    assert stored(agent, run(agent, again["warnings"][0].partition("cw-headctl ")[2])["content"]).exists()
+    assert run(agent, "images add lost one")["warnings"] == []
 
 
 def test_a_file_of_the_store_is_registered_and_not_copied(agent):

@@ -5,7 +5,7 @@ from __future__ import annotations
 from argparse import ArgumentParser, Namespace
 
 from agent.ctl.object_commands import FILE_HELP, add_commands, add_field, add_flag
-from agent.ctl.objects import BOOTCONFIG, IMAGE, format_size, list_objects
+from agent.ctl.objects import BOOTCONFIG, IMAGE, format_size, list_objects, list_with_remark
 from agent.ctl.parser import add_command, add_subcommands, set_command
 from agent.ctl.result import CommandResult
 from agent.ctl.screen import Extra
@@ -33,7 +33,7 @@ def _add_fields(parser: ArgumentParser) -> None:
 
 def list_bootconfigs(arguments: Namespace) -> CommandResult:
     """List the boot configurations, each with the name of its image."""
-    bootconfigs = list_objects(arguments.agent, BOOTCONFIG)
+    bootconfigs, lines = list_with_remark(arguments.agent, BOOTCONFIG)
     names = {image["uid"]: image["name"] for image in list_objects(arguments.agent, IMAGE)}
     rows = [
         (
@@ -46,4 +46,4 @@ def list_bootconfigs(arguments: Namespace) -> CommandResult:
         )
         for one in bootconfigs
     ]
-    return CommandResult(bootconfigs, _COLUMNS, rows, [] if rows else ["There is no boot configuration."])
+    return CommandResult(bootconfigs, _COLUMNS, rows, lines)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from argparse import ArgumentParser, Namespace
 
 from agent.ctl.object_commands import FILE_HELP, add_commands, add_field, add_flag
-from agent.ctl.objects import REPO, format_size, list_objects
+from agent.ctl.objects import REPO, format_size, list_with_remark
 from agent.ctl.parser import add_command, add_subcommands, set_command
 from agent.ctl.result import CommandResult
 from agent.ctl.screen import Extra
@@ -31,11 +31,9 @@ def _add_fields(parser: ArgumentParser) -> None:
 
 def list_repos(arguments: Namespace) -> CommandResult:
     """List the repositories."""
-    repos = list_objects(arguments.agent, REPO)
+    repos, lines = list_with_remark(arguments.agent, REPO)
     rows = [
         (one["name"], "no" if one["disable"] else "yes", format_size(one.get("iso")), " ".join(one["urls"]) or None)
         for one in repos
     ]
-    return CommandResult(
-        repos, ("name", "enabled", "iso", Extra("urls")), rows, [] if rows else ["There is no repository."]
-    )
+    return CommandResult(repos, ("name", "enabled", "iso", Extra("urls")), rows, lines)
