@@ -5,7 +5,7 @@ from __future__ import annotations
 import time
 from argparse import ArgumentParser, Namespace, _SubParsersAction
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from typing import Any
 
 from agent.base.service_names import is_pattern
@@ -15,7 +15,7 @@ from agent.ctl.parser import add_command, parse_seconds
 from agent.ctl.result import CliError, CommandResult, ExitStatus, degraded_if
 from agent.ctl.rolling_restart import DEFAULT_SETTLE, DEFAULT_WAIT, restart_rolling
 from agent.ctl.screen import Extra, Prose, Verbatim
-from agent.ctl.service_names import SERVICE_HELP, ServiceNames, is_old_version, logs_command
+from agent.ctl.service_names import SERVICE_HELP, ServiceNames, is_old_version, logs_command, service_route
 
 _ACTIONS = {"start": "", "stop": "", "restart": "", "reload": "", "enable": "start", "disable": "stop"}
 """The actions on services, each with the action that --now adds."""
@@ -81,6 +81,7 @@ def run_action(arguments: Namespace) -> CommandResult:
     failed = {service["name"]: None for service, step in steps if step["result"] not in ("done", "skipped")}
     lines = [] if results else ["Nothing was done. To include a service that was skipped, name it."]
     down_again = _find_down_again(arguments, services)
+    _add_last_lines(arguments, [service for service in services if service["name"] in down_again])
     lines += [
         f"{name} {'ended after its reload' if action == 'reload' else 'was started, and is down again'}."
         for name in down_again
@@ -138,6 +139,14 @@ def _find_down_again(arguments: Namespace, services: list[dict[str, Any]]) -> li
             ended += [row["name"]] * _has_ended(service, row)
             service.update({name: row[name] for name in ("status", "state", "reason", "command") if name in row})
     return ended
+
+
+def _add_last_lines(arguments: Namespace, services: list[dict[str, Any]]) -> None:
+    """Give the last action of each service the lines of its program, which has ended after the agent's answer."""
+    for service in services:
+        with suppress(CliError):
+            details = request(arguments.agent, "GET", service_route(service["name"]), doing="read its last lines").data
+            service["actions"][-1]["journal"] = details.get("journal", [])
 
 
 def _is_watched(service: dict[str, Any]) -> bool:

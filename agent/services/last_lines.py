@@ -65,7 +65,7 @@ class LastLines:
         for unit in units:
             read = earlier.pop(unit.name, None)
             if read is None or (read[2].done() and (read[0] != unit.since or now - read[1] > _FINDING_AGE)):
-                read = unit.since, now, asyncio.create_task(self._read_last_run(unit))
+                read = unit.since, now, asyncio.create_task(self.of_last_run(unit))
             self._reads[unit.name] = read
         for _, _, task in earlier.values():
             task.cancel()
@@ -74,7 +74,8 @@ class LastLines:
             await asyncio.wait(tasks.values(), timeout=_FINDING_WAIT)
         return {name: task.result() if task.done() else (_NOT_READ,) for name, task in tasks.items()}
 
-    async def _read_last_run(self, unit: Unit) -> tuple[str, ...]:
+    async def of_last_run(self, unit: Unit) -> tuple[str, ...]:
+        """Return what a unit has written since its last start."""
         start = 0.0
         with suppress(AgentError):
             start = (await self._manager.read_details(unit.name)).started_at / 1e6

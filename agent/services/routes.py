@@ -62,6 +62,8 @@ class ServiceDetails(msgspec.Struct, frozen=True):
     """Conditions that failed at its last start."""
     stale: bool
     """Its unit files changed on disk after systemd loaded them."""
+    journal: tuple[str, ...]
+    """If its program has failed: the last lines. Empty for a caller who is known only by its address."""
 
 
 @Route("GET", "/head/services", RouteAccess.KNOWN_HEAD, data=list[Service])
@@ -109,6 +111,9 @@ async def show_service(request: RequestContext, supervisor: Supervisor) -> Resul
     details = await supervisor.details(unit_name)
     await supervisor.wait_until_current()
     unit = supervisor.unit(unit_name) or Unit(unit_name)
+    journal: tuple[str, ...] = ()
+    if supervisor.states.assess(unit).has_failed and request.caller.authenticated_by != "address":
+        journal = await supervisor.last_lines.of_last_run(unit)
     decision = supervisor.restarter.decisions.get(unit_name)
     return Result(
         ServiceDetails(
@@ -123,6 +128,7 @@ async def show_service(request: RequestContext, supervisor: Supervisor) -> Resul
             attempted=details.start_attempted,
             conditions=details.conditions if not unit.condition_met else (),
             stale=details.needs_daemon_reload,
+            journal=journal,
         )
     )
 

@@ -189,13 +189,15 @@ def test_a_service_was_installed_after_the_setup(units: UnitFiles) -> None:
     assert {one["level"] for one in findings if one["check"] in ("configuration", "static files")} == {"ok"}
 
 
-def test_a_failed_start_shows_the_last_lines_of_the_program(units: UnitFiles) -> None:
+@pytest.mark.parametrize("kind", ["notify", "simple"])
+def test_a_failed_start_shows_the_last_lines_of_the_program(units: UnitFiles, kind: str) -> None:
     units.head.write("/run/fails", "echo 'dhcpd.conf line 3: no semicolon password=hunter2' >&2; exit 1")
-    units.add("clusterware-typo", "Type=notify\nExecStart=/bin/sh /run/fails")
+    units.add("clusterware-typo", f"Type={kind}\nExecStart=/bin/sh /run/fails")
     line = "dhcpd.conf line 3: no semicolon password=***"
 
-    start = ctl(units, "services", "enable", "--now", "clusterware-typo")
+    start = ctl(units, "services", "enable", "--now", "clusterware-typo", "--settle", "5")
 
-    assert (start.returncode, line in start.stdout, "journalctl" in start.stdout) == (1, True, False), start.stdout
+    assert start.returncode in (1, 3)
+    assert (line in start.stdout, "journalctl" in start.stdout) == (True, False), start.stdout
     wait_for(lambda: units.finding("clusterware-typo")["journal"] == [line], "the line in the finding", 60)
     wait_for(lambda: line in ctl(units, "status").stdout, "the line in the status", 60)
