@@ -52,18 +52,21 @@ def find_traces(
     restores = {release.at.isoformat() for release in releases if release.why == "restore"}
     marks = {release.name: release.at.isoformat() for release in releases if release.why == USE}
     dropped: dict[str, set[str]] = {}
-    for release in releases if has_old_head else ():
-        if release.why == "change" and release.kind in (Kind.BOOTCONFIG, Kind.IMAGE):
+    kinds = (Kind.BOOTCONFIG, Kind.IMAGE) if has_old_head else (Kind.BOOTCONFIG,)
+    for release in releases:
+        if release.why == "change" and release.kind in kinds:
             for name in release.names:
                 for word in name.split("/"):
                     dropped.setdefault(word, set()).add(release.at.isoformat())
     traces = {}
     for key, image in images.items():
-        keys = [target for _, target in targets_of(image)]
-        words = (word for target in keys for word in extract_names(target)) if dropped else ()
+        keys, files = [target for _, target in targets_of(image)], content_of(image)
+        words = [filename.rpartition("/")[2] for filename in files]  # A use of only the file leaves no mark.
+        if has_old_head and dropped:
+            words += (word for target in keys for word in extract_names(target))
         found = {marks[target] for target in (*keys, ALL_IMAGES) if target in marks}
         found.update(*(dropped.get(word, ()) for word in words))
-        traces[key] = frozenset((*found, *restores, *content_of(image)))
+        traces[key] = frozenset((*found, *restores, *files))
     return traces
 
 

@@ -71,6 +71,15 @@ async def test_a_use_counts_although_this_head_was_off(site: ImageSite, kind: Ki
         assert await days(site) == 1
 
 
+async def test_the_age_starts_again_when_a_boot_configuration_drops_the_file(site: ImageSite) -> None:
+    site.set(min_age=3600.0)
+    await site.add_image("other")
+    await site.add_bootconfig("by-url", cmdline="root=http://head/store/old.img")
+    await site.wait(DAY)
+    await site.objects[Kind.BOOTCONFIG].patch("by-url", {"cmdline": "root=http://head/store/new.img"})
+    assert (await days(site), await days(site, "other")) == (0, 1)
+
+
 @pytest.mark.parametrize("changes", [[{"frozen": True}, {"frozen": False}], [{"content": {"filename": "new.img"}}]])
 async def test_a_freeze_and_new_content_start_the_age_again(site: ImageSite, changes: list[dict[str, Any]]) -> None:
     for change in changes:
