@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 import contextlib
+import sys
 from argparse import ArgumentParser, Namespace
 from collections.abc import Sequence
 from typing import Any
@@ -11,10 +12,10 @@ from typing import Any
 from agent.base.formatting import format_bytes
 from agent.base.forms import FormError, parse_size
 from agent.ctl.agent_client import AgentEndpoint, request
-from agent.ctl.output import confirm, format_count
+from agent.ctl.output import can_redraw, confirm, format_count
 from agent.ctl.parser import add_command
 from agent.ctl.progress import show_transfer
-from agent.ctl.result import CliError, CommandResult, degraded_if
+from agent.ctl.result import CliError, CommandResult, after_changes, degraded_if
 from agent.ctl.screen import Prose
 
 Outcome = dict[str, Any]
@@ -96,6 +97,8 @@ def _run_job(
     agent = arguments.agent
     job = request(agent, "POST", route, body, doing=doing).data
     path = f"/head/files/jobs/{job['id']}"
+    draws = draws and can_redraw(sys.stderr)
+    query = "" if draws or agent.timeout else "?wait=20"  # Each request to another head is a line in the journal.
     try:
         while job["running"]:
             step = _step_of(job)
@@ -103,13 +106,14 @@ def _run_job(
                 while job["running"] and _step_of(job) == step:
                     if transfer:
                         transfer.update(job["progress"]["done"], job["progress"]["total"])
-                    job = request(agent, "GET", path, doing=doing).data
+                    job = request(agent, "GET", path + query, doing=doing).data
     except KeyboardInterrupt:
         with contextlib.suppress(CliError):
             request(agent, "DELETE", path, doing="end the job", timeout=5.0)
         raise
     if job["reason"]:
-        raise CliError(f"cannot {doing}: {job['reason']}")
+        with after_changes(job["changed"]):
+            raise CliError(f"cannot {doing}: {job['reason']}")
     return dict(job)
 
 

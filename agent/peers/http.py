@@ -17,6 +17,7 @@ from agent.log.setup import REQUEST_ID
 from agent.peers.messages import MAX_RESPONSE_BYTES, PeerResponse
 from agent.tls.client_contexts import server_name
 from agent.tls.client_errors import CLIENT_ERRORS, describe_error
+from agent.tls.limits import widen_read_buffer
 
 API_PREFIX = "/api/v1"
 CONNECT_TIMEOUT = 3.0
@@ -120,6 +121,8 @@ async def open_stream(
         if response.content_type == "application/json":
             yield await read_response(response, url)
         else:
+            if buffer > STREAM_BUFFER and response.connection and (transport := response.connection.transport):
+                widen_read_buffer(transport, buffer // 4)
             yield _read_chunks(response, name)
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import ssl
 from asyncio.sslproto import SSLProtocol
 from collections.abc import Callable
@@ -21,6 +22,17 @@ ADMIT_LARGE_HANDSHAKE: ContextVar[Callable[[], bool]] = ContextVar("admit_large_
 
 # asyncio allocates 256 KiB for each connection, and has no parameter for that. A test checks that this line works.
 SSLProtocol.max_size = BUFFER_BYTES
+
+
+def widen_read_buffer(transport: asyncio.BaseTransport, size: int) -> None:
+    """Let one authenticated connection take `size` bytes from its socket at once, instead of one record.
+
+    Each turn of the event loop costs more than decrypting a record does. A test checks that this works.
+    """
+    protocol = transport._ssl_protocol  # type: ignore[attr-defined]
+    protocol.max_size = size
+    protocol.get_buffer(size)  # The buffer stays, while OpenSSL is still asked for one record at a time.
+    del protocol.max_size
 
 
 class HandshakeTooLarge(ssl.SSLError):

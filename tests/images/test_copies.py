@@ -106,10 +106,10 @@ async def configured(head: Daemon, **keys: str) -> None:
     lines = head.config.read_text().splitlines()
     new = [f"{key} = {keys[key]}" if (key := line.partition(" =")[0]) in keys else line for line in lines]
     if new != lines:
-        reloads = head.log.count("Configuration reloaded")
         head.config.write_text("\n".join(new) + "\n")
         head.signal(signal.SIGHUP)
-        await wait_for(lambda: head.log.count("Configuration reloaded") > reloads, seconds=LONG)
+        while "READY" not in await asyncio.to_thread(head.heard):
+            pass
 
 
 def parts(head: Daemon) -> list[Path]:
@@ -255,6 +255,7 @@ async def test_a_file_comes_from_the_own_trash(heads: list[Daemon]) -> None:
     good, bad = File(name="trashed.img"), File(name="spoilt.img")
     bad.put(one)
     await good.record(two)
+    await wait_for((two.directory / "store/.trash/0001").exists)
     await bad.record(one, two)
     good.put(two)
     bad.put(two, damaged=True)
@@ -274,12 +275,10 @@ async def test_only_a_head_with_its_certificate_gets_files_and_only_regular_ones
 
     path = f"/head/files/content?filename={secret.name}"
     assert (await one.ask("GET", path))[1]["code"] == "heads-only"
-    await one.data("PATCH", f"/head/{two.uid}", {"addresses": ["192.0.2.2"]})
     context = ssl.create_default_context(cadata=(await one.heads())[one.uid]["ca_pem"])
     context.check_hostname = False
     async with aiohttp.ClientSession() as session, session.get(one.url + path, ssl=context) as answer:
         assert answer.status == 403
-    await one.data("PATCH", f"/head/{two.uid}", {"addresses": []})
 
 
 async def test_the_reserve_stops_a_fetch_and_the_replaced_file_stays(heads: list[Daemon]) -> None:
@@ -315,6 +314,22 @@ async def test_a_transfer_ends_with_its_record(heads: list[Daemon]) -> None:
     assert not first.at(two).exists()
 
 
+async def test_a_copy_that_appears_during_a_transfer_is_left_alone(heads: list[Daemon]) -> None:
+    """So it is if two heads share a directory."""
+    one, two, _ = heads
+    await configured(two, fetch_rate="256K")
+    file = File(32 * MIB)
+    file.put(one)
+    await file.record(one, two)
+    await wait_for(lambda: parts(two), seconds=LONG)
+    file.put(two)
+    inode = file.at(two).stat().st_ino
+    await configured(two, fetch_rate="0")
+    await wait_for(lambda: not parts(two), seconds=LONG)
+    assert file.at(two).stat().st_ino == inode
+    assert (await outcomes(two, "verify"))[file.name]["state"] == "intact"
+
+
 async def _progress(head: Daemon) -> dict[str, float]:
     return {"remaining": await metric(head, "files_fetch_remaining_bytes")}
 
@@ -344,9 +359,7 @@ async def test_a_killed_head_continues_its_transfer(
 
 
 @pytest.mark.release
-async def test_a_head_that_was_off_keeps_the_replaced_file_and_its_verdicts(
-    cluster: Heads, heads: list[Daemon]
-) -> None:
+async def test_a_restart_keeps_the_replaced_file_and_the_verdicts(cluster: Heads, heads: list[Daemon]) -> None:
     one, two, _ = heads
     old, new, damaged = File(), File(), File(name="rotten.img")
     old.put(one)
@@ -377,7 +390,7 @@ async def test_another_source_continues_when_one_stalls(heads: list[Daemon]) -> 
     await has_begun(three)
     file.put(two)
     await file.record(two)
-    one.signal(signal.SIGSTOP)
+    one.signal(signal.SIGSTOP)  # Its kernel still acknowledges everything.
     result = (await outcomes(three, "sync", "--rate", "0"))[file.name]  # It lifts the limit of the running transfer.
     assert (result["state"], result["action"]) == ("intact", "fetched")
     assert "it has stalled" in three.log

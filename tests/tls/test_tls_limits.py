@@ -12,9 +12,12 @@ import pytest
 
 from agent.tls.client_contexts import WrongCertificate, member_context
 from agent.tls.identity_files import HeadAddresses, IdentityFiles
-from agent.tls.limits import BUFFER_BYTES, HandshakeTooLarge
+from agent.tls.limits import BUFFER_BYTES, HandshakeTooLarge, widen_read_buffer
 from tests.support import tls_buffer
 from tests.support.cluster_members import ME, PEER, head
+from tests.support.etcd import server_certificate
+from tests.support.pki import authority
+from tests.support.platform_server import tls
 
 
 @pytest.fixture
@@ -32,6 +35,23 @@ def connect(listener, identity):
 async def test_a_connection_has_a_small_buffer():
     """Fails if Python renames or ignores SSLProtocol.max_size. All connections would then need 875 MiB."""
     assert BUFFER_BYTES <= await tls_buffer.largest_allocation() < 2 * BUFFER_BYTES, sys.version
+
+
+async def test_a_widened_connection_reads_several_records_at_once(tmp_path):
+    """Fails if Python changes how SSLProtocol keeps its buffer. A copy between heads would take much longer."""
+    loop, ca, (near, far) = asyncio.get_running_loop(), authority(), socket.socketpair()
+    context = tls(server_certificate(ca, ["127.0.0.1"]).write(tmp_path / "server.pem"))
+    trusting = ssl.create_default_context(cadata=ca.pem)
+    (sender, _), (reader, writer) = await asyncio.gather(
+        loop.connect_accepted_socket(asyncio.Protocol, far, ssl=context),
+        asyncio.open_connection(sock=near, ssl=trusting, server_hostname="127.0.0.1"),
+    )
+    widen_read_buffer(writer.transport, 8 * BUFFER_BYTES)
+    sender.write(bytes(4 * BUFFER_BYTES))
+    first = await reader.read(8 * BUFFER_BYTES)
+    sender.abort()
+    writer.transport.abort()
+    assert len(first) == 4 * BUFFER_BYTES
 
 
 async def test_an_endless_handshake_is_ended(identity):

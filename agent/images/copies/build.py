@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from typing import NamedTuple
 
@@ -45,8 +46,10 @@ def build_copy_records(runtime: Runtime, store: RecordStore) -> CopyRecords:
     """Build what needs only the records and the disk."""
     config = runtime.live.config
     root, state = config.files.root, config.state.directory
-    catalog, parts = Catalog(store, root), Parts(root, config.head.uid)
-    checks = Checker(root, JsonStateFile(state / checker.STATE_FILE))
+    thread = ThreadPoolExecutor(1, "copies")  # A store that hangs must not use up the threads of the event loop.
+    runtime.stack.callback(thread.shutdown, cancel_futures=True)
+    catalog, parts = Catalog(store, root), Parts(root, thread, config.head.uid)
+    checks = Checker(root, thread, JsonStateFile(state / checker.STATE_FILE))
     kept = KeptFiles(catalog, checks, parts, JsonStateFile(state / kept_files.STATE_FILE), runtime.live, runtime.clock)
     return CopyRecords(catalog, checks, parts, kept)
 

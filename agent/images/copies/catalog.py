@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import time
 from collections.abc import Iterable, Mapping
 from pathlib import Path
 
@@ -65,15 +66,18 @@ class Catalog:
         self._listed_at = -1
         self._files: dict[str, NamedFile] = {}
         self._lock = asyncio.Lock()
+        self.listing_time = 0.0
+        """The seconds that the last listing took."""
         store.on_change(self._on_change)
 
     async def files(self) -> Mapping[str, NamedFile]:
         """Return the files by filename. Raises Unavailable."""
         async with self._lock:
             if self._listed_at != (changes := self._changes):
+                began = time.monotonic()
                 records = [record for kind in OBJECT_KINDS for record in await self._store.list_records(kind)]
                 self._files = await asyncio.to_thread(list_named_files, records, self._root)
-                self._listed_at = changes
+                self._listed_at, self.listing_time = changes, time.monotonic() - began
             return self._files
 
     def _on_change(self, kinds: frozenset[Kind]) -> None:

@@ -7,6 +7,7 @@ import errno
 import os
 import stat
 from collections.abc import Collection, Container
+from concurrent.futures import Executor
 from contextlib import suppress
 from pathlib import Path
 from typing import Literal, NamedTuple
@@ -97,8 +98,9 @@ def judge(file: NamedFile, found: Found | None, last: Measurement | None) -> Out
 class Checker:
     """Checks copies, and reads one at a time. Methods raise Unavailable if the store cannot be opened."""
 
-    def __init__(self, root: Path, state: PersistentState) -> None:
+    def __init__(self, root: Path, thread: Executor, state: PersistentState) -> None:
         self._root = root
+        self._thread = thread
         self._state = state
         self._measured: dict[str, Measurement] | None = None
         self._is_saved = True
@@ -113,7 +115,7 @@ class Checker:
             with StoreRoot(self._root) as store:
                 return {filename: found for filename in filenames if (found := _find(store, filename))}
 
-        return await run_in_thread(f"use the file store {self._root}", work) if filenames else {}
+        return await run_in_thread(f"use the file store {self._root}", work, executor=self._thread) if filenames else {}
 
     async def check(self, file: NamedFile, reading: Reading) -> Outcome:
         """Return the state of a copy."""
@@ -136,6 +138,10 @@ class Checker:
         """Return the states of copies, without reading any."""
         measured, found = await self._load(), await self.find([file.filename for file in files])
         return {one.filename: judge(one, found.get(one.filename), measured.get(one.filename)).state for one in files}
+
+    async def has_checksums(self) -> bool:
+        """Return whether the checksum of any file is remembered."""
+        return bool(await self._load())
 
     async def differing(self) -> list[str]:
         """Return the files that differed from their records when they were last read."""

@@ -15,7 +15,7 @@ from agent.images.copies.outcome import FileProgress, Outcome
 MAX_RUNNING_JOBS = 8
 MAX_ENDED_JOBS = 16
 """The number of ended jobs whose results can still be read."""
-POLL_TIMEOUT = 0.5
+DEFAULT_WAIT = 0.5
 """Seconds for which a request waits for the end of a job."""
 
 ProgressOf = Callable[[str], FileProgress | None]
@@ -61,6 +61,9 @@ class Job:
                 raise
         except AgentError as err:
             self._reason = err.reason
+        except asyncio.CancelledError:
+            self._reason = "the agent is stopping. When it is back, run the command again"
+            raise
         finally:
             self.ended.set()
 
@@ -113,11 +116,11 @@ class Jobs:
         self._new.put_nowait(job)
         return await self.status(job.id)
 
-    async def status(self, job_id: str) -> JobStatus:
-        """Return the status of a job when it has ended, or after `POLL_TIMEOUT`. Raises NotFound."""
+    async def status(self, job_id: str, wait: float = DEFAULT_WAIT) -> JobStatus:
+        """Return the status of a job when it has ended, or after `wait` seconds. Raises NotFound."""
         job = self._find(job_id)
         with suppress(TimeoutError):
-            async with asyncio.timeout(POLL_TIMEOUT):
+            async with asyncio.timeout(wait):
                 await job.ended.wait()
         return job.status(self._progress)
 
@@ -128,5 +131,5 @@ class Jobs:
 
     def _find(self, job_id: str) -> Job:
         if job_id not in self._jobs:
-            raise NotFound("this job is not known: the agent may have restarted. Start it again, and it continues")
+            raise NotFound("this job is not known: the agent may have restarted. Run the command again")
         return self._jobs[job_id]

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import asyncio
 import hashlib
 import os
 import time
-from collections.abc import Collection, Iterable
+from collections.abc import Callable, Collection, Iterable
+from concurrent.futures import Executor
 from contextlib import suppress
 from pathlib import Path
 
@@ -30,8 +32,9 @@ class Parts:
     heads that share a directory leave each other's parts alone.
     """
 
-    def __init__(self, root: Path, head_uid: str) -> None:
+    def __init__(self, root: Path, thread: Executor, head_uid: str) -> None:
         self._root = root
+        self._thread = thread
         self._prefix = f".fetch-{_short_hash(head_uid)}-"
         self._names: set[str] = set()
         self._is_listed = False
@@ -44,14 +47,15 @@ class Parts:
     async def names(self) -> set[str]:
         """Return the names of the parts. Some may not exist."""
         if not self._is_listed:
-            self._names |= await run_in_thread(f"use the file store {self._root}", self._list)
+            self._names |= await self._run(self._list)
             self._is_listed = True
         return set(self._names)
 
     async def files_with_parts(self, files: Iterable[NamedFile]) -> list[NamedFile]:
         """Return those of the files that have a part."""
-        stems = {name.rpartition("-")[0] for name in await self.names()}
-        return [file for file in files if self._stem(file.filename) in stems] if stems else []
+        if not (stems := {name.rpartition("-")[0] for name in await self.names()}):
+            return []
+        return await asyncio.to_thread(lambda: [file for file in files if self._stem(file.filename) in stems])
 
     async def sweep(self, needed: Collection[NamedFile]) -> None:
         """Delete the parts of all other files and contents, and the idle ones. No fetch may run meanwhile."""
@@ -72,7 +76,10 @@ class Parts:
             return kept
 
         if names := await self.names():
-            self._names = await run_in_thread(f"use the file store {self._root}", lambda: work(names))
+            self._names = await self._run(lambda: work(names))
+
+    async def _run(self, work: Callable[[], set[str]]) -> set[str]:
+        return await run_in_thread(f"use the file store {self._root}", work, executor=self._thread)
 
     def _stem(self, filename: str) -> str:
         return self._prefix + _short_hash(filename)

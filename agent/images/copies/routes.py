@@ -9,16 +9,17 @@ from typing import Annotated, Literal
 from msgspec import Meta, Struct
 
 from agent.config import LiveConfig
-from agent.config.values import MIN_RATE
+from agent.config.values import MIN_RATE, duration
 from agent.files.disk.stored_file import open_stored_file
 from agent.files.typed_names import names_in_store
-from agent.images.copies.jobs import Jobs, JobStatus
+from agent.images.copies.jobs import DEFAULT_WAIT, Jobs, JobStatus
 from agent.images.copies.service import CopyService
 from agent.images.copies.sources import CONTENT_PATH, JOBS_PATH, VERIFY_PATH
 from agent.web.file_response import FILE_TYPE, send_file
-from agent.web.request_context import RequestContext, Result, invalid_field
+from agent.web.request_context import RequestContext, Result, invalid_field, parse_duration
 from agent.web.router import Route, RouteAccess
 
+WAIT = duration(0, 20)
 Filenames = Annotated[tuple[str, ...], Meta(description="Only these files. Empty: all that objects name")]
 
 
@@ -59,7 +60,7 @@ async def start_verify(request: RequestContext, copies: CopyService, jobs: Jobs,
     """Start a job that compares this head's files with their recorded checksums."""
     body = await request.body_as(VerifyRequest, optional=True)
     job = await copies.verify_job(await _names_in_store(live, body.filenames), body.read)
-    return _started(await jobs.start(job))
+    return Result(await jobs.start(job), status=202)
 
 
 @Route(
@@ -81,23 +82,20 @@ async def start_sync(request: RequestContext, copies: CopyService, jobs: Jobs, l
     if repairs:
         request.audit_fields["filename"] = repairs
     job = await copies.sync_job(filenames, set(repairs), body.rate, dry_run=request.flag("dry_run"))
-    return _started(await jobs.start(job))
+    return Result(await jobs.start(job), status=202)
 
 
-@Route("GET", JOBS_PATH + "/{job}", RouteAccess.KNOWN_HEAD, data=JobStatus)
+@Route("GET", JOBS_PATH + "/{job}", RouteAccess.KNOWN_HEAD, parameters=("wait",), data=JobStatus)
 async def show_job(request: RequestContext, jobs: Jobs) -> Result:
-    """Show the progress or the result of a sync or a verification. Waits half a second for its end."""
-    return Result(await jobs.status(request.path_param("job")))
+    """Show the progress or the result of a sync or a verification, at its end or after `wait` seconds."""
+    wait = parse_duration("wait", request.query_param("wait") or DEFAULT_WAIT, WAIT)
+    return Result(await jobs.status(request.path_param("job"), wait))
 
 
 @Route("DELETE", JOBS_PATH + "/{job}", RouteAccess.KNOWN_HEAD, data=JobStatus)
 async def cancel_job(request: RequestContext, jobs: Jobs) -> Result:
     """End a sync or a verification. A later sync continues its transfer."""
     return Result(await jobs.cancel(request.path_param("job")))
-
-
-def _started(status: JobStatus) -> Result:
-    return Result(status, status=202, headers={"Location": f"/api/v1{JOBS_PATH}/{status.id}"})
 
 
 async def _names_in_store(live: LiveConfig, typed: Iterable[str]) -> list[str]:

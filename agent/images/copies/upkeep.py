@@ -24,8 +24,7 @@ FIRST_RETRY_DELAY, MAX_RETRY_DELAY = 1.0, 120.0
 QUIET_FAILURES = 2
 """Failures that are neither logged nor reported: the other heads may not have the new record yet."""
 _TICK = 1.0
-_PAUSE = 0.2
-"""Seconds after each round, so that a series of changes costs few rounds."""
+_MIN_PAUSE, _MAX_PAUSE = 0.2, 10.0
 
 
 class Retry(NamedTuple):
@@ -99,7 +98,7 @@ class Upkeep:
                     self._must_look.clear()
                     next_look = now + LOOK_INTERVAL
                     await self._fetch_missing()
-            await asyncio.sleep(_PAUSE)
+            await self._pause()
             await _wait(self._must_look, _TICK if self._retries else next_look - time.monotonic())
 
     async def run_checks(self) -> None:
@@ -110,13 +109,18 @@ class Upkeep:
                 for file in await self._kept.awaited():
                     await self._checker.check(file, "changed")
                 await self._kept.awaited()
-                files = await self._service.named_files()
-                await self._checker.forget_others(files)
-                for filename in files.keys() & await self._checker.differing():
-                    await self._checker.check(files[filename], "changed")
+            with suppress(Unavailable):
+                await self._review_checksums()
             await self._checker.save()
-            await asyncio.sleep(_PAUSE)
+            await self._pause()
             await _wait(self._service.settled, LOOK_INTERVAL)
+
+    async def _review_checksums(self) -> None:
+        if await self._checker.has_checksums():
+            files = await self._service.named_files()
+            await self._checker.forget_others(files)
+            for filename in files.keys() & await self._checker.differing():
+                await self._checker.check(files[filename], "changed")
 
     async def _fetch_missing(self) -> None:
         await self._service.delete_needless_parts()
@@ -131,6 +135,8 @@ class Upkeep:
             retry = self._retries.get(name, Retry())
             if retry.due > time.monotonic():
                 continue
+            with suppress(Unavailable):
+                await self._kept.awaited()  # The other loop may be reading a file, and not know this one yet.
             outcome = await self._service.bring(name)
             if outcome is None or name not in failures:
                 self._retries.pop(name, None)
@@ -141,6 +147,10 @@ class Upkeep:
             if self._must_look.is_set():
                 return
         await self._service.delete_needless_parts()
+
+    async def _pause(self) -> None:
+        """Wait after a round, so that a series of changes to many objects leaves time for other work."""
+        await asyncio.sleep(min(_MAX_PAUSE, max(_MIN_PAUSE, 9 * self._catalog.listing_time)))
 
     async def _uploaded(self) -> list[NamedFile]:
         """Return the files that this head fetches by itself."""

@@ -1,0 +1,255 @@
+"""The rules for this head's copies, without another head."""
+
+from __future__ import annotations
+
+import asyncio
+import hashlib
+import os
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+import pytest
+
+from agent.base.checksums import Checksum
+from agent.base.errors import Conflict, NotFound, Unavailable
+from agent.base.state_file import JsonStateFile
+from agent.config import Config, FilesConfig, LiveConfig
+from agent.config.values import RATE
+from agent.images.copies import jobs, parts, upkeep
+from agent.images.copies.catalog import Catalog, NamedFile, list_named_files
+from agent.images.copies.checker import Checker
+from agent.images.copies.fetcher import Pacer
+from agent.images.copies.jobs import Job, Jobs
+from agent.images.copies.kept_files import KeptFiles
+from agent.images.copies.outcome import Cause, CopyState, Outcome
+from agent.images.copies.parts import Parts
+from agent.images.copies.routes import send_copy
+from agent.images.copies.service import CopyService
+from agent.images.copies.sources import rank_sources
+from agent.images.copies.upkeep import Retry, Upkeep
+from agent.images.upload_names import upload_name
+from agent.peers.head_status import HeadState, HeadStatus
+from agent.records.record import Kind, Record
+from agent.records.record_store import Delete, Put
+from agent.tls.cluster_members import ClusterMembers, Head
+from agent.web.router import RouteAccess
+from tests.support.clock import StillClock
+from tests.support.memory_store import MemoryStore
+
+MIN_AGE = FilesConfig().min_age
+
+
+def checksum(content: bytes, algorithm: str = "sha256") -> Checksum:
+    return Checksum(algorithm, hashlib.new(algorithm, content).hexdigest())
+
+
+class OneHead:
+    """The records and the disk of a head. `start` makes what a new process has."""
+
+    def __init__(self, directory: Path, thread: ThreadPoolExecutor) -> None:
+        self.root, self._state, self.thread = directory / "store", directory, thread
+        self.root.mkdir()
+        self.store, self.clock = MemoryStore(), StillClock()
+        self.start()
+
+    def start(self, *, is_witness: bool = False, **config: object) -> None:
+        live = LiveConfig(Config(files=FilesConfig(root=self.root), **config))
+        self.catalog, self.parts = Catalog(self.store, self.root), Parts(self.root, self.thread, "a" * 32)
+        self.checker = Checker(self.root, self.thread, JsonStateFile(self._state / "checksums.json"))
+        state = JsonStateFile(self._state / "replaced.json")
+        self.kept = KeptFiles(self.catalog, self.checker, self.parts, state, live, self.clock)
+        self.service = CopyService(
+            self.catalog, self.checker, None, self.parts, None, None, None, lambda: is_witness, live
+        )
+
+    async def record(self, name: str, content: bytes | None) -> NamedFile:
+        reference = {"filename": name, "chksum": content and str(checksum(content))}
+        await self.store.commit(Put(Kind.IMAGE, "1" * 32, {"name": "compute", "content": reference}, "compute"))
+        return (await self.catalog.files())[name]
+
+
+@pytest.fixture
+def head(tmp_path):
+    with ThreadPoolExecutor(1) as thread:
+        yield OneHead(tmp_path, thread)
+
+
+def named(*references: dict) -> NamedFile:
+    records = [Record(Kind.IMAGE, str(n), 1, {"content": {"filename": "f", **one}}) for n, one in enumerate(references)]
+    return list_named_files(records, Path("/store"))["f"]
+
+
+def test_what_several_objects_record_about_one_file():
+    strong, weak, other = checksum(b"a"), checksum(b"a", "sha1"), checksum(b"b")
+    assert named({"chksum": str(weak)}, {"chksum": str(strong)}, {"chksum": "md5:00"}).checksum == strong
+    assert named({"size": 1}, {}).size == 1
+    assert named({"size": 1}, {"size": 2}).size is None
+    disputed = named({"chksum": str(strong)}, {"chksum": str(other)})
+    assert (disputed.is_ambiguous, disputed.checksum) == (True, None)
+
+
+def test_which_heads_are_asked():
+    heads = {uid: Head("", url="https://head", version="0.3.0") for uid in ("self", "suspect", "up", "down")}
+    heads |= {
+        "old": Head("", url="https://head", version="0.2.0"),
+        "witness": Head("", url="https://head", witness=True),
+    }
+    states = {uid: HeadStatus(HeadState(uid if uid in ("suspect", "down") else "up")) for uid in heads}
+    ranked, skipped = rank_sources(ClusterMembers("c", "self", heads, {}, 1), states)
+    assert (ranked, set(skipped)) == (["up", "suspect"], {"down", "old"})
+
+
+def test_an_address_does_not_open_the_route_that_sends_files():
+    assert send_copy.route.access is RouteAccess.OTHER_HEAD
+
+
+def test_the_pacer_keeps_the_rate_and_saves_up_no_burst():
+    pacer, now = Pacer(), 100.0
+    for _ in range(10):
+        now += pacer.delay(500, 1000, now)
+    assert now == pytest.approx(105.0)
+    assert pacer.delay(1000, 1000, now + 3600) > 0.8
+    assert pacer.delay(10**9, 0, now) == 0
+
+
+@pytest.mark.parametrize(("text", "rate"), [("0", 0), ("50M", 50 * 2**20), ("64 KiB/s", 65536)])
+def test_rates(text, rate):
+    assert RATE.parse(text) == rate
+
+
+@pytest.mark.parametrize("text", ["50", "-1M", "100Mbit", ""])
+def test_rates_that_are_refused(text):
+    with pytest.raises(ValueError):  # noqa: PT011  The loader words the error.
+        RATE.parse(text)
+
+
+def test_retries_slow_down_and_the_first_are_quiet():
+    retries = [Retry()]
+    for _ in range(2000):
+        retries.append(retries[-1].after_failure(Cause.NO_SOURCE, 0.0))
+    assert [(one.due, one.logged) for one in retries[1:4]] == [(1, None), (2, None), (4, Cause.NO_SOURCE)]
+    assert retries[-1].due == upkeep.MAX_RETRY_DELAY
+
+
+async def test_a_verdict_lasts_until_the_file_or_its_record_changes(head):
+    file, path = await head.record("f", b"good"), head.root / "f"
+    path.write_bytes(b"evil")
+    assert (await head.checker.check(file, "none")).state is CopyState.UNCHECKED
+    assert (await head.checker.check(file, "recorded")).state is CopyState.DAMAGED
+    head.start()
+    path.chmod(0o600)
+    assert await head.service.damaged() == {"f"}
+    await head.record("f", b"evil")
+    assert await head.service.damaged() == set()
+    await head.record("f", b"good")
+    path.write_bytes(b"longer")
+    assert await head.service.damaged() == set()
+
+
+async def test_a_head_that_was_off_keeps_the_replaced_file_until_the_last_successor_is_verified(head):
+    await head.record("first", b"1")
+    await head.kept.awaited()
+    await head.record("second", b"2")
+    head.clock.move(100 * MIN_AGE)
+    head.start()
+    assert "verified copy of second" in (await head.kept.list_released())["first"]
+
+    third = await head.record("third", b"3")
+    (head.root / "third").write_bytes(b"?")
+    await head.checker.check(third, "changed")
+    assert await head.kept.awaited() == [third]
+    (head.root / "third").unlink()
+    (head.root / "third").write_bytes(b"3")
+    await head.checker.check(third, "recorded")
+    assert await head.kept.awaited() == []
+    assert "min_age" in (await head.kept.list_released())["first"]
+    head.clock.move(MIN_AGE)
+    assert await head.kept.list_released() == {}
+
+
+@pytest.mark.parametrize("then", ["deleted", "put back", "without a checksum"])
+async def test_nothing_is_held_for_a_successor_that_cannot_come(head, then):
+    await head.record("first", b"1")
+    await head.kept.awaited()
+    await head.record("second", b"2")
+    await head.kept.awaited()
+    if then == "deleted":
+        await head.store.commit(Delete(Kind.IMAGE, "1" * 32))
+    else:
+        await head.record(*(("first", b"1") if then == "put back" else ("bare", None)))
+    await head.kept.awaited()
+    head.clock.move(MIN_AGE)
+    assert "first" not in await head.kept.list_released()
+
+
+async def test_only_the_part_that_can_be_continued_stays(head):
+    await head.record("f", b"new")
+    names = {
+        "current": head.parts.add("f", checksum(b"new")),
+        "former content": head.parts.add("f", checksum(b"old")),
+        "no record": head.parts.add("g", checksum(b"new")),
+        "another head": Parts(head.root, head.thread, "b" * 32).add("g", checksum(b"new")),
+    }
+    for name in names.values():
+        (head.root / name).write_bytes(b"n")
+    head.start()
+    await head.service.delete_needless_parts()
+    assert {why for why, name in names.items() if (head.root / name).exists()} == {"current", "another head"}
+    assert set(await head.kept.list_released()) == {names["current"]}
+
+    current = head.root / names["current"]
+    os.utime(current, (0, current.stat().st_mtime - parts.MAX_IDLE_TIME - 60))
+    await head.service.delete_needless_parts()
+    assert not current.exists()
+
+
+@pytest.mark.parametrize(
+    ("kind", "code"), [({"is_witness": True}, "witness"), ({"store_from_platform": True}, "platform-store")]
+)
+async def test_heads_that_add_no_file(head, kind, code):
+    name = upload_name("compute", "content", "0" * 8, checksum(b"1"))
+    await head.record(name, b"1")
+
+    async def fetched_by_itself():
+        fetcher = type("Idle", (), {"progress": None})
+        return await Upkeep(head.service, head.catalog, head.checker, fetcher, head.kept, None).arriving()
+
+    assert await fetched_by_itself() == {name}
+    head.start(**kind)
+    assert await fetched_by_itself() == set()
+    with pytest.raises(Conflict) as refusal:
+        await head.service.sync_job((), (), None, dry_run=False)
+    assert refusal.value.code == code
+
+
+async def test_a_witness_sends_nothing(head):
+    await head.record("f", b"1")
+    (head.root / "f").write_bytes(b"1")
+    await head.service.check_may_send("f")
+    head.start(is_witness=True)
+    with pytest.raises(Conflict, match="witness"):
+        await head.service.check_may_send("f")
+
+
+async def test_a_job_that_ends_early_never_looks_complete():
+    async def work(filename):
+        if filename == "fails":
+            raise Unavailable("the store is away")
+        if filename == "hangs":
+            await asyncio.Event().wait()
+        return Outcome(filename, CopyState.INTACT, action="fetched")
+
+    runner = Jobs(lambda _: None)
+    task = asyncio.create_task(runner.run())
+    failed = await runner.status((await runner.start(Job(["a", "fails", "b"], work))).id, 30)
+    assert (failed.reason, failed.changed, failed.done) == ("the store is away", True, 1)
+
+    hanging = await asyncio.gather(*(runner.start(Job(["hangs"], work)) for _ in range(jobs.MAX_RUNNING_JOBS)))
+    with pytest.raises(Conflict):
+        await runner.start(Job([], work))
+    await runner.cancel(hanging[0].id)
+    assert (await runner.status(hanging[0].id, 30)).reason == "it was cancelled"
+    task.cancel()
+    assert "stopping" in (await runner.status(hanging[1].id, 30)).reason
+    with pytest.raises(NotFound):
+        await runner.status("unknown")
