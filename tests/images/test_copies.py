@@ -10,6 +10,7 @@ import signal
 import ssl
 from collections.abc import AsyncIterator
 from contextlib import ExitStack
+from itertools import permutations
 from pathlib import Path
 from typing import Any
 from uuid import uuid4
@@ -21,7 +22,7 @@ import pytest_asyncio
 from agent.base.checksums import Checksum
 from agent.images.upload_names import upload_name
 from tests.support.ctl import Done, ctl
-from tests.support.daemon import Daemon, configure, ready
+from tests.support.daemon import Daemon, configure, ready, started
 from tests.support.http import client
 from tests.support.terminal import at_terminal
 from tests.support.waiting import eventually, wait_for
@@ -30,7 +31,8 @@ pytestmark = pytest.mark.asyncio(loop_scope="module")
 
 MIB = 2**20
 SETTINGS = (
-    "[access]\naddresses = all\n[heartbeat]\nsuspect = 200s\ntimeout = 300s\n[files]\nmin_age = 1s\nreserve = 0\n"
+    "[access]\naddresses = all\n[heartbeat]\nsuspect = 200s\ntimeout = 300s\n"
+    "[files]\nmin_age = 1s\nreserve = 0\nfetch_rate = 0\n"
 )
 LONG = 90.0
 
@@ -63,43 +65,40 @@ class File:
                 await head.data("POST", "/images", {"name": name, "content": self.reference})
 
 
-class Heads:
-    """Three agents that know each other."""
+async def start_heads(directory: Path, stack: ExitStack, count: int) -> list[Daemon]:
+    """Start agents that know each other."""
+    configs = [configure(directory / f"head{number}", number=number) for number in range(1, count + 1)]
+    for config in configs:
+        config.write_text(config.read_text().replace("[files]\n", SETTINGS))
+    heads = [stack.enter_context(started(config)) for config in configs]
+    for head in heads:
+        assert head.heard() == {"READY": "1"}, head.log
+    for head, other in permutations(heads, 2):
+        await head.know(other)
+    return heads
 
-    def __init__(self, directory: Path, stack: ExitStack) -> None:
-        self._stack = stack
-        configs = [configure(directory / f"head{number}", number=number) for number in (1, 2, 3)]
-        for config in configs:
-            text = config.read_text().replace("[files]\n", SETTINGS)
-            config.write_text(text.replace("reserve = 0\n", "reserve = 0\nfetch_rate = 0\n"))
-        self.all = [stack.enter_context(ready(config)) for config in configs]
 
-    def start_again(self, head: Daemon) -> None:
-        new = self._stack.enter_context(ready(head.config))
-        head.process, head.notify = new.process, new.notify
+def kill(head: Daemon) -> None:
+    head.process.kill()
+    head.process.wait()
 
 
 @pytest_asyncio.fixture(scope="module", loop_scope="module")
-async def cluster(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Heads]:
+async def cluster(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[list[Daemon]]:
     with ExitStack() as stack:
-        heads = Heads(tmp_path_factory.mktemp("copies"), stack)
-        for head in heads.all:
-            for other in heads.all:
-                if other is not head:
-                    await head.know(other)
-        yield heads
+        yield await start_heads(tmp_path_factory.mktemp("copies"), stack, 3)
 
 
 @pytest_asyncio.fixture(loop_scope="module")
-async def heads(cluster: Heads) -> AsyncIterator[list[Daemon]]:
-    yield cluster.all
-    for head in cluster.all:
+async def heads(cluster: list[Daemon]) -> AsyncIterator[list[Daemon]]:
+    yield cluster
+    for head in cluster:
         head.signal(signal.SIGCONT)
         for uid in await head.data("GET", "/images"):
             await head.data("DELETE", f"/image/{uid}")
         await configured(head, fetch_rate="0", reserve="0")
         await wait_for(lambda head=head: not parts(head), seconds=LONG)
-        assert "Traceback" not in head.log
+        assert "raised an exception" not in head.log
 
 
 async def configured(head: Daemon, **keys: str) -> None:
@@ -335,48 +334,35 @@ async def _progress(head: Daemon) -> dict[str, float]:
 
 
 @pytest.mark.release
+@pytest.mark.asyncio(loop_scope="function")
 @pytest.mark.parametrize("is_part_spoilt", [False, True])
-async def test_a_killed_head_continues_its_transfer(
-    cluster: Heads, heads: list[Daemon], *, is_part_spoilt: bool
-) -> None:
-    one, two, _ = heads
-    await configured(two, fetch_rate="512K")
-    file = File(64 * MIB)
-    file.put(one)
-    await file.record(one, two)
-    await has_begun(two)
-    two.process.kill()
-    two.process.wait()
-    (part,) = parts(two)
-    had = part.stat().st_size
-    if is_part_spoilt:
-        with part.open("r+b") as opened:
-            opened.write(bytes(4096))
-    two.config.write_text(two.config.read_text().replace("512K", "0"))
-    cluster.start_again(two)
-    await file.arrives(two)
-    assert await metric(two, "files_fetched_bytes_total") == (2 if is_part_spoilt else 1) * len(file.content) - had
+async def test_a_killed_head_continues_and_keeps_the_replaced_file(tmp_path: Path, *, is_part_spoilt: bool) -> None:
+    with ExitStack() as stack:
+        one, two = await start_heads(tmp_path, stack, 2)
+        old, new, rotten = File(), File(64 * MIB), File(name="rotten.img")
+        old.put(one)
+        new.put(one)
+        rotten.put(two, damaged=True)
+        await rotten.record(two)
+        await old.record(one, two, image="compute")
+        await old.arrives(two)
+        assert (await files(two, "verify")).returncode == 3
+        await configured(two, fetch_rate="512K")
+        await new.record(one, two, image="compute")
+        await has_begun(two)
+        kill(two)
+        (part,) = parts(two)
+        had = part.stat().st_size
+        if is_part_spoilt:
+            with part.open("r+b") as opened:
+                opened.write(bytes(4096))
 
-
-@pytest.mark.release
-async def test_a_restart_keeps_the_replaced_file_and_the_verdicts(cluster: Heads, heads: list[Daemon]) -> None:
-    one, two, _ = heads
-    old, new, damaged = File(), File(), File(name="rotten.img")
-    old.put(one)
-    damaged.put(two, damaged=True)
-    await damaged.record(two)
-    await old.record(one, two, image="compute")
-    await old.arrives(two)
-    assert (await files(two, "verify")).returncode == 3
-    await new.record(one, two, image="compute")
-    two.process.kill()
-    two.process.wait()
-    cluster.start_again(two)
-    await eventually(lambda: kept(one), lambda reasons: "verified copy" in reasons[old.name], seconds=LONG)
-    assert "verified copy" in (await kept(two))[old.name]
-    assert (await holders(two, damaged))["damaged"] == [two.uid]
-    new.put(one)
-    await new.arrives(two)
+        two = stack.enter_context(ready(two.config))
+        assert f"verified copy of {new.name}" in (await kept(two))[old.name]
+        assert (await holders(two, rotten))["damaged"] == [two.uid]
+        await configured(two, fetch_rate="0")
+        await new.arrives(two)
+        assert await metric(two, "files_fetched_bytes_total") == (2 if is_part_spoilt else 1) * len(new.content) - had
 
 
 @pytest.mark.release

@@ -69,14 +69,11 @@ class Pacer:
 class Fetcher:
     """Runs one transfer at a time: its caller sees to that."""
 
-    def __init__(
-        self, sources: Sources, catalog: Catalog, parts: Parts, live: LiveConfig, stall_timeout: float = STALL_TIMEOUT
-    ) -> None:
+    def __init__(self, sources: Sources, catalog: Catalog, parts: Parts, live: LiveConfig) -> None:
         self._sources = sources
         self._catalog = catalog
         self._parts = parts
         self._live = live
-        self._stall_timeout = stall_timeout
         self.progress: FileProgress | None = None
         self.received_bytes = 0
         self.results = Counter({"done": 0, "failed": 0})
@@ -192,7 +189,7 @@ class Fetcher:
             async with aclosing(self._sources.read(uid, filename, offset)) as chunks:
                 while True:
                     began = time.monotonic()
-                    async with asyncio.timeout(self._stall_timeout - waited):
+                    async with asyncio.timeout(STALL_TIMEOUT - waited):
                         chunk = await anext(chunks, None)
                     if chunk is None:
                         return
