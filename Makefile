@@ -157,6 +157,7 @@ test-system: setup
 	@$(pytest) -m 'booted and not release' $(or $(TESTS),$(parallel))
 
 bench: setup
+	@packaging/install-missing tests/debian-packages-bench
 	@for bench in tests/bench/*.py; do \
 	    name=$${bench#tests/bench/}; name=$${name%.py}; \
 	    printf '\n\033[1m== %s\033[0m\n' "$$name"; $(python) -m "tests.bench.$$name" || exit 1; \

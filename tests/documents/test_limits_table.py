@@ -14,6 +14,7 @@ from agent.files.finder import MAX_KEPT_LISTED
 from agent.heads import routes as heads
 from agent.heads.sole_files import MAX_SOLE_FILES
 from agent.images import inventory, object_types
+from agent.images.copies import fetcher, jobs, parts
 from agent.images.pruned_records import MAX_PRUNES
 from agent.log.journald import MAX_VALUE_LENGTH
 from agent.peers.head_record import HEADS
@@ -57,6 +58,10 @@ LIMITS = {
     "time for a client to read a block of a download": (file_response.BLOCK_TIMEOUT, checksums.BLOCK_BYTES),
     "uploads and downloads at the same time: on the Unix socket, and over TLS": transfers.MAX_TRANSFERS,
     "time for an upload or a download when the agent stops": transfers.STOP_GRACE,
+    "time for another head to send the next part of a file": (fetcher.STALL_TIMEOUT, fetcher.STALL_BYTES),
+    "time for which an unfinished fetch is kept without progress": parts.MAX_IDLE_TIME,
+    "runs of `files sync` and `files verify` on one head at the same time": jobs.MAX_RUNNING_JOBS,
+    "ended runs whose result can be read": jobs.MAX_ENDED_JOBS,
     "time for the rest of a refused body": (connections.LINGERING_TIME, connections.LINGERING_TIMEOUT),
     "time for a client without credentials to send a request": connection_limits.TIMEOUT,
     "connections of each kind: local, with a token, without credentials": connection_limits.MAX_CONNECTIONS,
