@@ -58,6 +58,7 @@ def _findings_of(check: str, states: Mapping[str, Assessment]) -> list[Finding]:
 async def _examine_services(supervisor: Supervisor) -> DoctorCheckResult:
     if supervisor.problem is not None:
         return DoctorCheckResult([], is_complete=False)  # The finding about systemd has the reason.
+    await supervisor.refresh_freezer_states(lambda unit: unit.freezer_state != "running")
     states = _assess_all(supervisor)
     ready = sum(state.is_available for state in states.values())
     expected = sum(state.is_expected for state in states.values())

@@ -153,6 +153,7 @@ class Supervisor:
         try:
             async with self._request_runner.running() as group:
                 group.create_task(run_forever(self._manager.run, self._on_event))
+                group.create_task(run_forever(self._refresh_all_freezer_states))
                 group.create_task(run_forever(run_periodically, self._loop, self._run_once, wake=self.restarter.wake))
         finally:
             self.restarter.cancel_timer()
@@ -277,7 +278,19 @@ class Supervisor:
 
     async def details(self, unit: str) -> UnitDetails:
         """Read the details of a unit from systemd."""
+        await self.refresh_freezer_states(lambda known: known.name == unit)
         return await self._manager.read_details(unit)
+
+    async def refresh_freezer_states(self, is_wanted: Callable[[Unit], bool]) -> None:
+        """Ask systemd whether some of the active units are frozen."""
+        if names := [unit.name for unit in self.units if unit.active_state == "active" and is_wanted(unit)]:
+            with suppress(AgentError):
+                await self._manager.refresh_freezer_states(names)
+
+    async def _refresh_all_freezer_states(self) -> None:
+        while True:
+            await asyncio.sleep(_INTERVAL)
+            await self.refresh_freezer_states(lambda _: True)
 
     async def _run_once(self) -> None:
         if self._outage is None:

@@ -31,6 +31,7 @@ from agent.systemd.dbus_interface import (
     parse_properties_changed,
     to_agent_error,
     unit_name,
+    unit_path,
 )
 from agent.systemd.jobs import UNKNOWN_RESULT, JobResults
 from agent.systemd.proxy import CALL_TIMEOUT, SystemdProxy
@@ -139,6 +140,16 @@ class SystemdUnitManager:
     async def read_file_states(self, unit: str) -> list[str]:
         """See ServiceManager."""
         return await self._query(f"examine {unit}", lambda systemd: unit_details.read_file_states(systemd, unit))
+
+    async def refresh_freezer_states(self, units: Sequence[str]) -> None:
+        """See ServiceManager."""
+
+        async def refresh(systemd: SystemdProxy) -> None:
+            for unit in units:
+                state = await systemd.get(unit_path(unit), UNIT_INTERFACE, "FreezerState")
+                self._apply_change(unit, {"freezer_state": state})
+
+        await self._query("look for frozen services", refresh)
 
     async def list_processes(self, unit: str) -> list[int]:
         """See ServiceManager."""

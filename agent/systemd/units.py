@@ -244,6 +244,10 @@ class ServiceManager(UnitManager, Protocol):
         """Read from the disk the state of a unit file, and of those that `enable` takes along (Also=)."""
         ...
 
+    async def refresh_freezer_states(self, units: Sequence[str]) -> None:
+        """Report which of these active units are frozen. systemd sends no signal for `freeze` and `thaw`."""
+        ...
+
     async def list_processes(self, unit: str) -> list[int]:
         """The IDs of the processes in the control group of a unit."""
         ...

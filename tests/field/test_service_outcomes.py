@@ -98,9 +98,12 @@ def test_a_frozen_service_was_well(units: UnitFiles) -> None:
 
     units.head.systemctl("freeze", "clusterware-e")
 
-    units.wait_finding("clusterware-e", "frozen")
-    units.restart_agent()
+    assert services(units, "status", "clusterware-e")[1]["service"]["state"] == "unhealthy"
     follow_advice(units, "clusterware-e", "frozen")
+    units.head.systemctl("freeze", "clusterware-e")
+    wait_for(lambda: units.finding("clusterware-e"), "the agent to look by itself: systemd sends no signal", 90, 0.5)
+    units.head.systemctl("thaw", "clusterware-e")
+    assert units.finding("clusterware-e") is None
 
 
 def test_enabling_tftp_changed_nothing(units: UnitFiles) -> None:
