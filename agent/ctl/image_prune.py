@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from argparse import ArgumentParser, Namespace, _SubParsersAction
 
 from agent.base.formatting import format_bytes, format_duration
@@ -10,7 +11,7 @@ from agent.ctl.image_list import UNUSED_COLUMNS, unused_rows
 from agent.ctl.objects import Fields
 from agent.ctl.output import confirm, format_count
 from agent.ctl.parser import add_command
-from agent.ctl.result import CliError, CommandResult, degraded_if
+from agent.ctl.result import CliError, CommandResult, ExitStatus, degraded_if
 
 
 def add_commands(commands: _SubParsersAction[ArgumentParser]) -> None:
@@ -29,6 +30,8 @@ def add_commands(commands: _SubParsersAction[ArgumentParser]) -> None:
 def prune(arguments: Namespace) -> CommandResult:
     """Show the plan, ask, and delete those images of the plan that are still unused."""
     agent, doing, body = arguments.agent, "prune images", {"older_than": arguments.older_than}
+    if re.fullmatch(r"[\d.]*[1-9][\d.]*", number := arguments.older_than.strip()):  # The agent would read seconds.
+        raise CliError(f"cannot {doing}: --older-than needs a unit, such as {number}d for days", ExitStatus.USAGE)
     plan = request(agent, "POST", "/images/prune?dry_run=1", body, doing=doing).data
     lines = _format_kept("Kept", plan)
     if plan["younger"]:

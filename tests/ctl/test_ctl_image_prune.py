@@ -78,6 +78,7 @@ async def test_from_the_list_to_the_prune_and_back(tmp_path: Path) -> None:
         assert kept in await run(head, "files", "unused")
 
         await run(head, "images", "prune", "--older-than", "3M", status=2)
+        await run(head, "images", "prune", "--older-than", "30", "--yes", status=2)  # Days, or seconds?
         await run(head, "images", "prune", "--older-than", "0", status=2)  # No terminal, and no --yes.
         plan = await data(head, "images", "prune", "--older-than", "0", "--dry-run")
         assert ([image["name"] for image in plan["images"]], plan["changed"]) == ([OLD], False)
