@@ -101,8 +101,8 @@ def _run_job(
     query = "" if draws or agent.timeout else "?wait=20"  # Each request to another head is a line in the journal.
     try:
         while job["running"]:
-            step = _step_of(job)
-            with show_transfer(step, None) if step and draws else contextlib.nullcontext() as transfer:
+            step, total = _step_of(job), (job["progress"] or {}).get("total")
+            with show_transfer(step, total) if step and draws else contextlib.nullcontext() as transfer:
                 while job["running"] and _step_of(job) == step:
                     if transfer:
                         transfer.update(job["progress"]["done"], job["progress"]["total"])

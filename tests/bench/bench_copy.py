@@ -110,9 +110,9 @@ def peak_memory(head: Daemon) -> int:
 
 
 def processor_time(pid: int) -> float:
-    """The seconds that a process has run, with the children that it has waited for."""
+    """The seconds that a process has run."""
     fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
-    return sum(map(int, fields[11:15])) / os.sysconf("SC_CLK_TCK")
+    return sum(map(int, fields[11:13])) / os.sysconf("SC_CLK_TCK")
 
 
 async def measure(directory: Path) -> None:
@@ -137,6 +137,8 @@ async def measure(directory: Path) -> None:
         print(f"{SIZE / MIB:.0f} MiB, medians of {ROUNDS} rounds, load {os.getloadavg()[0]:.1f}")
         print(f"curl and openssl {plain:.2f} s, with fsync {synced:.2f} s; between heads {own:.2f} s")
         print(f"ratio {own / plain:.2f} (rounds: {ratios[0]:.2f} to {ratios[-1]:.2f}), with fsync {own / synced:.2f}")
+        tools = os.times()
+        print(f"curl and openssl: {(tools.children_user + tools.children_system) / ROUNDS:.2f} s of a core")
         for name, head in heads.items():
             more = (peak_memory(head) - before[name]) / MIB
             busy = (processor_time(head.process.pid) - spent[name]) / ROUNDS
