@@ -17,6 +17,7 @@ from agent.web.exposition import counter, gauge
 
 async def service_metrics(supervisor: Supervisor, checker: HealthChecker) -> AsyncIterator[Metric]:
     """Yield the states of this head's services, and the counters of the restart policy."""
+    await supervisor.wait_until_current()
     restarter = supervisor.restarter
     units = {short_name(unit.name): unit for unit in supervisor.units}
     restarts = {name: restarter.restart_counts.get(unit.name, RestartCount()) for name, unit in units.items()}

@@ -99,7 +99,7 @@ def test_it_supervises_the_units_of_the_users_own_systemd(machine):
 
         session.run("systemctl --user kill --signal=KILL mine")
         (finding,) = wait_for(session.findings, "the finding", pause=0.2)
-        assert "`journalctl --user -n 50 -u mine.service`" in finding["todo"]
+        assert "`cw-headctl services logs mine`" in finding["todo"]
         wait_for(lambda: show("ActiveState") == "active", "the agent to restart the unit", 60, pause=0.5)
 
         session.run("echo '# changed' >> .config/systemd/user/mine.service")

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from datetime import UTC, datetime
 from functools import partial
 from itertools import product
@@ -79,6 +80,7 @@ def metric_sources(*, readable=True) -> dict[str, list[MetricSource]]:
     supervisor = SimpleNamespace(
         units=[Unit(f"clusterware-{n}.service", active_state="active", file_state="enabled") for n in range(UNITS)],
         problem=None,
+        wait_until_current=partial(asyncio.sleep, 0),
         states=SimpleNamespace(
             assess=lambda unit: assess(ServiceFacts(unit, crash_loop=True)), find_lone_problems=dict
         ),
