@@ -70,13 +70,14 @@ def test_every_command_of_the_page_works(heads: Heads, three_alone: list[Head]) 
     join(three)
     wait_for(is_well, "a status without findings", 3 * SLACK)
     assert operator.types(two, "cw-headctl heads ls").stdout.count(" up ") == 3
+    assert operator.types(two, "cw-headctl heads").stdout.count(" up ") == 3
     assert "may be stopped" in operator.types(two, "cw-headctl heads ok-to-stop --wait 300").stdout
     former = operator.types(two, "cw-headctl ca show").stdout
     operator.types(two, "cw-headctl ca rotate", "--yes")
     wait_for(is_well, "a status without findings", 3 * SLACK)
     assert operator.types(two, "cw-headctl ca show").stdout != former
     assert operator.types(one, "cw-headctl ca").stdout.count("BEGIN CERTIFICATE") >= 3
-    operator.types(one, "cw-headctl --head UID services", check=False, UID=two.uid)
+    operator.types(one, "cw-headctl --head head2 services", check=False, head2="page2")
     rows = operator.types(one, "cw-headctl --all-heads services", check=False).stdout.splitlines()[1:]
     assert {row.split()[0] for row in rows} == {"page1", "page2", "page3"}
 
