@@ -151,7 +151,7 @@ def _add_last_lines(arguments: Namespace, services: list[dict[str, Any]]) -> Non
 
 def _is_watched(service: dict[str, Any]) -> bool:
     step = service["actions"][-1]
-    is_new = step.get("changed", service["status"] == "down")
+    is_new = step.get("changed") or service["status"] == "down"
     return is_new and step["action"] in _WATCHED_ACTIONS and step["result"] == "done" and service["name"] != AGENT_UNIT
 
 

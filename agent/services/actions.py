@@ -242,7 +242,7 @@ def _has_changed(action: ServiceAction, status: ActionStatus, before: object, af
     if status is ActionStatus.DONE and action in (ServiceAction.RESTART, ServiceAction.RELOAD):
         return True
     if status is ActionStatus.DONE and action is ServiceAction.START:
-        return before is None  # A one-shot has run, although it is down again.
+        return before is None or before != after  # A one-shot has run, although it is down again.
     if action is ServiceAction.RELOAD:
         return (before is None) != (after is None)
     return before != after

@@ -43,7 +43,7 @@ def advise_repair(unit: Unit | Trigger) -> Advice:
         command = f"systemctl unmask{' --runtime' if unit.file_state == 'masked-runtime' else ''} {name}"
         return Advice(f"if it should start again, run `{command}`", command)
     if unit.load_state == "not-found":
-        return Advice("install its unit file again, then run `systemctl daemon-reload`", None)
+        return Advice(f"install the unit file {unit.name}, then run `systemctl daemon-reload`", None)
     command = f"systemd-analyze verify {name}"
     return Advice(f"run `{command}`, correct the unit file, then run `systemctl daemon-reload`", command)
 
@@ -73,6 +73,8 @@ def advise_start(facts: ServiceFacts, *, or_disable: bool = False) -> Advice:
     verb = "restart" if unit.active_state in ("active", "reloading") else "start"
     if unit.load_state != "loaded":
         return advise_repair(unit)
+    if unit.unloadable:
+        return advise_repair(unit.unloadable)
     if not unit.is_stuck_in_reload and (unit.job_id or unit.active_state not in ("active", "inactive", "failed")):
         return advise_reading(unit.name)  # systemd is at work on it.
     if unit.refuses_start or (verb == "restart" and unit.refuses_stop):
@@ -92,7 +94,7 @@ def advise_start(facts: ServiceFacts, *, or_disable: bool = False) -> Advice:
 
 def advise_trigger(trigger: Trigger, service: Unit | None) -> Advice:
     """Advise how to start a socket, timer or path. `service` is the unit that it starts, if the agent follows that."""
-    for unit in (trigger, service):
+    for unit in (trigger, service, service and service.unloadable):
         if unit is not None and unit.load_state != "loaded":
             return advise_repair(unit)
     # systemd refuses to start a socket while its service runs.
@@ -113,7 +115,7 @@ def advise_trigger(trigger: Trigger, service: Unit | None) -> Advice:
 def possible_actions(facts: ServiceFacts) -> tuple[str, ...]:
     """Return those of start, restart and stop that the agent would accept now, and that would have an effect."""
     unit = facts.unit
-    can_start = unit.load_state == "loaded" and not unit.refuses_start
+    can_start = unit.is_startable and not unit.refuses_start
     possible = {
         "start": can_start and unit.has_ended and not unit.job_id,
         "restart": can_start and not unit.has_ended and not unit.refuses_stop,

@@ -44,12 +44,13 @@ class JournalStreams:
 
 async def read_entries(units: Sequence[str], lines: int, *, user_units: bool) -> list[dict[str, str]]:
     """Return the last entries of units. Raises Unavailable, DependencyFailed."""
-    await _check_readable(user_units=user_units)
     command = unit_journal_command(units, str(lines), follow=False, user_units=user_units)
     entries = []
     async with _run_journalctl(command) as output:
         while entry := await _next_entry(output):
             entries.append(entry)
+        if not entries:
+            await _check_readable(user_units=user_units)
     return entries
 
 

@@ -79,7 +79,8 @@ class LastLines:
         start = 0.0
         with suppress(AgentError):
             start = (await self._manager.read_details(unit.name)).started_at / 1e6
-        if unit.restarts and not unit.has_ended:  # The present run may not have failed yet.
+        # The present run may not have failed yet. To systemd, the wait for a restart is a part of the next run.
+        if (unit.restarts and not unit.has_ended) or unit.sub_state.startswith("auto-restart"):
             start -= CRASH_LOOP_WINDOW
         return await self._read([unit.name], start)
 

@@ -199,9 +199,9 @@ def _find_problems(facts: ServiceFacts, state: ServiceState, *, should_run: bool
         yield Problem(problem.cause, problem.level, problem.detail + suffix, problem.advice)
     if state is not ServiceState.NO_PROCESS and (problem := _find_health_problem(facts)):
         yield problem
-    if unit.load_state != "loaded" and is_up(unit):
-        detail = f"it runs, but will not start again: {_describe_load_fault(unit)}"
-        yield Problem("unit-not-loadable", Level.WARNING, detail, advise_repair(unit))
+    if not unit.is_startable and (is_up(unit) or state is ServiceState.IDLE):
+        detail = f"it {'runs' if is_up(unit) else 'waits'}, but will not start again: {_describe_load_fault(unit)}"
+        yield Problem("unit-not-loadable", Level.WARNING, detail, advise_start(facts))
     elif facts.permission is Permission.NOT_APPLIED and state is ServiceState.READY:
         detail = "the agent may not restart it: polkit's rule does not have it yet"
         yield Problem("not-allowed", Level.WARNING, detail, advise_applying())
@@ -211,7 +211,8 @@ def _find_run_problem(facts: ServiceFacts, state: ServiceState, *, should_run: b
     unit = facts.unit
     if facts.crash_loop:
         now = "up now" if unit.active_state == "active" else f"{unit.active_state} ({unit.sub_state})"
-        detail = f"it keeps failing: systemd restarted it {unit.restarts} times; it is {now}"
+        times = "once" if unit.restarts == 1 else f"{unit.restarts} times"
+        detail = f"it keeps failing: systemd restarted it {times}; it is {now}"
         advice = advise_start(facts) if unit.has_ended else advise_reading(unit.name, ", and fix the cause")
         return Problem("crash-loop", Level.FAILED, detail, advice)
     if unit.active_state == "activating" and facts.starting_for > LONG_START:
@@ -247,7 +248,7 @@ def _find_down_problem(facts: ServiceFacts, *, should_run: bool) -> Problem | No
         return Problem("restarts-paused", Level.WARNING, detail, advise_start(facts))
     if should_run:
         why = "the agent restarts it after a delay" if facts.will_restart else facts.no_restart_reason
-        why = _describe_load_fault(unit) if unit.load_state != "loaded" else why
+        why = why if unit.is_startable else _describe_load_fault(unit)
         detail = f"it is enabled and down ({words}){f': {why}' if why else ''}"
         return Problem("service-down", Level.FAILED, detail, advise_start(facts, or_disable=True))
     if unit.active_state == "failed":
@@ -279,4 +280,6 @@ def _is_frozen(unit: Unit) -> bool:
 
 
 def _describe_load_fault(unit: Unit) -> str:
+    if unit.load_state == "loaded" and unit.unloadable:
+        return f"it requires {unit.unloadable.name}, which systemd cannot load ({unit.unloadable.load_state})"
     return _LOAD_FAULTS.get(unit.load_state, f"systemd cannot load its unit file ({unit.load_state})")

@@ -22,13 +22,16 @@ from agent.systemd.dbus_interface import (
     SYSTEMD_PATH,
     UNIT_INTERFACE,
 )
-from agent.systemd.units import Unit
+from agent.systemd.units import ENABLED_STATES, Unit
 
 log = structlog.get_logger()
 
 CALL_TIMEOUT = 10.0
 """Seconds. A daemon-reload can keep systemd busy for some of them."""
 _TIMEDATE = "org.freedesktop.timedate1"
+_LOAD_FAULTS = ["not-found", "masked", "bad-setting", "error"]
+_STARTED_AT_BOOT = {*ENABLED_STATES, "generated"}
+"""File states of units that may have to run. That depends on their fields, also if systemd has unloaded them."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -103,12 +106,36 @@ class SystemdProxy:
         units = await asyncio.gather(
             *(self._read_unit(row, installed, with_fields=True) for row in loaded.values()),
             *(
-                self._read_unit(row, installed, with_fields=row[3] != "inactive" or states.get(name) == "generated")
+                self._read_unit(
+                    row, installed, with_fields=row[3] != "inactive" or states.get(name) in _STARTED_AT_BOOT
+                )
                 for name, row in unloaded.items()
             ),
         )
-        by_name = {unit.name: replace(unit, aliases=frozenset(aliases.get(unit.name, ()))) for unit in units}
+        unloadable = await self._find_unloadable_requirements()
+        by_name = {
+            unit.name: replace(
+                unit, aliases=frozenset(aliases.get(unit.name, ())), unloadable=unloadable.get(unit.name)
+            )
+            for unit in units
+        }
         return UnitListing(by_name, installed)
+
+    async def _find_unloadable_requirements(self) -> dict[str, Unit]:
+        """Map each unit that requires one that systemd cannot load to that one."""
+
+        async def find_dependents(row: Any) -> dict[str, Unit]:
+            name, _description, load_state, _active_state, _sub_state, _following, path, *_ = row
+            lists = await asyncio.gather(
+                *(self.get(path, UNIT_INTERFACE, relation) for relation in ("RequiredBy", "RequisiteOf", "BoundBy"))
+            )
+            file_state = await self.file_state(name) if any(lists) else ""
+            required = Unit(name, load_state=load_state, file_state=file_state)
+            return {dependent: required for dependents in lists for dependent in dependents}
+
+        rows = await self._call_for_list("ListUnitsByPatterns", "(asas)", _LOAD_FAULTS, [])
+        found = await asyncio.gather(*map(find_dependents, sorted(rows)))
+        return {dependent: required for one in found for dependent, required in one.items()}
 
     async def read_loaded(self, names: Iterable[str], files: Mapping[str, str]) -> dict[str, Unit]:
         """Read those of the units that are loaded. This loads no unit: it would cause another UnitNew signal."""

@@ -340,9 +340,12 @@ class SystemdUnitManager:
             meanwhile, self._changes_during_read = self._changes_during_read, None
         for name, unit in units.items():
             if (old := self._units.get(name)) is not None:
-                units[name] = replace(unit, aliases=old.aliases)
-        for name, unit in self._merge_changes(units, meanwhile).items():
-            if unit != self._units.get(name):
+                units[name] = replace(unit, aliases=old.aliases, unloadable=old.unloadable)
+        for name, merged in self._merge_changes(units, meanwhile).items():
+            old = self._units.get(name)
+            # The type of an inactive unit is not read here. Without it, a finished one-shot would look down.
+            unit = replace(merged, type=old.type) if old is not None and not merged.type else merged
+            if unit != old:
                 self._units[name] = unit
                 self._on_event(UnitChanged(unit))
 

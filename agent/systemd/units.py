@@ -38,7 +38,7 @@ class Unit:
     stop_requested: bool = False
     """True if an operator stopped it after the last start, even if the stop failed."""
     type: str = ""
-    """simple, notify, oneshot, ... Empty if the unit is not loaded."""
+    """simple, notify, oneshot, ... Empty if the agent has not seen the unit loaded."""
     condition_met: bool = True
     """False if a condition failed at the last start."""
     had_process: bool = False
@@ -57,11 +57,18 @@ class Unit:
     """frozen after `systemctl freeze`."""
     reload_result: str = "success"
     """How its last reload ended."""
+    unloadable: Unit | None = None
+    """A unit that it requires and that systemd cannot load. systemd then refuses its start."""
 
     @property
     def has_ended(self) -> bool:
         """True if it is inactive or has failed."""
         return self.active_state in ("inactive", "failed")
+
+    @property
+    def is_startable(self) -> bool:
+        """True if systemd can load it, and the units that it requires."""
+        return self.load_state == "loaded" and self.unloadable is None
 
     @property
     def is_stuck_in_reload(self) -> bool:

@@ -74,7 +74,8 @@ def follow(units: UnitFiles, advised: dict) -> None:
 def test_the_unused_etcd_of_a_single_head_is_not_counted(units: UnitFiles) -> None:
     line = json.loads(ctl(units, "--json", "status").stdout)["services"]
     assert (line["ready"], line["expected"], line["up"], line["all"]) == (1, 1, 1, 2)
-    assert "1 of 1 ready" in ctl(units, "status").stdout
+    assert "1 of 1 up" in ctl(units, "status").stdout
+    assert "1 of 1 up" in ctl(units, "--all-heads", "status").stdout
 
 
 def test_a_service_that_fails_its_health_check_is_unhealthy(units: UnitFiles) -> None:
@@ -201,3 +202,44 @@ def test_a_failed_start_shows_the_last_lines_of_the_program(units: UnitFiles, ki
     assert (line in start.stdout, "journalctl" in start.stdout) == (True, False), start.stdout
     wait_for(lambda: units.finding("clusterware-typo")["journal"] == [line], "the line in the finding", 60)
     wait_for(lambda: line in ctl(units, "status").stdout, "the line in the status", 60)
+
+
+def test_a_one_shot_that_systemd_has_unloaded_has_finished(units: UnitFiles) -> None:
+    """Nothing keeps it loaded, because the target that wants it is not."""
+    units.add("clusterware-once", "Type=oneshot\nExecStart=/bin/true", install="[Install]\nWantedBy=later.target\n")
+
+    assert ctl(units, "services", "enable", "--now", "clusterware-once").returncode == 0
+
+    for _ in range(2):  # Each look at it loads it again.
+        wait_state(units, "clusterware-once", "finished")
+
+
+def test_a_unit_that_the_service_requires_is_masked(units: UnitFiles) -> None:
+    units.head.write("/usr/lib/systemd/system/needed.service", f"[Service]\n{SLEEP}")
+    units.run("clusterware-needs", unit="Requires=needed.service")
+    units.head.systemctl("mask", "needed")
+    assert "it requires needed.service" in wait_state(units, "clusterware-needs", "ready", "warning")["reason"]
+    units.head.systemctl("stop", "clusterware-needs")
+
+    follow(units, wait_state(units, "clusterware-needs", "stopped", "failed"))
+
+    wait_for(lambda: units.row("clusterware-needs")["possible_actions"] == ["start"], "the next advice")
+    follow(units, units.row("clusterware-needs"))
+    wait_state(units, "clusterware-needs", "ready")
+
+
+def test_a_service_waits_for_its_restart_by_systemd(units: UnitFiles) -> None:
+    units.run("clusterware-loop", "ExecStart=/bin/sh -c 'echo no lease file; exit 2'\nRestart=always\nRestartSec=1h")
+
+    wait_state(units, "clusterware-loop", "crashing", "failed")
+
+    wait_for(lambda: units.finding("clusterware-loop")["journal"] == ["no lease file"], "the line in the finding", 60)
+
+
+def test_a_start_that_ends_a_wait_for_a_restart_is_watched(units: UnitFiles) -> None:
+    units.run("clusterware-again", "ExecStart=/bin/false\nRestart=always\nRestartSec=4")
+    units.wait("clusterware-again", "activating")
+
+    start = ctl(units, "--json", "services", "start", "clusterware-again", "--settle", "5")
+
+    assert (start.returncode in (1, 3), json.loads(start.stdout)[0]["changed"]) == (True, True)

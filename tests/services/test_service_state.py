@@ -28,6 +28,7 @@ SCRIPT = replace(RUNS, file_state="generated", type="forking", main_pid=0, is_in
 EXITED = replace(SCRIPT, sub_state="exited")
 SOCKET = Trigger("x.socket", ("x.service",))
 DEAD_SOCKET = replace(SOCKET, active_state="failed", result="resources")
+MASKED, ABSENT = Unit("y.mount", load_state="masked"), Unit("y.service", load_state="not-found")
 START, RESTART, LOGS = (f"cw-headctl services {verb} x" for verb in ("start", "restart", "logs"))
 
 
@@ -90,6 +91,16 @@ CASES = [
         ServiceFacts(replace(FAILED, load_state="not-found", file_state="")),
         *("not-installed", "service-failed", "systemctl reset-failed x.service"),
     ),
+    (ServiceFacts(replace(STOPPED, unloadable=MASKED)), "stopped", "service-down", "systemctl unmask y.mount"),
+    (ServiceFacts(replace(STOPPED, unloadable=ABSENT)), "stopped", "service-down", None),
+    (ServiceFacts(replace(RUNS, unloadable=MASKED)), "ready", "unit-not-loadable", "systemctl unmask y.mount"),
+    (
+        ServiceFacts(replace(ON_DEMAND, unloadable=MASKED), (SOCKET,)),
+        "idle",
+        "unit-not-loadable",
+        "systemctl unmask y.mount",
+    ),
+    (ServiceFacts(replace(ON_DEMAND, unloadable=MASKED)), "stopped", None, None),
     (ServiceFacts(replace(ON_DEMAND, active_state="a-state-to-come")), "unknown", None, None),
 ]
 
@@ -151,6 +162,7 @@ def any_facts(draw):
     flags = {key: draw(_SELDOM) for key in ("refuses_start", "refuses_stop", "had_process", "was_killed")}
     kind = draw(st.sampled_from(["simple", "forking", "oneshot"]))
     unit = replace(unit, **flags, type=kind, is_wanted=file == "generated", condition_met=not draw(_SELDOM))
+    unit = replace(unit, unloadable=draw(st.sampled_from([None, None, None, MASKED, ABSENT])))
     trigger = st.builds(
         Trigger,
         st.sampled_from(["x.socket", "x.timer"]),
@@ -209,6 +221,7 @@ def try_job(verb, name, units, service):
     if verb in ("start", "restart"):
         assert verb == "restart" or has_ended
         assert (unit.load_state, unit.refuses_start) == ("loaded", False)
+        assert name != service or unit.unloadable is None
         assert (unit.active_state, unit.result) != ("failed", "start-limit-hit")
         assert name == service or units[service].load_state == "loaded"
         assert not name.endswith(".socket") or units[service].has_ended

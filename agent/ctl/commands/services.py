@@ -128,7 +128,8 @@ def _describe_service(details: dict[str, Any]) -> Iterator[str]:
 def _not_started_reason(details: dict[str, Any]) -> str | None:
     if details["conditions"]:
         return f"a condition is not met: {', '.join(details['conditions'])}"
-    if details["service"]["should_run"] and details["service"]["status"] == "down" and not details["attempted"]:
+    service = details["service"]
+    if service["should_run"] and service["status"] == "down" and not (details["attempted"] or details["missing"]):
         return "systemd has not tried it since the boot. To see why: journalctl -b _PID=1"
     return None
 

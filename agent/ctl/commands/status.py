@@ -83,7 +83,6 @@ def format_report(report: dict[str, Any], now: float) -> CommandResult:
     if ignored:
         header += ["", "Ignored (--unignore ID counts one again):", *format_findings(ignored)]
     details = {
-        "services": _format_services(report.get("services")),
         "database": _format_database(report.get("database"), report.get("members")),
         "voters": _format_voters(report.get("members") or {}, heads),
         "file store": _format_store(report.get("store")),
@@ -91,7 +90,10 @@ def format_report(report: dict[str, Any], now: float) -> CommandResult:
         "certificate": _format_certificate(report.get("certificate")),
         "last backup": _format_backup(report.get("backup"), now),
     }
-    lines = ["", *(f"{name:<12} {text}" for name, text in details.items() if text)]
+    lines = [""]
+    if services := report.get("services"):
+        lines.append(Variant(*(f"{'services':<12} {_format_services(services, word)}" for word in ("up", "ready"))))
+    lines += [f"{name:<12} {text}" for name, text in details.items() if text]
     if path := (report.get("backup") or {}).get("path"):
         lines.append(Variant(f"{'':<12} {path}"))
     roles = find_roles(report.get("members"))
@@ -116,14 +118,14 @@ def format_report_row(report: dict[str, Any], now: float) -> CommandResult:
     services = report.get("services")
     row = (
         problems[0].level if problems else "ok",
-        _format_services(services and {name: services.get(name) for name in ("up", "all", "paused")}),
+        _format_services(services, "up"),
         database and database["kind"] + (f", {members['well']} of {members['voters']}" if members else ""),
         store and f"{store['used']:.0f} %",
         certificate and format_count(certificate["days"], "day"),
         _format_backup(report.get("backup"), now).rpartition(", ")[2],
     )
     columns = ("status", "services", "database", "store", "certificate", "last backup")
-    ready = _format_services(services and {**services, "paused": None})
+    ready = _format_services(services and {**services, "paused": None}, "ready")
     screen = Table((*columns[:4], Extra("cert"), Extra("backup")), [(row[0], ready, *row[2:])])
     lines = format_findings([*problems, *ignored])
     return CommandResult(report, columns, [row], lines, degraded_if(problems), screen=screen)
@@ -148,12 +150,13 @@ def _head_rows(heads: list[dict[str, Any]]) -> list[tuple[Any, ...]]:
     ]
 
 
-def _format_services(services: dict[str, Any] | None) -> str | None:
+def _format_services(services: dict[str, Any] | None, word: str) -> str | None:
+    """`word` follows the count. Programs know it as "up"."""
     if not services:
         return None
     parts = [f"{services['up']} of {services['all']} up"]
     if "expected" in services:  # An agent of 0.2 counts services that need not run, too.
-        parts = [f"{services['ready']} of {services['expected']} ready"]
+        parts = [f"{services['ready']} of {services['expected']} {word}"]
     for name, until in (services.get("paused") or {}).items():
         parts.append(f"restarts{'' if name == '*' else f' of {name}'} paused until {until[:16]}Z")
     return "; ".join(parts)
