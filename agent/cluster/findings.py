@@ -41,7 +41,7 @@ _HEADS_ARE_UP = (
     "check the firewalls and the MTU between the heads"
 )
 _HEAD_WAS_REMOVED = (
-    f"wait: the agents remove the member of a removed head within a minute; if not, see {_AGENT_JOURNAL}"
+    f"wait: the agents take a removed head out of the database within a minute; if not, see {_AGENT_JOURNAL}"
 )
 _LAST_RESORT = ". The heads are up, so use `cw-headctl database recover` only if their data are lost"
 
@@ -133,7 +133,7 @@ def check_database(facts: DatabaseFacts) -> list[Finding]:
     name = f"{facts.kind} of the site" if facts.uses_site_etcd else facts.kind
     if facts.staleness is not None:
         detail = f"the records are {format_duration(facts.staleness)} old, and cannot be written: no quorum"
-        return [failed("database", name, detail, f"start the other members; {_RECOVER}", cause=Cause.NO_QUORUM)]
+        return [failed("database", name, detail, f"start the other voters; {_RECOVER}", cause=Cause.NO_QUORUM)]
     found = [ok("database", name, f"it can be read and written; {format_bytes(facts.size)}")]
     if facts.kind != "etcd":
         return found
@@ -173,7 +173,7 @@ def check_members(
     absent = [uid for uid in unhealthy if uid not in up]
     has_quorum = len(voters) - len(unhealthy) >= quorum
     if can_write and not has_quorum:
-        detail = f"only {len(voters) - len(unhealthy)} of {len(voters)} members answer here, but changes still work"
+        detail = f"only {len(voters) - len(unhealthy)} of {len(voters)} voters answer here, but changes still work"
         finding = warning(_MEMBERS, finding.subject, detail, _HEADS_ARE_UP, cause="member-unreachable")
     elif unhealthy and (not absent if has_quorum else len(voters) - len(absent) >= quorum):
         finding = replace(finding, todo=_HEADS_ARE_UP + ("" if has_quorum else _LAST_RESORT))
@@ -210,7 +210,7 @@ def _advise_head_without_vote(
     if uid in down:
         return f"the head is down: bring it back into this cluster, or remove it with `cw-headctl heads evict {uid}`"
     if absent_voters:
-        return f"first start or evict {', '.join(absent_voters)}: etcd adds no member meanwhile"
+        return f"first start or evict {', '.join(absent_voters)}: etcd adds no voter meanwhile"
     if uid in starting:
         return "wait a minute: the agents add its vote"
     return f"run `cw-headctl doctor` and {_AGENT_JOURNAL} there. If they name no cause, check the firewalls"
@@ -222,7 +222,7 @@ def _head_uids(members: Iterable[EtcdMemberStatus]) -> set[str]:
 
 def _quorum_finding(voters: int, unhealthy: Sequence[str], removable: Collection[str]) -> Finding:
     healthy, quorum = voters - len(unhealthy), voters // 2 + 1
-    names, count = ", ".join(unhealthy) or "etcd", f"{healthy} of {voters} members answer"
+    names, count = ", ".join(unhealthy) or "etcd", f"{healthy} of {voters} voters answer"
     if healthy < quorum:
         detail = f"{count}, and {quorum} must: nothing can be written"
         todo = f"wait a minute; if this does not change, start the others (see {_ETCD_JOURNAL}); {_RECOVER}"

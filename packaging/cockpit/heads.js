@@ -13,7 +13,7 @@ export function renderHeads({ data: heads, meta: { timeout } }, report, nameOf) 
             badge(head.state, LEVELS[head.state] ?? "warning"),
             time(head.since),
             hearing(up.filter(other => other !== uid), head.heard_by, timeout, nameOf),
-            member(members.find(one => one.head === uid)),
+            role(members.find(one => one.head === uid)),
         ],
     }));
     const titles = ["Head", "State", "Since", "Heard by", "Database"];
@@ -26,18 +26,18 @@ const hearing = (others, ages, timeout, nameOf) => others.length ? element("span
     return element("span", { class: isHeard ? "ok" : "failed" }, `${isHeard ? "✓" : "✗ not by"} ${nameOf(uid)} `);
 })) : "–";
 
-function member(one) {
+function role(one) {
     if (!one)
         return "–";
     if (!one.answers)
         return element("span", { class: "failed" }, "does not answer");
-    return one.leader ? "leader" : one.voter ? "member" : "member without a vote";
+    return one.leader ? "leader" : one.voter ? "voter" : "learner";
 }
 
 function database(report) {
     if (!report?.database)
         return "";
     const { members, standing } = report;
-    const answering = members ? `, ${members.well} of ${members.voters} members answer` : "";
+    const answering = members ? `, ${members.well} of ${members.voters} voters answer` : "";
     return `database: ${report.database.kind}${answering}${standing === "minority" ? ", no majority" : ""}`;
 }

@@ -47,7 +47,7 @@ def test_the_agents_remove_the_member_of_a_removed_head() -> None:
     found = [member("a"), member("b", well=False), member("c")]
     (finding,) = check_members(found, ("a", "c"), "a")
     assert (finding.level, finding.subject) == (Level.WARNING, "b")
-    assert "remove the member of a removed head" in str(finding.todo)
+    assert "take a removed head out of the database" in str(finding.todo)
     assert "evict" not in str(finding.todo)
 
     (finding,) = check_members([*found, member("d", well=False), member("e")], ("a", "c", "d", "e"), "a")
@@ -78,7 +78,7 @@ def test_waiting_does_not_help_a_head_that_is_stuck_or_down(
 def test_a_new_head_gets_no_member_while_a_voter_is_down() -> None:
     members = [member("a"), member("b"), member("c", well=False)]
     _, *findings = check_members(members, HEADS, "a", down=("c",), starting=("d", "e"))
-    assert [finding.todo for finding in findings] == 2 * ["first start or evict c: etcd adds no member meanwhile"]
+    assert [finding.todo for finding in findings] == 2 * ["first start or evict c: etcd adds no voter meanwhile"]
 
 
 def test_the_fourth_head_needs_no_vote_but_the_fifth_does() -> None:

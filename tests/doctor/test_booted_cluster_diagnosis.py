@@ -46,7 +46,7 @@ def test_status_reports_stopped_members_and_wrong_clocks(three: Cluster) -> None
     second.set_clock("+1d")
     try:
         clock, members = ("clock", second.uid), ("database members", third.uid)
-        detail = "2 of 3 members answer; if another one fails, the database is down"
+        detail = "2 of 3 voters answer; if another one fails, the database is down"
         bad = finds(first, lambda bad: clock in bad and bad.get(members, {}).get("detail") == detail, "both")
         assert bad[clock]["detail"].startswith("its clock is 1 day ahead of the other heads'")
         assert "`timedatectl`" in bad[clock]["todo"]

@@ -95,7 +95,7 @@ def test_port_is_in_use_at_a_later_boot(formed: Cluster) -> None:
     with port_in_use(head, ETCD_PORT):
         head.systemctl("start", UNIT)
         reports(head, f"another program uses port {ETCD_PORT}")
-        reports(other, "2 of 3 members answer")
+        reports(other, "2 of 3 voters answer")
         assert "heads evict" not in problems(other)
     recovers(formed)
     assert member_directories(head) == before
