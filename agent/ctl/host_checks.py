@@ -36,9 +36,10 @@ def run_host_checks(socket: str, config_path: str, running_version: str | None) 
     findings += host_findings.check_versions(running_version, __version__)
     if IS_PIP and pip_files.read_written():
         findings += _check_pip_installation()
-    pending = _pending_config_changes(config_path) if config_error is None else []
-    findings += host_findings.check_configuration(config_error, pending, config_path)
+    if config_error is not None:
+        findings += host_findings.check_configuration(config_error, [], config_path)
     if config is not None:
+        findings += host_findings.check_configuration(None, _pending_config_changes(config_path), config_path)
         findings += host_findings.check_ssh_key(_ssh_key_problem(config.auth.ssh_key), str(config.auth.ssh_key))
     return findings + host_findings.check_clock_sync(synchronized=_clock_is_synchronized())
 
@@ -74,13 +75,13 @@ def _check_units(
 
 
 def _load_config(path: str) -> tuple[Config | None, str | None]:
-    """Return the configuration, or what is wrong with it."""
+    """Return the configuration, or what is wrong with it. Neither if only root may read it."""
     try:
         config = load(Path(path), {})
         check_readable(Path(path), AGENT_USER)
         return config, None
     except ConfigError as err:
-        return None, str(err)
+        return None, None if err.is_denied and os.geteuid() != 0 else str(err)
 
 
 def _pending_config_changes(path: str) -> list[str]:

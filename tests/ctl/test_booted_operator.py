@@ -64,6 +64,8 @@ def test_an_operator_operates_and_what_is_root_s_is_denied(own: Head) -> None:
     member = ("setpriv", "--reuid=nobody", "--regid=clusterware-admin", "--clear-groups", "cw-headctl")
     assert "up" in own.run(*member, "services", "start", "clusterware-operated").stdout
     assert own.run(*member, "--all-heads", "files", "unused").returncode == 0
+    examined = json.loads(own.run(*member, "--json", "doctor", check=False).stdout)["findings"]
+    assert {one["level"] for one in examined if one["check"] == "configuration"} == {"ok"}, "base.ini is root's"
     denied = own.run(*member, "token", "--lifespan", "5min", "--permissions", "HeadsRead", check=False)
     assert denied.returncode == 5
     assert "use sudo" in denied.stderr

@@ -53,7 +53,9 @@ def run_doctor(arguments: Namespace) -> CommandResult:
         on_host = run_host_checks(agent.socket, arguments.config, report.get("version"))
         if problem_status is ExitStatus.UNREACHABLE:
             findings = [replace(findings[0], todo=hung_agent_hint(on_host))]
-        findings = [finding for finding in findings if not _is_checked_on_host(finding)] + on_host
+        if any(finding.check == "configuration" for finding in on_host):  # Otherwise this user may not read it.
+            findings = [finding for finding in findings if not _is_checked_on_host(finding)]
+        findings += on_host
     findings = sort_findings(findings)
     problems = [finding for finding in findings if finding.level is not Level.OK]
     level = worst_level(findings)

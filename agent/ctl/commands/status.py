@@ -93,6 +93,8 @@ def format_report(report: dict[str, Any], now: float) -> CommandResult:
     lines = [""]
     if services := report.get("services"):
         lines.append(Variant(*(f"{'services':<12} {_format_services(services, word)}" for word in ("up", "ready"))))
+    else:
+        lines.append(Variant(None, f"{'services':<12} unknown"))
     lines += [f"{name:<12} {text}" for name, text in details.items() if text]
     if path := (report.get("backup") or {}).get("path"):
         lines.append(Variant(f"{'':<12} {path}"))
@@ -125,7 +127,7 @@ def format_report_row(report: dict[str, Any], now: float) -> CommandResult:
         _format_backup(report.get("backup"), now).rpartition(", ")[2],
     )
     columns = ("status", "services", "database", "store", "certificate", "last backup")
-    ready = _format_services(services and {**services, "paused": None}, "ready")
+    ready = _format_services(services and {**services, "paused": None}, "ready") or "unknown"
     screen = Table((*columns[:4], Extra("cert"), Extra("backup")), [(row[0], ready, *row[2:])])
     lines = format_findings([*problems, *ignored])
     return CommandResult(report, columns, [row], lines, degraded_if(problems), screen=screen)
