@@ -29,8 +29,9 @@ def format_result(result: CommandResult, stream: TextIO) -> list[str]:
     """Return the lines of a result for that stream: a screen for a terminal, otherwise the whole table."""
     if terminal := open_terminal(stream):
         table = result.screen or Table(result.columns, result.rows)
-        return terminal.render([*result.header_lines, table, *result.lines, *result.footer])
-    lines = []
+        summary = ["", *result.summary] if result.summary else []
+        return terminal.render([*result.header_lines, table, *result.lines, *result.footer, *summary])
+    result, lines = result.with_summary_first(), []
     for block in (*result.header_lines, Table(result.columns, result.rows), *result.lines, *result.footer):
         if isinstance(block, Table):
             lines += _format_table(block)

@@ -18,11 +18,14 @@ _COMMAND = re.compile(rf"(?<![\w/-])cw-headctl (?=({'|'.join(_ABOUT_ONE_HEAD)})(
 
 def direct_to_head(result: CommandResult, uid: str) -> CommandResult:
     """Add --head to the commands in the lines. At a terminal, say where the other commands belong."""
-    header, lines = ([add_head_option(line, uid) for line in part] for part in (result.header_lines, result.lines))
-    parts = [part for line in (*header, *lines) for part in _on_screen(line)]
+    header, lines, summary = (
+        [add_head_option(line, uid) for line in part] for part in (result.header_lines, result.lines, result.summary)
+    )
+    parts = [part for line in (*header, *lines, *summary) for part in _on_screen(line)]
     if any(isinstance(part, Command) and "cw-headctl --head " not in part for part in parts):
-        lines.append(Variant(None, f"This is the advice of {uid}. Run commands without --head on that head."))
-    return replace(result, header_lines=header, lines=lines)
+        note = Variant(None, f"This is the advice of {uid}. Run commands without --head on that head.")
+        (summary or lines).append(note)
+    return replace(result, header_lines=header, lines=lines, summary=summary)
 
 
 def add_head_option(line: str, uid: str) -> str:

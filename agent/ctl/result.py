@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from enum import IntEnum
 from typing import Any
 
@@ -78,3 +78,9 @@ class CommandResult:
     """The table for a terminal, if that needs other columns than a pipe."""
     footer: Sequence[str | Table] = ()
     """More lines and tables, below `lines`."""
+    summary: Sequence[str] = ()
+    """Lines that must not scroll out of sight. A terminal shows them last, and a pipe above the table."""
+
+    def with_summary_first(self) -> CommandResult:
+        """Return the result for a reader who sees its beginning."""
+        return replace(self, header_lines=[*self.header_lines, *self.summary, ""], summary=()) if self.summary else self

@@ -72,7 +72,7 @@ def _show(result: CommandResult, interval: float, *, as_json: bool, is_screen: b
     if as_json:
         print(json.dumps(result.data), flush=True)
         return
-    lines = format_result(result, sys.stdout)
+    lines = format_result(result.with_summary_first(), sys.stdout)
     if is_screen:
         _draw(lines, interval)
     else:

@@ -70,6 +70,7 @@ def test_a_finding_names_its_head_and_has_its_command_on_one_line(tmp_path: Path
     with scripted(tmp_path, cluster(DOWN, heads=heads)) as agent:
         screen, pipe = words(on_screen(agent.socket, "status")), ctl(agent.socket, "status").stdout
     assert {"failed heads, rack c: it is down", "cw-headctl heads evict 'rack c'"} <= {*screen}
+    assert screen[-1] == "cw-headctl heads evict 'rack c'", "what to do stays in sight"
     assert THREE not in "".join(screen)
     assert f"heads, {THREE}: it is down" in pipe
 
@@ -108,13 +109,15 @@ def test_an_error_names_the_head(tmp_path: Path, name: str, shown: str) -> None:
 def test_status_shows_the_services_of_all_heads(tmp_path: Path) -> None:
     with scripted(tmp_path, cluster(broken=TWO, silent=THREE)) as agent:
         screen = on_screen(agent.socket, "status")
-    assert screen[-6:] == [
+    assert screen[-8:] == [
         "SERVICE                      rack-a  rack-b  rack-c",
         "clusterware-head-agent-etcd  ready   ready   unknown",
         "dnsmasq                      ready   failed  unknown",
         "Could not ask rack-c for the services.",
         "A service on rack-b needs attention. To see why:",
         "  cw-headctl --head rack-b status",
+        "",
+        "This head is well, but a service on another one is not.",
     ]
     assert "Everything is well." not in screen
 

@@ -164,8 +164,8 @@ def _mend_a_service(head: Head) -> None:
     said(head, "cw-headctl services enable --now clusterware-dns", status=FAILED)
     wait_for(lambda: head.show("clusterware-dns", "ActiveState") == "failed", "it to fail")
     wait_for(lambda: "clusterware-dns" in steps(head, DEGRADED).get("services", ""), "the doctor to say so")
-    shown = screen(head)
-    assert len(shown) <= 24
+    shown = screen(head)[-23:]  # The last line has the prompt.
+    assert any(line.endswith(" to act on:") for line in shown)
     assert next(line for line in shown if line.startswith(("failed", "warning"))).startswith("failed   services")
     said(head, "cw-headctl status", status=DEGRADED)
     head.write("/run/mended", "")
@@ -206,7 +206,7 @@ def _change_the_configuration(head: Head) -> None:
     head.systemctl("start", "chronyd")
     _set(head, "services", "patterns", "clusterware*.service, chronyd.service")
     assert "unit files" not in steps(head, DEGRADED)
-    assert steps(head, DEGRADED)["configuration"].startswith("`cw-headctl config apply`")
+    assert steps(head, DEGRADED)["configuration"].startswith("run `cw-headctl config apply`")
     (todo,) = re.findall("To do: (.*)", said(head, "cw-headctl config apply"))
     said(head, todo)
     _agent_answers(head)

@@ -56,9 +56,9 @@ def _add_services(result: CommandResult, agent: AgentEndpoint) -> None:
     if troubled := [uid for uid in find_troubled(found) if uid != own]:
         command = f"cw-headctl --head {troubled[0]} status" if len(troubled) == 1 else "cw-headctl --all-heads status"
         grid.append(f"A service on {', '.join(troubled)} needs attention. To see why: {command}")
-        result.header_lines = [
-            Variant(line, "This head is well, but see the services below.") if line == _ALL_WELL else line
-            for line in result.header_lines
+        result.summary = [
+            Variant(line, "This head is well, but a service on another one is not.") if line == _ALL_WELL else line
+            for line in result.summary
         ]
     result.footer = ["", *grid] if grid else []
 
@@ -79,9 +79,9 @@ def format_report(report: dict[str, Any], now: float) -> CommandResult:
     if report.get("cluster"):
         header.append(Variant(", ".join(filter(None, (f"cluster {report['cluster']}", report.get("standing"))))))
     count = f"{format_count(len(problems), 'thing')} to act on:" if problems else _ALL_WELL
-    header += ["", count, *format_findings(problems)]
+    summary = [count, *format_findings(problems)]
     if ignored:
-        header += ["", "Ignored (--unignore ID counts one again):", *format_findings(ignored)]
+        summary += ["", "Ignored (--unignore ID counts one again):", *format_findings(ignored)]
     details = {
         "database": _format_database(report.get("database"), report.get("members")),
         "voters": _format_voters(report.get("members") or {}, heads),
@@ -95,7 +95,9 @@ def format_report(report: dict[str, Any], now: float) -> CommandResult:
         lines.append(Variant(*(f"{'services':<12} {_format_services(services, word)}" for word in ("up", "ready"))))
     else:
         lines.append(Variant(None, f"{'services':<12} unknown"))
-    lines += [f"{name:<12} {text}" for name, text in details.items() if text]
+    for name, text in details.items():
+        line = f"{name:<12} {text}"
+        lines += [Variant(line) if name == "voters" else line] if text else []  # A terminal has the roles in the table.
     if path := (report.get("backup") or {}).get("path"):
         lines.append(Variant(f"{'':<12} {path}"))
     roles = find_roles(report.get("members"))
@@ -109,6 +111,7 @@ def format_report(report: dict[str, Any], now: float) -> CommandResult:
         degraded_if(problems),
         [*header, ""],
         screen=Table(("head", "state", "role", "heard by", Extra("version")), screen),
+        summary=summary,
     )
 
 
