@@ -43,6 +43,8 @@ class _Turn:
     """It was skipped, although it may run the services."""
     culprit: str | None = None
     """The service that failed."""
+    journal: Sequence[str] = ()
+    """Its last lines."""
 
     @property
     def is_serving(self) -> bool:
@@ -155,11 +157,13 @@ def _restart(arguments: Namespace, turn: _Turn) -> None:
             restarted[name] = before
         elif not service.get("left_out") and (step["result"] != "skipped" or before.get("status") == "up"):
             turn.result, turn.culprit, turn.detail = FAILED, name, f"{name}: {step['detail'] or step['result']}"
+            turn.journal = step.get("journal", ())
             return
     limit = DEFAULT_WAIT if arguments.wait is None else arguments.wait
     settle = DEFAULT_SETTLE if arguments.settle is None else arguments.settle
     if restarted and (problem := wait_until_ready(turn.agent, restarted, limit=limit, settle=settle)):
         turn.result, turn.culprit, turn.detail = FAILED, problem.name, f"{problem.name} is not ready: {problem.reason}"
+        turn.journal = problem.journal
     else:
         turn.result, turn.detail = READY if restarted else SKIPPED, "; ".join(notes)
 
@@ -172,7 +176,7 @@ def _summarize(turns: Sequence[_Turn]) -> CommandResult:
         for turn in untouched:
             turn.detail = f"{failed.label} failed before its turn"
         lines.append(f"Stopped at {failed.label}." + (f" Not touched: {_labels(untouched)}." if untouched else ""))
-        lines += [Verbatim(line) for service in failed.answer for line in service["actions"][0].get("journal", ())]
+        lines += map(Verbatim, failed.journal)
         if failed.culprit:
             lines.append(failed.direct(f"To see why: {logs_command([failed.culprit])}"))
     is_incomplete = any(turn.needs_attention for turn in turns) or not any(turn.result == READY for turn in turns)

@@ -78,7 +78,7 @@ def run_action(arguments: Namespace) -> CommandResult:
         services = request(arguments.agent, "POST", "/head/services", body, doing=doing, partial=(502, 504)).data
     steps = [(service, step) for service in services for step in service["actions"]]
     results = {step["result"] for service, step in steps if not service.get("left_out")}
-    failed = {service["name"]: None for service, step in steps if step["result"] not in ("done", "skipped")}
+    failed = [(service, step) for service, step in steps if step["result"] not in ("done", "skipped")]
     lines = [] if results else ["Nothing was done. To include a service that was skipped, name it."]
     down_again = _find_down_again(arguments, services)
     _add_last_lines(arguments, [service for service in services if service["name"] in down_again])
@@ -87,7 +87,7 @@ def run_action(arguments: Namespace) -> CommandResult:
         for name in down_again
     ]
     lines += [Verbatim(f"{service['name']}: {line}") for service, step in steps for line in step.get("journal", ())]
-    if names := [*failed, *down_again]:
+    if names := [*(service["name"] for service, step in failed if _may_have_logged(service, step)), *down_again]:
         lines.append(f"To see why: {logs_command(names)}")
     return CommandResult(
         services,
@@ -107,6 +107,12 @@ def run_action(arguments: Namespace) -> CommandResult:
         ExitStatus.FAILED if failed else degraded_if(down_again or "skipped" in results or not results),
         changed=any(step.get("changed", step["result"] != "skipped") for _, step in steps),
     )
+
+
+def _may_have_logged(service: dict[str, Any], step: dict[str, Any]) -> bool:
+    """Return whether the journal of the service can explain a failed action."""
+    is_refused = step["result"] == "unsupported" or service.get("state") == "masked"
+    return not is_refused and step["action"] not in ("enable", "disable")
 
 
 @contextmanager

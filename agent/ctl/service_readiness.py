@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any
 
 from agent.config.system_files import ETCD_UNIT, SERVICE_UNIT
@@ -23,6 +23,8 @@ class NotReady:
     name: str
     reason: str
     is_final: bool = False
+    journal: tuple[str, ...] = ()
+    """The last lines of its program, if that has ended."""
 
 
 def judge_process(details: Mapping[str, Any], since: str | None, *, was_up: bool) -> NotReady | None:
@@ -81,7 +83,7 @@ def _examine(agent: AgentEndpoint, name: str, old: Mapping[str, Any], active_sin
         if service["unit"] == SERVICE_UNIT and service["since"] == old.get("since"):  # It restarts after its answer.
             return NotReady(name, "it has not restarted")
         if problem := judge_process(details, active_since.get(name), was_up=old.get("status") == "up"):
-            return problem
+            return replace(problem, journal=tuple(details.get("journal", ())))
         if service["active_state"] != "active":
             return None
         active_since[name] = service["since"]

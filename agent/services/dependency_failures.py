@@ -27,6 +27,10 @@ class DependencyFailures:
         """Return whether bound units may still be stopping."""
         return bool(self._ended_units)
 
+    def reason(self, name: str) -> str:
+        """Why a unit is down, if it waits for a required unit. Otherwise empty."""
+        return "a unit that it requires was down" if name in self._saved.state.waiting else ""
+
     def on_boot(self, units: Mapping[str, Unit]) -> None:
         """Remember the units that are down after a boot. A required unit may have failed before."""
         self._never_run = {

@@ -80,7 +80,7 @@ class ServiceStates:
             triggers=tuple(trigger for trigger in self.triggers if unit.name in trigger.starts),
             health=self._health(unit),
             permission=self._permissions.of(unit),
-            no_restart_reason=decision.reason if decision else "",
+            no_restart_reason=decision.reason if decision else restarter.dependency_failures.reason(unit.name),
             will_restart=restarter.next_restart(unit.name) is not None,
             reached_limit=restarter.reached_limit(unit.name),
             # The agent restarts itself, for example after joining a cluster. While it answers, it does not crash.

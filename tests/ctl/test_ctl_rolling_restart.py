@@ -157,3 +157,8 @@ def test_the_options_need_each_other(tmp_path: Path, words: list[str]) -> None:
 def test_only_the_process_of_the_restart_counts(fields: dict[str, str], verdict: str) -> None:
     problem = judge_process(details(**fields), "1", was_up=True)
     assert ("ready" if problem is None else "failed" if problem.is_final else "wait") == verdict
+
+
+def test_a_program_that_ends_after_its_restart_has_its_last_lines_shown(cluster: Cluster) -> None:
+    cluster.after[ONE] = ok(details(active_state="failed") | {"journal": ["dns.conf line 3: bad option"]})
+    assert "dns.conf line 3: bad option" in cluster.run().stdout.splitlines()

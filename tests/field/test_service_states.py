@@ -243,3 +243,21 @@ def test_a_start_that_ends_a_wait_for_a_restart_is_watched(units: UnitFiles) -> 
     start = ctl(units, "--json", "services", "start", "clusterware-again", "--settle", "5")
 
     assert (start.returncode in (1, 3), json.loads(start.stdout)[0]["changed"]) == (True, True)
+
+
+def test_a_service_is_down_because_a_required_one_has_failed(units: UnitFiles) -> None:
+    units.add("clusterware-base", "Type=notify\nExecStart=/bin/false", install="")
+    units.add("clusterware-top", unit="Requires=clusterware-base.service\nAfter=clusterware-base.service")
+
+    assert ctl(units, "services", "enable", "--now", "clusterware-top").returncode == 1
+
+    wait_for(lambda: "a unit that it requires" in units.row("clusterware-top")["reason"], "the reason")
+    assert "has not tried it" not in ctl(units, "services", "status", "clusterware-top").stdout
+
+
+def test_an_action_that_runs_no_program_does_not_point_to_the_journal(units: UnitFiles) -> None:
+    units.add("clusterware-plain", install="")
+
+    for verb in ("enable", "reload"):
+        done = ctl(units, "services", verb, "clusterware-plain")
+        assert (done.returncode, "services logs" in done.stdout) == (1, False), done.stdout
