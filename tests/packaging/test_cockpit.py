@@ -1,6 +1,6 @@
 """The page for Cockpit, in a real browser that logs in to Cockpit on a head of a cluster of three.
 
-The test also makes the README's picture: build/cockpit.png, of which docs/cockpit.png is a copy.
+The test also makes build/cockpit.png. The README's picture is such a one, cut below the images, with 128 colours.
 """
 
 from __future__ import annotations
@@ -114,7 +114,7 @@ def test_a_service_is_stopped_in_the_table_and_started_where_it_is_missed(page: 
     expect(row.locator(".badge.failed")).to_have_text("stopped")
     expect(row.locator("code")).to_have_text("cw-headctl services start clusterware-dhcpd")
     assert head.show("clusterware-dhcpd", "ActiveState") == "inactive"
-    page.screenshot(path=CHECKOUT / "build/cockpit.png")
+    page.screenshot(path=CHECKOUT / "build/cockpit.png", full_page=True)
 
     finding.get_by_role("button", name="Start").click()
     expect(page.get_by_role("heading", name="Everything is well")).to_be_visible()
