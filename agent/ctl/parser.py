@@ -5,7 +5,7 @@ and subcommands. Only the module of the given command is imported: all of them w
 
 To add a command, write a function that takes the parsed arguments and returns a CommandResult, and add it with
 `add_command`. If it can change something, each of its results says whether it has `changed`.
-Describe its `--json` in docs/cw-headctl.md.
+Describe its `--json` in docs/json.md.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from agent.base.forms import FormError, parse_duration
 from agent.ctl.result import CommandResult, ExitStatus
 
 COMMANDS = {
-    "status": "Show this head and the cluster on one screen, the worst first",
+    "status": "Show this head and the cluster on one screen, with what to act on",
     "doctor": "Say what is wrong and what to do, also when no agent answers",
     "logs": "Show the newest lines of the agent's journal on this head",
     "report": "Write findings, configuration and journals of all heads to one archive for support (root only)",

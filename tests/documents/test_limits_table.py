@@ -1,4 +1,4 @@
-"""The table in docs/limits.md has the limits of the code."""
+"""The tables in docs/limits.md have the limits of the code."""
 
 from __future__ import annotations
 
@@ -111,7 +111,7 @@ LIMITS = {
 
 
 def test_table_has_the_limits_of_the_code():
-    rows = re.findall(r"^\| (.+?) \| (.+?) \|", (ROOT / "docs/limits.md").read_text(), re.MULTILINE)[1:]
+    rows = re.findall(r"^\| (?!what \|)(.+?) \| (.+?) \|", (ROOT / "docs/limits.md").read_text(), re.MULTILINE)
     documented = {}
     for what, limit in rows:
         found = re.findall(r"(\d+) ?([A-Za-z]*)", limit.replace(",", ""))
