@@ -30,18 +30,21 @@ class PeerStatus:
         """Ask each other head that is up which files are missing there. Heads that do not answer are left out."""
         heads = self._registry.members.heads.items()
         others = [uid for uid, head in heads if head.url and uid != self._registry.self_uid]
-        answers = await asyncio.gather(*(self._query(uid) for uid in others if self._state(uid) is HeadState.UP))
+        up = [uid for uid in others if self._state(uid) is HeadState.UP]
+        answers = await asyncio.gather(*(ask_missing_files(self._peers, uid, _TIMEOUT) for uid in up))
         return [answer for answer in answers if answer is not None]
 
     def _state(self, uid: str) -> HeadState:
         return self._heads.observed_view().statuses.get(uid, HeadStatus(HeadState.UNKNOWN)).state
 
-    async def _query(self, uid: str) -> set[str] | None:
-        path = "/head/files/missing"
-        try:
-            response = await self._peers.request(uid, "GET", path, timeout=_TIMEOUT, largest=MAX_LIST_RESPONSE_BYTES)
-        except AgentError:
-            return None
-        if response.status != 200 or not isinstance(response.data, list):
-            return None
-        return {str(missing["filename"]) for missing in response.data}
+
+async def ask_missing_files(peers: PeerClient, uid: str, timeout: float) -> set[str] | None:
+    """Return the files that a head lacks, or None without an answer. An agent of 0.2 has this route too."""
+    path = "/head/files/missing"
+    try:
+        response = await peers.request(uid, "GET", path, timeout=timeout, largest=MAX_LIST_RESPONSE_BYTES)
+    except AgentError:
+        return None
+    if response.status != 200 or not isinstance(response.data, list):
+        return None
+    return {str(missing["filename"]) for missing in response.data}

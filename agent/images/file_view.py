@@ -63,6 +63,8 @@ class FileView:
     """False on the platform's store, to which the agent adds no file."""
     is_complete: bool = True
     """False if the objects could not be read. Then `filenames` are those that other heads have named."""
+    lacking_on_0_2: Mapping[str, Collection[str]] = field(default_factory=dict)
+    """The files that heads with version 0.2.0 lack. Such a head does not tell which ones it has."""
 
     def __iter__(self) -> Iterator[FileHolders]:
         """Yield the holders of each file."""
@@ -75,6 +77,8 @@ class FileView:
             holding = self._last_said(uid, filename)
             if head.answered and holding is not None:
                 groups = [holding.value]
+            elif filename in self.lacking_on_0_2.get(uid, ()):
+                groups = ["missing"]
             else:
                 groups = ["unknown", "last_had"] if holding is Holding.PRESENT else ["unknown"]
             for group in groups:

@@ -41,7 +41,7 @@ class HolderFacts:
     view: FileView
     now: datetime
     own_objects: Container[str] = ()
-    """The files that the agent's records name. `files sync` copies no others."""
+    """The files that the agent's records name. `files sync` copies no others, and no directory."""
     with_checksum: Container[str] = ()
     """Those of them that `files sync` can repair."""
     referenced: int = 0
@@ -67,7 +67,8 @@ async def _examine(
         view, named, _ = await asyncio.gather(holders.survey(), catalog.files(), recheck)
     except Unavailable:
         return DoctorCheckResult([], is_complete=False)  # The database has a finding of its own.
-    facts = HolderFacts(view, clock.now(), named, {name for name, file in named.items() if file.checksum})
+    own_files = {name for name in named if not name.endswith("/")}
+    facts = HolderFacts(view, clock.now(), own_files, {name for name in own_files if named[name].checksum})
     objects = []
     if has_store:
         facts = replace(
@@ -194,6 +195,8 @@ def _advise(
     sources = " or ".join(sorted({source for file in available for source in file.present}))
     if not view.can_sync:
         return _PLATFORM_TODO.format(sources=sources), None
+    if uid in view.lacking_on_0_2:
+        return f"its agent is older than 0.3.0, and fetches no file: upgrade it, or copy them from {sources}", None
     if not any(file.filename in syncable for file in available):
         return f"copy them from {sources} into the store; the objects: {ctl} files missing", None
     return f"run `{ctl} files sync`", f"{ctl} files sync"
@@ -221,6 +224,8 @@ def _list_with_sources(view: FileView, files: Sequence[FileHolders]) -> str:
 def _describe_failure(view: FileView, uid: str, files: Sequence[FileHolders]) -> str:
     failures = view.inventories[uid].failures if uid in view.inventories else {}
     reason = next((failures[file.filename] for file in files if file.filename in failures), None)
+    if reason and uid != view.self_uid and "cw-headctl" in reason:
+        reason += f" (run that on {view.heads[uid].name})"
     return f"; the last fetch failed: {reason}" if reason else ""
 
 

@@ -17,6 +17,7 @@ from agent.base.errors import AgentError, Unavailable
 from agent.base.formatting import rfc3339
 from agent.base.persistent_state import PersistentState
 from agent.config import LiveConfig
+from agent.heads.peer_status import ask_missing_files
 from agent.heads.sole_files import SoleFiles
 from agent.images.file_view import FileView, HeadAnswer, Inventory
 from agent.images.inventory import MAX_INVENTORY_BYTES, InventoryAnswer, OwnFiles
@@ -82,11 +83,15 @@ class Holders:
             if not head.witness and (head.version or uid == members.self_uid)
         }
         others = [uid for uid in heads if uid != members.self_uid]
-        (filenames, own, own_reason), answers = await asyncio.gather(
+        # An agent of 0.2 would ask the platform for each answer.
+        old = [uid for uid in others if heads[uid].runs_0_2 and not self._live.config.files.platform_url]
+        old = [uid for uid in old if uid in states and states[uid].state is HeadState.UP]
+        (filenames, own, own_reason), answers, lacking = await asyncio.gather(
             self._look_here(timeout, has_store=members.self_uid in heads),
             asyncio.gather(
                 *(self._ask(uid, heads[uid], states[uid].state if uid in states else None, timeout) for uid in others)
             ),
+            asyncio.gather(*(ask_missing_files(self._peers, uid, timeout) for uid in old)),
         )
         reasons = {members.self_uid: own_reason, **dict(zip(others, answers, strict=True))}
         self._remembered = {uid: last for uid, last in self._remembered.items() if uid in others}
@@ -107,6 +112,7 @@ class Holders:
             inventories,
             can_sync=not self._live.config.store_from_platform,
             is_complete=is_complete,
+            lacking_on_0_2={uid: names or () for uid, names in zip(old, lacking, strict=True)},
         )
         return self.last
 
@@ -176,7 +182,7 @@ class Holders:
         """Ask a head, and remember its answer. Returns why there is none."""
         if state is HeadState.DOWN or (state is HeadState.SUSPECT and timeout <= QUICK_TIMEOUT):
             return f"it is {state}"
-        if (head.version or "").startswith("0.2."):
+        if head.runs_0_2:
             return "its agent is older than 0.3.0"
         last = self._remembered.get(uid)
         path = f"{INVENTORY_PATH}?{urlencode({'known': last.digest})}" if last else INVENTORY_PATH

@@ -37,7 +37,6 @@ FIRST_DELAY = 2.0
 """Seconds after the start. By then the first search has usually asked the platform."""
 _PAUSE_FACTOR = 20
 """A look at many objects takes time. The pause after it is so many times as long, also if objects change."""
-_OLD_VERSION = "0.2.0"
 
 
 @dataclass(frozen=True, slots=True)
@@ -103,7 +102,7 @@ class ImageWatch:
             releases = await list_releases(self._store, with_marks=True)  # Later, so that it has each use that ended.
             unused, members = await asyncio.to_thread(find_unused, objects), self._members()
             self.counts = count_objects(objects, len(unused))
-            has_old_head = any(head.version == _OLD_VERSION for head in members.heads.values())
+            has_old_head = any(head.runs_0_2 for head in members.heads.values())
             look = Look(self._clock.now().timestamp(), self._clock.monotonic(), members.cluster, has_old_head)
             min_age = self._live.config.files.min_age
             ages = await asyncio.to_thread(

@@ -187,6 +187,21 @@ async def test_sync_says_why_no_head_can_send_a_file(heads: list[Daemon]) -> Non
     assert (await files(two, "sync", "--rate", "5")).returncode == 2
 
 
+async def test_a_directory_does_not_stop_a_sync(heads: list[Daemon]) -> None:
+    one, two, _ = heads
+    file = File(name="beside.img")
+    file.put(one)
+    await file.record(one, two)
+    (one.directory / "store/repo").mkdir()
+    for head in (one, two):
+        await head.data("POST", "/repos", {"name": "local", "urls": [f"file://{head.directory}/store/repo/"]})
+    result = await outcomes(two, "sync")
+    for head in (one, two):
+        await head.data("DELETE", "/repo/local")
+    assert result[file.name]["action"] == "fetched"
+    assert "a directory. Copy it with rsync" in result["repo/"]["reason"]
+
+
 async def test_a_repair_asks_and_keeps_the_displaced_file(heads: list[Daemon]) -> None:
     one, two, _ = heads
     file = File(name="sub/repair.img")
@@ -222,6 +237,14 @@ async def test_a_file_that_differs_stays_without_a_good_copy_or_a_checksum(heads
     assert (await holders(one, file))["damaged"] == [one.uid]  # The source has learnt of it.
     file.put(one)
     assert (await holders(one, file))["present"] == [one.uid]
+
+
+async def test_a_copy_that_is_too_long_does_not_count_as_whole(heads: list[Daemon]) -> None:
+    _, two, _ = heads
+    file = File(name="long.img")
+    file.at(two).write_bytes(file.content + b"more")
+    await file.record(two)
+    await eventually(lambda: holders(two, file), lambda seen: seen["damaged"] == [two.uid], seconds=LONG)
 
 
 async def test_a_damaged_copy_that_is_in_use_is_replaced_later_without_a_second_transfer(heads: list[Daemon]) -> None:

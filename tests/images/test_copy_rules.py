@@ -146,6 +146,23 @@ async def test_a_verdict_lasts_until_the_file_or_its_record_changes(head):
     assert await head.service.damaged() == set()
 
 
+async def test_a_known_copy_is_damaged_when_its_record_gets_another_checksum(head):
+    """So it is after a `cp` and `images set` on another head."""
+    (head.root / "f").write_bytes(b"old")
+    await head.checker.check(await head.record("f", b"old"), "changed")
+    await head.record("f", b"new")
+    assert await head.service.damaged() == {"f"}
+
+
+async def test_a_record_may_go_while_its_file_is_checked(head):
+    (head.root / "f").write_bytes(b"1")
+    check = asyncio.create_task(head.checker.check(await head.record("f", b"1"), "recorded"))
+    while not check.done():
+        await head.checker.forget_others(())
+        await asyncio.sleep(0)
+    assert check.result().filename == "f"
+
+
 async def test_a_head_that_was_off_keeps_the_replaced_file_until_the_last_successor_is_verified(head):
     await head.record("first", b"1")
     await head.kept.awaited()

@@ -15,6 +15,7 @@ from agent.records.record_store import Put
 from tests.support.file_holders import ONE, THREE, TWO, ThreeStores
 from tests.support.memory_state import MemoryState
 from tests.support.memory_store import MemoryStore
+from tests.support.peers import answers
 
 CHECKSUM = "sha256:" + "0" * 64
 
@@ -110,6 +111,29 @@ async def test_a_file_that_an_old_head_may_have_is_no_failure(heads: ThreeStores
     (finding,) = await status(heads, ONE)
     assert (finding.level, finding.command) == (Level.WARNING, None)
     assert "head3 could not be asked (its agent is older than 0.3.0)" in finding.detail
+
+
+async def test_an_old_head_that_lacks_a_file_is_named(heads: ThreeStores) -> None:
+    heads.add("a", ONE, TWO)
+    heads.change(THREE, version="0.2.0")
+    heads.peers.heads[THREE] = answers([{"filename": "a", "field": "content.filename"}])
+    (finding,) = await status(heads, ONE)
+    assert (finding.detail, finding.command) == ("head3 lacks 1 file: a (whole on head1, head2)", None)
+    assert finding.todo.startswith("its agent is older than 0.3.0, and fetches no file: upgrade it, or copy")
+
+
+async def test_a_sync_is_not_advised_for_a_directory(heads: ThreeStores) -> None:
+    heads.add("repo/", ONE, TWO)
+    heads.stores[ONE].put("repo", b"content")
+    (finding,) = [one for one in await status(heads, ONE) if one.subject == THREE]
+    assert (finding.command, finding.todo.split()[0]) == (None, "copy")
+
+
+async def test_the_advice_of_another_head_is_for_that_head(heads: ThreeStores) -> None:
+    heads.add("a", ONE, TWO)
+    heads.copies[THREE].failures["a"] = "To make room: cw-headctl files rm"
+    assert (await status(heads, ONE))[0].detail.endswith("cw-headctl files rm (run that on head3)")
+    assert (await status(heads, THREE))[0].detail.endswith("cw-headctl files rm")
 
 
 async def test_a_witness_lacks_nothing_and_names_the_others(heads: ThreeStores) -> None:

@@ -76,6 +76,22 @@ def test_an_old_head_accepts_the_records_that_a_new_one_shows(cluster):
         assert answer.status == 200, answer.body
 
 
+def test_a_new_head_names_the_old_ones_that_lack_an_upload(cluster):
+    old, new, late = cluster.heads
+    new.write("/root/image", "content")
+    new.run("cw-headctl", "images", "add", "uploaded", "/root/image")
+    (file,) = new.path("/srv/store").glob("uploaded.*")
+
+    def lacking():
+        return {one["subject"] for one in problems(new) if one["cause"] == "head-lacks-files"}
+
+    wait_for(lambda: lacking() == {old.uid, late.uid}, "both old heads to be named", 60, 0.5)
+    late.write(f"/srv/store/{file.name}", "content")
+    wait_for(lambda: lacking() == {old.uid}, "the copy to be seen", 60, 0.5)
+    assert "/head/files/missing" not in old.journal()
+    new.run("cw-headctl", "images", "rm", "uploaded", "--yes")
+
+
 def test_a_new_head_rotates_its_ca_beside_old_ones(cluster):
     cluster.heads[1].run("cw-headctl", "ca", "rotate", timeout=240)
 

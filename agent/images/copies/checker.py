@@ -6,7 +6,7 @@ import asyncio
 import errno
 import os
 import stat
-from collections.abc import Collection, Container
+from collections.abc import Collection, Container, Iterable, Mapping
 from concurrent.futures import Executor
 from contextlib import suppress
 from pathlib import Path
@@ -56,11 +56,15 @@ class Found(NamedTuple):
 
 
 class Measurement(Struct, frozen=True):
-    """The checksum of a file when it had this stamp. `differed`: from the recorded checksum at that time."""
+    """The checksum of a file when it had this stamp."""
 
     stamp: Stamp
     checksum: Checksum
-    differed: bool = False
+
+    def contradicts(self, file: NamedFile) -> bool:
+        """Return whether the file's records have another checksum of the same algorithm."""
+        recorded = file.checksum
+        return recorded is not None and recorded.algorithm == self.checksum.algorithm and recorded != self.checksum
 
 
 def judge(file: NamedFile, found: Found | None, last: Measurement | None) -> Outcome:
@@ -86,12 +90,11 @@ def judge(file: NamedFile, found: Found | None, last: Measurement | None) -> Out
     if known == file.checksum:
         return Outcome(name, CopyState.INTACT, size, str(known))
     # A chmod changes only the ctime, and repairs nothing.
-    known = last.checksum if last and last.stamp[:3] == found.stamp[:3] else None
-    if known and known.algorithm == file.checksum.algorithm and known != file.checksum:
+    if last and last.stamp[:3] == found.stamp[:3] and last.contradicts(file):
         reason = "its checksum is not the recorded one"
         if file.size not in (None, size):
             reason = f"it has {size} bytes instead of {file.size}"
-        return Outcome(name, CopyState.DAMAGED, size, str(known), reason=reason)
+        return Outcome(name, CopyState.DAMAGED, size, str(last.checksum), reason=reason)
     return Outcome(name, CopyState.UNCHECKED, size)
 
 
@@ -119,20 +122,20 @@ class Checker:
 
     async def check(self, file: NamedFile, reading: Reading) -> Outcome:
         """Return the state of a copy."""
-        measured = await self._load()
         found = (await self.find([file.filename])).get(file.filename)
-        if found and found.stamp and _must_read(file, found.stamp, measured.get(file.filename), reading):
+        last = (await self._load()).get(file.filename)
+        if found and found.stamp and _must_read(file, found.stamp, last, reading):
             try:
                 async with self._reading:
-                    await self._read(file, found.path)
+                    last = await self._read(file, found.path)
             except AgentError as err:
                 cause = Cause.CHANGED if err.code == "changed" else Cause.STORE
                 return Outcome(file.filename, CopyState.UNKNOWN, found.stamp.size, cause=cause, reason=err.reason)
             found = (await self.find([file.filename])).get(file.filename)
-            if found and found.stamp != measured[file.filename].stamp:
+            if found and found.stamp != last.stamp:
                 reason = "it changed while it was read"
                 return Outcome(file.filename, CopyState.UNKNOWN, cause=Cause.CHANGED, reason=reason)
-        return judge(file, found, measured.get(file.filename))
+        return judge(file, found, last)
 
     async def look(self, files: Collection[NamedFile]) -> dict[str, CopyState]:
         """Return the states of copies, without reading any."""
@@ -143,21 +146,28 @@ class Checker:
         """Return whether the checksum of any file is remembered."""
         return bool(await self._load())
 
-    async def differing(self) -> list[str]:
-        """Return the files that differed from their records when they were last read."""
-        return [filename for filename, last in (await self._load()).items() if last.differed]
+    async def differing(self, files: Mapping[str, NamedFile]) -> list[NamedFile]:
+        """Return the files that had another checksum than the recorded one when they were last read."""
+        measured = await self._load()
+        return [files[name] for name, last in measured.items() if name in files and last.contradicts(files[name])]
+
+    async def of_wrong_size(self, files: Iterable[NamedFile]) -> list[NamedFile]:
+        """Return the files with a checksum whose copies have not the recorded size."""
+        sized = {file.filename: file for file in files if file.checksum and file.size is not None}
+        found = await self.find(sized)
+        return [sized[name] for name, one in found.items() if one.stamp and one.stamp.size != sized[name].size]
 
     async def last_stamp(self, filename: str) -> Stamp | None:
         """Return the stamp that a file had when it was last read."""
         last = (await self._load()).get(filename)
         return last.stamp if last else None
 
-    async def remember(self, file: NamedFile, status: os.stat_result, checksum: Checksum) -> None:
-        """Keep the checksum of a file that had this status."""
+    async def remember(self, file: NamedFile, status: os.stat_result, checksum: Checksum) -> Measurement:
+        """Keep and return the checksum of a file that had this status."""
         measured = await self._load()
-        new = Measurement(Stamp.of(status), checksum, file.checksum not in (None, checksum))
+        new = Measurement(Stamp.of(status), checksum)
         old, measured[file.filename] = measured.get(file.filename), new
-        if new.differed and not (old and old.differed and old.checksum == checksum):
+        if new.contradicts(file) and not (old and old.checksum == checksum):
             log.warning(
                 "File differs from its checksum",
                 filename=file.filename,
@@ -166,8 +176,9 @@ class Checker:
                 todo="unless it was changed on purpose, run: cw-headctl files sync",
             )
         self._is_saved &= old == new
-        if new.differed or (old and old.differed):  # To lose any other checksum costs only a second reading.
+        if any(one and one.contradicts(file) for one in (old, new)):  # To lose another costs only a second reading.
             await self.save()
+        return new
 
     async def forget_others(self, filenames: Container[str]) -> None:
         """Forget the checksums of all other files."""
@@ -186,7 +197,7 @@ class Checker:
                 except Unavailable:
                     self._is_saved = False
 
-    async def _read(self, file: NamedFile, path: str) -> None:
+    async def _read(self, file: NamedFile, path: str) -> Measurement:
         try:
             async with open_stored_file(self._root, path) as stored:
                 self.progress = progress = FileProgress(file.filename, "check", total=stored.size)
@@ -194,7 +205,7 @@ class Checker:
                 checksum = await stored.checksum(algorithm, lambda done: setattr(progress, "done", done))
         finally:
             self.progress = None
-        await self.remember(file, stored.status, checksum)
+        return await self.remember(file, stored.status, checksum)
 
     async def _load(self) -> dict[str, Measurement]:
         if self._measured is None:

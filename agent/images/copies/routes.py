@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
-from collections.abc import Iterable
 from typing import Annotated, Literal
 
 from msgspec import Meta, Struct
@@ -11,7 +9,6 @@ from msgspec import Meta, Struct
 from agent.config import LiveConfig
 from agent.config.values import MIN_RATE, duration
 from agent.files.disk.stored_file import open_stored_file
-from agent.files.typed_names import names_in_store
 from agent.images.copies.jobs import DEFAULT_WAIT, Jobs, JobStatus
 from agent.images.copies.service import CopyService
 from agent.images.copies.sources import CONTENT_PATH, JOBS_PATH, VERIFY_PATH
@@ -56,10 +53,10 @@ async def send_copy(request: RequestContext, copies: CopyService, live: LiveConf
 
 
 @Route("POST", VERIFY_PATH, RouteAccess.KNOWN_HEAD, body=VerifyRequest, body_optional=True, data=JobStatus, status=202)
-async def start_verify(request: RequestContext, copies: CopyService, jobs: Jobs, live: LiveConfig) -> Result:
+async def start_verify(request: RequestContext, copies: CopyService, jobs: Jobs) -> Result:
     """Start a job that compares this head's files with their recorded checksums."""
     body = await request.body_as(VerifyRequest, optional=True)
-    job = await copies.verify_job(await _names_in_store(live, body.filenames), body.read)
+    job = await copies.verify_job(body.filenames, body.read)
     return Result(await jobs.start(job), status=202)
 
 
@@ -73,15 +70,14 @@ async def start_verify(request: RequestContext, copies: CopyService, jobs: Jobs,
     data=JobStatus,
     status=202,
 )
-async def start_sync(request: RequestContext, copies: CopyService, jobs: Jobs, live: LiveConfig) -> Result:
+async def start_sync(request: RequestContext, copies: CopyService, jobs: Jobs) -> Result:
     """Start a job that fetches missing files from other heads, and repairs the named ones."""
     body = await request.body_as(SyncRequest, optional=True)
     if body.rate and body.rate < MIN_RATE:
         raise invalid_field("rate", f"must be at least {MIN_RATE} bytes a second, or 0 for no limit")
-    filenames, repairs = await _names_in_store(live, body.filenames), await _names_in_store(live, body.repair)
-    if repairs:
-        request.audit_fields["filename"] = repairs
-    job = await copies.sync_job(filenames, set(repairs), body.rate, dry_run=request.flag("dry_run"))
+    if body.repair:
+        request.audit_fields["filename"] = list(body.repair)
+    job = await copies.sync_job(body.filenames, body.repair, body.rate, dry_run=request.flag("dry_run"))
     return Result(await jobs.start(job), status=202)
 
 
@@ -98,16 +94,12 @@ async def cancel_job(request: RequestContext, jobs: Jobs) -> Result:
     return Result(await jobs.cancel(request.path_param("job")))
 
 
-async def _names_in_store(live: LiveConfig, typed: Iterable[str]) -> list[str]:
-    return await asyncio.to_thread(names_in_store, typed, live.config.files.root)
-
-
 def routes(copies: CopyService, jobs: Jobs, live: LiveConfig) -> list[Route]:
     """Return the routes about this head's copies."""
     return [
         send_copy.bind(copies, live),
-        start_verify.bind(copies, jobs, live),
-        start_sync.bind(copies, jobs, live),
+        start_verify.bind(copies, jobs),
+        start_sync.bind(copies, jobs),
         show_job.bind(jobs),
         cancel_job.bind(jobs),
     ]

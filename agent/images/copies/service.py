@@ -14,6 +14,7 @@ from agent.config import LiveConfig
 from agent.files.file_store import FileStore
 from agent.files.references import References
 from agent.files.trash import TrashService
+from agent.files.typed_names import names_in_store
 from agent.images.copies.catalog import Catalog, NamedFile, list_named_files
 from agent.images.copies.checker import Checker, Reading, Stamp
 from agent.images.copies.fetcher import Fetcher
@@ -100,12 +101,11 @@ class CopyService:
         return await asyncio.to_thread(list_named_files, await self._references.objects(cached=cached), files.root)
 
     async def damaged(self) -> set[str]:
-        """Return the files that differed from their checksums, and have not changed since."""
-        if not (differing := await self._checker.differing()):
+        """Return the files that had other checksums than the recorded ones, and have not changed since."""
+        if not await self._checker.has_checksums():
             return set()
-        files = await self.named_files()
-        states = await self._checker.look([files[name] for name in differing if name in files])
-        self.settled.set()  # A copy with the old size and time may have been put over one.
+        if states := await self._checker.look(await self._checker.differing(await self.named_files())):
+            self.settled.set()  # A copy with the old size and time may have been put over one.
         return {name for name, state in states.items() if state is CopyState.DAMAGED}
 
     def progress(self, filename: str) -> FileProgress | None:
@@ -117,10 +117,11 @@ class CopyService:
         """Return a job that checks these files, or all. Raises Conflict and NotFound."""
         self.check_has_store()
         files = await self.named_files(cached=False)
-        return Job(_select(files, filenames), lambda filename: self._checker.check(files[filename], reading))
+        selected = _select(files, await self._as_named(files, filenames))
+        return Job(selected, lambda filename: self._checker.check(files[filename], reading))
 
     async def sync_job(
-        self, filenames: Sequence[str], repairs: Collection[str], rate: int | None, *, dry_run: bool
+        self, filenames: Sequence[str], repairs: Sequence[str], rate: int | None, *, dry_run: bool
     ) -> Job:
         """Return a job that fetches these files, or all, and replaces those of `repairs` that are damaged.
 
@@ -128,7 +129,8 @@ class CopyService:
         """
         self.check_may_add()
         files = await self._catalog.files()
-        selected = _select(files, filenames)
+        selected = _select(files, await self._as_named(files, filenames))
+        repairable = set(await self._as_named(files, repairs))
         if dry_run:
             return Job(selected, lambda filename: self._checker.check(files[filename], "changed"))
 
@@ -136,7 +138,7 @@ class CopyService:
             if rate is not None:
                 self._rates[filename] = rate  # It also applies to a transfer that is running.
             try:
-                outcome = await self.bring(filename, may_repair=filename in repairs)
+                outcome = await self.bring(filename, may_repair=filename in repairable)
             finally:
                 self._rates.pop(filename, None)
             if outcome is not None and outcome is self.failures.get(filename):
@@ -175,6 +177,11 @@ class CopyService:
             await self._parts.sweep(
                 [file for file in files if states[file.filename] in (CopyState.MISSING, CopyState.DAMAGED)]
             )
+
+    async def _as_named(self, files: Mapping[str, NamedFile], typed: Sequence[str]) -> list[str]:
+        """Return the names as objects have them. People also type `./`, or the path of the store."""
+        plain = await asyncio.to_thread(names_in_store, typed, self._live.config.files.root)
+        return [name if name in files else other for name, other in zip(typed, plain, strict=True)]
 
     async def _bring(self, file: NamedFile, *, may_repair: bool) -> Outcome:
         name = file.filename

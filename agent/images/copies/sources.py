@@ -38,7 +38,7 @@ def rank_sources(members: ClusterMembers, states: Mapping[str, HeadStatus]) -> t
         state = states[uid].state if uid in states else HeadState.UNKNOWN
         if state is HeadState.DOWN:
             skipped[uid] = "it is down"
-        elif (head.version or "").startswith("0.2."):
+        elif head.runs_0_2:
             skipped[uid] = _TOO_OLD
         else:
             ranked.append((state in _SILENT_STATES, random.random(), uid))
@@ -89,6 +89,8 @@ class Sources:
         for copy in job.files:
             if copy.state in _REFUSALS:
                 raise Unavailable(_REFUSALS[copy.state])
+            if copy.state is CopyState.UNCHECKED and copy.size is None:
+                raise Unavailable("its copy is no regular file, but for example a directory. Copy it with rsync")
             if (checksum := parse_checksum(copy.chksum)) and copy.size is not None and 0 <= copy.size < 2**63:
                 return checksum, copy.size
         raise Unavailable("it cannot read its copy, or that is not a regular file in its store")
