@@ -154,6 +154,17 @@ async def test_a_known_copy_is_damaged_when_its_record_gets_another_checksum(hea
     assert await head.service.damaged() == {"f"}
 
 
+async def test_a_copy_that_another_file_has_replaced_is_read_again(head):
+    """For example by the damaged one, back from the trash."""
+    (head.root / "f").write_bytes(b"good")
+    (head.root / "other").write_bytes(b"evil")
+    file = await head.record("f", b"good")
+    await head.checker.check(file, "changed")
+    assert await head.checker.doubtful([file]) == []
+    (head.root / "other").rename(head.root / "f")
+    assert await head.checker.doubtful([file]) == [file]
+
+
 async def test_a_record_may_go_while_its_file_is_checked(head):
     (head.root / "f").write_bytes(b"1")
     check = asyncio.create_task(head.checker.check(await head.record("f", b"1"), "recorded"))

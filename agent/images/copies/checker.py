@@ -151,11 +151,16 @@ class Checker:
         measured = await self._load()
         return [files[name] for name, last in measured.items() if name in files and last.contradicts(files[name])]
 
-    async def of_wrong_size(self, files: Iterable[NamedFile]) -> list[NamedFile]:
-        """Return the files with a checksum whose copies have not the recorded size."""
-        sized = {file.filename: file for file in files if file.checksum and file.size is not None}
-        found = await self.find(sized)
-        return [sized[name] for name, one in found.items() if one.stamp and one.stamp.size != sized[name].size]
+    async def doubtful(self, files: Iterable[NamedFile]) -> list[NamedFile]:
+        """Return the files with a checksum whose copies have a wrong size, or were written since they were read."""
+        measured, known = await self._load(), {file.filename: file for file in files if file.checksum}
+
+        def is_doubtful(file: NamedFile, stamp: Stamp) -> bool:
+            last = measured.get(file.filename)
+            return last.stamp[:3] != stamp[:3] if last else file.size not in (None, stamp.size)
+
+        found = await self.find(known)
+        return [known[name] for name, one in found.items() if one.stamp and is_doubtful(known[name], one.stamp)]
 
     async def last_stamp(self, filename: str) -> Stamp | None:
         """Return the stamp that a file had when it was last read."""

@@ -102,7 +102,7 @@ class Upkeep:
             await _wait(self._must_look, _TICK if self._retries else next_look - time.monotonic())
 
     async def run_checks(self) -> None:
-        """Verify the files that replace others, have a wrong size, or were damaged and have changed. Never returns."""
+        """Verify the files that replace others, have a wrong size, or have changed. Never returns."""
         while True:
             self._service.settled.clear()
             with suppress(Unavailable):
@@ -116,7 +116,7 @@ class Upkeep:
             await _wait(self._service.settled, LOOK_INTERVAL)
 
     async def _review_checksums(self) -> None:
-        for file in await self._checker.of_wrong_size((await self._catalog.files()).values()):
+        for file in await self._checker.doubtful((await self._catalog.files()).values()):
             await self._checker.check(file, "changed")
         if await self._checker.has_checksums():
             files = await self._service.named_files()
