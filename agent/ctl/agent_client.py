@@ -31,6 +31,8 @@ _TOKEN_HINT = (
     "this needs a token. Log in there, or run here as root: cw-headctl token --lifespan 5min --permissions HeadsRead "
     "(to change something: HeadsRead,HeadsWrite). Then pass the token with --token-file"
 )
+_OBJECT_ROUTES = ("/image", "/bootconfig", "/repo")
+_OBJECTS_HINT = "this needs a token for them. All heads have the same objects, so leave out --head"
 _VERSION_HINT = ". The agent may have another version than this command. To compare them: cw-headctl doctor"
 _HINTS = {
     "internal": DOCTOR_HINT,
@@ -114,6 +116,8 @@ def request(
         raise
     finally:
         connection.close()
+    if response.status == 401 and agent.head and not agent.token and route.startswith(_OBJECT_ROUTES):
+        raise CliError(f"cannot {doing} of another head: {_OBJECTS_HINT}", ExitStatus.DENIED)
     envelope = parse_envelope(response.status, text, agent, doing, partial)
     add_missing_fields(route, envelope)
     return ApiResponse(envelope, response)

@@ -178,6 +178,17 @@ def test_a_missing_token_is_explained(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(
+    ("command", "route"), [("images", "/images"), ("bootconfigs", "/bootconfigs"), ("repos", "/repos")]
+)
+def test_objects_of_another_head_get_no_advice_for_a_token_that_would_be_refused(tmp_path, command, route):
+    with scripted(tmp_path, {**ANSWERS, f"GET {route}": refused(401, "Bearer")}) as agent:
+        done = ctl(agent.socket, "--head", "rack-b", command)
+    assert done.returncode == ExitStatus.DENIED
+    assert "leave out --head" in done.stderr
+    assert "HeadsRead" not in done.stderr
+
+
+@pytest.mark.parametrize(
     ("words", "text"),
     [
         ("--head 1 --all-heads services", "exclude each other"),
