@@ -11,12 +11,12 @@ from msgspec import Struct
 
 from agent.base.environment import Clock
 from agent.base.formatting import rfc3339
-from agent.base.shell import shell_quote
 from agent.files.disk_space import FileSummary, RemovableFiles
 from agent.files.file_service import FileService
 from agent.files.finder import SearchResult
 from agent.files.references import References, ReferenceSearch
 from agent.images.image_watch import ImageWatch, Sighting
+from agent.images.platform_commands import delete_image_command
 from agent.images.unused_images import (
     ImageKey,
     ImageUser,
@@ -181,7 +181,7 @@ def _describe_images(
             unused_since=None if seconds is None else rfc3339(now - timedelta(seconds=seconds)),
             frees=removable.freed_by(files.only_kept_by({key})) if is_unused else None,
             file_booted_by=files.booted_by.get(key),
-            command=f"cw-imgctl -i {shell_quote(image.uid)} delete" if is_unused and source == "platform" else None,
+            command=delete_image_command(image.uid) if is_unused and source == "platform" else None,
         )
 
     images = [describe(one) for one in sighting.objects if one.kind == Kind.IMAGE]
