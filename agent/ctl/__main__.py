@@ -7,8 +7,8 @@ import signal
 import sys
 
 from agent.ctl.dispatch import run_command
-from agent.ctl.json_output import asks_for_json, print_failure
-from agent.ctl.output import discard_output, eprint
+from agent.ctl.display.json_output import asks_for_json, print_failure
+from agent.ctl.display.output import discard_output, eprint
 from agent.ctl.parser import UsageExit, parse_arguments
 from agent.ctl.result import CliError, ExitStatus
 

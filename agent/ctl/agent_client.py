@@ -14,7 +14,7 @@ from typing import Any
 
 from agent.base.unix_socket import call_with_address
 from agent.ctl.compat import add_missing_fields
-from agent.ctl.output import eprint
+from agent.ctl.display.output import eprint
 from agent.ctl.result import CliError, ExitStatus, after_changes
 
 DEFAULT_TIMEOUT = 300.0

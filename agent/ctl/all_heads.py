@@ -9,9 +9,9 @@ from itertools import dropwhile
 from typing import Any
 
 from agent.ctl.agent_client import AgentEndpoint, request
+from agent.ctl.display.json_output import describe_failure
+from agent.ctl.display.output import confirm, eprint, format_count
 from agent.ctl.head_lookup import head_label
-from agent.ctl.json_output import describe_failure
-from agent.ctl.output import confirm, eprint, format_count
 from agent.ctl.result import CliError, CommandResult, ExitStatus, degraded_if
 from agent.ctl.screen import Table, Variant
 

@@ -15,8 +15,8 @@ from agent.base.shell import shell_quote
 from agent.config import ConfigError, load
 from agent.config.system_files import AGENT_UNIT
 from agent.ctl.agent_client import request
+from agent.ctl.display.output import eprint, format_count
 from agent.ctl.head_lookup import with_witnesses
-from agent.ctl.output import eprint, format_count
 from agent.ctl.result import CliError, CommandResult, ExitStatus, after_changes, degraded_if
 from agent.ctl.screen import sanitize
 from agent.log.message_ids import MESSAGE_IDS

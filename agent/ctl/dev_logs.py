@@ -11,7 +11,7 @@ from typing import Any, TextIO
 
 from agent.config.mode import DEV_LOG
 from agent.ctl.result import CliError, ExitStatus
-from agent.ctl.service_names import find_logged_units
+from agent.ctl.services.names import find_logged_units
 from agent.log.journal_query import DEFAULT_LINES, is_line_count
 
 _LEVELS = ("error", "warning", "info", "debug")

@@ -14,9 +14,9 @@ from agent.base.token_file import MAX_BYTES, find_token
 from agent.ctl.agent_client import AgentEndpoint, get_cluster_info, request
 from agent.ctl.all_heads import run_on_all_heads
 from agent.ctl.dev_agent import adapt_arguments
+from agent.ctl.display.json_output import with_changed
+from agent.ctl.display.output import print_result, set_head_namer
 from agent.ctl.head_lookup import HeadNamer, find_head
-from agent.ctl.json_output import with_changed
-from agent.ctl.output import print_result, set_head_namer
 from agent.ctl.parser import DEFAULT_SOCKET
 from agent.ctl.remote_advice import add_head_option, direct_to_head
 from agent.ctl.result import CliError, CommandResult, ExitStatus

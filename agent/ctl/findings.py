@@ -6,8 +6,8 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import fields
 from typing import Any
 
-from agent.ctl.output import format_count
-from agent.ctl.prose import split_commands
+from agent.ctl.display.output import format_count
+from agent.ctl.display.prose import split_commands
 from agent.ctl.screen import Command, UserText, Variant
 from agent.doctor.finding import Finding, FindingAction, Level
 

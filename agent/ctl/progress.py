@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
 from agent.ctl.agent_client import AgentEndpoint, request
-from agent.ctl.output import can_redraw, open_terminal
+from agent.ctl.display.output import can_redraw, open_terminal
 from agent.ctl.result import CliError
 from agent.ctl.screen import sanitize
 

@@ -7,8 +7,8 @@ from dataclasses import replace
 from functools import cache
 
 from agent.base.shell import shell_quote
+from agent.ctl.display.prose import split_commands
 from agent.ctl.parser import build_parser, walk
-from agent.ctl.prose import split_commands
 from agent.ctl.result import CommandResult
 from agent.ctl.screen import Command, UserText, Variant, Verbatim
 

@@ -14,7 +14,7 @@ from typing import Any
 from agent.base.formatting import format_bytes
 from agent.base.shell import shell_quote
 from agent.ctl.agent_client import request
-from agent.ctl.output import confirm, format_count
+from agent.ctl.display.output import confirm, format_count
 from agent.ctl.result import CliError, CommandResult, ExitStatus
 from agent.ctl.screen import Prose
 

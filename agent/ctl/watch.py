@@ -10,8 +10,8 @@ import time
 from argparse import Namespace
 from collections.abc import Callable
 
-from agent.ctl.json_output import print_failure
-from agent.ctl.output import can_redraw, eprint, format_result
+from agent.ctl.display.json_output import print_failure
+from agent.ctl.display.output import can_redraw, eprint, format_result
 from agent.ctl.result import CliError, CommandResult, ExitStatus
 
 WATCHABLE = frozenset(

@@ -8,7 +8,7 @@ from tempfile import TemporaryDirectory
 
 import pytest
 
-from agent.ctl.applied_config import load_config
+from agent.ctl.host.applied_config import load_config
 from agent.ctl.result import CliError, ExitStatus
 
 NOBODY = 65534

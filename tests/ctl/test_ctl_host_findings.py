@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from agent.config.system_files import SERVICE_UNIT, SOCKET_UNIT
-from agent.ctl.host_findings import (
+from agent.ctl.host.host_findings import (
     check_clock_sync,
     check_configuration,
     check_dependencies,

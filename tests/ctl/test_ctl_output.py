@@ -7,11 +7,11 @@ import io
 import pytest
 
 from agent.base.formatting import format_bytes
-from agent.ctl.output import format_result
-from agent.ctl.prose import split_commands
+from agent.ctl.display.output import format_result
+from agent.ctl.display.prose import split_commands
+from agent.ctl.display.terminal import Terminal
 from agent.ctl.result import CommandResult
 from agent.ctl.screen import Command, Extra, Prose, Table, UserText, Verbatim, age, format_age
-from agent.ctl.terminal import Terminal
 
 HOSTILE = "a\x1b[2Jb\x9b31mc\x07\u202ed\nx"
 NOON, NOW = "2026-01-01T12:00:00.000Z", 1767268800.0

@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from agent.ctl.result import ExitStatus
-from agent.ctl.service_readiness import judge_process
+from agent.ctl.services.readiness import judge_process
 from tests.support.ctl import ONE, THREE, THREE_HEADS, TWO, Done, ctl, head, heads_answer, service
 from tests.support.scripted_agent import Envelope, Request, ok, refused, scripted
 

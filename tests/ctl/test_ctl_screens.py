@@ -168,7 +168,7 @@ def test_a_pipe_does_not_load_rich(tmp_path: Path) -> None:
         command = [sys.executable, "-X", "importtime", "-m", "agent.ctl", "--socket", str(agent.socket), "status"]
         done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
     imported = {line.rpartition("|")[2].strip() for line in done.stderr.splitlines()}
-    assert "agent.ctl.output" in imported
+    assert "agent.ctl.display.output" in imported
     assert "rich" not in imported
 
 

@@ -9,8 +9,8 @@ import msgspec
 import pytest
 
 from agent.base.formatting import rfc3339
+from agent.ctl.images.sole_files import describe_sole_files
 from agent.ctl.result import ExitStatus
-from agent.ctl.sole_files import describe_sole_files
 from agent.heads.sole_files import SoleFiles
 from tests.support.ctl import ctl
 from tests.support.scripted_agent import ok, restarting, scripted

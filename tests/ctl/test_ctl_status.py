@@ -9,8 +9,8 @@ from typing import Any
 from msgspec import to_builtins
 
 from agent.ctl.commands.status import format_report, format_report_row
+from agent.ctl.display.output import format_result
 from agent.ctl.findings import format_findings, summarize
-from agent.ctl.output import format_result
 from agent.ctl.result import CommandResult, ExitStatus
 from agent.doctor.finding import Finding, failed, ok, warning
 

@@ -8,7 +8,7 @@ import pytest
 
 from agent.base.installation import PACKAGE
 from agent.config.system_files import SERVICE_UNIT
-from agent.ctl.pip_files import CATALOGS, PREFIX, UNITS, render
+from agent.ctl.host.pip_files import CATALOGS, PREFIX, UNITS, render
 
 PYTHON = Path("/opt/agent/bin/python")
 

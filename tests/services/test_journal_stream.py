@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from agent.ctl.service_logs import format_entry
+from agent.ctl.services.logs import format_entry
 from agent.services.journal_stream import parse_entry
 
 

@@ -18,11 +18,11 @@ from agent.base.errors import Unavailable
 from agent.base.installation import IS_PIP
 from agent.config import Config, ConfigError, load, system_files
 from agent.config.description import Setting, describe
-from agent.ctl import pip_setup, storage_directories
 from agent.ctl.agent_client import AgentEndpoint, get_doctor_report, request
-from agent.ctl.applied_config import describe_differences, find_differences, load_config, primary_unit_names
 from agent.ctl.command_journal import CommandJournal
 from agent.ctl.findings import read_findings
+from agent.ctl.host import pip_setup, storage_directories
+from agent.ctl.host.applied_config import describe_differences, find_differences, load_config, primary_unit_names
 from agent.ctl.parser import DEFAULT_CONFIG, add_command, add_config_option, add_subcommands, set_command
 from agent.ctl.result import CliError, CommandResult, after_changes, degraded_if
 from agent.ctl.screen import Table, Variant, Verbatim

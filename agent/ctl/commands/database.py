@@ -13,7 +13,7 @@ from agent.base.formatting import format_bytes
 from agent.ctl import saved_records
 from agent.ctl.agent_client import AgentEndpoint, get_cluster_info, request, wait_for_restart
 from agent.ctl.commands.compat import migrate_database
-from agent.ctl.output import confirm, format_count
+from agent.ctl.display.output import confirm, format_count
 from agent.ctl.parser import add_command, add_subcommands, set_command
 from agent.ctl.progress import show_progress
 from agent.ctl.result import CliError, CommandResult, degraded_if

@@ -10,8 +10,8 @@ from typing import Any
 from agent.ctl.agent_client import DOCTOR_HINT, AgentEndpoint, get_doctor_report, request
 from agent.ctl.dev_agent import start_command
 from agent.ctl.findings import format_findings, read_findings, summarize
-from agent.ctl.host_checks import run_host_checks
-from agent.ctl.host_findings import hung_agent_hint
+from agent.ctl.host.host_checks import run_host_checks
+from agent.ctl.host.host_findings import hung_agent_hint
 from agent.ctl.parser import add_config_option, set_command
 from agent.ctl.result import CliError, CommandResult, ExitStatus
 from agent.ctl.screen import Variant

@@ -10,14 +10,14 @@ from urllib.parse import quote
 
 from agent.base.formatting import format_bytes
 from agent.base.shell import shell_quote
-from agent.ctl import file_copies
 from agent.ctl.agent_client import ApiResponse, request
-from agent.ctl.output import check_plan_not_grown, confirm, format_count
+from agent.ctl.display.output import check_plan_not_grown, confirm, format_count
+from agent.ctl.images import file_copies
+from agent.ctl.images.store_usage import show_usage
 from agent.ctl.parser import add_command, add_subcommands, set_command
 from agent.ctl.progress import show_progress
 from agent.ctl.result import CliError, CommandResult, degraded_if
 from agent.ctl.screen import Prose, Variant, Verbatim, age
-from agent.ctl.store_usage import show_usage
 
 _PROGRESS_ROUTE = "/head/files/progress"
 _FILE_COLUMNS = ("file", "kind", "size", "modified", Prose("reason"))

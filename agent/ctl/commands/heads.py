@@ -11,12 +11,12 @@ from urllib.parse import urlsplit
 from agent.ctl.agent_client import ApiResponse, get_cluster_info, request, wait_for_restart
 from agent.ctl.commands.database import describe_recovery, describe_source
 from agent.ctl.compromised_head import check_options, evict_compromised
+from agent.ctl.display.output import check_plan_not_grown, confirm, format_count, is_for_screen
 from agent.ctl.head_lookup import find_head, find_roles, name_heads, with_witnesses
-from agent.ctl.output import check_plan_not_grown, confirm, format_count, is_for_screen
+from agent.ctl.images.sole_files import KEEP_ITS_DISK, as_field, describe_sole_files, request_sole_files
 from agent.ctl.parser import add_command, add_config_option, add_subcommands, parse_seconds, set_command
 from agent.ctl.result import CliError, CommandResult, ExitStatus, degraded_if
 from agent.ctl.screen import Extra, Prose, Table, UserText, Variant, Verbatim, age
-from agent.ctl.sole_files import KEEP_ITS_DISK, as_field, describe_sole_files, request_sole_files
 
 _STATE_ORDER = ("down", "unknown", "suspect", "maintenance", "up")
 _HIDDEN = ("ca_pem", "generation", "edition", "joined_with")

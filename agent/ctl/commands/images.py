@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from argparse import ArgumentParser
 
-from agent.ctl import image_list, image_prune
-from agent.ctl.object_changes import FIELD_PREFIX
-from agent.ctl.object_commands import FILE_HELP, add_commands, add_field, add_flag
-from agent.ctl.objects import IMAGE
+from agent.ctl.images import image_list, image_prune
+from agent.ctl.images.object_changes import FIELD_PREFIX
+from agent.ctl.images.object_commands import FILE_HELP, add_commands, add_field, add_flag
+from agent.ctl.images.objects import IMAGE
 from agent.ctl.parser import add_subcommands
 
 

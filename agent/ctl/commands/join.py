@@ -7,7 +7,7 @@ from argparse import ArgumentParser, Namespace
 
 from agent.base.forms import normalize_url
 from agent.ctl.agent_client import get_cluster_info, request, wait_for_restart
-from agent.ctl.output import eprint
+from agent.ctl.display.output import eprint
 from agent.ctl.parser import set_command
 from agent.ctl.progress import show_progress
 from agent.ctl.result import CliError, CommandResult, ExitStatus

@@ -6,11 +6,11 @@ from argparse import ArgumentParser, Namespace
 
 from agent.ctl.agent_client import get_cluster_info, request, wait_for_restart
 from agent.ctl.commands.join import JOIN_TIMEOUT
+from agent.ctl.display.output import confirm, format_count
 from agent.ctl.head_lookup import with_witnesses
-from agent.ctl.output import confirm, format_count
+from agent.ctl.images.sole_files import KEEP_ITS_DISK, as_field, describe_sole_files, request_sole_files
 from agent.ctl.parser import set_command
 from agent.ctl.result import CliError, CommandResult, ExitStatus
-from agent.ctl.sole_files import KEEP_ITS_DISK, as_field, describe_sole_files, request_sole_files
 
 
 def add_arguments(parser: ArgumentParser) -> None:

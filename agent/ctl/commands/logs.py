@@ -15,7 +15,7 @@ from agent.ctl.head_lookup import find_head
 from agent.ctl.journalctl import MAY_NOT_READ, run_journalctl
 from agent.ctl.parser import set_command
 from agent.ctl.result import CliError, ExitStatus
-from agent.ctl.service_names import find_logged_units
+from agent.ctl.services.names import find_logged_units
 from agent.log.journal_query import DEFAULT_LINES, can_read_journal, has_output
 
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from argparse import ArgumentParser, Namespace
 
-from agent.ctl.object_commands import FILE_HELP, add_commands, add_field, add_flag
-from agent.ctl.objects import REPO, format_size, list_with_remark
+from agent.ctl.images.object_commands import FILE_HELP, add_commands, add_field, add_flag
+from agent.ctl.images.objects import REPO, format_size, list_with_remark
 from agent.ctl.parser import add_command, add_subcommands, set_command
 from agent.ctl.result import CommandResult
 from agent.ctl.screen import Extra

@@ -10,11 +10,11 @@ from agent.ctl.agent_client import request
 from agent.ctl.parser import add_command, add_subcommands, set_command
 from agent.ctl.result import CommandResult, degraded_if
 from agent.ctl.screen import Command, Extra, Table, Variant, age
-from agent.ctl.service_actions import add_action_commands
-from agent.ctl.service_logs import add_logs_command, last_lines
-from agent.ctl.service_names import SERVICE_HELP, ServiceNames, get_services
-from agent.ctl.service_rows import with_state
-from agent.ctl.service_watch import print_events
+from agent.ctl.services.actions import add_action_commands
+from agent.ctl.services.logs import add_logs_command, last_lines
+from agent.ctl.services.names import SERVICE_HELP, ServiceNames, get_services
+from agent.ctl.services.rows import with_state
+from agent.ctl.services.watch import print_events
 
 
 def add_arguments(parser: ArgumentParser) -> None:

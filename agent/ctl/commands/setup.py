@@ -16,12 +16,12 @@ from agent.config import Config, ConfigError, StateConfig, load, system_files
 from agent.config.editor import set_key
 from agent.config.loader import UidMissing, read_text, saved_uid
 from agent.config.sections import keys, template
-from agent.ctl import pip_checks, pip_files, pip_setup
-from agent.ctl.applied_config import load_config
 from agent.ctl.commands import config as config_command
 from agent.ctl.commands.doctor import run_doctor
+from agent.ctl.display.output import confirm, eprint
 from agent.ctl.findings import format_findings, read_findings, summarize
-from agent.ctl.output import confirm, eprint
+from agent.ctl.host import pip_checks, pip_files, pip_setup
+from agent.ctl.host.applied_config import load_config
 from agent.ctl.parser import add_config_option, set_command
 from agent.ctl.result import CliError, CommandResult, ExitStatus, after_changes
 from agent.doctor.finding import Level

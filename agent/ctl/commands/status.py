@@ -10,13 +10,13 @@ from urllib.parse import quote
 
 from agent.base.formatting import format_bytes
 from agent.ctl.agent_client import DOCTOR_TIMEOUT, AgentEndpoint, get_doctor_report, request
+from agent.ctl.display.output import format_count
 from agent.ctl.findings import format_findings, read_findings
 from agent.ctl.head_lookup import find_roles, name_heads
-from agent.ctl.output import format_count
 from agent.ctl.parser import set_command
 from agent.ctl.result import CommandResult, after_changes, degraded_if
 from agent.ctl.screen import Extra, Table, Variant
-from agent.ctl.service_grid import ask_heads, find_troubled, format_grid
+from agent.ctl.services.grid import ask_heads, find_troubled, format_grid
 from agent.doctor.finding import Finding, Level, sort_findings
 
 _ALL_WELL = "Everything is well."

@@ -9,10 +9,10 @@ from contextlib import ExitStack
 from agent.base.checksums import parse_checksum
 from agent.base.shell import shell_quote
 from agent.ctl.agent_client import AgentEndpoint
-from agent.ctl.content_client import stored_checksum
-from agent.ctl.local_file import LocalFile, find_in_store, open_local_file
-from agent.ctl.object_edit import ObjectEdit
-from agent.ctl.objects import BOOTCONFIG, IMAGE, Fields, ObjectKind, StoredObject, get_object, list_objects
+from agent.ctl.images.content_client import stored_checksum
+from agent.ctl.images.local_file import LocalFile, find_in_store, open_local_file
+from agent.ctl.images.object_edit import ObjectEdit
+from agent.ctl.images.objects import BOOTCONFIG, IMAGE, Fields, ObjectKind, StoredObject, get_object, list_objects
 from agent.ctl.result import CliError, CommandResult, ExitStatus
 
 FIELD_PREFIX = "field:"

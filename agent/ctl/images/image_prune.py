@@ -7,9 +7,9 @@ from argparse import ArgumentParser, Namespace, _SubParsersAction
 
 from agent.base.formatting import format_bytes, format_duration
 from agent.ctl.agent_client import request
-from agent.ctl.image_list import UNUSED_COLUMNS, unused_rows
-from agent.ctl.objects import Fields
-from agent.ctl.output import confirm, format_count
+from agent.ctl.display.output import confirm, format_count
+from agent.ctl.images.image_list import UNUSED_COLUMNS, unused_rows
+from agent.ctl.images.objects import Fields
 from agent.ctl.parser import add_command
 from agent.ctl.result import CliError, CommandResult, ExitStatus, degraded_if
 

@@ -9,13 +9,13 @@ from typing import Any
 
 from agent.base.service_names import is_pattern
 from agent.ctl.agent_client import AgentEndpoint, get_doctor_report, request
+from agent.ctl.display.output import confirm, eprint
 from agent.ctl.head_lookup import head_label, with_witnesses
-from agent.ctl.output import confirm, eprint
 from agent.ctl.remote_advice import add_head_option
 from agent.ctl.result import CliError, CommandResult, ExitStatus, degraded_if
 from agent.ctl.screen import Prose, Verbatim
-from agent.ctl.service_names import UnknownServiceError, get_services, is_old_version, logs_command
-from agent.ctl.service_readiness import wait_until_ready
+from agent.ctl.services.names import UnknownServiceError, get_services, is_old_version, logs_command
+from agent.ctl.services.readiness import wait_until_ready
 
 READY, FAILED, SKIPPED, UNTOUCHED = "ready", "failed", "skipped", "untouched"
 DEFAULT_WAIT = 120.0

@@ -9,8 +9,8 @@ from typing import Any
 
 from agent.base.formatting import format_bytes, format_duration
 from agent.ctl.agent_client import AgentEndpoint, request
-from agent.ctl.objects import IMAGE, Fields, format_size, list_objects
-from agent.ctl.output import format_count
+from agent.ctl.display.output import format_count
+from agent.ctl.images.objects import IMAGE, Fields, format_size, list_objects
 from agent.ctl.parser import add_command, set_command
 from agent.ctl.result import CliError, CommandResult, degraded_if
 from agent.ctl.screen import Prose, age

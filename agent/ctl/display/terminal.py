@@ -16,7 +16,7 @@ from rich.console import Console
 from rich.table import Table as RichTable
 from rich.text import Text
 
-from agent.ctl.prose import split_commands, with_ages
+from agent.ctl.display.prose import split_commands, with_ages
 from agent.ctl.screen import Command, Extra, Prose, Table, Time, UserText, Variant, Verbatim, format_age, sanitize
 
 _COLOURS = {

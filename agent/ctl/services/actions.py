@@ -13,9 +13,9 @@ from agent.config.system_files import AGENT_UNIT
 from agent.ctl.agent_client import get_cluster_info, request
 from agent.ctl.parser import add_command, parse_seconds
 from agent.ctl.result import CliError, CommandResult, ExitStatus, degraded_if
-from agent.ctl.rolling_restart import DEFAULT_SETTLE, DEFAULT_WAIT, restart_rolling
 from agent.ctl.screen import Extra, Prose, Verbatim
-from agent.ctl.service_names import SERVICE_HELP, ServiceNames, is_old_version, logs_command, service_route
+from agent.ctl.services.names import SERVICE_HELP, ServiceNames, is_old_version, logs_command, service_route
+from agent.ctl.services.rolling_restart import DEFAULT_SETTLE, DEFAULT_WAIT, restart_rolling
 
 _ACTIONS = {"start": "", "stop": "", "restart": "", "reload": "", "enable": "start", "disable": "stop"}
 """The actions on services, each with the action that --now adds."""

@@ -12,7 +12,7 @@ from typing import Any
 from agent.base.formatting import format_bytes
 from agent.base.forms import FormError, parse_size
 from agent.ctl.agent_client import AgentEndpoint, request
-from agent.ctl.output import can_redraw, confirm, format_count
+from agent.ctl.display.output import can_redraw, confirm, format_count
 from agent.ctl.parser import add_command
 from agent.ctl.progress import show_transfer
 from agent.ctl.result import CliError, CommandResult, after_changes, degraded_if

@@ -20,9 +20,9 @@ from agent.base.installation import PACKAGE
 from agent.base.shell import shell_quote
 from agent.config.read_permission import sandbox_problem
 from agent.config.system_files import AGENT_UNIT, AGENT_USER, program_problem
-from agent.ctl import pip_files
-from agent.ctl.pip_setup import find_python
-from agent.ctl.storage_directories import is_root_controlled
+from agent.ctl.host import pip_files
+from agent.ctl.host.pip_setup import find_python
+from agent.ctl.host.storage_directories import is_root_controlled
 
 MIN_SYSTEMD = 252
 """As for the deb and the rpm."""

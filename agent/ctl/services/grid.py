@@ -11,7 +11,7 @@ from typing import Any
 from agent.ctl.agent_client import AgentEndpoint, request
 from agent.ctl.result import CliError
 from agent.ctl.screen import Table, Verbatim
-from agent.ctl.service_rows import with_state
+from agent.ctl.services.rows import with_state
 
 _TIMEOUT = 3.0
 """Seconds for the answer of a head."""

@@ -10,12 +10,12 @@ from urllib.parse import urlencode
 
 from agent.base.shell import shell_quote
 from agent.ctl.agent_client import AgentEndpoint
-from agent.ctl.event_stream import read_events
 from agent.ctl.journalctl import MAY_NOT_READ, run_journalctl
 from agent.ctl.parser import add_command
 from agent.ctl.result import CliError, ExitStatus
 from agent.ctl.screen import Verbatim, sanitize
-from agent.ctl.service_names import SERVICE_HELP, ServiceNames, find_logged_units
+from agent.ctl.services.event_stream import read_events
+from agent.ctl.services.names import SERVICE_HELP, ServiceNames, find_logged_units
 from agent.log.journal_query import DEFAULT_LINES, can_read_journal, has_output, is_line_count, unit_journal_command
 
 _DOING = "read the journal"

@@ -7,17 +7,9 @@ from collections.abc import Callable, Iterator
 from typing import Any
 
 from agent.ctl.agent_client import AgentEndpoint, request
-from agent.ctl.object_changes import FIELD_PREFIX, add_object, set_object
-from agent.ctl.objects import (
-    BOOTCONFIG,
-    IMAGE,
-    ObjectKind,
-    StoredObject,
-    format_size,
-    get_object,
-    list_objects,
-)
-from agent.ctl.output import confirm
+from agent.ctl.display.output import confirm
+from agent.ctl.images.object_changes import FIELD_PREFIX, add_object, set_object
+from agent.ctl.images.objects import BOOTCONFIG, IMAGE, ObjectKind, StoredObject, format_size, get_object, list_objects
 from agent.ctl.parser import add_command
 from agent.ctl.result import CliError, CommandResult
 from agent.ctl.screen import UserText, Verbatim

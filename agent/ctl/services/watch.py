@@ -9,12 +9,12 @@ from argparse import Namespace
 from typing import Any
 
 from agent.base.service_names import short_name
-from agent.ctl.event_stream import read_events
-from agent.ctl.output import eprint, format_result
+from agent.ctl.display.output import eprint, format_result
 from agent.ctl.result import CliError, CommandResult, ExitStatus
 from agent.ctl.screen import Variant
-from agent.ctl.service_names import UnknownServiceError, get_services
-from agent.ctl.service_rows import with_state
+from agent.ctl.services.event_stream import read_events
+from agent.ctl.services.names import UnknownServiceError, get_services
+from agent.ctl.services.rows import with_state
 
 _ACTION = "watch the services"
 

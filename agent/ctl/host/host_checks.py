@@ -14,7 +14,7 @@ from agent import __version__
 from agent.base.installation import IS_PIP
 from agent.config import Config, ConfigError, check_readable, load
 from agent.config.system_files import AGENT_USER, SERVICE_UNIT, is_booted
-from agent.ctl import applied_config, host_findings, pip_files, pip_setup, storage_directories
+from agent.ctl.host import applied_config, host_findings, pip_files, pip_setup, storage_directories
 from agent.ctl.result import CliError
 from agent.doctor.finding import THIS_HEAD, Finding, failed
 

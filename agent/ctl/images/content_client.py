@@ -18,7 +18,7 @@ from agent.ctl.agent_client import (
     parse_envelope,
     send_request,
 )
-from agent.ctl.local_file import LocalFile
+from agent.ctl.images.local_file import LocalFile
 from agent.ctl.progress import show_transfer
 from agent.ctl.result import CliError, ExitStatus
 

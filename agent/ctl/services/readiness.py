@@ -10,7 +10,7 @@ from typing import Any
 from agent.config.system_files import ETCD_UNIT, SERVICE_UNIT
 from agent.ctl.agent_client import AgentEndpoint, request
 from agent.ctl.result import CliError, ExitStatus
-from agent.ctl.service_names import service_route
+from agent.ctl.services.names import service_route
 
 _POLL_INTERVAL = 0.5
 _ANSWER_TIMEOUT = 15.0

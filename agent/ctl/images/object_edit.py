@@ -7,10 +7,10 @@ from contextlib import contextmanager
 
 from agent.base.formatting import format_bytes
 from agent.ctl.agent_client import AgentEndpoint, ApiResponse, request
-from agent.ctl.content_client import upload
-from agent.ctl.local_file import LocalFile
-from agent.ctl.objects import Fields, ObjectKind, StoredObject
-from agent.ctl.output import eprint
+from agent.ctl.display.output import eprint
+from agent.ctl.images.content_client import upload
+from agent.ctl.images.local_file import LocalFile
+from agent.ctl.images.objects import Fields, ObjectKind, StoredObject
 from agent.ctl.result import CliError, after_changes
 
 _BEFORE_UPLOADS = ("name", "distro")

@@ -14,7 +14,7 @@ from agent.ctl.result import CliError, CommandResult, ExitStatus
 from agent.ctl.screen import Table, Variant, Verbatim, sanitize
 
 if TYPE_CHECKING:
-    from agent.ctl.terminal import Terminal
+    from agent.ctl.display.terminal import Terminal
 
 _name_heads: Callable[[str], str] = str
 
@@ -62,7 +62,7 @@ def open_terminal(stream: TextIO) -> Terminal | None:
     if not stream.isatty():
         return None
     try:
-        from agent.ctl.terminal import Terminal
+        from agent.ctl.display.terminal import Terminal
     except Exception:  # noqa: BLE001  # A damaged library can raise anything, and `doctor` must still report it.
         return None
     columns = os.environ.get("COLUMNS", "")

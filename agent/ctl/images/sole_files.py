@@ -8,7 +8,7 @@ from typing import Any
 
 from agent.base.formatting import format_duration
 from agent.ctl.agent_client import AgentEndpoint, request
-from agent.ctl.output import format_count
+from agent.ctl.display.output import format_count
 from agent.ctl.result import CliError
 from agent.ctl.screen import Verbatim
 

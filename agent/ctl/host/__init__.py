@@ -1,0 +1,1 @@
+"""What cw-headctl reads and writes on this machine, without the agent."""

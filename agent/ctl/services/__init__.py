@@ -1,0 +1,1 @@
+"""What the commands for services share, and their longer subcommands."""
