@@ -20,7 +20,7 @@ from agent.config.mode import DEV_CONFIG, DEV_LOG, DEV_MARKER, NO_CLUSTER, USER_
 from agent.config.system_files import AGENT_UNIT
 from agent.systemd.bus import IMPORT_ERROR
 from agent.systemd.dev_managers import NO_SYSTEMD, READ_ONLY
-from agent.systemd.unit_manager import SYSTEM_BUS
+from agent.systemd.unit_tracker import SYSTEM_BUS
 from agent.tls.key_files import CLIENT_CA_FILE
 
 _INHERITED_VARIABLES = ("CREDENTIALS_DIRECTORY", "LISTEN_FDS")

@@ -34,7 +34,7 @@ class UserUnitManager(SystemdUnitManager):
 
         state = await self._query(doing, change)
         await self.wait_until_current()
-        self._apply_change(unit, {"file_state": state})
+        self._tracker.apply_change(unit, {"file_state": state})
         return state
 
 
