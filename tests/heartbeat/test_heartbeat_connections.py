@@ -184,12 +184,13 @@ async def test_a_bug_in_the_receiver_closes_the_connection(visited: tuple[LocalH
     """Otherwise the unread records would fill the memory."""
     first, other = visited
 
-    def fail(*_args: object) -> None:
-        raise ZeroDivisionError
+    class Failing(list):
+        def append(self, _beat) -> None:
+            raise ZeroDivisionError
 
+    first.beats = Failing()
     with log_lines() as lines:
         async with by_hand(first, other) as link:
-            first.heartbeats.detector.on_change(fail)
             await link.send_bytes(encode(HeartbeatMessage(other.uid, "boot", 1, stopping=True)))
             await wait_for(lambda: "Connection raised an exception" in warnings(lines))
             assert not first.links
