@@ -136,6 +136,7 @@ def test_a_first_start_on_a_full_disk_ends_well_once_there_is_room(fresh: Callab
     assert one.show(UNIT, "NRestarts") == "1"
 
 
+@pytest.mark.release
 def test_a_journal_that_is_stuck_does_not_stall_the_agent(fresh: Callable[[], Head]) -> None:
     one = fresh()
     one.start_agent()

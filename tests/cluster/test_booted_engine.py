@@ -14,6 +14,8 @@ from tests.support.heads import Head, Heads
 from tests.support.heads.cluster import ETCD, ETCD_PORT, STATE, wait_for_etcd
 from tests.support.heads.head import UNIT, wait_for
 
+pytestmark = pytest.mark.release
+
 
 def _create_images(head: Head, number: int) -> None:
     for n in range(number):

@@ -72,6 +72,7 @@ def test_what_cannot_work_is_the_first_thing_said(argv, reason) -> None:
     assert reason in make.screen.splitlines()[0]
 
 
+@pytest.mark.release
 def test_it_works_on_a_machine_that_systemd_runs_and_leaves_nothing(machine: Head) -> None:
     before = _traces(machine)
 

@@ -10,6 +10,8 @@ import pytest
 from tests.support.heads import Head, Heads
 from tests.support.heads.head import CONFIG, UNIT, wait_for
 
+pytestmark = pytest.mark.release
+
 RESTART = f"systemctl restart {UNIT}"
 
 

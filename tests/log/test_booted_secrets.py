@@ -15,6 +15,8 @@ from tests.support.heads import Head, Heads
 from tests.support.heads.cluster import ca_sha256
 from tests.support.heads.head import UNIT
 
+pytestmark = pytest.mark.release
+
 STATE = "/var/lib/clusterware-head-agent"
 RUN = "/run/clusterware-head-agent"
 PASSWORD = "marked-password-4711"
