@@ -22,6 +22,8 @@ _COLOURS = re.compile(r"\x1b\[[0-9;]*m")
 _READ_TIMEOUT = 5.0
 _WRITE_DELAYS = (0.2, 0.6)
 """Seconds that journald may need for the last lines of a program that has just ended."""
+_START_SLACK = 1.0
+"""Seconds. systemd notes a start after it has made the process, which may have written its lines by then."""
 _FINDING_WAIT, _FINDING_AGE = 1.0, 10.0
 """Seconds for which the doctor waits for lines, and after which they are read again."""
 _NOT_READ = "(its journal has not been read yet)"
@@ -78,7 +80,7 @@ class LastLines:
         """Return what a unit has written since its last start."""
         start = 0.0
         with suppress(AgentError):
-            start = (await self._manager.read_details(unit.name)).started_at / 1e6
+            start = (await self._manager.read_details(unit.name)).started_at / 1e6 - _START_SLACK
         # The present run may not have failed yet. To systemd, the wait for a restart is a part of the next run.
         if (unit.restarts and not unit.has_ended) or unit.sub_state.startswith("auto-restart"):
             start -= CRASH_LOOP_WINDOW
