@@ -24,7 +24,7 @@ def test_with_a_witness_one_of_two_heads_may_fail(heads: Heads) -> None:
     wait_for(lambda: cluster.well(left), "two heads to be listed")
     assert left.run("cw-headctl", "ca").stdout.count("BEGIN") == 3
     report = witness.run("cw-headctl", "doctor", check=False).stdout
-    assert "\nfailed" not in report
+    assert "\nfailed" not in f"\n{report}"
     assert "files to keep" not in report
     witness.write("/etc/systemd/system/clusterware-x.service", FAILING)
     witness.systemctl("enable", "--now", "clusterware-x")
@@ -33,7 +33,7 @@ def test_with_a_witness_one_of_two_heads_may_fail(heads: Heads) -> None:
     heads.power_off(witness)
     wait_for(lambda: "it is a witness" in str(left.api("DELETE", "/heads/down").body), "the witness to be kept", 30)
     heads.power_on(witness)
-    wait_for(lambda: "3 of 3 members" in left.run("cw-headctl", "doctor", "-v", check=False).stdout, "its vote", 60)
+    wait_for(lambda: "3 of 3 voters" in left.run("cw-headctl", "doctor", "-v", check=False).stdout, "its vote", 60)
 
     heads.power_off(gone)
     wait_for(lambda: left.api("POST", "/images", {"name": "one"}).status in (201, 409), "a write", 20)

@@ -246,8 +246,15 @@ def test_closed_port_is_named(cluster: Cluster) -> None:
 def test_all_heads_leave_at_once(cluster: Cluster) -> None:
     """Each continues alone. The last one keeps the database until the others have left."""
     cluster.heads[0].api("POST", "/images", {"name": "everywhere"})
+
+    def has_left(head: Head) -> bool:
+        """A head that asks after another has given up its vote is refused, and may then be the last one."""
+        done = head.run("cw-headctl", "leave", "--yes", timeout=120, check=False)
+        assert done.returncode == 0 or "cannot leave" in done.stderr, done.stderr
+        return done.returncode == 0 or list(head.api("GET", "/heads").data) == [head.uid]
+
     with ThreadPoolExecutor(3) as pool:
-        list(pool.map(lambda head: head.run("cw-headctl", "leave", "--yes", timeout=120), cluster.heads))
+        list(pool.map(lambda head: wait_for(lambda: has_left(head), "the head to be alone", 120), cluster.heads))
     everywhere(cluster.heads, lambda head: head.api("GET", "/readyz").status == 200, "to be well", 30)
     for head in cluster.heads:
         assert list(head.api("GET", "/heads").data) == [head.uid]
