@@ -86,12 +86,12 @@ async def test_a_generated_client_has_every_route_and_works(document: Path, daem
 async def test_thousands_of_requests_find_nothing(document: Path, daemon: Daemon, tmp_path: Path) -> None:
     """No answer is a server's error, each is as it is described, and what the schemas forbid is refused.
 
-    412 and 422 also answer what the schemas allow: they cannot tell the present ETag, or what a public key is. If both
-    ETag and body are wrong, 412 comes first.
+    412, 416 and 422 also answer what the schemas allow: they cannot tell the present ETag, the size of a file, or what
+    a public key is. If both ETag and body are wrong, 412 comes first.
     """
     (tmp_path / "schemathesis.toml").write_text(
         "[checks.positive_data_acceptance]\n"
-        'expected-statuses = ["2xx", "3xx", 401, 403, 404, 409, 412, 422, 429, "5xx"]\n'
+        'expected-statuses = ["2xx", "3xx", 401, 403, 404, 409, 412, 416, 422, 429, "5xx"]\n'
         "[checks.negative_data_rejection]\n"
         'expected-statuses = [400, 401, 403, 404, 405, 409, 412, 415, 422, "5xx"]\n'
     )
