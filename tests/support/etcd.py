@@ -7,6 +7,7 @@ import itertools
 import os
 import shutil
 import signal
+import socket
 import ssl
 import subprocess
 import tempfile
@@ -35,10 +36,18 @@ _START = 15.0
 """Seconds until a member must answer."""
 
 
-def network() -> str:
-    """Return the first three numbers of a loopback network that no other test uses now."""
-    pid = os.getpid()
-    return f"127.{100 + pid // 250 % 150}.{1 + (pid + 83 * next(_numbers)) % 250}"
+@contextlib.contextmanager
+def _network() -> Iterator[str]:
+    """Yield the first three numbers of a loopback network. An abstract socket reserves it among all processes."""
+    with socket.socket(socket.AF_UNIX) as reservation:
+        for _ in range(1000):
+            net = f"127.{100 + os.getpid() % 150}.{1 + next(_numbers) % 250}"
+            with contextlib.suppress(OSError):
+                reservation.bind(f"\0etcd of the tests at {net}")
+                break
+        else:
+            raise RuntimeError("no loopback network is free")
+        yield net
 
 
 @dataclass
@@ -169,19 +178,21 @@ def etcd(
     """Run a cluster with its data on a tmpfs. `heartbeat` and `election` are in milliseconds. Blocks."""
     place = "/dev/shm" if os.access("/dev/shm", os.W_OK) else None
     directory = Path(tempfile.mkdtemp(prefix="etcd-", dir=place))
-    net = network()
-    addresses = [f"{net}.{number}" for number in range(1, members + 1)]
-    context, secure = _tls(directory, addresses) if tls else (None, ())
-    timing = (f"--heartbeat-interval={heartbeat}", f"--election-timeout={election}")
-    common = ("--pre-vote", "--enable-v2=false", "--logger=zap", "--log-outputs=stderr", *timing, *secure, *options)
-    scheme = "https" if tls else "http"
-    made = [EtcdMember(f"m{n}", address, directory, scheme, common, context) for n, address in enumerate(addresses, 1)]
-    cluster = Etcd(directory, made, context)
-    try:
-        cluster.start()
-        yield cluster
-    finally:
-        cluster.stop()
+    with _network() as net:
+        addresses = [f"{net}.{number}" for number in range(1, members + 1)]
+        context, secure = _tls(directory, addresses) if tls else (None, ())
+        timing = (f"--heartbeat-interval={heartbeat}", f"--election-timeout={election}")
+        common = ("--pre-vote", "--enable-v2=false", "--logger=zap", "--log-outputs=stderr", *timing, *secure, *options)
+        scheme = "https" if tls else "http"
+        made = [
+            EtcdMember(f"m{n}", address, directory, scheme, common, context) for n, address in enumerate(addresses, 1)
+        ]
+        cluster = Etcd(directory, made, context)
+        try:
+            cluster.start()
+            yield cluster
+        finally:
+            cluster.stop()
 
 
 def server_certificate(ca: Holder, addresses: Sequence[str]) -> Holder:
