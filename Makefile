@@ -26,7 +26,7 @@ endif
 
 help:
 	@echo 'make run           run the agent: as root in a temporary container (HEADS=3 for a cluster), else with --dev'
-	@echo 'make test          lint, and all tests that need one head'
+	@echo 'make test          lint, and all tests but the slow ones of a release'
 	@echo 'make test-unit     the tests that boot no head    (TESTS="tests/files -k name" to select)'
 	@echo 'make test-without-root the tests that need neither root, a bus nor etcd'
 	@echo 'make test-system   tests on booted heads only'

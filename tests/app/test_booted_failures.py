@@ -13,6 +13,8 @@ from tests.support.heads import Head
 from tests.support.heads.head import SOCKET, UNIT, wait_for
 from tests.support.killing import kill_at_first_removal
 
+pytestmark = pytest.mark.release
+
 FILES = 3000
 
 
@@ -136,7 +138,6 @@ def test_a_first_start_on_a_full_disk_ends_well_once_there_is_room(fresh: Callab
     assert one.show(UNIT, "NRestarts") == "1"
 
 
-@pytest.mark.release
 def test_a_journal_that_is_stuck_does_not_stall_the_agent(fresh: Callable[[], Head]) -> None:
     one = fresh()
     one.start_agent()

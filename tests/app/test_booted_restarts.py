@@ -16,8 +16,9 @@ from tests.support.heads import Head, Host
 from tests.support.heads.head import CONFIG, UNIT, wait_for
 from tests.support.heads.layers import CHECKOUT
 
+pytestmark = pytest.mark.release
 
-@pytest.mark.release
+
 @pytest.mark.alone
 def test_a_restart_under_load_drops_no_request(head: Head, elsewhere: Host) -> None:
     """200 requests a second: most on connections that are kept, as heads and programs do, the others on new ones."""

@@ -12,6 +12,8 @@ import pytest
 from tests.support.heads import Head, Heads
 from tests.support.heads.head import CONFIG, UNIT, wait_for
 
+pytestmark = pytest.mark.release
+
 SOCKET_UNIT = "clusterware-head-agent.socket"
 SERVICE = "[Service]\nExecStart=/bin/sleep infinity\n[Install]\nWantedBy=multi-user.target\n"
 

@@ -13,6 +13,8 @@ from tests.support.heads import Head, Heads
 from tests.support.heads.head import wait_for
 from tests.support.unit_files import SLEEP, UnitFiles
 
+pytestmark = pytest.mark.release
+
 _ENDS_BADLY = """Type=notify
 NotifyAccess=all
 ExecStart=/bin/sh -c 'trap "exit 3" TERM; systemd-notify --ready; while :; do sleep 0.1; done'"""
