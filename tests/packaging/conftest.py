@@ -63,7 +63,7 @@ def previous() -> Path:
     return packages.previous()
 
 
-@pytest.fixture(scope="session", params=["previous", "c16ca8e"])
+@pytest.fixture(scope="session", params=["previous", "842a7bb6", "c16ca8e"])
 def earlier(request: pytest.FixtureRequest) -> Path:
     """The package of each release whose heads can join those of this version."""
     return packages.previous("" if request.param == "previous" else request.param)

@@ -1,7 +1,8 @@
 """State that releases wrote: `COMMIT/state/NAME.tar.gz`, and beside it `NAME.json` with what must be found.
 
-An archive is relative to `/`. It has the state directory, the configuration, base.ini and the store of a head with the
-first address of a run. It has no private SSH key; its TLS keys protect nothing. Never write one again with later code.
+An archive is relative to `/`. It has the state directory, the configuration, base.ini, the store and the boot directory
+of a head with the first address of a run. It has no private SSH key; its TLS keys protect nothing. Never write one
+again with later code.
 """
 
 from __future__ import annotations
@@ -24,6 +25,7 @@ from tests.support.installing import dpkg, platform
 RELEASES = Path(__file__).parent
 ARCHIVES = sorted(RELEASES.glob("*/state/*.tar.gz"))
 KINDS = ("images", "bootconfigs", "repos")
+BOOT = "/srv/boot"
 _STORE = "/srv/store"
 
 
@@ -59,10 +61,12 @@ def write_state(commit: str, directory: Path) -> None:
     directory.mkdir(parents=True, exist_ok=True)
     with Heads(installed=False) as run:
         head = run.boot("released", state_size="512M")
-        platform(head, f"[files]\nroot = {_STORE}\nmin_age = 1s\n")
+        platform(head, f"[files]\nroot = {_STORE}\nmin_age = 1s\n[boot]\ndirectory = {BOOT}\n")
+        head.run("chmod", "755", _STORE)
         dpkg(head, package, "--force-confold")
         made = {"prune": _prune(head), "revoked": _revoke(head), "uploads": _upload(head)}
         _fill(head)
+        made["ignored"] = _ignore(head)
         _save(head, directory / "single.tar.gz", made)
         head.run("cw-headctl", "token", "--join")
         _create(head, "images", {"name": "on-etcd"})
@@ -98,7 +102,7 @@ def _upload(head):
         head.write(f"/root/{name}", f"uploaded {name}")
     for command in (
         "images add uploaded /root/content",
-        "bootconfigs add uploaded-boot --image uploaded --kernel /root/kernel --initramfs /root/initramfs",
+        "bootconfigs add uploaded-boot --image uploaded --kernel /root/kernel --initramfs /root/initramfs --wait",
         "repos add uploaded-repo --iso /root/iso",
         "files verify",
     ):
@@ -120,6 +124,24 @@ def _fill(head):
     _create(head, "images", {"name": "after-backup"})
 
 
+def _ignore(head):
+    """Cause a finding with an item, and ignore it. Returns its ID."""
+    _create(head, "repos", {"name": "lost", "iso": {"filename": "lost.iso"}})
+
+    def find():
+        return [one["id"] for one in head.api("GET", "/head/doctor").data["findings"] if "lost.iso" in one["items"]]
+
+    (finding_id,) = wait_for(find, "the finding")
+    head.run("cw-headctl", "status", "--ignore", finding_id, check=False)
+    return finding_id
+
+
+def served(head):
+    """Return the content of each file that nodes get from the boot directory, by its path."""
+    paths = head.run("find", "-L", BOOT, "-type", "f", "-not", "-path", "*/.*").stdout.split()
+    return {path: head.run("cat", path).stdout for path in paths}
+
+
 def _save(head: Head, archive: Path, made: dict) -> None:
     info = head.api("GET", "/head/peerurl").data
     found = {
@@ -129,12 +151,14 @@ def _save(head: Head, archive: Path, made: dict) -> None:
         "ca_pem": info["ca_pem"],
         "token": _token(head),
         "store": _STORE,
+        "served": served(head),
+        "findings": sorted(one["id"] for one in head.api("GET", "/head/doctor").data["findings"] if one["id"]),
         "records": {kind: head.api("GET", f"/{kind}").data for kind in (*KINDS, "heads")},
         "backups": [backup["name"] for backup in head.api("GET", "/database/backups").data],
         "trash": [file["filename"] for file in head.api("GET", "/head/files/trash").data],
     }
     stop_with_etcd(head)
-    paths = (STATE, CONFIG, "/opt/scyld/clusterware/conf/base.ini", _STORE)
+    paths = (STATE, CONFIG, "/opt/scyld/clusterware/conf/base.ini", _STORE, BOOT)
     head.run("sh", "-c", f"tar -C / -czf /root/state.tar.gz {shlex.join(path.lstrip('/') for path in paths)}")
     archive.write_bytes(head.path("/root/state.tar.gz").read_bytes())
     text = json.dumps(found, indent=1, sort_keys=True)

@@ -20,6 +20,7 @@ from contextlib import closing, contextmanager
 from pathlib import Path
 
 from tests.releases.api_surface import REQUIRES, api_lines
+from tests.releases.finding_surface import finding_lines
 from tests.releases.table_surface import table_lines
 from tests.support.daemon import Daemon, configure, started
 
@@ -39,6 +40,7 @@ def read_surface(tree: Path) -> dict[str, set[str]]:
         "commands": commands - required,
         "required": required,
         "tables": tables,
+        "findings": set(finding_lines(tree)),
         "keys": set(_keys(tree)),
         "metrics": set(_metrics(tree)),
         "alerts": set(re.findall(r"alert: (\w+)", (tree / "packaging/prometheus/alerts.yml").read_text())),

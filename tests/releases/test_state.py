@@ -7,7 +7,7 @@ import time
 
 import pytest
 
-from tests.releases.state import ARCHIVES, KINDS, RELEASES, claims_of, expected
+from tests.releases.state import ARCHIVES, BOOT, KINDS, RELEASES, claims_of, expected, served
 from tests.support.heads import Heads
 from tests.support.heads.cluster import PORT, STATE, stop_with_etcd
 from tests.support.heads.head import SOCKET, UNIT, wait_for
@@ -27,6 +27,7 @@ def machines():
 def start_with(head, archive):
     stop_with_etcd(head)
     head.write("/root/state.tar.gz", archive.read_bytes())
+    head.run("rm", "-rf", BOOT)
     head.run("sh", "-c", f"find {STATE} {head.store} -mindepth 1 -delete && tar -C / -xzpf /root/state.tar.gz")
     head.run("cw-headctl", "config", "apply", check=False)
     head.systemctl("start", "clusterware-head-agent.socket", UNIT)
@@ -62,6 +63,19 @@ def check_uploads(head, old):
         assert [one["state"] for one in json.loads(head.run(*verify, check=False).stdout)["files"]] == [state]
 
 
+def check_findings(head, old):
+    def ignored_by_id():
+        found = {one["id"]: one["ignored"] for one in head.api("GET", "/head/doctor").data["findings"]}
+        return found if found.keys() >= set(old["findings"]) else None
+
+    assert wait_for(ignored_by_id, "the findings of the release")[old["ignored"]]
+
+
+def check_boot_directory(head, old):
+    head.run("cw-headctl", "bootconfigs", "set", "uploaded-boot", "--wait")
+    assert served(head) == old["served"]
+
+
 def test_each_release_has_state():
     releases = {path.parent.name for path in RELEASES.glob("*/surface")}
     assert releases <= {archive.parts[-3] for archive in ARCHIVES}
@@ -92,6 +106,9 @@ def test_the_state_opens_whole(machines, archive):
         return  # It is one of three heads, so it cannot write.
     else:
         wait_for(lambda: "X-Stale" not in head.api("GET", "/heads").headers, "a quorum")
+        if "served" in old:  # Since 0.4.0.
+            check_findings(head, old)
+            check_boot_directory(head, old)
         if "prune" in old:  # Since 0.3.0.
             check_revoked_token(head, client, old)
             check_uploads(head, old)
@@ -105,4 +122,4 @@ def test_the_state_opens_whole(machines, archive):
     for backup in old["backups"][-1:]:
         before = names(head)
         head.run("cw-headctl", "database", "restore", backup, "--yes")
-        assert names(head) == before - {"after-backup", "on-etcd", "pruned"}
+        assert names(head) == before - {"after-backup", "lost", "on-etcd", "pruned"}

@@ -16,8 +16,12 @@ from tests.support.daemon import ROOT, configure
 
 PARTS = sorted(RELEASES.glob("*/surface/*.txt"))
 EXCEPTIONS = tomllib.loads((RELEASES / "exceptions.toml").read_text())["exception"]
-NOT_RECORDED = {"674b54b": {"required", "tables"}, "c16ca8e": {"required", "tables"}}
-"""In these parts, 0.3.0 wins over the earlier releases."""
+NOT_RECORDED = {
+    "674b54b": {"required", "tables", "findings"},
+    "c16ca8e": {"required", "tables", "findings"},
+    "842a7bb6": {"findings"},
+}
+"""In these parts, the next release wins. tests/doctor/test_released_ids.py has the IDs of earlier findings."""
 
 
 @pytest.fixture(scope="module")
@@ -95,6 +99,7 @@ def test_a_renamed_name_of_each_part_is_noticed(tmp_path, today):
         "error-codes": "local-only",
         "commands": "unignore",
         "tables": "kept until",
+        "findings": "trash-overdue",
         "keys": "trash_watermark",
         "metrics": "clusterware_head_build_info",
         "alerts": min(today["alerts"]),
