@@ -8,8 +8,8 @@ from collections.abc import Awaitable, Callable
 UNKNOWN_RESULT = "gone"
 """The result of a job that ended while the agent received no signals."""
 
-_MAX_RESULTS = 256
-"""A job can end before the caller knows its path, so the last results are kept."""
+_MAX_RESULTS = 2048
+"""A job can end before the caller knows its path, so the last results of all jobs on the machine are kept."""
 
 
 class JobResults:

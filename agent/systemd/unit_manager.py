@@ -171,7 +171,10 @@ class SystemdUnitManager:
         except TimeoutError as err:
             raise TimedOut(f"{doing} did not end within {timeout:g} s. systemd continues it") from err
         await self.wait_until_current()
-        return infer_job_result(verb, self._tracker.units.get(unit)) if result == UNKNOWN_RESULT else result
+        if result != UNKNOWN_RESULT:
+            return result
+        loaded = await self._query(doing, lambda systemd: systemd.read_loaded([unit], {}))
+        return infer_job_result(verb, loaded.get(unit))
 
     async def _call_manager(self, doing: str, method: str, signature: str, *arguments: Any, timeout: float) -> Any:
         return await self._query(

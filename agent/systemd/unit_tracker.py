@@ -27,7 +27,6 @@ from agent.systemd.dbus_interface import (
     UnitFields,
     UnitFilter,
     apply_fields,
-    is_helper_unit,
     keep_known_fields,
     parse_properties_changed,
     unit_name,
@@ -300,9 +299,10 @@ class UnitTracker:
             name: str = decode_first(path, arguments)
             return name if is_followed(name) else None
 
-        def decode_job(_path: str, arguments: Any) -> tuple[str, str, str] | None:
+        def decode_job(_path: str, arguments: Any) -> tuple[str, str, str]:
+            # Never filtered: the agent also waits for jobs of its own units, and the selection can change during a job.
             _id, path, name, result = arguments.unpack()
-            return (path, name, result) if is_followed(name) or is_helper_unit(name) else None
+            return path, name, result
 
         def decode_owner(_path: str, arguments: Any) -> str:
             return str(arguments.unpack()[2])

@@ -293,6 +293,16 @@ class UnitActionsContract(ManagerFixture):
         assert await running.manager.run_job(JobType.STOP, ONE, TIMEOUT) == "done"
         assert running.recorder.units[ONE].active_state == "inactive"
 
+    @pytest.mark.parametrize("patterns", [[], ["elsewhere-t.service"]])
+    async def test_a_job_has_its_result_whatever_is_selected(
+        self, running: RunningManager, patterns: list[str]
+    ) -> None:
+        running.manager.select_units(patterns)
+        await running.recorder.until(lambda: not running.recorder.units)
+        for verb in (JobType.STOP, JobType.START, JobType.RESTART, JobType.STOP):
+            assert await running.manager.run_job(verb, ONE, TIMEOUT) == "done"
+        assert not running.recorder.units
+
     async def test_several_callers_get_the_result_of_one_job(self, running: RunningManager) -> None:
         jobs = [running.manager.run_job(JobType.START, ONE, TIMEOUT) for _ in range(5)]
         assert await asyncio.gather(*jobs) == ["done"] * 5
