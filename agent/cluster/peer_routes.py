@@ -58,6 +58,7 @@ def _etcd_route(path: str, etcd: MemberSupervisor | None, store: RecordStore) ->
         data=dict[str, Any],
         media_types=("application/json",),
         read_only=True,
+        has_transient_refusals=True,
     )
     return route(forward_to_etcd).bind(etcd, store)
 

@@ -15,7 +15,7 @@ from agent.heartbeat.message import MAX_AGE, PROTOCOL, HeartbeatMessage
 from agent.heartbeat.monitored_peer import NEVER, MonitoredPeer
 from agent.heartbeat.state_rules import ObserverState, is_silent, next_state
 from agent.log.setup import run_outside_request
-from agent.peers.head_status import ClusterView, HeadState, HeadStatus, QuorumState, quorum_state
+from agent.peers.head_status import ClusterView, HeadState, HeadStatus, QuorumState, maintenance_end, quorum_state
 from agent.tls.cluster_members import ClusterMembers
 
 TICKS_PER_INTERVAL = 4
@@ -134,6 +134,16 @@ class FailureDetector:
     def is_heard(self, peer: MonitoredPeer) -> bool:
         """Return whether this head itself receives heartbeats from a peer."""
         return self._clock.monotonic() - peer.last_direct < self._live.config.heartbeat.suspect
+
+    def is_absence_planned(self, uid: str) -> bool:
+        """Return whether a head is in maintenance, or announced its stop and still has time to return."""
+        head = self._members.heads.get(uid) if self._members else None
+        if maintenance_end(head, self._clock.now()):
+            return True
+        peer = self.peers.get(uid)
+        if peer is None or peer.stopped_at is None:
+            return False
+        return self._clock.monotonic() - peer.stopped_at < self._live.config.heads.evict_after
 
     def last_heartbeat(self, uid: str) -> HeartbeatMessage | None:
         """Return the last heartbeat that this head received from another one."""

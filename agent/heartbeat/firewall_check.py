@@ -55,7 +55,10 @@ class FirewallCheck:
         return any(map(self._detector.is_heard, self._detector.peers.values()))
 
     def _on_state_change(self, peer: MonitoredPeer, before: HeadState) -> None:
-        if peer.state is HeadState.DOWN and peer.stopped_at is None and not self._receives_heartbeats:
+        has_gone_silent = peer.state is HeadState.DOWN and peer.stopped_at is None
+        if has_gone_silent and self._detector.is_absence_planned(peer.uid):
+            log.info("Head is down", head_uid=peer.uid, before=str(before), last_seen=peer.last_seen, maintenance=True)
+        elif has_gone_silent and not self._receives_heartbeats:
             self._unlogged.put_nowait((peer, before))
         else:
             log_state_change(peer, before)

@@ -175,7 +175,8 @@ class HeartbeatService:
                 outage = Outage(now, _MAX_LOGGED_REASONS)
             if now - began > MAX_RETRY_DELAY:
                 delay = MIN_RETRY_DELAY
-            if error.code != CREDENTIALS_CHANGED and outage.should_log(error.reason, now, heartbeat.timeout):
+            is_expected = error.code == CREDENTIALS_CHANGED or self._detector.is_absence_planned(uid)
+            if not is_expected and outage.should_log(error.reason, now, heartbeat.timeout):
                 log.warning("Heartbeats do not reach a head", head_uid=uid, reason=error.reason, todo=_TODO)
             else:
                 log.debug("Heartbeat link not open", head_uid=uid, reason=error.reason)

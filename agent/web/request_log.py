@@ -21,7 +21,7 @@ from agent.log.setup import CALLER
 from agent.tls.peer_authentication import normalize_address
 from agent.web.forwarding import OPERATOR_HEADER, parse_operator
 from agent.web.request_context import Caller
-from agent.web.router import Route
+from agent.web.router import Route, RouteAccess
 
 log = structlog.get_logger()
 
@@ -56,6 +56,11 @@ class RequestLog:
             return False
         is_dry_run = "dry_run" in self.route.flags and self.request.query.get("dry_run", "0").strip().lower() in YES
         return self.route.is_write and not is_dry_run
+
+    @property
+    def is_between_agents(self) -> bool:
+        """Return whether another head's agent was admitted to a route that exists only for agents."""
+        return self.caller is not None and self.route is not None and self.route.access is RouteAccess.OTHER_HEAD
 
     @property
     def target_head(self) -> str | None:
@@ -106,8 +111,8 @@ class RequestLogger:
         if error is None:
             if status < 400:
                 log.info("Request changed something" if entry.is_write else "Request forwarded between heads", **fields)
-        elif (error.code, status) in (("not-ready", 503), ("no-member", 503)) or self._is_transient(entry, error):
-            fields.pop("audit", None)  # Health checks, and agents that look for a quorum, repeat such requests.
+        elif (error.code, status) == ("not-ready", 503) or entry.is_between_agents or self._is_transient(entry, error):
+            fields.pop("audit", None)  # Health checks and other agents repeat their requests, and report what lasts.
             log.debug("Request refused", **fields, reason=error.reason)
         else:
             log.warning(
@@ -185,12 +190,10 @@ class UserNames:
             if len(self._cache) >= _USER_CACHE_SIZE:
                 self._cache.clear()
             self._cache[uid] = None  # Other requests of this user do not wait.
-            try:
-                async with asyncio.timeout(self._timeout):
-                    self._cache[uid] = await USER_DATABASE.run(self._look_up, uid)
-            except TimeoutError:
-                return None
-        return self._cache[uid]
+            lookup = USER_DATABASE.run(self._look_up, uid)
+            lookup.add_done_callback(lambda done: self._cache.update({uid: done.result()}))
+            await asyncio.wait([lookup], timeout=self._timeout)
+        return self._cache.get(uid)
 
 
 def _peer_address(remote: str | None) -> str:

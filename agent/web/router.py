@@ -80,7 +80,7 @@ class Route:
     read_only: bool = False
     """The route changes nothing, although its method is not GET."""
     has_transient_refusals: bool = False
-    """Heads repeat the request, and are refused while they join or restart. Only lasting refusals are logged."""
+    """Heads repeat the request, and are denied while they join, leave or restart. Only lasting denials are logged."""
     handler: Handler = _no_handler
 
     def __call__(self, handler: Callable[Concatenate[RequestContext, P], Awaitable[Result]]) -> UnboundRoute[P]:

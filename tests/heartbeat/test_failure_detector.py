@@ -12,15 +12,16 @@ import pytest
 from agent.base.errors import Unavailable
 from agent.config import Config, LiveConfig
 from agent.heartbeat.failure_detector import JOIN_GRACE, FailureDetector
-from agent.heartbeat.firewall_check import log_state_change
+from agent.heartbeat.firewall_check import FirewallCheck, log_state_change
 from agent.heartbeat.message import MAX_AGE, HeartbeatMessage, decode, encode
 from agent.heartbeat.monitored_peer import MonitoredPeer
 from agent.log.setup import CALLER, REQUEST_ID
 from agent.peers.head_status import ClusterView, HeadState, HeadStatus, QuorumState
-from agent.tls.cluster_members import ClusterMembers
+from agent.tls.cluster_members import ClusterMembers, Head
 from tests.support.clock import StillClock
-from tests.support.cluster_members import ME, OTHER, PEER, UNKNOWN_UID, Roster, head, members
+from tests.support.cluster_members import ME, OTHER, PEER, SOME_KEY, UNKNOWN_UID, Roster, head, members
 from tests.support.logs import log_lines
+from tests.support.peers import MemoryPeers
 
 URL = "https://10.0.0.9:52390"
 UP, SUSPECT, DOWN, UNKNOWN = HeadState.UP, HeadState.SUSPECT, HeadState.DOWN, HeadState.UNKNOWN
@@ -368,6 +369,15 @@ def test_the_journal_has_each_change_without_the_request_that_found_it(three: Ob
     assert ("info", "Head is up", OTHER) in logged
     assert logged[-1][1:] == ("Head has stopped", PEER)
     assert all(line.keys().isdisjoint(("request_id", "peer", "actor")) for line in lines)
+
+
+def test_a_silent_head_in_maintenance_gets_no_advice(three: Observer) -> None:
+    FirewallCheck(three.detector, MemoryPeers(), "port 52390")
+    three.roster.now = members({PEER: head(), OTHER: Head(SOME_KEY, maintenance="9999-01-01T00:00:00.000Z")})
+    with log_lines() as lines:
+        three.wait(6, PEER)
+    (down,) = (line for line in lines if line["event"] == "Head is down")
+    assert (down["log_level"], down["head_uid"], "todo" in down) == ("info", OTHER, False)
 
 
 def test_a_hostile_report_does_not_make_own_heartbeats_invalid() -> None:

@@ -6,12 +6,14 @@ import asyncio
 import contextlib
 from collections.abc import AsyncIterator, MutableMapping
 from contextlib import asynccontextmanager
+from datetime import timedelta
 from typing import Any
 
 import pytest
 from typing_extensions import override
 
 from agent.base.errors import Unavailable
+from agent.base.formatting import rfc3339
 from agent.base.loops import Loops
 from agent.config import Config, LiveConfig
 from agent.config.sections import HeartbeatConfig as HeartbeatSection
@@ -199,6 +201,30 @@ async def test_a_long_outage_is_logged_once_and_so_is_its_end(room: Room) -> Non
         await wait_for(lambda: room.beats(PEER))
     assert output(lines) == [("Heartbeats do not reach a head", PEER), ("Heartbeats reach a head again", PEER)]
     assert "systemctl status" in next(line["todo"] for line in lines if "todo" in line)
+
+
+@pytest.mark.parametrize("plan", ["maintenance", "stop"])
+async def test_a_planned_outage_is_logged_only_when_it_is_overdue(room: Room, plan: str) -> None:
+    async def retry_after(seconds: float) -> None:
+        room.clock.move(seconds)
+        links = room.peers.links
+        await wait_for(lambda: room.peers.links > links + 1)
+
+    allowed = room.live.config.heads.evict_after
+    with log_lines() as lines:
+        room.peers.away[PEER] = "rebooting"
+        await room.know(PEER)
+        if plan == "stop":
+            room.heartbeat.receive(HeartbeatMessage(PEER, "run", 1, {}, {}, stopping=True))
+        else:
+            until = rfc3339(room.clock.now() + timedelta(seconds=allowed))
+            await room.store.commit(Put(Kind.HEAD, PEER, {"ssh_public": SOME_KEY, "maintenance": until}))
+            await room.registry.load()
+        await retry_after(0)
+        await retry_after(allowed - 1)
+        assert output(lines) == []
+        await retry_after(2)
+    assert output(lines) == [("Heartbeats do not reach a head", PEER)]
 
 
 async def test_changed_credentials_cause_a_new_connection(room: Room) -> None:

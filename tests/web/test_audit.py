@@ -25,7 +25,7 @@ from tests.support.http import client, served
 from tests.support.local_head import LocalHead, connected_heads
 from tests.support.logs import log_lines
 from tests.support.ssh import pair
-from tests.support.waiting import wait_for
+from tests.support.waiting import eventually, wait_for
 
 Line = MutableMapping[str, Any]
 
@@ -227,6 +227,14 @@ async def test_the_agents_own_work_is_not_audited(heads: list[LocalHead]) -> Non
     assert audit(lines) == []
 
 
+async def test_an_answer_to_another_agent_is_no_warning_but_a_denial_is(heads: list[LocalHead]) -> None:
+    first, second = heads
+    with log_lines() as lines:
+        assert (await first.peers.request(second.uid, "GET", "/test/other-head?unknown=1")).status == 422
+        assert await over_tls(second, "GET", "/test/other-head", "") == 403
+    assert [line["log_level"] for line in lines if line["event"] == "Request refused"] == ["debug", "warning"]
+
+
 async def test_a_slow_user_directory_delays_only_one_request() -> None:
     asked, answer = [], threading.Event()
 
@@ -238,9 +246,10 @@ async def test_a_slow_user_directory_delays_only_one_request() -> None:
     names = UserNames(slow, timeout=0.01)
     try:
         assert [await names.get(7), await names.get(7)] == [None, None]
-        assert asked == [7]
     finally:
         answer.set()
+    await eventually(lambda: names.get(7), lambda name: name == "late")
+    assert asked == [7]
 
 
 async def test_an_unknown_uid_has_no_name() -> None:
