@@ -12,7 +12,15 @@ from agent.base.forms import decode_text, parse_boolean
 from agent.web.request_context import parse_object
 from agent.web.router import SCOPE, Route
 
-_REMARKS = ("why", "reason", "comment", "note", "message", "description", "ticket")
+_REMARKS = (
+    *("why", "reason", "justification", "purpose", "description", "message", "msg", "memo"),
+    *("comment", "comments", "note", "notes", "remark", "remarks", "annotation"),
+    *("user", "username", "userid", "who", "by", "actor", "author", "operator", "caller", "client", "useragent"),
+    *("requester", "requestor", "requestedby", "initiator", "initiatedby", "triggeredby", "approvedby"),
+    *("ticket", "ticketid", "issue", "incident", "changeid", "changerequest"),
+    *("requestid", "correlationid", "traceid"),
+)
+"""Keys that say why, who asks, or under which number. Keys such as `owner`, `tag` or `timestamp` may be filters."""
 _CONFIRMATIONS = ("all", "yes", "confirm")
 _FORM = re.compile(r"[\w-]+=[^&=\r\n]*(?:&[\w-]+=[^&=\r\n]*)*")
 

@@ -19,6 +19,9 @@ ALL = [
     b'{"dry_run": null, "scope": "head"}',
     '{"dry-run": 0}'.encode("utf-16"),
     b"dry_run=0&reason=disk+full",
+    b'{"user": "x"}',
+    b'{"requested_by": "cron", "Request-ID": 7, "ticket_id": "OPS-1", "notes": null}',
+    b"actor=ansible&justification=upgrade",
 ]
 LESS = [
     b'["one.iso"]',
@@ -40,6 +43,11 @@ LESS = [
     b"dry_run=",
     b"why=x\nfile=one.iso",
     b"slot=1",
+    b'{"user": "x", "uid": "a"}',
+    b'{"user": ["x", "y"]}',
+    b'{"owner": "x"}',
+    b'{"tag": "old"}',
+    b'{"timestamp": "2026-01-01"}',
 ]
 
 
