@@ -21,7 +21,7 @@ from agent.services.last_lines import LastLines
 from agent.services.permissions import Permissions
 from agent.services.unit_status import has_lost_process, is_up
 from agent.services.wire import ActionResult, ActionStatus, ServiceAction
-from agent.systemd.units import DISABLED_STATES, ENABLED_STATES, JobType, ServiceManager, Unit, UnitDetails
+from agent.systemd.units import DISABLED_STATES, Enablement, JobType, ServiceManager, Unit, UnitDetails
 
 log = structlog.get_logger()
 
@@ -124,11 +124,11 @@ class ActionRunner:
         others = verdict.culprits or (await self._details(unit)).missing_requirements
         return await self._last_lines.since([unit, *filter(self._find, others)], began)
 
-    async def _observe(self, action: ServiceAction, unit: str) -> list[str] | int | None:
-        """What an action can change: the states of unit files, or `since` of a unit that runs. Otherwise None."""
+    async def _observe(self, action: ServiceAction, unit: str) -> Enablement | int | None:
+        """What an action can change: the links of a unit file, or `since` of a unit that runs. Otherwise None."""
         if action not in _JOB_TYPES:
             with suppress(AgentError):
-                return await self._manager.read_file_states(unit)
+                return await self._manager.read_enablement(unit)
             return None
         known = self._find(unit)
         return None if known is None or known.active_state in ("inactive", "failed") else known.since
@@ -202,7 +202,7 @@ class ActionRunner:
         return []
 
     async def _enable_or_disable(self, action: ServiceAction, unit: str, timeout: float) -> tuple[ActionStatus, Text]:
-        """Enable or disable a unit. The new state of its unit file decides whether that succeeded."""
+        """Enable or disable a unit. The new state of its unit file, with its links, decides whether that succeeded."""
         await self._manager.wait_until_current()  # `systemctl daemon-reload` is often the previous command.
         known = self._find(unit)  # None for an instance that does not run
         if known is not None and known.is_init_script:
@@ -218,26 +218,45 @@ class ActionRunner:
                 return ActionStatus.UNSUPPORTED, "cannot enable it: it has no unit file"
             if known is not None and known.file_state.startswith("masked"):
                 return ActionStatus.FAILED, result_messages.describe_masked("cannot enable it", known)
-            state = await self._manager.enable(unit, timeout)
-            succeeded = state in ENABLED_STATES | {"alias", "indirect", "linked", "linked-runtime"}
-        else:
-            details = await self._details(unit)
-            if details.linked_from:
-                return ActionStatus.UNSUPPORTED, result_messages.describe_linked_unit(unit, details.linked_from)
-            state = await self._manager.disable(unit, timeout)
-            # Without a unit file there is no state to read. A link that is left shows in the target that has it.
-            is_linked = not state and any(name.endswith(".target") for name in (await self._details(unit)).wanted_by)
-            succeeded = state in DISABLED_STATES and not is_linked
-        if succeeded:
-            return ActionStatus.DONE, ""
-        if state == "enabled-runtime":
-            return ActionStatus.FAILED, Message(
-                "it is enabled until the next boot (enabled-runtime), which `disable` does not change. Run: {}",
-                systemctl("disable", unit, is_runtime=True),
-            )
+            return _judge_enable(unit, await self._manager.enable(unit, timeout))
+        if linked_from := (await self._details(unit)).linked_from:
+            return ActionStatus.UNSUPPORTED, result_messages.describe_linked_unit(unit, linked_from)
+        await self._manager.disable(unit, timeout)
+        return _judge_disable(unit, await self._manager.read_enablement(unit), (await self._details(unit)).wanted_by)
+
+
+def _judge_enable(unit: str, state: str) -> tuple[ActionStatus, Text]:
+    """Return the result of `enable`, from the state of the unit file after it."""
+    if state in ("enabled", "alias", "indirect"):
+        return ActionStatus.DONE, ""
+    if state in ("static", "linked", "linked-runtime"):
+        return ActionStatus.UNSUPPORTED, f"cannot enable it: {_CANNOT_ENABLE_REASONS['static']}"
+    return ActionStatus.FAILED, Message(
+        "its unit file is still {}. Run: {}", state or "missing", systemctl("enable", unit)
+    )
+
+
+def _judge_disable(unit: str, left: Enablement, wanted_by: Sequence[str]) -> tuple[ActionStatus, Text]:
+    """Return the result of `disable`, from what is left after it."""
+    if left.state.startswith("masked"):
+        if left.links or left.runtime_links:
+            return ActionStatus.FAILED, result_messages.describe_masked_links(unit, left)
+        return ActionStatus.DONE, "it stays masked"
+    if left.links or left.state == "enabled":
+        return ActionStatus.FAILED, Message("it is still enabled. Run: {}", systemctl("disable", unit))
+    if left.runtime_links or left.state == "enabled-runtime":
         return ActionStatus.FAILED, Message(
-            "its unit file is still {}. Run: {}", state or "missing", systemctl(str(action), unit)
+            "it is enabled until the next boot (enabled-runtime), which `disable` does not change. Run: {}",
+            systemctl("disable", unit, is_runtime=True),
         )
+    if left.state not in DISABLED_STATES:
+        return ActionStatus.FAILED, Message("its unit file is {}. Run: {}", left.state, systemctl("disable", unit))
+    if targets := [name for name in wanted_by if name.endswith(".target")]:
+        return (
+            ActionStatus.DONE,
+            f"{', '.join(targets)} still starts it, which `disable` does not change",
+        )
+    return ActionStatus.DONE, ""
 
 
 def _has_changed(action: ServiceAction, status: ActionStatus, before: object, after: object) -> bool:

@@ -10,7 +10,7 @@ from agent.base.errors import AgentError
 from agent.services.advice import DAEMON_RELOAD, agent_command, systemctl
 from agent.services.unit_status import join_short_names
 from agent.services.wire import ServiceAction
-from agent.systemd.units import Unit, UnitDetails, UnitMasked
+from agent.systemd.units import Enablement, Unit, UnitDetails, UnitMasked
 
 _JOB_RESULTS = {
     "timeout": "it took too long, and systemd stopped waiting",
@@ -120,6 +120,15 @@ def describe_masked(failure: Text, unit: Unit) -> Message:
     """Explain a failure by the mask of the unit."""
     until = " until the next boot" if unit.file_state == "masked-runtime" else ""
     return Message("{}: it is masked{}. Run: {}", failure, until, _unmask(unit))
+
+
+def describe_masked_links(unit: str, left: Enablement) -> Message:
+    """Explain why `disable` has left the links of a masked unit."""
+    removal = command("rm", *sorted(left.links | left.runtime_links), root=True)
+    return Message(
+        "systemd does not disable a masked unit, so it is enabled again when it is unmasked. Run: {}",
+        removal.then(DAEMON_RELOAD),
+    )
 
 
 def _unmask(unit: Unit) -> Command:

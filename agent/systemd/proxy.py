@@ -199,6 +199,15 @@ class SystemdProxy:
             return ""
         return str(state)
 
+    async def file_links(self, name: str, *, is_runtime: bool = False) -> frozenset[str]:
+        """The links that `systemctl disable` would remove. Empty if systemd cannot follow the unit's [Install]."""
+        try:
+            return frozenset(await self._call_for_list("GetUnitFileLinks", "(sb)", name, is_runtime))
+        except BusError as err:
+            if err.name in (CLOSED, NO_REPLY):
+                raise
+            return frozenset()
+
     async def clock_is_synchronized(self) -> bool:
         """Return whether NTP sets the machine's clock, as `timedatectl` shows it."""
         arguments = pack_values("(ss)", _TIMEDATE, "NTPSynchronized")

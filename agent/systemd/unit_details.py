@@ -2,19 +2,17 @@
 
 from __future__ import annotations
 
+import glob
 import os
-import re
 import signal
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
-from pathlib import Path
 from typing import Any
 
 from agent.base.disks import SYSTEM_DISK
-from agent.systemd.bus import BusError
 from agent.systemd.dbus_interface import CLD_EXITED
 from agent.systemd.proxy import SystemdProxy
-from agent.systemd.units import ACTIVE_STATES, UnitDetails
+from agent.systemd.units import ACTIVE_STATES, Enablement, UnitDetails
 
 Properties = Mapping[str, Any]
 
@@ -104,23 +102,24 @@ async def read_details(systemd: SystemdProxy, unit: str) -> UnitDetails:
     )
 
 
-async def read_file_states(systemd: SystemdProxy, unit: str) -> list[str]:
-    """The state of a unit file, and of those that its Also= names. systemd has no property for them."""
-    found: Properties = {}
-    with suppress(BusError):
-        found = await systemd.properties(unit, ("FragmentPath", "DropInPaths"))
-    others = await SYSTEM_DISK.run(_read_also, [found.get("FragmentPath", ""), *found.get("DropInPaths", ())])
-    return [await systemd.file_state(name) for name in (unit, *others[:MAX_UNITS])]
+async def read_enablement(systemd: SystemdProxy, unit: str) -> Enablement:
+    """Read the state of a unit file, and its links. Raises BusError."""
+    state = await systemd.file_state(unit)
+    if state and not state.startswith("masked"):
+        return Enablement(state, await systemd.file_links(unit), await systemd.file_links(unit, is_runtime=True))
+    # systemd reports no links of a unit whose file it cannot read.
+    links = await SYSTEM_DISK.run(_find_links, "/etc/systemd/system", unit)
+    return Enablement(state, links, await SYSTEM_DISK.run(_find_links, "/run/systemd/system", unit))
 
 
-def _read_also(paths: Iterable[str]) -> list[str]:
-    names: list[str] = []
-    for path in paths:
+def _find_links(directory: str, unit: str) -> frozenset[str]:
+    """The links by which other units depend on a unit, as in `multi-user.target.wants`. /dev/null masks one."""
+    links = set()
+    for folder in glob.glob(f"{directory}/*.*.*/"):
         with suppress(OSError):
-            names += " ".join(
-                re.findall(r"(?m)^[ \t]*Also[ \t]*=(.*)", Path(path).read_text("utf-8", "replace"))
-            ).split()
-    return names
+            if os.readlink(folder + unit) != "/dev/null":
+                links.add(folder + unit)
+    return frozenset(links)
 
 
 async def _read_unit(systemd: SystemdProxy, unit: str) -> tuple[Properties, dict[str, str]]:

@@ -7,6 +7,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from typing import Any, TypeVar
 
+from agent.base.advice import Message, systemctl
 from agent.base.errors import DependencyFailed, NotFound, TimedOut, Unavailable
 from agent.systemd import unit_details
 from agent.systemd.bus import BusError
@@ -22,6 +23,7 @@ from agent.systemd.liveness import MAX_SILENCE
 from agent.systemd.proxy import SystemdProxy
 from agent.systemd.unit_tracker import UnitTracker
 from agent.systemd.units import (
+    Enablement,
     JobType,
     Unit,
     UnitDetails,
@@ -67,11 +69,14 @@ class SystemdUnitManager:
 
     async def run_job(self, verb: JobType, unit: str, timeout: float, *, replace: bool = True) -> str:
         """See ServiceManager."""
-        return await self._run_job(f"{verb} {unit}", verb, unit, timeout, "replace" if replace else "fail")
+        result = await self._run_job(f"{verb} {unit}", verb, unit, timeout, "replace" if replace else "fail")
+        if result == UNKNOWN_RESULT:
+            return infer_job_result(verb, (await self.read_units([unit])).get(unit))
+        return result
 
-    async def read_file_states(self, unit: str) -> list[str]:
+    async def read_enablement(self, unit: str) -> Enablement:
         """See ServiceManager."""
-        return await self._query(f"examine {unit}", lambda systemd: unit_details.read_file_states(systemd, unit))
+        return await self._query(f"examine {unit}", lambda systemd: unit_details.read_enablement(systemd, unit))
 
     async def refresh_freezer_states(self, units: Sequence[str]) -> None:
         """See ServiceManager."""
@@ -156,11 +161,16 @@ class SystemdUnitManager:
     async def _run_helper(self, doing: str, word: str, unit: str, timeout: float) -> str:
         helper = helper_unit(word, unit)
         try:
-            await self._run_job(doing, JobType.START, helper, timeout)
+            result = await self._run_job(doing, JobType.START, helper, timeout)
         except NotFound as err:
             raise DependencyFailed(f"cannot {doing}: {helper} is missing. Install the agent again") from err
         state = await self._query(doing, lambda systemd: systemd.file_state(unit))
         self._tracker.apply_change(unit, {"file_state": state})
+        # A failed `enable` may have made some of its links. After `disable`, the links that are left tell the result.
+        if word == "enable" and result not in ("done", UNKNOWN_RESULT):
+            raise DependencyFailed(
+                Message("cannot {}: systemctl has failed. To see why, run: {}", doing, systemctl(word, unit))
+            )
         return state
 
     async def _run_job(self, doing: str, verb: JobType, unit: str, timeout: float, mode: str = "replace") -> str:
@@ -171,10 +181,7 @@ class SystemdUnitManager:
         except TimeoutError as err:
             raise TimedOut(f"{doing} did not end within {timeout:g} s. systemd continues it") from err
         await self.wait_until_current()
-        if result != UNKNOWN_RESULT:
-            return result
-        loaded = await self._query(doing, lambda systemd: systemd.read_loaded([unit], {}))
-        return infer_job_result(verb, loaded.get(unit))
+        return result
 
     async def _call_manager(self, doing: str, method: str, signature: str, *arguments: Any, timeout: float) -> Any:
         return await self._query(

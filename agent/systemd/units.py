@@ -242,6 +242,16 @@ class JobEnded:
     result: str
 
 
+@dataclass(frozen=True, slots=True)
+class Enablement:
+    """The state of a unit file, and the paths of the links that enable it, with those for Also= and Alias=."""
+
+    state: str
+    links: frozenset[str]
+    runtime_links: frozenset[str]
+    """They last until the next boot."""
+
+
 UnitEvent = UnitSnapshot | UnitChanged | UnitRemoved | TriggersChanged | SystemdDisconnected | SystemdSilent | JobEnded
 
 
@@ -298,15 +308,15 @@ class ServiceManager(UnitManager, Protocol):
         ...
 
     async def enable(self, unit: str, timeout: float) -> str:
-        """Enable a unit. Returns the new state of its unit file."""
+        """Enable a unit. Returns the new state of its unit file. Raises DependencyFailed if systemctl fails."""
         ...
 
     async def disable(self, unit: str, timeout: float) -> str:
         """Disable a unit. Returns the new state of its unit file."""
         ...
 
-    async def read_file_states(self, unit: str) -> list[str]:
-        """Read from the disk the state of a unit file, and of those that `enable` takes along (Also=)."""
+    async def read_enablement(self, unit: str) -> Enablement:
+        """Read from the disk what `enable` and `disable` change."""
         ...
 
     async def refresh_freezer_states(self, units: Sequence[str]) -> None:

@@ -153,6 +153,75 @@ def test_a_service_enabled_until_the_next_boot_could_not_be_disabled(units: Unit
     assert units.head.systemctl("is-enabled", "clusterware-x", check=False) == "disabled"
 
 
+@pytest.mark.parametrize(
+    "line", ["WantedBy=graphical.target", "RequiredBy=x.target", "Alias=other-x.service", "Also=clusterware-y.service"]
+)
+def test_enable_made_a_new_link_and_said_that_nothing_changed(units: UnitFiles, line: str) -> None:
+    """ansible/ansible#16912."""
+    units.add("clusterware-y")
+    units.run("clusterware-x")
+    units.add("clusterware-x", install=f"{INSTALL}\n{line}\n")
+
+    results = [units.result(action, "clusterware-x") for action in ("enable", "enable", "disable", "disable")]
+
+    assert [(one["result"], one["detail"]) for one in results] == [("done", None)] * 4
+    assert [one["changed"] for one in results] == [True, False, True, False]
+
+
+def test_enable_could_not_make_an_alias_and_said_done(units: UnitFiles) -> None:
+    units.add("clusterware-y")
+    units.add("clusterware-x", install=f"{INSTALL}\nAlias=clusterware-y.service\n")
+
+    entry = units.result("enable", "clusterware-x")
+
+    assert (entry["result"], entry["changed"]) == ("failed", True)
+
+
+@pytest.mark.parametrize("mask", [("mask",), ("mask", "--runtime")])
+def test_disable_left_a_masked_service_enabled_and_said_done(units: UnitFiles, mask: tuple[str, ...]) -> None:
+    path = units.head.write("/usr/lib/systemd/system/clusterware-m.service", f"[Service]\n{SLEEP}\n{INSTALL}")
+    units.head.systemctl("enable", "clusterware-m")
+    units.head.systemctl(*mask, "clusterware-m")
+    try:
+        entry = units.result("disable", "clusterware-m")
+        if units.head.path(f"{UNITS}/multi-user.target.wants/clusterware-m.service").is_symlink():
+            assert (entry["result"], entry["changed"]) == ("failed", False)
+            units.head.run("sh", "-ec", entry["detail"].rpartition("Run: ")[2])
+        again = units.result("disable", "clusterware-m")
+        assert (again["result"], again["detail"], again["changed"]) == ("done", "it stays masked", False)
+    finally:
+        units.head.systemctl("unmask", *mask[1:], "clusterware-m")
+        state = units.head.systemctl("is-enabled", "clusterware-m", check=False)
+        path.unlink()
+    assert state == "disabled"
+
+
+def test_disable_left_the_socket_enabled_until_the_next_boot_and_said_done(units: UnitFiles) -> None:
+    units.add("clusterware-x.socket", "[Socket]\nListenStream=/run/x", install="[Install]\nWantedBy=sockets.target")
+    units.add("clusterware-x", install="[Install]\nAlso=clusterware-x.socket\n")
+    units.head.systemctl("enable", "--runtime", "clusterware-x")
+
+    entry = units.result("disable", "clusterware-x")
+
+    assert entry["result"] == "failed"
+    units.head.run("sh", "-c", entry["detail"].rpartition("Run: ")[2])
+    assert units.result("disable", "clusterware-x")["result"] == "done"
+
+
+def test_a_disabled_service_still_started_at_boot(units: UnitFiles) -> None:
+    """A package can enable a unit below /usr, where `disable` removes nothing."""
+    units.run("clusterware-x")
+    link = units.head.path("/usr/lib/systemd/system/multi-user.target.wants/clusterware-x.service")
+    link.symlink_to(f"{UNITS}/clusterware-x.service")
+    try:
+        entry = units.result("disable", "clusterware-x")
+    finally:
+        link.unlink()
+
+    assert (entry["result"], entry["changed"]) == ("done", True)
+    assert "multi-user.target still starts it" in entry["detail"]
+
+
 def test_a_pasted_command_named_another_service(units: UnitFiles) -> None:
     r"""A shell turns an unquoted `a\x2db` into `ax2db`."""
     name = r"clusterware-a\x2db"
