@@ -64,7 +64,7 @@ def main(argv: list[str] | None = None, mode: Mode | None = None) -> int:
         return os.EX_CONFIG  # systemd does not restart the unit after this status.
     if arguments.check_config:
         print(f"Configuration OK: {arguments.config}. This head is {config.head.uid}")
-        for warning in config.retired.warnings():
+        for warning in config.warnings:
             print(f"clusterware-head-agent: warning: {warning}", file=sys.stderr)
         return 0
     startup.delay_frequent_starts()

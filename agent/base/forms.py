@@ -8,6 +8,8 @@ from __future__ import annotations
 import codecs
 import re
 
+from agent.base.formatting import format_bytes
+
 SECONDS = {
     name: seconds
     for names, seconds in {
@@ -125,10 +127,16 @@ def parse_rate(text: str) -> int:
 
 
 def doubt_rate(text: str) -> str | None:
-    """Return a warning if a rate that counts as bytes may be meant as bits."""
-    if _BIT_RATE.fullmatch(text.strip()) or not re.search(r"b(?:\s*/\s*[sS])?$", text.strip()):
+    """Return how a rate is read if its unit ends with a small `b`, which people write for both bits and bytes."""
+    text = text.strip()
+    if not (found := re.fullmatch(r"(.*)b(?:\s*/\s*[sS])?", text)):
         return None
-    return f"{text.strip()} is read as bytes a second. Write MB/s for bytes, or Mbit/s for bits"
+    if not _BIT_RATE.fullmatch(text):
+        return f"{text} is read as bytes a second. Write MB/s for bytes, or Mbit/s for bits"
+    rate = format_bytes(parse_rate(text))
+    return (
+        f"{text} is read as bits, which is {rate} a second. Write {found[1]}B/s for bytes, or {found[1]}bit/s for bits"
+    )
 
 
 def _refuse_decimal_comma(text: str) -> None:

@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from agent.base.advice import Text
 from agent.config.compat import RetiredKeys
 from agent.config.sections import (
     AccessConfig,
@@ -57,6 +58,11 @@ class Config:
     """Warnings about values that may be meant otherwise."""
     origins: Mapping[str, str] = field(default_factory=dict, compare=False)
     """Where each value that is not a default comes from, by `section.key`."""
+
+    @property
+    def warnings(self) -> list[Text]:
+        """What a check of the file says about retired keys, and about values that may be meant otherwise."""
+        return [*self.retired.warnings(), *self.doubts]
 
     @property
     def boot_directory(self) -> Path | None:

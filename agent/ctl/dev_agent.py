@@ -10,6 +10,7 @@ from pathlib import Path
 from agent.base.advice import Command, Message, ctl
 from agent.config import ConfigError, load
 from agent.config.mode import DEV_CONFIG, DEV_MARKER, NO_CLUSTER, SystemdAccess, for_user_units
+from agent.ctl.commands.config import format_warnings
 from agent.ctl.dev_logs import show_logs
 from agent.ctl.parser import DEFAULT_CONFIG
 from agent.ctl.result import CliError, CommandResult
@@ -44,11 +45,14 @@ def _run_on_user_units(run: Callable[[Namespace], CommandResult | None], argumen
 def _check_config(arguments: Namespace) -> CommandResult:
     """Check the configuration. There are no files of root that depend on it."""
     try:
-        uid = load(Path(arguments.config), {}).head.uid
+        config = load(Path(arguments.config), {})
     except ConfigError as err:
         raise CliError(str(err)) from None
+    uid = config.head.uid
     data = {"config": arguments.config, "uid": uid, "todo": []}
-    return CommandResult(data, lines=[f"Configuration OK: {arguments.config}. This head is {uid}"])
+    return CommandResult(
+        data, lines=[f"Configuration OK: {arguments.config}. This head is {uid}", *format_warnings(config)]
+    )
 
 
 _REFUSED = {

@@ -118,9 +118,14 @@ def check(arguments: Namespace) -> CommandResult:
     lines: list[Line] = [
         Variant(f"{file} This head is {uid}", file, f"This head has the uid {uid}"),
         *(Labelled("  ", line) for line in todo),
+        *format_warnings(config),
     ]
-    lines += [Message("Warning: {}", warning) for warning in (*config.retired.warnings(), *config.doubts)]
     return CommandResult(data, lines=lines, exit_status=degraded_if(todo))
+
+
+def format_warnings(config: Config) -> list[Text]:
+    """Return a line for each warning about the file. They do not change the exit status."""
+    return [Message("Warning: {}", text) for text in config.warnings]
 
 
 def apply(arguments: Namespace) -> CommandResult:
@@ -134,7 +139,7 @@ def apply(arguments: Namespace) -> CommandResult:
     lines: list[Line] = [
         *done,
         *(Message("To do: {}", line) for line in todo),
-        *(f"Warning: {doubt}" for doubt in config.doubts),
+        *format_warnings(config),
     ]
     data = {"done": written.done, "todo": list(map(str, todo))}
     return CommandResult(data, lines=lines, exit_status=degraded_if(problems), changed=bool(written.done))

@@ -87,7 +87,9 @@ def _set_up(arguments: Namespace, done: list[str]) -> CommandResult:
     if not path.exists() or text != before:
         config_command.replace_file(path, text)
         done.append(f"Wrote {path}")
-    written = config_command.write_files(load_config(path))
+    config = load_config(path)
+    warnings = config_command.format_warnings(config)
+    written = config_command.write_files(config)
     done += written.done
     has_new_code = written.has_new_code
     if IS_PIP and (installed := pip_setup.install()):
@@ -99,7 +101,7 @@ def _set_up(arguments: Namespace, done: list[str]) -> CommandResult:
         done.append("Enabled the agent. It starts when this system boots")
     if not system_files.is_booted():
         lines = done or ["Nothing to do. The agent starts when this system boots"]
-        return CommandResult({"done": done, "findings": []}, lines=lines, changed=bool(done))
+        return CommandResult({"done": done, "findings": []}, lines=[*lines, *warnings], changed=bool(done))
     if config_command.is_active(system_files.SERVICE_UNIT):
         pending = config_command.find_pending(arguments.agent, written.units, has_new_code=has_new_code)
         commands = list(filter(None, map(config_command.find_fix, pending)))
@@ -116,7 +118,7 @@ def _set_up(arguments: Namespace, done: list[str]) -> CommandResult:
     problems = [finding for finding in findings if finding.level is not Level.OK]
     return CommandResult(
         {"done": done, "findings": checked.data["findings"]},
-        lines=[*done, *format_findings(problems), summarize(findings)],
+        lines=[*done, *warnings, *format_findings(problems), summarize(findings)],
         # The setup succeeded if the agent answers, even if the head has other problems.
         exit_status=ExitStatus.OK if checked.data["answers"] else checked.exit_status,
         changed=bool(done),
