@@ -17,6 +17,7 @@ from agent.base.formatting import format_bytes
 from agent.base.forms import normalize_uid
 from agent.database.object_changes import compare_objects
 from agent.database.wire import LoadPlan, SavedRecord, SavedRecords
+from agent.files.object_links import Target, pin_links
 from agent.images.change_warnings import RelatedObjects, warn_about_change
 from agent.images.image_uses import build_change_traces
 from agent.records.record import OBJECT_KINDS, Kind, Record
@@ -54,6 +55,7 @@ def plan_load(
         )
     before = {(record.kind, record.uid): record for record in present}
     wanted = _read_objects(saved.records, before, schemas)
+    wanted |= _keep_links(before, wanted)
     after = before | wanted
     if errors := list(_name_errors(after)):
         raise _refusal(errors)
@@ -74,6 +76,8 @@ def plan_load(
         dict(Counter(record.kind[:60] for record in saved.records if record.kind not in OBJECT_KINDS)),
         list(islice(_warnings(changes, after.values(), schemas), _MAX_ERRORS)),
     )
+    # Renames come last, so that a load that fails halfway has broken no link.
+    puts.sort(key=lambda put: put.expect != ABSENT and put.name != before[put.kind, put.uid].name)
     line, rings = _order_by_names(puts, present)
     return plan, [*split_into_commits([*releases.values(), *line]), *rings], changes
 
@@ -83,13 +87,16 @@ def _read_objects(
 ) -> dict[tuple[Kind, str], Record]:
     objects: dict[tuple[Kind, str], Record] = {}
     errors = []
-    for kind in OBJECT_KINDS:  # Images come first, because boot configurations may name them.
-        images = {one.name: one.uid for one in (*before.values(), *objects.values()) if one.kind is Kind.IMAGE}
+    uids = {(str(one.kind), one.name): one.uid for one in before.values() if one.name}
+    uids |= {
+        (one.kind, name): normalize_uid(one.uid) for one in records if isinstance(name := one.body.get("name"), str)
+    }
+    for kind in OBJECT_KINDS:
         for index, saved in enumerate(records):
             if saved.kind != kind:
                 continue
             try:
-                record = _read_object(_resolve_image(saved, before, images), before, schemas[kind])
+                record = _read_object(_resolve_links(saved, before.get((kind, saved.uid)), uids), before, schemas[kind])
             except InvalidValue as err:
                 errors += [FieldError(f"records[{index}].{fault.field}", fault.reason) for fault in err.field_errors]
                 continue
@@ -100,14 +107,36 @@ def _read_objects(
     return objects
 
 
-def _resolve_image(
-    saved: SavedRecord, before: Mapping[tuple[Kind, str], Record], images: Mapping[str | None, str]
-) -> SavedRecord:
-    """Replace a new name of an image by its uid, as the API does. `images` has the uids by name."""
-    image, old = saved.body.get("image"), before.get((Kind.BOOTCONFIG, saved.uid))
-    if saved.kind != Kind.BOOTCONFIG or not isinstance(image, str) or (old and old.body.get("image") == image):
-        return saved
-    return replace(saved, body={**saved.body, "image": images.get(image) or normalize_uid(image)})
+def _resolve_links(saved: SavedRecord, old: Record | None, uids: Mapping[Target, str]) -> SavedRecord:
+    """Keep each stored link that the document only spells by name. Store a new `image` as a uid, as the API does."""
+    stored = old.body if old else {}
+    pinned = pin_links(saved.kind, saved.body, uids)
+    body = saved.body | {field: value for field, value in pinned.items() if value == stored.get(field)}
+    if saved.kind == Kind.BOOTCONFIG and isinstance(image := body.get("image"), str) and image != stored.get("image"):
+        body["image"] = uids.get((Kind.IMAGE, image)) or normalize_uid(image)
+    return replace(saved, body=body)
+
+
+def _keep_links(
+    before: Mapping[tuple[Kind, str], Record], wanted: Mapping[tuple[Kind, str], Record]
+) -> dict[tuple[Kind, str], Record]:
+    """Return the objects that link to a name that the load changes, with the uid in its place.
+
+    If the document gives that name to another object, its own links mean that one.
+    """
+    renamed = {
+        (str(old.kind), old.name): old.uid
+        for key, old in before.items()
+        if old.name and wanted.get(key, old).name != old.name
+    }
+    taken = {(one.kind, one.name) for one in wanted.values()}
+    vacated = {target: uid for target, uid in renamed.items() if target not in taken}
+    changed = {}
+    for key, record in {**before, **wanted}.items():
+        body = pin_links(record.kind, record.body, vacated if key in wanted else renamed)
+        if body != record.body:
+            changed[key] = replace(record, body=body)
+    return changed
 
 
 def _read_object(saved: SavedRecord, before: Mapping[tuple[Kind, str], Record], schema: RecordSchema) -> Record:

@@ -1,8 +1,8 @@
-"""Links from boot configurations to the images and repositories that they boot."""
+"""Links between objects, above all from boot configurations to the images and repositories that they boot."""
 
 from __future__ import annotations
 
-from collections.abc import Container, Iterable, Iterator, Sequence
+from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
 from typing import Any, NamedTuple, Protocol
 
 from agent.base.forms import normalize_uid
@@ -15,6 +15,12 @@ NOUNS: dict[str, str] = {Kind.IMAGE: "image", Kind.REPO: "repository"}
 
 Target = tuple[str, str]
 """A kind, and the uid or the name of an object."""
+
+LINK_FIELDS: dict[str, dict[str, str]] = {
+    Kind.IMAGE: {"parent": Kind.IMAGE},
+    Kind.BOOTCONFIG: {"image": Kind.IMAGE, "repo": Kind.REPO},
+}
+"""For each kind, the fields whose value is the uid or the name of an object, with the kind of that object."""
 
 
 class StoredObject(Protocol):
@@ -64,6 +70,18 @@ def iter_links(objects: Iterable[StoredObject]) -> Iterator[Link]:
 def targets_of(record: StoredObject) -> list[Target]:
     """Return what a link to this object can have as its target."""
     return [(record.kind, key) for key in (record.uid, record.name) if key and record.kind in NOUNS]
+
+
+def pin_links(kind: str, body: dict[str, Any], uids: Mapping[Target, str]) -> dict[str, Any]:
+    """Return the body with a uid in each link field that has one of the names in `uids`. A uid survives a rename.
+
+    A URL in a text is left alone: it may lead to another server, which does not know the uid.
+    """
+    pinned = dict(body)
+    for field, target_kind in LINK_FIELDS.get(kind, {}).items():
+        if isinstance(key := body.get(field), str):
+            pinned[field] = uids.get((target_kind, key.strip()), key)
+    return pinned
 
 
 def find_broken_links(objects: Sequence[StoredObject]) -> list[Link]:

@@ -43,10 +43,6 @@ class RelatedObjects:
         self._links: dict[Target, list[Link]] = defaultdict(list)
         for link in iter_links(self.bootconfigs):
             self._links[link.target].append(link)
-        self.children: dict[str, list[Record]] = defaultdict(list)
-        """The images by their `parent`."""
-        for record in records:
-            self.children[_parent(record)].append(record)
 
     def has(self, kind: str, key: str) -> bool:
         """Return whether an object has this uid or name."""
@@ -133,10 +129,7 @@ def _warn_about_users(before: Record, after: Record | None, links: Sequence[Link
 
 
 def _warn_about_losses(before: Record, after: Record, related: RelatedObjects) -> Iterator[str]:
-    """Warn about the name and the files that a change takes from an object."""
-    if before.kind is Kind.IMAGE and before.name and before.name != after.name:
-        for child in related.children.get(before.name, [])[:_MAX_NAMED]:
-            yield f"the parent of image {label(child)} is still the old name {before.name}. Change that too."
+    """Warn about the files that a change takes from an object."""
     for field in FILE_FIELDS:
         old, new = (_filename(record, field) for record in (before, after))
         if before.kind is Kind.BOOTCONFIG:

@@ -2,19 +2,24 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+import asyncio
+from collections.abc import Iterator, Mapping
+from datetime import UTC, datetime
+from functools import partial
 from typing import Annotated, Literal
 
 from msgspec import Meta, Struct
 
 from agent.base.errors import Conflict, FieldError
 from agent.base.forms import normalize_uid
+from agent.files.object_links import LINK_FIELDS, pin_links
+from agent.files.released_names import build_change_releases
 from agent.images import compat
 from agent.images.image_uses import build_change_traces
-from agent.records.record import Kind
-from agent.records.record_collection import RecordCollection, find_record
+from agent.records.record import Kind, Record
+from agent.records.record_collection import RecordCollection, build_put, find_record
 from agent.records.record_schema import Body, RecordSchema, invalid_body, is_uid
-from agent.records.record_store import RecordStore
+from agent.records.record_store import Put, RecordStore
 
 MAX_NAME_LENGTH = 255
 MAX_TEXT_LENGTH = 65536
@@ -48,7 +53,7 @@ class ImageFields(Struct):
     content: Annotated[File, Meta(description="The packed image")] = None
     description: Text = ""
     frozen: Frozen = False
-    parent: Annotated[Text, Meta(description="What it was made from; for information only")] = ""
+    parent: Annotated[Text, Meta(description="What it was made from. An image that it names counts as used")] = ""
     distro: Annotated[str | None, Meta(description="The uid of its distribution")] = None
 
 
@@ -182,11 +187,30 @@ REPOS = RecordSchema(
     limits={"iso": _limit_file, **dict.fromkeys(("urls", "mirrors", "keys", "disable"), _limit_list)},
     normalize=compat.check_change,
 )
+_SCHEMAS = (IMAGES, BOOTCONFIGS, REPOS)
 # To add a kind of object, define its fields above, its RecordSchema here, and its routes in `routes.py`.
+
+
+async def _pin_links_to(store: RecordStore, renamed: Record) -> list[Put]:
+    """Return the writes that replace the object's name by its uid in all links, also in those of frozen objects."""
+    uids = {(str(renamed.kind), renamed.name or ""): renamed.uid}
+    records = [(schema, await store.list_records(schema.kind)) for schema in _SCHEMAS if schema.kind in LINK_FIELDS]
+
+    def iter_writes() -> Iterator[Put]:
+        for schema, of_kind in records:
+            for record in of_kind:
+                body = pin_links(record.kind, record.body, uids)
+                if body != record.body and (record.kind, record.uid) != (renamed.kind, renamed.uid):
+                    yield from build_change_releases(record, body, datetime.now(UTC))
+                    yield build_put(schema, record.uid, body, record.revision)
+
+    return await asyncio.to_thread(lambda: list(iter_writes())) if renamed.name else []
 
 
 def object_records(store: RecordStore) -> Mapping[Kind, RecordCollection]:
     """Return the record collection of each kind of object."""
+    link_updates = partial(_pin_links_to, store)
     return {
-        spec.kind: RecordCollection(store, spec, implied=build_change_traces) for spec in (IMAGES, BOOTCONFIGS, REPOS)
+        spec.kind: RecordCollection(store, spec, implied=build_change_traces, link_updates=link_updates)
+        for spec in _SCHEMAS
     }

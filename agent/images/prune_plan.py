@@ -15,7 +15,7 @@ GONE = "does not exist any more"
 def plan_prune(
     images: Sequence[ImageUsage], older_than: float, shown: Mapping[str, int] | None = None
 ) -> tuple[list[ImageUsage], list[KeptImage]]:
-    """Return the images to delete, and those that stay although they are old enough or were `shown`.
+    """Return the images to delete, and those that stay although they are old enough, `shown`, or their parents.
 
     `shown` has the revision of each image of an earlier plan, by uid. Then no other image is deleted.
     """
@@ -29,8 +29,20 @@ def plan_prune(
             kept.append(KeptImage(image.uid, image.name, reason, image.source, image.command, image.command_steps))
         else:
             due.append(image)
+    if shown is None:
+        kept += _list_parents(images, due)
     gone = sorted((shown or {}).keys() - {image.uid for image in wanted})
     return due, [*kept, *(KeptImage(uid, None, GONE) for uid in gone)]
+
+
+def _list_parents(images: Sequence[ImageUsage], due: Sequence[ImageUsage]) -> list[KeptImage]:
+    """Return the images that stay only because they are the parents of those to delete."""
+    children = {(image.uid, "parent") for image in due}
+    return [
+        KeptImage(image.uid, image.name, f"{use_reason(image.used_by[0])}, and stays for a later prune", image.source)
+        for image in images
+        if image.used_by and not image.frozen and all((user.uid, user.field) in children for user in image.used_by)
+    ]
 
 
 def _keep_reason(image: ImageUsage, older_than: float, shown: Mapping[str, int] | None) -> str | None:

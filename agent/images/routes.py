@@ -226,8 +226,6 @@ async def _read_related(
                 related.append(await objects[Kind(kind)].get(key))
     if before is not None and before.kind is not Kind.BOOTCONFIG:
         related += await objects[Kind.BOOTCONFIG].list_records()
-        if before.kind is Kind.IMAGE and after is not None and after.name != before.name:
-            related += await objects[Kind.IMAGE].list_records()
     return list({(record.kind, record.uid): record for record in related}.values())
 
 

@@ -21,9 +21,15 @@ ChangeCallback = Callable[[Record, Record], None]
 """Gets a record before and after a change, once the change is committed."""
 ImpliedChanges = Callable[[Record, Body | None, datetime], Sequence[Put]]
 """Gets a record, its new body (None to delete it) and the time. Returns further records to write. Runs in a thread."""
+LinkUpdates = Callable[[Record], Awaitable[Sequence[Put]]]
+"""Gets a record that is about to be renamed. Returns the writes that keep the links of other records to it."""
 
 _ATTEMPTS = 50
 """Attempts of one change. Each failed attempt means that another change succeeded."""
+
+
+class _StaleLink(PreconditionFailed):
+    """A record that links to a renamed one may have changed. The client's precondition is not about that record."""
 
 
 async def retry_on_stale_revision(attempt: Callable[[], Awaitable[T]], expect: int | None = None) -> T:
@@ -34,6 +40,8 @@ async def retry_on_stale_revision(attempt: Callable[[], Awaitable[T]], expect: i
     for _ in range(_ATTEMPTS):
         try:
             return await attempt()
+        except _StaleLink:
+            continue
         except PreconditionFailed:
             if expect is not None:
                 raise
@@ -74,11 +82,13 @@ class RecordCollection:
         on_change: ChangeCallback | None = None,
         *,
         implied: ImpliedChanges,
+        link_updates: LinkUpdates | None = None,
     ) -> None:
         self.schema = schema
         self._store = store
         self._on_change = on_change
         self._implied = implied
+        self._link_updates = link_updates
         self._write_lock = asyncio.Lock()
         """Lets concurrent changes wait for each other. Without it they would have to repeat."""
 
@@ -161,7 +171,13 @@ class RecordCollection:
                     self._implied(record, body, datetime.now(UTC)),
                 )
             )
-            revision = await commit_with_implied(self._store, put, implied)
+            links = await self._link_updates(record) if self._link_updates and put.name != record.name else ()
+            try:
+                revision = await commit_with_implied(self._store, put, [*implied, *links])
+            except (NotFound, PreconditionFailed) as err:
+                if links:
+                    raise _StaleLink(err.message) from err
+                raise
             written = _committed_record(put, revision)
             if self._on_change is not None:
                 self._on_change(record, written)

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import hashlib
 import ssl
+import subprocess
+import sys
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -79,11 +81,12 @@ def test_the_default_services_are_known_without_their_suffix() -> None:
     ("text", "rate", "warns"),
     [
         ("100MB/s", 100 * 2**20, False),
-        ("100Mb/s", 12_500_000, False),
+        ("100Mb/s", 12_500_000, True),
+        ("100Mbit/s", 12_500_000, False),
         ("1 Gbit/s", 125_000_000, False),
         ("100mbps", 12_500_000, False),
         ("100MBps", 100 * 2**20, False),
-        ("100Kb/s", 64 * 1024, False),
+        ("100Kb/s", 64 * 1024, True),
         ("100mb/s", 100 * 2**20, True),
         ("100Mb", 100 * 2**20, True),
     ],
@@ -91,6 +94,23 @@ def test_the_default_services_are_known_without_their_suffix() -> None:
 def test_a_rate_in_bits_is_not_taken_for_bytes(tmp_path: Path, text: str, rate: int, *, warns: bool) -> None:
     config = load(tmp_path / "a.ini", {}, f"[head]\nuid = {'a' * 32}\n[files]\nfetch_rate = {text}\n")
     assert (config.files.fetch_rate, bool(config.doubts)) == (rate, warns)
+
+
+@pytest.mark.parametrize("words", [("agent", "--check-config"), ("agent.ctl", "config", "check")])
+def test_a_check_says_how_a_rate_is_read(tmp_path: Path, words: tuple[str, ...]) -> None:
+    path = tmp_path / "a.ini"
+
+    def check(rate: str) -> tuple[int, str]:
+        path.write_text(f"[head]\nuid = {'a' * 32}\n[files]\nfetch_rate = {rate}\n")
+        done = subprocess.run(
+            [sys.executable, "-m", *words, "--config", path], capture_output=True, text=True, check=False
+        )
+        return done.returncode, done.stdout + done.stderr
+
+    status, output = check("100Mb/s")
+    assert "100Mb/s is read as bits, which is 11.9 MiB a second. Write 100MB/s for bytes, or 100Mbit/s" in output
+    plain_status, plain_output = check("100Mbit/s")
+    assert (plain_status, "is read as" in plain_output) == (status, False)
 
 
 async def test_a_permission_may_have_any_letter_case(agent: Daemon) -> None:
@@ -132,11 +152,28 @@ async def test_every_way_to_write_gives_the_same_warning(
     await agent.data("DELETE", path)
 
 
-async def test_a_renamed_parent_is_warned_of(agent: Daemon) -> None:
-    await agent.data("POST", "/images", {"name": "base", "parent": "docker://rocky:9"})
-    assert await warnings(agent, "POST", "/images", {"name": "child", "parent": "base"}) == []
-    (warning,) = await warnings(agent, "PATCH", "/image/base", {"name": "rocky"})
-    assert "child" in warning
+@pytest.mark.parametrize("way", ["PATCH", "PUT", "load", "partial-load"])
+async def test_a_renamed_parent_stays_the_parent(agent: Daemon, way: str) -> None:
+    uid = await agent.data("POST", "/images", {"name": f"base-{way}", "parent": "docker://rocky:9"})
+    child = {"name": f"child-{way}", "parent": f"base-{way}", "frozen": True}
+    assert await warnings(agent, "POST", "/images", child) == []
+    saved = await agent.data("GET", "/database/records")
+
+    async def parent() -> str:
+        (image,) = (await agent.data("GET", f"/image/child-{way}")).values()
+        return str(image["parent"])
+
+    assert await parent() == f"base-{way}"
+    renamed = {"name": f"rocky-{way}"}
+    if way.isupper():
+        assert await warnings(agent, way, f"/image/{uid}", renamed) == []
+    else:
+        others = [one for one in saved["records"] if one["uid"] != uid and way == "load"]
+        records = [*others, {"kind": "image", "uid": uid, "body": renamed}]
+        await agent.data("POST", "/database/load", {"saved": saved | {"records": records}})
+    assert await parent() == uid
+    assert (await agent.data("POST", "/database/load", {"saved": saved}))["written"] == 1
+    assert await parent() == uid
 
 
 async def test_a_loaded_boot_configuration_may_name_its_image(agent: Daemon) -> None:

@@ -6,11 +6,13 @@ from collections.abc import Mapping
 from typing import Any
 
 import pytest
+from typing_extensions import override
 
 from agent.base.errors import Conflict, InvalidValue, NotFound
 from agent.images.object_types import object_records
 from agent.records.record import OBJECT_KINDS, Kind
 from agent.records.record_collection import RecordCollection
+from agent.records.record_store import Change, Delete, Put
 from tests.support.memory_store import MemoryStore
 
 A = "a" * 32
@@ -108,6 +110,55 @@ async def test_a_boot_configuration_keeps_its_image_by_uid(collections: Collecti
     by_uid = await collections[Kind.BOOTCONFIG].create({"name": "m", "image": image.uid})
     assert by_name.body["image"] == by_uid.body["image"] == image.uid
     assert "image" not in (await collections[Kind.BOOTCONFIG].patch("n", {"image": None})).body
+
+
+@pytest.mark.parametrize(
+    ("kind", "field", "target_kind"),
+    [(Kind.IMAGE, "parent", Kind.IMAGE), (Kind.BOOTCONFIG, "image", Kind.IMAGE), (Kind.BOOTCONFIG, "repo", Kind.REPO)],
+)
+async def test_a_stored_link_by_name_survives_a_rename(
+    store: MemoryStore, collections: Collections, kind: Kind, field: str, target_kind: Kind
+) -> None:
+    target = await collections[target_kind].create({"name": "base"})
+    await collections[target_kind].create({"name": "taken"})
+    body = {"name": "n", field: "base", "frozen": True}
+    await store.commit(Put(kind, A, body, "n"))
+    with pytest.raises(Conflict):
+        await collections[target_kind].patch("base", {"name": "taken"})
+    assert (await collections[kind].get(A)).body == body
+
+    renamed = await collections[target_kind].patch("base", {"name": "rocky"})
+
+    linked = await collections[kind].get(A)
+    assert (linked.body, linked.revision) == (body | {field: target.uid}, renamed.revision)
+
+
+async def test_a_rename_keeps_more_links_than_one_commit_holds(collections: Collections) -> None:
+    images = collections[Kind.IMAGE]
+    base = await images.create({"name": "base", "parent": "base"})
+    children = [await images.create({"name": f"child{number}", "parent": " base"}) for number in range(100)]
+    await images.patch("base", {"name": "rocky"})
+    assert {(await images.get(child.uid)).body["parent"] for child in children} == {base.uid}
+
+
+@pytest.mark.parametrize("change", [Delete(Kind.IMAGE, A), Put(Kind.IMAGE, A, {"name": "n", "parent": "other"}, "n")])
+async def test_a_change_of_a_child_during_the_rename_is_kept(change: Change) -> None:
+    pending: list[Change] = []
+
+    class Raced(MemoryStore):
+        @override
+        async def commit(self, *changes: Change) -> int:
+            if pending:
+                await super().commit(pending.pop())
+            return await super().commit(*changes)
+
+    images = object_records(Raced())[Kind.IMAGE]
+    base = await images.create({"name": "base"})
+    await images.create({"uid": A, "name": "n", "parent": "base"})
+    pending.append(change)
+
+    assert (await images.patch("base", {"name": "rocky"}, base.revision)).name == "rocky"
+    assert {record.body.get("parent") for record in await images.list_records()} <= {None, "other"}
 
 
 @pytest.mark.parametrize("image", ["nobody", A, ""])

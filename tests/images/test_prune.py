@@ -123,7 +123,9 @@ async def test_an_image_that_changes_just_before_its_deletion_stays(site: ImageS
 
 async def test_a_parent_gets_its_own_time_after_its_child(site: ImageSite) -> None:
     await site.objects[Kind.IMAGE].patch("a", {"parent": "b"})
-    assert names((await prune(site))["images"]) == ["a"]
+    result = await prune(site)
+    assert names(result["images"]) == ["a"]
+    assert reasons(result) == {"b": "is the parent of image a, and stays for a later prune"}
     assert names((await prune(site))["images"]) == []
     site.clock.move(30 * DAY)
     assert names((await prune(site))["images"]) == ["b", "young"]
