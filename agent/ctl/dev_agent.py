@@ -10,7 +10,6 @@ from pathlib import Path
 from agent.base.advice import Command, Message, ctl
 from agent.config import ConfigError, load
 from agent.config.mode import DEV_CONFIG, DEV_MARKER, NO_CLUSTER, SystemdAccess, for_user_units
-from agent.ctl.commands.config import format_warnings
 from agent.ctl.dev_logs import show_logs
 from agent.ctl.parser import DEFAULT_CONFIG
 from agent.ctl.result import CliError, CommandResult
@@ -49,10 +48,9 @@ def _check_config(arguments: Namespace) -> CommandResult:
     except ConfigError as err:
         raise CliError(str(err)) from None
     uid = config.head.uid
+    warnings = [Message("Warning: {}", text) for text in config.warnings]
     data = {"config": arguments.config, "uid": uid, "todo": []}
-    return CommandResult(
-        data, lines=[f"Configuration OK: {arguments.config}. This head is {uid}", *format_warnings(config)]
-    )
+    return CommandResult(data, lines=[f"Configuration OK: {arguments.config}. This head is {uid}", *warnings])
 
 
 _REFUSED = {
