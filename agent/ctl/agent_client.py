@@ -33,10 +33,12 @@ _RESTART_TIMEOUT = 90.0
 DOCTOR_TIMEOUT = 15.0
 """Seconds for the agent's checks. They end within two."""
 DOCTOR_HINT = Message(". To see why: {}", ctl("doctor"))
+_HERE = "here"
+"""The `on` of a command for the machine of cw-headctl, whichever head it has asked."""
 _TOKEN_HINT = Message(
     "this needs a token. Log in there, or run here as root: {} "
     "(to change something: HeadsRead,HeadsWrite). Then pass the token with --token-file",
-    ctl("token", "--lifespan", "5min", "--permissions", "HeadsRead", root=True),
+    ctl("token", "--lifespan", "5min", "--permissions", "HeadsRead", on=_HERE, root=True),
 )
 _UNIT = "clusterware-head-agent"
 _OBJECT_ROUTES = ("/image", "/bootconfig", "/repo")

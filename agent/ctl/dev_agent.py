@@ -38,7 +38,7 @@ def start_command(directory: Path) -> Command:
 def _run_on_user_units(run: Callable[[Namespace], CommandResult | None], arguments: Namespace) -> CommandResult | None:
     """Run a command, and add --user to the commands that its result names."""
     result = run(arguments)
-    return result and result.map_commands(for_user_units)
+    return result and result.map_messages(lambda message: message.map_commands(for_user_units))
 
 
 def _check_config(arguments: Namespace) -> CommandResult:

@@ -20,7 +20,7 @@ from agent.ctl.display.json_output import with_changed
 from agent.ctl.display.output import print_result, set_head_namer
 from agent.ctl.head_lookup import HeadNamer, find_head
 from agent.ctl.parser import DEFAULT_SOCKET
-from agent.ctl.remote_advice import add_head_option, direct_to_head
+from agent.ctl.remote_advice import direct_to_head
 from agent.ctl.result import CliError, CommandResult, ExitStatus
 from agent.ctl.watch import WATCHABLE, check_watchable, watch
 
@@ -60,7 +60,8 @@ def run_on_head(arguments: Namespace, agent: AgentEndpoint) -> CommandResult | N
 
     The agent may have another version, also on this head. An answer of an unknown form is an expected error then.
     """
-    arguments = Namespace(**{**vars(arguments), "agent": agent})
+    direct = partial(direct_to_head, uid=agent.head)
+    arguments = Namespace(**{**vars(arguments), "agent": agent, "direct_advice": direct})
     try:
         result: CommandResult | None = arguments.run(arguments)
     except (AttributeError, LookupError, TypeError, ValueError):
@@ -78,11 +79,12 @@ def run_on_head(arguments: Namespace, agent: AgentEndpoint) -> CommandResult | N
     except CliError as err:
         if err.code == "systemd-away" and arguments.dev_directory:  # For its doctor, systemd is optional.
             raise CliError(err.reason, err.exit_status, err.http_status, err.code) from None
-        if agent.head:
-            err.reason = err.reason.map_commands(partial(add_head_option, uid=agent.head))
+        if err.exit_status is not ExitStatus.UNREACHABLE:  # Otherwise the advice is about the way to that head.
+            err.reason = direct(err.reason)
+            err.hint = direct(err.hint)
         raise
     if result and agent.head:
-        result = direct_to_head(result, agent.head)
+        result = result.map_messages(direct)
     only_reads = arguments.command in WATCHABLE or getattr(arguments, "dry_run", False)
     return result and with_changed(result, only_reads=only_reads)
 

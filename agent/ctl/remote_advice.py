@@ -1,42 +1,59 @@
-"""Advice in the result of another head. That head means its own services and files, but the reader is on this one."""
+"""Advice from another head. That head means its own services and files, but the reader is on this one."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import replace
 from functools import cache, partial
 
-from agent.base.advice import CTL, Command, Message, head
+from agent.base.advice import CTL, Command, Message, Part, head, trim
 from agent.ctl.command_tree import walk
 from agent.ctl.parser import build_parser
-from agent.ctl.result import CommandResult
-from agent.ctl.screen import Variant, in_pipe, on_screen
 
-_ABOUT_ONE_HEAD = ("services", "files")
-
-
-def direct_to_head(result: CommandResult, uid: str) -> CommandResult:
-    """Add --head to the commands. At a terminal, say where the other commands belong."""
-    result = result.map_commands(partial(add_head_option, uid=uid))
-    shown = in_pipe(on_screen([*result.header_lines, *result.lines, *result.summary]))
-    if all(one.on or one.words[:2] == (CTL, "--head") for line in shown for one in line.commands):
-        return result
-    note = Variant(None, Message("This is the advice of {}. Run commands without --head on that head.", head(uid)))
-    if result.summary:
-        return replace(result, summary=[*result.summary, note])
-    return replace(result, lines=[*result.lines, note])
+_TAKE_HEAD_OPTION = ("status", "doctor", "services", "files")
+"""The commands about one head that need no token for another one."""
+_SAME_ON_ALL_HEADS = [(CTL, word) for word in ("--head", "--all-heads", "heads", "bootconfigs", "repos")]
 
 
-def add_head_option(command: Command, uid: str) -> Command:
-    """Add --head to a command about services or files that works from here."""
+def direct_to_head(message: Message, uid: str | None) -> Message:
+    """Make each command act on that head: add --head, and name the head if the command must be typed there."""
+    if uid is None:  # The advice of this head.
+        return message
+    parts: list[object] = []
+    for before, command in message.split():
+        if command is None or command.on:
+            parts += [*before, command or ""]
+            continue
+        parts += before if _works_from_here(command) else _name_place(before, uid)
+        parts.append(command.rewrite(partial(_add_head_option, uid=uid)))
+    return Message.of(*parts)
 
-    def add(words: tuple[str, ...]) -> Sequence[str]:
-        scope = _scopes().get(words[:3]) or _scopes().get(words[:2], "this head")
-        return words if scope == "this head" else (CTL, "--head", uid, *words[1:])
 
-    return command if command.on else command.rewrite(add)
+def _add_head_option(words: tuple[str, ...], uid: str) -> Sequence[str]:
+    """A command that works only on its own head gets the option too, so that every other head refuses it."""
+    return (CTL, "--head", uid, *words[1:]) if _find_scope(words) else words
+
+
+def _works_from_here(command: Command) -> bool:
+    return all(
+        words[:2] in _SAME_ON_ALL_HEADS or _find_scope(words) not in (None, "this head")
+        for words in (command.words, *(chained.words for chained in command.chained))
+    )
+
+
+def _name_place(before: Sequence[Part], uid: str) -> list[object]:
+    """Return the text before a command with the head at its end, before the punctuation."""
+    sentence = trim(before, start=False)
+    punctuation = str(Message.of(*before)).removeprefix(str(Message.of(*sentence)))
+    if sentence and "." not in punctuation:
+        return [*sentence, Message(" (on {})", head(uid)), Part("words", punctuation)]
+    gap = punctuation.removesuffix("`")  # The command begins a sentence.
+    return [*sentence, Part("words", gap), Message("on {}: ", head(uid)), Part("words", punctuation.removeprefix(gap))]
+
+
+def _find_scope(words: tuple[str, ...]) -> str | None:
+    return _scopes().get(words[:3]) or _scopes().get(words[:2])
 
 
 @cache
 def _scopes() -> dict[tuple[str, ...], str | None]:
-    return {tuple(one.prog.split()): one.get_default("scope") for one in walk(build_parser(_ABOUT_ONE_HEAD))}
+    return {tuple(one.prog.split()): one.get_default("scope") for one in walk(build_parser(_TAKE_HEAD_OPTION))}

@@ -8,8 +8,8 @@ from dataclasses import dataclass, field, replace
 from enum import IntEnum
 from typing import Any
 
-from agent.base.advice import Command, Message, Text
-from agent.ctl.screen import Column, Line, Table, map_commands
+from agent.base.advice import Message, Text
+from agent.ctl.screen import Column, Line, Table, map_messages
 
 
 class ExitStatus(IntEnum):
@@ -92,10 +92,10 @@ class CommandResult:
     summary: Sequence[Line] = ()
     """Lines that must not scroll out of sight. A terminal shows them last, and a pipe above the table."""
 
-    def map_commands(self, change: Callable[[Command], Command]) -> CommandResult:
-        """Return the result with each command changed that people see. `data` stays as it is."""
+    def map_messages(self, change: Callable[[Message], Message]) -> CommandResult:
+        """Return the result with each message changed that people see. `data` stays as it is."""
         shown = ("rows", "lines", "header_lines", "screen", "footer", "summary")
-        return replace(self, **{name: map_commands(getattr(self, name), change) for name in shown})
+        return replace(self, **{name: map_messages(getattr(self, name), change) for name in shown})
 
     def with_summary_first(self) -> CommandResult:
         """Return the result for a reader who sees its beginning."""

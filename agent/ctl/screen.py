@@ -93,22 +93,23 @@ def on_screen(lines: Iterable[Line]) -> list[Line]:
     return [one for line in lines for one in (on_screen(line.on_screen) if isinstance(line, Variant) else [line])]
 
 
-def map_commands(block: T, change: Callable[[Command], Command]) -> T:
-    """Return a line, a table, a cell or a list of those, with each of its commands changed."""
+def map_messages(block: T, change: Callable[[Message], Message]) -> T:
+    """Return a line, a table, a cell or a list of those, with each of its messages and commands changed."""
     changed: object = block
     match block:
         case Command():
-            changed = change(block)
+            message = change(Message.of(block))
+            changed = message.parts[0] if len(message.parts) == 1 else message
         case Message():
-            changed = block.map_commands(change)
+            changed = change(block)
         case Labelled(label, text):
-            changed = Labelled(label, map_commands(text, change))
+            changed = Labelled(label, map_messages(text, change))
         case Variant():
-            changed = Variant(map_commands(block.in_pipe, change), *map_commands(block.on_screen, change))
+            changed = Variant(map_messages(block.in_pipe, change), *map_messages(block.on_screen, change))
         case Table():
-            changed = replace(block, rows=map_commands(block.rows, change), narrow=map_commands(block.narrow, change))
+            changed = replace(block, rows=map_messages(block.rows, change), narrow=map_messages(block.narrow, change))
         case list() | tuple():
-            changed = [map_commands(one, change) for one in block]
+            changed = [map_messages(one, change) for one in block]
         case _:
             pass
     return cast("T", changed)

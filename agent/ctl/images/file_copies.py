@@ -48,8 +48,7 @@ def verify(arguments: Namespace) -> CommandResult:
     bad = [file for file in files if file.state not in _GOOD_STATES]
     lines: list[Text] = [_summarize(files)]
     if any(map(_is_transferable, bad)):
-        options = ("--head", arguments.agent.head) if arguments.agent.head else ()
-        lines.append(Message("To fetch and repair them: {}", ctl(*options, "files", "sync")))
+        lines.append(Message("To fetch and repair them: {}", ctl("files", "sync")))
     return CommandResult({"files": data}, _COLUMNS, _rows(bad), lines, degraded_if(bad), changed=False)
 
 

@@ -5,7 +5,6 @@ from __future__ import annotations
 from argparse import Namespace
 from collections.abc import Sequence
 from dataclasses import dataclass, field
-from functools import partial
 from typing import Any
 
 from agent.base.advice import Message, Text, ctl
@@ -14,7 +13,7 @@ from agent.base.service_names import is_pattern
 from agent.ctl.agent_client import AgentEndpoint, decode, request
 from agent.ctl.display.output import confirm, eprint, print_error
 from agent.ctl.head_lookup import head_label, with_witnesses
-from agent.ctl.remote_advice import add_head_option
+from agent.ctl.remote_advice import direct_to_head
 from agent.ctl.result import CliError, CommandResult, ExitStatus, degraded_if
 from agent.ctl.screen import Line, Prose, Verbatim
 from agent.ctl.services.compat import check_can_roll, to_details, to_results
@@ -70,7 +69,7 @@ class _Turn:
 
     def direct(self, text: Text) -> Text:
         """Make the commands in a text run on this head."""
-        return Message.of(text).map_commands(partial(add_head_option, uid=self.agent.head)) if self.agent.head else text
+        return direct_to_head(Message.of(text), self.agent.head)
 
 
 def restart_rolling(arguments: Namespace) -> CommandResult:

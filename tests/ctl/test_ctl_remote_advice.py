@@ -1,0 +1,63 @@
+"""The advice of another head acts on that head."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from agent.base.advice import Message, command, ctl
+from agent.ctl.remote_advice import direct_to_head
+from tests.support import ctl as support
+from tests.support.ctl import THREE_HEADS, TWO, files, heads_answer
+from tests.support.scripted_agent import refused, scripted
+
+
+@pytest.mark.parametrize(
+    ("message", "expected"),
+    [
+        (Message("Run: {}", ctl("files", "sync")), "Run: cw-headctl --head H files sync"),
+        (Message("see `{}`.", ctl("status")), "see `cw-headctl --head H status`."),
+        (Message("Run: {}", ctl("files", "empty-trash")), "Run (on H): cw-headctl --head H files empty-trash"),
+        (Message("run `{}`", ctl("leave")), "run (on H) `cw-headctl leave`"),
+        (Message("`{}`", command("findmnt")), "on H: `findmnt`"),
+        (Message("It is full. {}", command("df")), "It is full. on H: df"),
+        (Message("Run: {}", command("sync").then(ctl("doctor"))), "Run (on H): sync && cw-headctl --head H doctor"),
+        (Message("Run: {}", ctl("heads", "evict", "X")), "Run: cw-headctl heads evict X"),
+        (Message("Run: {}", ctl("--head", "X", "status")), "Run: cw-headctl --head X status"),
+        (Message("On X: {}", ctl("status", on="X")), "On X: cw-headctl status"),
+    ],
+)
+def test_a_command_gets_the_option_or_says_where_to_type_it(message: Message, expected: str) -> None:
+    assert str(direct_to_head(message, "H")) == expected
+
+
+def test_each_head_advises_to_empty_its_own_trash(tmp_path: Path) -> None:
+    file = {"filename": "a.iso", "kind": "ISO 9660", "size": 2048, "modified": "-", "reason": "unreferenced"}
+    kept = {"filename": "b.iso", "reason": "run df", "steps": Message("run {}", command("df")).steps}
+    listed = files([file], [kept], max_plan_bytes=10_000)
+    answers = {"GET /heads": heads_answer(THREE_HEADS)}
+    answers |= dict.fromkeys(("DELETE /head/files/unused?dry_run=1", "POST /head/files/remove"), listed)
+    with scripted(tmp_path, answers) as agent:
+        everywhere = support.ctl(agent.socket, "--all-heads", "files", "rm", "-y").stdout
+        plan = support.ctl(agent.socket, "--head", TWO, "files", "rm").stderr
+    assert everywhere.count("To free it now: cw-headctl files empty-trash") == 1
+    assert f"To free it now (on {TWO}): cw-headctl --head {TWO} files empty-trash" in everywhere
+    assert f"run (on {TWO}) df" in plan
+
+
+@pytest.mark.parametrize(
+    ("status", "code", "advice"),
+    [
+        (503, "systemd-away", f"To see why: cw-headctl --head {TWO} doctor"),
+        (503, "unreachable", "On that head, run: systemctl status"),
+        (401, "unauthorized", "run here as root: cw-headctl token"),
+    ],
+)
+def test_the_hint_of_an_error(tmp_path: Path, status: int, code: str, advice: str) -> None:
+    with scripted(tmp_path, {"GET /head/files/trash": refused(status, "no", code)}) as agent:
+        assert advice in support.ctl(agent.socket, "--head", TWO, "files", "trash").stderr
+
+
+def test_without_an_agent_the_advice_is_for_this_head(tmp_path: Path) -> None:
+    assert "To see why: cw-headctl doctor" in support.ctl(tmp_path / "none", "--head", TWO, "files").stderr
