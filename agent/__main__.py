@@ -15,6 +15,7 @@ from pathlib import Path
 
 from agent import __version__
 from agent.app import startup
+from agent.base.options import OptionParser, merge_repeated
 from agent.config import CONFIG_PATH, ConfigError, LiveConfig, check_readable, load
 from agent.config.mode import Mode
 from agent.config.system_files import AGENT_USER
@@ -23,7 +24,7 @@ from agent.log import journald
 
 def build_parser() -> argparse.ArgumentParser:
     """Build the parser for the arguments of the daemon."""
-    parser = argparse.ArgumentParser(
+    parser = OptionParser(
         prog="clusterware-head-agent",
         description="Supervises a ClusterWare head node: its services, its file store, its records.",
         epilog="Exit status: 0 stopped by a signal, 1 failed, 2 invalid arguments, 75 stopped to be started again, "
@@ -50,6 +51,8 @@ def main(argv: list[str] | None = None, mode: Mode | None = None) -> int:
     """Run the daemon until a signal stops it. Returns the exit status."""
     parser = build_parser()
     arguments = parser.parse_args(argv)
+    for dropped in merge_repeated(arguments):
+        print(f"clusterware-head-agent: warning: {dropped}", file=sys.stderr)
     if arguments.dev is not None:
         if arguments.check_config or arguments.config is not CONFIG_PATH:
             parser.error("--dev makes its own configuration: leave out --config and --check-config")

@@ -8,7 +8,7 @@ import signal
 import sys
 
 from agent.ctl.display.json_output import asks_for_json, print_failure
-from agent.ctl.display.output import discard_output, print_error
+from agent.ctl.display.output import discard_output, print_error, print_warning
 from agent.ctl.parser import UsageExit, parse_arguments
 from agent.ctl.result import CliError, ExitStatus
 
@@ -24,6 +24,8 @@ def main(words: list[str]) -> int:
         complete()
     try:
         arguments = parse_arguments(words)
+        for warning in arguments.warnings:
+            print_warning(warning)
         from agent.ctl.dispatch import run_command  # The help needs no HTTP client.
 
         return run_command(arguments)

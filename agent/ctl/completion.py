@@ -5,10 +5,11 @@ from __future__ import annotations
 from argparse import Action, ArgumentParser, Namespace, _SubParsersAction
 from collections.abc import Mapping
 
-from argcomplete import CompletionFinder
+from argcomplete import CompletionFinder, safe_actions
 from argcomplete.completers import BaseCompleter
 from typing_extensions import override
 
+from agent.base.options import ACTIONS
 from agent.ctl.agent_client import AgentEndpoint, request
 from agent.ctl.command_tree import common_arguments, subcommands, synonyms_of
 from agent.ctl.head_lookup import find_head, name_heads
@@ -31,6 +32,7 @@ _LISTS = {
 
 def complete() -> None:
     """Answer the shell, and end the process."""
+    safe_actions.update(ACTIONS)  # argcomplete runs no other actions.
     _Finder()(build_parser(), always_complete_options=False, default_completer=_ValueCompleter())
 
 

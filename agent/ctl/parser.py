@@ -20,6 +20,7 @@ from typing import Any, NoReturn
 
 from agent import __version__
 from agent.base.forms import FormError, parse_duration
+from agent.base.options import OptionParser, merge_repeated
 from agent.ctl.command_tree import COMMANDS, COMMON_OPTIONS_TITLE, EPILOG, find_synonyms, name_of, walk
 from agent.ctl.result import CommandResult, ExitStatus
 
@@ -27,6 +28,8 @@ VERSION = f"cw-headctl {__version__}"
 DEFAULT_CONFIG = "/etc/clusterware-head-agent/head-agent.ini"
 DEFAULT_SOCKET = "/run/clusterware-head-agent.sock"
 _WATCH_INTERVAL = 2
+_LATER_OPTIONS = ("-y", "--initrd", "--checksum", "services logs --since")
+"""Options that were added to a released command. They must not take away the abbreviations of its other options."""
 
 
 class UsageExit(SystemExit):
@@ -37,7 +40,7 @@ class UsageExit(SystemExit):
         self.reason = reason
 
 
-class _Parser(argparse.ArgumentParser):
+class _Parser(OptionParser):
     """A parser with the texts of `agent.ctl.help`, which it imports only to print one."""
 
     def __init__(self, **options: Any) -> None:
@@ -63,6 +66,12 @@ class _Parser(argparse.ArgumentParser):
         except SystemExit:
             raise UsageExit(message) from None
 
+    def _get_option_tuples(self, option_string: str) -> list[Any]:  # type: ignore[explicit-override]
+        """Return the options that a word can abbreviate, the later ones only if it can mean nothing else."""
+        found = super()._get_option_tuples(option_string)
+        earlier = [one for one in found if {one[1], f"{name_of(self)} {one[1]}"}.isdisjoint(_LATER_OPTIONS)]
+        return earlier if earlier or " " in option_string else found  # argparse takes a word with a space as a value.
+
     def _get_values(self, action: argparse.Action, arg_strings: list[str]) -> Any:  # type: ignore[explicit-override]
         """Before argparse looks a command up: load it, or refuse it with advice."""
         if isinstance(action, argparse._SubParsersAction) and (word := arg_strings[0]) not in (*action.choices, "--"):
@@ -79,9 +88,9 @@ class _Parser(argparse.ArgumentParser):
 
 
 def parse_arguments(words: Sequence[str]) -> argparse.Namespace:
-    """Parse a command line. Ends the process with status 2 if it is wrong."""
+    """Parse a command line; its `warnings` are for standard error. Ends the process with status 2 if it is wrong."""
     words = list(words)
-    if "--since" in words[:-1]:  # argparse would take the value in `--since -1h` for an option.
+    while "--since" in words[:-1]:  # argparse would take the value in `--since -1h` for an option.
         position = words.index("--since")
         words[position : position + 2] = [f"--since={words[position + 1]}"]
     for position, word in enumerate(words):  # In `--watch status`, the command is not the interval.
@@ -107,6 +116,7 @@ def parse_arguments(words: Sequence[str]) -> argparse.Namespace:
 
         command = next(one for one in walk(parser) if name_of(one) == arguments.command)
         command.error(f"unrecognized arguments: {' '.join(unknown)}. {advise_option(command, unknown[0])}")
+    arguments.warnings = merge_repeated(arguments)
     return arguments
 
 
@@ -173,6 +183,11 @@ def add_config_option(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--config", metavar="FILE", default=argparse.SUPPRESS, help=text)
 
 
+def add_since_option(parser: argparse.ArgumentParser) -> None:
+    """Add --since, for a journal."""
+    parser.add_argument("--since", metavar="TIME", help="such as 1h for the last hour, today or 2026-11-24")
+
+
 def parse_seconds(text: str) -> float:
     """Parse the duration of an option: from 0 to a day."""
     try:
@@ -217,7 +232,7 @@ def _make_common_options() -> argparse.ArgumentParser:
         type=_seconds,
         help=f"repeat a command that only reads, until Ctrl-C (default: every {_WATCH_INTERVAL} seconds)",
     )
-    options.add_argument("--yes", action="store_true", help="do not ask")
+    options.add_argument("--yes", "-y", action="store_true", help="do not ask")
     options.add_argument(
         "--socket", metavar="PATH", help=f"the agent's socket (default: $CW_HEADCTL_SOCKET, or {DEFAULT_SOCKET})"
     )

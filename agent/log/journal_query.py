@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
+import math
 import os
 import subprocess
 from collections.abc import Iterable, Sequence
+from contextlib import suppress
 from functools import cache
 from pathlib import Path
+
+from agent.base.forms import parse_duration
 
 DEFAULT_LINES = "100"
 _PROBE_TIMEOUT = 30.0
@@ -17,10 +21,31 @@ def is_line_count(text: str) -> bool:
     return text == "all" or (text.isascii() and text.isdecimal() and len(text) < 10)
 
 
-def unit_journal_command(units: Iterable[str], lines: str, *, follow: bool, user_units: bool) -> list[str]:
+def range_options(lines: str | None, since: str | None) -> list[str]:
+    """Return the options of journalctl for a number of lines and a start. With a start, the default is all lines.
+
+    A duration such as `1h` means so long ago. journalctl reads every other start.
+    """
+    if not since:
+        return [f"--lines={lines or DEFAULT_LINES}"]
+    if since.strip()[:1] not in "+-" and since.strip()[-1].isalpha():
+        with suppress(ValueError, OverflowError):
+            since = f"-{math.ceil(parse_duration(since))}s"
+    return [*([f"--lines={lines}"] if lines else []), f"--since={since}"]
+
+
+def is_start_time(since: str) -> bool:
+    """Return whether journalctl can read the start of a range. Blocks."""
+    # journalctl reads its options in their order, and ends at --version.
+    return since.isprintable() and has_output(["journalctl", *range_options(None, since), "--version"])
+
+
+def unit_journal_command(
+    units: Iterable[str], lines: str | None, since: str | None = None, *, follow: bool, user_units: bool
+) -> list[str]:
     """The command that prints the last lines of units, with what systemd says about them."""
     selection = [f"--{'user-unit' if user_units else 'unit'}={unit}" for unit in units]
-    command = ["journalctl", "--no-pager", "--no-hostname", f"--lines={lines}", *selection]
+    command = ["journalctl", "--no-pager", "--no-hostname", *range_options(lines, since), *selection]
     # --follow alone shows only the present boot. In a container, the agent's sandbox has the boot ID of the host.
     return [*command, "--follow", "--merge", *_match_this_machine()] if follow else command
 

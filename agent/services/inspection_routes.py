@@ -28,7 +28,7 @@ async def check_service(request: RequestContext, supervisor: Supervisor, health_
     "/head/services/journal",
     RouteAccess.KNOWN_HEAD,
     flags=("follow",),
-    parameters=("services", "lines"),
+    parameters=("services", "lines", "since"),
     media_types=(EVENT_STREAM_TYPE,),
 )
 async def read_journal(request: RequestContext, supervisor: Supervisor, journals: JournalStreams) -> Result:
@@ -38,11 +38,13 @@ async def read_journal(request: RequestContext, supervisor: Supervisor, journals
             "the journal needs the certificate of a head. Use the option --head of `services logs`",
             code="not-a-known-head",
         )
-    lines, names = request.query_param("lines", DEFAULT_LINES), split_list(request.query_param("services"))
+    names = split_list(request.query_param("services"))
+    since = request.query_param("since", "")
+    lines = request.query_param("lines", "all" if since else DEFAULT_LINES)
     if not is_line_count(lines):
         raise InvalidValue("?lines must be a number, or all")
     units = await supervisor.table.find_units(names)
-    return await request.stream(await journals.open(units, lines, follow=request.flag("follow")))
+    return await request.stream(await journals.open(units, lines, since, follow=request.flag("follow")))
 
 
 def routes(supervisor: Supervisor, health_checker: HealthChecker, journals: JournalStreams) -> list[Route]:

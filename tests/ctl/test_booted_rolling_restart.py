@@ -105,6 +105,14 @@ def test_the_journal_of_another_head_is_followed(machines: list[Head], tmp_path:
     wait_for(lambda: len(there.processes()) == 1, "the agent to end its journalctl")
 
 
+def test_a_journal_is_read_since_a_time(machines: list[Head]) -> None:
+    here, there = machines[:2]
+    for words in (["logs"], ["services", "logs", WEB], ["--head", there.uid, "services", "logs", WEB]):
+        assert WEB in here.run("cw-headctl", *words, "--since", "1h", "--json").stdout
+        assert here.run("cw-headctl", *words, "--since", "+1h", "--json").stdout == ""
+        assert here.run("cw-headctl", *words, "--since", "soon", check=False).returncode != 0
+
+
 def test_an_address_alone_does_not_open_the_journal(machines: list[Head]) -> None:
     url = f"https://{machines[1].address}:52390/head/services"
     assert json.loads(machines[0].run("curl", "-sk", url).stdout)["success"]

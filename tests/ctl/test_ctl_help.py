@@ -95,7 +95,7 @@ def test_options_that_have_no_effect_are_not_offered_but_still_pass():
     ],
 )
 def test_only_a_command_that_can_ask_offers_yes(commands, asks):
-    assert [name for name in commands.split(", ") if ("\n  --yes " in PARSERS[name].format_help()) != asks] == []
+    assert [name for name in commands.split(", ") if ("\n  --yes, -y " in PARSERS[name].format_help()) != asks] == []
 
 
 def test_arguments_stand_together_before_the_options():

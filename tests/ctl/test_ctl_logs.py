@@ -2,10 +2,15 @@
 
 from __future__ import annotations
 
+from pathlib import Path
+
 import pytest
 
 from agent.ctl.commands.logs import journalctl_command
 from agent.ctl.parser import parse_arguments
+from agent.log.journal_query import is_start_time
+from tests.support.ctl import TWO, ctl
+from tests.support.scripted_agent import scripted
 
 
 def command(*words: str, units: tuple[str, ...] = ()) -> str:
@@ -18,12 +23,38 @@ def command(*words: str, units: tuple[str, ...] = ()) -> str:
         ("", "--lines=100 --no-pager"),
         ("-f -n 5", "--lines=5 --no-pager --follow"),
         ("--since -1h", "--since=-1h"),
+        ("--since 1h", "--since=-3600s"),
+        ("--since 1h30min -n 5", "--lines=5 --since=-5400s"),
+        ("--since -2h --since -1h", "--since=-1h"),
         ("-p warning -x --json", "--lines=100 --no-pager --priority=warning --catalog --output=json --quiet"),
     ],
 )
 def test_logs_passes_its_options_to_journalctl(words: str, options: str) -> None:
     expected = f"journalctl --no-hostname {options} _SYSTEMD_UNIT=clusterware-head-agent.service +"
     assert command(*words.split()).startswith(expected)
+
+
+@pytest.mark.parametrize("since", ["today", "2026-11-24", "10:00", "10:00 UTC", "1h ago", "+1h", "-1M", "@1700000000"])
+def test_a_time_of_journalctl_stays_as_it_is(since: str) -> None:
+    assert f" --since={since} _SYSTEMD_UNIT" in command("--since", since)
+
+
+@pytest.mark.programs("journalctl")
+@pytest.mark.parametrize(
+    ("since", "is_valid"),
+    [("1h", True), ("2 days", True), ("today", True), *((text, False) for text in ("soon", "inf", "nan", " ", "a\0"))],
+)
+def test_journalctl_says_whether_it_can_read_a_time(since: str, *, is_valid: bool) -> None:
+    assert is_start_time(since) is is_valid
+
+
+@pytest.mark.parametrize(
+    ("words", "query"), [([], "lines=100&follow=0"), (["--since", "1h"], "lines=all&follow=0&since=1h")]
+)
+def test_another_head_gets_the_start_only_if_there_is_one(tmp_path: Path, words: list[str], query: str) -> None:
+    with scripted(tmp_path, {}) as agent:
+        ctl(agent.socket, "--head", TWO, "services", "logs", "dns", *words)
+    assert agent.routes == [f"GET /head/services/journal?services=dns&{query}"]
 
 
 def test_logs_trusts_only_lines_of_the_agent_systemd_and_root() -> None:

@@ -20,6 +20,7 @@ from tests.support.ctl import ROOT, ctl
 from tests.support.daemon import configure, ready
 from tests.support.json_shapes import documented_shapes, find_mismatches
 from tests.support.scripted_agent import ok, refused, scripted
+from tests.support.terminal import at_terminal
 from tests.support.waiting import wait_for
 
 TWO = hashlib.sha256(b"two").hexdigest()
@@ -269,6 +270,32 @@ def test_rm_of_what_a_boot_configuration_boots_needs_force(agent, command, file,
     assert "user still boots it" in run(agent, f"{command} rm booted --yes --force")["warnings"][0]
     assert ctl(agent.unix, "bootconfigs", "show", "user").returncode == 0
     run(agent, "bootconfigs rm user --yes")
+
+
+@pytest.mark.parametrize(("command", "file"), [("images", "one"), ("bootconfigs", ""), ("repos", "")])
+def test_rm_checks_all_names_before_it_removes_one(agent, command, file):
+    uid = run(agent, f"{command} add first {file}")["uid"]
+    run(agent, f"{command} add second {file}")
+    run(agent, f"{command} add third {file} --{'disable' if command == 'repos' else 'frozen'}")
+    for other in ["typo"] if command == "repos" else ["typo", "third"]:
+        assert not run(agent, f"{command} rm first {other} -y", 1)["changed"]
+    words = (command, "rm", "first", "second", uid, "--json")
+    plan = json.loads(ctl(agent.unix, *words, "--dry-run").stdout)
+    done = json.loads(ctl(agent.unix, *words, "-y").stdout)
+    assert [one["name"] for one in done["removed"]] == ["first", "second"]
+    assert (plan["changed"], done["changed"], plan["removed"]) == (False, True, done["removed"])
+    assert run(agent, f"{command} show second", 1)["code"] == "not-found"
+
+
+def test_rm_of_several_asks_once_and_says_what_it_removed_before_a_failure(tmp_path):
+    answers = {f"GET /bootconfig/{name}": ok({name * 32: {"name": name}}) for name in "ab"}
+    answers |= {f"DELETE /bootconfig/{'a' * 32}": ok(None), f"DELETE /bootconfig/{'b' * 32}": refused(412, "changed")}
+    with scripted(tmp_path, answers) as made, at_terminal(made.socket, "bootconfigs", "rm", "a", "b", "--json") as user:
+        assert user.expect("Continue?").count("This removes") == 2
+        user.type("y\n")
+        assert user.wait() == 1
+    assert "Removed boot configuration a." in user.output
+    assert '"changed": true' in user.output
 
 
 def test_an_agent_without_uploads_gets_no_record(tmp_path):

@@ -27,7 +27,7 @@ def add_arguments(parser: ArgumentParser) -> None:
 def _add_fields(parser: ArgumentParser) -> None:
     add_field(parser, "image", "IMAGE", "the name or the uid of the image that it boots")
     add_field(parser, "kernel", "FILE", f"the kernel; {FILE_HELP}")
-    add_field(parser, "initramfs", "FILE", "the initramfs, in the same way")
+    add_field(parser, "initramfs", "FILE", "the initramfs, in the same way", "--initrd")
     add_field(parser, "cmdline", "TEXT", "the kernel's command line")
     add_field(parser, "boot_style", "STYLE", f"one of {', '.join(_BOOT_STYLES)}", choices=_BOOT_STYLES)
     add_flag(parser, "frozen", "guard it against changes and removal")

@@ -7,6 +7,7 @@ from argparse import ArgumentParser, Namespace
 
 from agent.base.advice import Message, ctl
 from agent.base.forms import normalize_url
+from agent.base.options import SECRET_METAVAR
 from agent.cluster.wire import JoinResult
 from agent.ctl.agent_client import get_cluster_info, request, wait_for_restart
 from agent.ctl.display.output import eprint
@@ -23,7 +24,9 @@ def add_arguments(parser: ArgumentParser) -> None:
     """Add the options."""
     set_command(parser, join, scope="this head", root=True)
     parser.add_argument("url", metavar="URL", nargs="?", help="a head of the cluster, such as https://10.0.0.1:52390")
-    parser.add_argument("--token", metavar="TOKEN", help="every user of this head can see it in the process list")
+    parser.add_argument(
+        "--token", metavar=SECRET_METAVAR, help="every user of this head can see it in the process list"
+    )
     parser.add_argument("--ca-sha256", metavar="HASH", help="the SHA-256 of that head's CA")
     parser.add_argument("--force", action="store_true", help="replace this head's own objects by those of the cluster")
     parser.add_argument(

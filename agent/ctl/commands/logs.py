@@ -14,10 +14,10 @@ from agent.config.system_files import ETCD_UNIT, SERVICE_UNIT
 from agent.ctl.command_journal import SYSLOG_IDENTIFIER
 from agent.ctl.head_lookup import find_head
 from agent.ctl.journalctl import MAY_NOT_READ, run_journalctl
-from agent.ctl.parser import set_command
+from agent.ctl.parser import add_since_option, set_command
 from agent.ctl.result import CliError, ExitStatus
 from agent.ctl.services.names import find_logged_units
-from agent.log.journal_query import DEFAULT_LINES, can_read_journal, has_output
+from agent.log.journal_query import can_read_journal, has_output, range_options
 
 
 def add_arguments(parser: ArgumentParser) -> None:
@@ -25,7 +25,7 @@ def add_arguments(parser: ArgumentParser) -> None:
     set_command(parser, show_logs, scope="this head")
     parser.add_argument("--follow", "-f", action="store_true", help="show new lines as they come")
     parser.add_argument("--lines", "-n", metavar="N", help="how many, or all (default: 100, and all with --since)")
-    parser.add_argument("--since", metavar="TIME", help="such as -1h, today or 2026-11-24")
+    add_since_option(parser)
     parser.add_argument("--unit", metavar="SERVICE", help="only lines about that service, or those of a pattern")
     parser.add_argument("--request", metavar="ID", help="only lines of that request, by its X-Request-Id")
     parser.add_argument(
@@ -73,11 +73,9 @@ def _has_lines_about(unit: str) -> bool:
 
 def journalctl_command(arguments: Namespace, units: Sequence[str] = ()) -> list[str]:
     """Return the command line of journalctl. `units` are those that --unit means."""
-    command = ["journalctl", "--no-hostname"]
-    lines = arguments.lines or (None if arguments.since else DEFAULT_LINES)
-    if lines:
-        command.append(f"--lines={lines}")
-    command.append(f"--since={arguments.since}" if arguments.since else "--no-pager")
+    command = ["journalctl", "--no-hostname", *range_options(arguments.lines, arguments.since)]
+    if not arguments.since:
+        command.append("--no-pager")
     if arguments.follow:
         command.append("--follow")
     if arguments.priority:

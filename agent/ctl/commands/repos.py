@@ -10,6 +10,7 @@ from agent.ctl.images.objects import REPO, Fields, describe_file, list_with_rema
 from agent.ctl.parser import add_command, add_subcommands, set_command
 from agent.ctl.result import CommandResult
 from agent.ctl.screen import Extra
+from agent.ctl.url_option import warn_of_url_list
 
 
 def add_arguments(parser: ArgumentParser) -> None:
@@ -23,7 +24,8 @@ def add_arguments(parser: ArgumentParser) -> None:
 def _add_fields(parser: ArgumentParser) -> None:
     add_field(parser, "iso", "FILE", f"its ISO; {FILE_HELP}")
     for field, what in (("urls", "its packages"), ("mirrors", "a list of mirrors"), ("keys", "a signing key")):
-        add_field(parser, field, "URL", f"the URL of {what}; repeat the option to give all of them", action="append")
+        text = f"the URL of {what}; repeat the option to give all of them"
+        add_field(parser, field, "URL", text, action="append", type=warn_of_url_list)
     add_field(parser, "full_name", "TEXT", "its long name")
     add_flag(parser, "disable", "mark it as not to be used")
     add_flag(parser, "check", "have the signatures of its packages checked")

@@ -13,6 +13,7 @@ from uuid import uuid4
 from agent.base.advice import Message, Text, ctl
 from agent.base.forms import FormError, normalize_uid
 from agent.base.installation import IS_PIP
+from agent.base.options import CommaList
 from agent.config import Config, ConfigError, StateConfig, load, system_files
 from agent.config.editor import set_key
 from agent.config.loader import UidMissing, read_text, saved_uid
@@ -26,6 +27,7 @@ from agent.ctl.host import pip_checks, pip_files, pip_setup
 from agent.ctl.host.applied_config import load_config
 from agent.ctl.parser import add_config_option, set_command
 from agent.ctl.result import CliError, CommandResult, ExitStatus, after_changes
+from agent.ctl.url_option import warn_of_url_list
 from agent.ctl.voter_wait import wait_for_other_voters
 from agent.doctor.finding import Level
 
@@ -57,8 +59,10 @@ def add_arguments(parser: ArgumentParser) -> None:
     )
     parser.add_argument("--store", metavar="DIRECTORY", help="the directory for images, kernels and ISOs")
     parser.add_argument("--boot", metavar="DIRECTORY", help="the directory from which nodes boot, such as /srv/boot")
-    parser.add_argument("--services", metavar="PATTERNS", help="services to supervise, such as 'clusterware*, httpd'")
-    parser.add_argument("--platform-url", metavar="URL", help="the platform's REST API, which knows the needed files")
+    text = "services to supervise, such as 'clusterware*, httpd'"
+    parser.add_argument("--services", metavar="PATTERNS", action=CommaList, help=text)
+    text = "the platform's REST API, which knows the needed files"
+    parser.add_argument("--platform-url", metavar="URL", type=warn_of_url_list, help=text)
     parser.add_argument(
         "--remove", action="store_true", help="stop the agent of an installation by pip, and remove its units"
     )

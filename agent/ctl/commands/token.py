@@ -10,6 +10,7 @@ from typing import Any
 from urllib.parse import quote
 
 from agent.base.advice import Message, command, ctl
+from agent.base.options import CommaList
 from agent.ctl.agent_client import AgentEndpoint, get_cluster_info, request, wait_for_restart
 from agent.ctl.display.output import confirm, eprint
 from agent.ctl.parser import add_command, add_subcommands, set_command
@@ -30,7 +31,7 @@ def add_arguments(parser: ArgumentParser) -> None:
     )
     for one in (parser, make):
         one.add_argument("--lifespan", metavar="TIME", help="how long it is valid, such as 30min, 12h or 7d")
-        one.add_argument("--permissions", metavar="A,B", help="for example HeadsRead,ImagesWrite")
+        one.add_argument("--permissions", metavar="A,B", action=CommaList, help="for example HeadsRead,ImagesWrite")
         one.add_argument(
             "--join", action="store_true", help="print the join command for another head, with a token for 1h"
         )

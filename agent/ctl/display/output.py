@@ -93,6 +93,13 @@ def print_error(*texts: Text | CliError) -> None:
     eprint(Message.join(": ", [CTL, *texts]))
 
 
+def print_warning(text: str) -> None:
+    """Print a warning about the command line to standard error. Secrets that it quotes are masked."""
+    from agent.doctor.support_data import redact_secrets  # It loads the configuration, which takes long.
+
+    eprint(f"Warning: {redact_secrets(text)}")
+
+
 def eprint_result(result: CommandResult) -> None:
     """Print a result to standard error."""
     try:
@@ -114,7 +121,7 @@ def confirm(arguments: Namespace, action: Text, plan: CommandResult, word: str =
     """
     shown: CommandResult | None = vars(arguments).get("shown_plan")  # This head's part of the plan for all heads.
     if shown is None:
-        eprint_result(plan)
+        eprint_result(plan.map_messages(arguments.direct_advice) if "direct_advice" in arguments else plan)
     if arguments.yes:
         return
     if not sys.stdin.isatty():

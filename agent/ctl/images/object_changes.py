@@ -28,7 +28,7 @@ def add_checksum_option(*parsers: ArgumentParser) -> None:
     """Add --chksum."""
     text = "change nothing unless the file has this SHA-256 or SHA-1; FIELD=SUM names one of two files"
     for parser in parsers:
-        parser.add_argument("--chksum", metavar="SUM", action="append", default=[], help=text)
+        parser.add_argument("--chksum", "--checksum", metavar="SUM", action="append", default=[], help=text)
 
 
 def add_object(arguments: Namespace) -> CommandResult:

@@ -2,18 +2,21 @@
 
 from __future__ import annotations
 
-from argparse import ArgumentParser, BooleanOptionalAction, Namespace, _SubParsersAction
+from argparse import ArgumentParser, Namespace, _SubParsersAction
 from collections.abc import Callable, Iterator
+from dataclasses import replace
 from typing import Any
 
 from agent.base.advice import Message, ctl
+from agent.base.options import Switch
 from agent.ctl.agent_client import AgentEndpoint, request
-from agent.ctl.display.output import confirm
+from agent.ctl.display.output import confirm, eprint_result
 from agent.ctl.images.boot_sets import add_sets, describe_behind, format_heads
 from agent.ctl.images.object_changes import FIELD_PREFIX, add_object, set_object
 from agent.ctl.images.objects import (
     BOOTCONFIG,
     IMAGE,
+    Fields,
     ObjectKind,
     StoredObject,
     format_size,
@@ -24,7 +27,7 @@ from agent.ctl.images.objects import (
     report_change,
 )
 from agent.ctl.parser import add_command
-from agent.ctl.result import CliError, CommandResult
+from agent.ctl.result import CliError, CommandResult, after_changes
 from agent.ctl.screen import Labelled, Line, Verbatim
 from agent.files.link_targets import iter_link_targets
 from agent.images.wire import ImageUsage
@@ -43,7 +46,7 @@ def add_commands(
     def add(name: str, run: Callable[[Namespace], CommandResult], summary: str, scope: str) -> ArgumentParser:
         parser = add_command(commands, name, run, summary, scope=scope)
         metavar, text = ("NAME", "its name") if name == "add" else (kind.singular.upper(), "its name or its uid")
-        parser.add_argument("name", metavar=metavar, help=text)
+        parser.add_argument("name", metavar=metavar, nargs="+" if name == "rm" else None, help=text)
         parser.set_defaults(kind=kind)
         return parser
 
@@ -63,24 +66,23 @@ def add_commands(
     clearable = list(dict.fromkeys(name for name in (*kind.files, *names) if name not in _ALWAYS_SET))
     text = f"remove the value of a field: {', '.join(clearable)}"
     setting.add_argument("--unset", metavar="FIELD", action="append", default=[], choices=clearable, help=text)
-    removal = add("rm", remove_object, f"Remove {one}. Its files stay until they are unused", "one head")
+    removal = add("rm", remove_objects, f"Remove {one}, or several. Files stay until they are unused", "one head")
     removal.add_argument("--dry-run", action="store_true", help="only show what would be removed")
     if kind is not BOOTCONFIG:
         removal.add_argument("--force", action="store_true", help="remove it even if a boot configuration boots it")
     return adding, setting
 
 
-def add_field(parser: ArgumentParser, field: str, metavar: str, text: str, **options: Any) -> None:
+def add_field(parser: ArgumentParser, field: str, metavar: str, text: str, *aliases: str, **options: Any) -> None:
     """Add the option that sets a field. That of a list has the singular as its name, and can be repeated."""
     name = field.removesuffix("s") if options.get("action") == "append" else field
-    parser.add_argument(f"--{name.replace('_', '-')}", dest=FIELD_PREFIX + field, metavar=metavar, help=text, **options)
+    option = f"--{name.replace('_', '-')}"
+    parser.add_argument(option, *aliases, dest=FIELD_PREFIX + field, metavar=metavar, help=text, **options)
 
 
 def add_flag(parser: ArgumentParser, field: str, text: str) -> None:
     """Add the options --FIELD and --no-FIELD."""
-    parser.add_argument(
-        f"--{field.replace('_', '-')}", dest=FIELD_PREFIX + field, action=BooleanOptionalAction, help=text
-    )
+    parser.add_argument(f"--{field.replace('_', '-')}", dest=FIELD_PREFIX + field, action=Switch, help=text)
 
 
 def show_object(arguments: Namespace) -> CommandResult:
@@ -121,35 +123,60 @@ def _format_field(name: str, value: Any, *, is_file: bool) -> Iterator[tuple[str
         yield from (("" if number else name, str(line)) for number, line in enumerate(lines or ["-"]))
 
 
-def remove_object(arguments: Namespace) -> CommandResult:
-    """Remove the record of an object, after a confirmation."""
+def remove_objects(arguments: Namespace) -> CommandResult:
+    """Remove the records of objects, after a check of all of them and one confirmation."""
     agent, kind = arguments.agent, arguments.kind
-    doing = f"remove {kind.noun} {arguments.name}"
-    stored = get_object(agent, kind, arguments.name, doing)
-    stored.check_not_frozen(doing)
-    booted_by = _check_not_booted(arguments, stored, doing)
-    files = [file for field in kind.files if (file := stored.fields.get(field))]
-    lines = [f"This removes {stored.label} from the records of all heads."]
-    lines += [f"Its file {file['filename']} ({format_size(file)}) stays until it is unused." for file in files]
-    lines += [f"Warning: boot configuration {name} boots it." for name in booted_by]
-    plan = CommandResult({**stored.fields, "warnings": []}, lines=lines)
+    found = [get_object(agent, kind, name, f"remove {kind.noun} {name}") for name in arguments.name]
+    objects = list({stored.uid: stored for stored in found}.values())
+    plan = _merge_removals(arguments, [_plan_removal(arguments, stored) for stored in objects])
     if arguments.dry_run:
         return plan
-    confirm(arguments, doing, plan)
-    _check_not_booted(arguments, stored, doing)  # An operator can take hours to confirm.
-    warnings = read_warnings(request(agent, "DELETE", stored.route, doing=doing, if_match=stored.etag))
-    result = report_change(stored.fields, [f"Removed {stored.label}."], warnings, changed=True)
-    if files and not booted_by:
+    confirm(arguments, f"remove {', '.join(stored.label for stored in objects)}", plan)
+    booted_by = {stored.uid: _check_not_booted(arguments, stored) for stored in objects}  # Consent can take hours.
+    removals: list[CommandResult] = []
+    try:
+        with after_changes(removals):
+            for stored in objects:
+                reply = request(agent, "DELETE", stored.route, doing=f"remove {stored.label}", if_match=stored.etag)
+                lines = [f"Removed {stored.label}."]
+                removals.append(report_change(stored.fields, lines, read_warnings(reply), changed=True))
+    except (CliError, KeyboardInterrupt):
+        for removal in removals:
+            eprint_result(removal)
+        raise
+    result = replace(_merge_removals(arguments, removals), changed=True)
+    if any(_files_of(stored) and not booted_by[stored.uid] for stored in objects):
         result.lines = [*result.lines, Message("To see when the space can be freed: {}", ctl("files", "unused"))]
     return result
 
 
-def _check_not_booted(arguments: Namespace, stored: StoredObject, doing: str) -> list[str]:
+def _plan_removal(arguments: Namespace, stored: StoredObject) -> CommandResult:
+    """Return the plan for one object. Raises CliError if it must stay."""
+    stored.check_not_frozen(f"remove {stored.label}")
+    lines = [f"This removes {stored.label} from the records of all heads."]
+    for file in _files_of(stored):
+        lines.append(f"Its file {file['filename']} ({format_size(file)}) stays until it is unused.")
+    lines += [f"Warning: boot configuration {name} boots it." for name in _check_not_booted(arguments, stored)]
+    return CommandResult({**stored.fields, "warnings": []}, lines=lines)
+
+
+def _merge_removals(arguments: Namespace, results: list[CommandResult]) -> CommandResult:
+    """The data of one name is that of its object. Several names give a list, even if they mean one object."""
+    data = results[0].data if len(arguments.name) == 1 else {"removed": [result.data for result in results]}
+    return CommandResult(data, lines=[line for result in results for line in result.lines])
+
+
+def _files_of(stored: StoredObject) -> list[Fields]:
+    return [file for field in stored.kind.files if (file := stored.fields.get(field))]
+
+
+def _check_not_booted(arguments: Namespace, stored: StoredObject) -> list[str]:
     """Return the boot configurations that boot the object. Without --force, raises CliError if there are some."""
     names = [] if stored.kind is BOOTCONFIG else _booted_by(arguments.agent, stored)
     if names and not arguments.force:
         users = f"configuration {names[0]} boots" if len(names) == 1 else f"configurations {', '.join(names)} boot"
-        raise CliError(f"cannot {doing}: boot {users} it. To remove it anyway, add --force", code="conflict")
+        reason = f"cannot remove {stored.label}: boot {users} it. To remove it anyway, add --force"
+        raise CliError(reason, code="conflict")
     return names
 
 

@@ -12,7 +12,7 @@ from urllib.parse import urlencode
 from agent.base.advice import Command, Message, Part
 from agent.ctl.agent_client import AgentEndpoint
 from agent.ctl.journalctl import MAY_NOT_READ, run_journalctl
-from agent.ctl.parser import add_command
+from agent.ctl.parser import add_command, add_since_option
 from agent.ctl.result import CliError, ExitStatus
 from agent.ctl.screen import Line, Verbatim, sanitize
 from agent.ctl.services.event_stream import read_events
@@ -27,24 +27,27 @@ def add_logs_command(commands: _SubParsersAction[ArgumentParser]) -> None:
     logs = add_command(commands, "logs", show_journal, "Show the newest lines of a service's journal", scope="one head")
     logs.add_argument("service", metavar="SERVICE", nargs="+", action=ServiceNames, help=SERVICE_HELP)
     logs.add_argument("--follow", "-f", action="store_true", help="show new lines as they come")
-    text = f"how many, or all (default: {DEFAULT_LINES})"
-    logs.add_argument("--lines", "-n", metavar="N", type=_line_count, default=DEFAULT_LINES, help=text)
+    text = f"how many, or all (default: {DEFAULT_LINES}, and all with --since)"
+    logs.add_argument("--lines", "-n", metavar="N", type=_line_count, help=text)
+    add_since_option(logs)
 
 
 def show_journal(arguments: Namespace) -> None:
     """Run journalctl, or print the lines that the agent sends."""
     agent, user_units = arguments.agent, arguments.has_user_units
+    since = arguments.since
+    lines = arguments.lines or ("all" if since else DEFAULT_LINES)
     if not agent.head and can_read_journal(user_units=user_units):
         units = find_logged_units(
             agent,
             arguments.service,
             lambda unit: has_output(unit_journal_command([unit], "1", follow=False, user_units=user_units)),
         )
-        command = unit_journal_command(units, arguments.lines, follow=arguments.follow, user_units=user_units)
+        command = unit_journal_command(units, lines, since, follow=arguments.follow, user_units=user_units)
         run_journalctl([*command, *["--output=json", "--quiet", "--all"] * arguments.json], arguments)
         return
     is_empty = True
-    for entry in request_entries(agent, arguments.service, arguments.lines, follow=arguments.follow):
+    for entry in request_entries(agent, arguments.service, lines, since, follow=arguments.follow):
         print(*[json.dumps(entry)] if arguments.json else format_entry(entry), sep="\n", flush=True)
         is_empty = False
     if is_empty and not arguments.json:
@@ -66,10 +69,12 @@ def last_lines(arguments: Namespace, unit: str) -> Sequence[Line]:
 
 
 def request_entries(
-    agent: AgentEndpoint, names: Sequence[str], lines: str, *, follow: bool = False
+    agent: AgentEndpoint, names: Sequence[str], lines: str, since: str | None = None, *, follow: bool = False
 ) -> Iterator[dict[str, str]]:
     """Yield the lines of services that an agent reads, with journald's fields. Raises CliError."""
     query = urlencode({"services": ",".join(names), "lines": lines, "follow": int(follow)})
+    if since:  # An agent of 0.4.0 refuses the parameter.
+        query += f"&{urlencode({'since': since}, errors='replace')}"
     try:
         for event, data in read_events(agent, f"/head/services/journal?{query}", _DOING):
             if event == "done":
