@@ -167,7 +167,7 @@ class FileService:
         async def find_referenced(files: Sequence[UnusedFile]) -> set[str]:
             if lock is not None:
                 await lock.renew()  # The database then answers with a state that is at least as new.
-            return await self._references.filter_referenced([file.stat.filename for file in files])
+            return set(await self._references.explain_needed([file.stat.filename for file in files]))
 
         referenced = await find_referenced(files)
         removal.kept += [KeptFile(escape_non_utf8(filename), _REFERENCED) for filename in sorted(referenced)]

@@ -24,7 +24,6 @@ from agent.files.file_kinds import BACKING_KINDS
 from agent.files.file_store import FileStore, ScanResult
 from agent.files.free_text import find_mentioned, find_mentions
 from agent.files.paths import escape_non_utf8
-from agent.files.reference_matcher import ReferenceMatcher
 from agent.files.references import References, ReferenceSearch
 from agent.files.text_files import FollowedTexts
 from agent.files.unused_rules import hard_link_reason, keep_reason, untraced_reason, unused_reason
@@ -207,7 +206,7 @@ class UnusedFileFinder:
         """Add each unreferenced file to the unused or the kept files. These are rules 2 to 7 of `unused_rules`."""
         now, min_age = await self._store.filesystem_time(), self._references.min_age
         released = await self._references.recently_released()
-        was_referenced = await self._references.filter_matching(filenames, ReferenceMatcher(released))
+        was_referenced = await self._references.explain_released(filenames, released)
         patterns = await self._references.match_keep(filenames)
 
         def keep(file: FileStat, reason: Text) -> None:
@@ -222,7 +221,7 @@ class UnusedFileFinder:
                 if not file.is_regular:
                     continue
                 if file.filename in was_referenced:
-                    keep(file, released.get(file.filename, "an object referred to it a short time ago"))
+                    keep(file, was_referenced[file.filename])
                 elif file.filename in patterns:
                     keep(file, f"matches `{patterns[file.filename]}` of files.keep")
                 elif reason := keep_reason(file, now, min_age):

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Collection, Container, Iterable, Iterator, Sequence, Set
+from collections.abc import Awaitable, Callable, Collection, Container, Iterable, Iterator, Mapping, Sequence, Set
 from dataclasses import replace
 from itertools import chain
 from math import inf
@@ -190,12 +190,23 @@ class References:
         return ReferenceSearch(scan, unreferenced, texts, links)
 
     async def filter_referenced(self, filenames: Collection[str]) -> set[str]:
-        """Return the files to which an object refers now, or referred a short time ago."""
+        """Return the files to which an object refers now. The result does not depend on a clock."""
         if not filenames:
             return set()
-        rest = (await self.search(filenames)).unreferenced
-        released = await self.filter_matching(rest, ReferenceMatcher(await self.recently_released()))
-        return set(filenames).difference(rest) | released
+        return set(filenames).difference((await self.search(filenames)).unreferenced)
+
+    async def explain_needed(self, filenames: Collection[str]) -> dict[str, Text]:
+        """Return the files to which an object refers now, or referred a short time ago, each with the reason."""
+        if not filenames:
+            return {}
+        referenced = await self.filter_referenced(filenames)
+        released = await self.explain_released(set(filenames) - referenced, await self.recently_released())
+        return released | dict.fromkeys(referenced, "an object refers to it")
+
+    async def explain_released(self, filenames: Collection[str], released: Mapping[str, Text]) -> dict[str, Text]:
+        """Return the files that one of the `recently_released` names means, each with the reason why it counts."""
+        matching = await self.filter_matching(filenames, ReferenceMatcher(released))
+        return {name: released.get(name, "an object referred to it a short time ago") for name in matching}
 
     async def filter_matching(self, filenames: Collection[str], names: ReferenceMatcher) -> set[str]:
         """Return the files that one of the names means."""

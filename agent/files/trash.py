@@ -165,11 +165,10 @@ class TrashService:
     async def filter_needed(self, files: Sequence[TrashedFile]) -> dict[str, Text]:
         """Return the names that must stay, with the reason: the store lacks them, or they may repair a copy."""
         names = {file.filename for file in files}
-        referenced = await self._references.filter_referenced(names)
-        existing = await self._store.stat_files(sorted(referenced))
+        reasons = await self._references.explain_needed(names)
+        in_store = {file.filename for file in await self._store.stat_files(sorted(reasons)) if file.is_regular}
         needed: dict[str, Text] = dict.fromkeys(await self.select_spares(names) if self.select_spares else (), _SPARE)
-        lacking = referenced - {file.filename for file in existing if file.is_regular}
-        return needed | dict.fromkeys(lacking, "an object refers to it")
+        return needed | {name: reason for name, reason in reasons.items() if name not in in_store}
 
     async def measure(self) -> None:
         """Update `content` and `disk_usage`. After a failure, `disk_usage` is None."""
@@ -211,7 +210,10 @@ class TrashService:
         return self.expiry_blocked_reason is None
 
     async def _restore_all_referenced(self) -> None:
-        """Repeat until no file comes back, because a restored text file can name further files."""
+        """Repeat until no file comes back, because a restored text file can name further files.
+
+        A former reference restores nothing: it counts again after a restart, a clock jump or a change of `min_age`.
+        """
         filenames = {file.filename for file in await self._store.list_trash()}
         while restored := await self.restore_referenced(await self._references.filter_referenced(filenames)):
             filenames -= restored

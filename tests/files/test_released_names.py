@@ -27,6 +27,7 @@ from agent.records.file_references import find_record_references
 from agent.records.record import Kind, Record
 from agent.records.record_collection import RecordCollection, commit_with_implied
 from agent.records.record_store import Delete, Put, split_into_commits
+from tests.files.test_stores_without_leases import delete_an_image
 from tests.support.files import FilesSetup
 from tests.support.memory_files import MemoryFiles
 from tests.support.memory_store import MemoryStore
@@ -195,3 +196,25 @@ def test_changes_are_split_into_small_commits(number: int, size: int, sizes: lis
     made = list(split_into_commits(puts))
     assert [len(batch) for batch in made] == sizes
     assert [put for batch in made for put in batch] == puts
+
+
+@pytest.mark.parametrize("event", ["restart", "clock jumps ahead", "clock is set back", "min_age is raised"])
+async def test_a_former_reference_keeps_a_file_in_the_trash_and_does_not_restore_it(event: str) -> None:
+    files = MemoryFiles()
+    setup = await delete_an_image(files, "etcd")
+    assert await setup.unused() == []
+    await setup.wait(2 * 3600)
+    await setup.service.remove(force=True)
+    if event == "restart":
+        objects = RecordObjects(setup.records, setup.live, setup.clock, lambda: asyncio.sleep(0, result=True))
+        setup = replace(setup, references=objects)
+    elif event == "min_age is raised":
+        setup.set(min_age=3 * 3600.0)
+    else:
+        setup.clock.set_back(2 * 3600 if event == "clock is set back" else -600)
+    await setup.service.trash.maintain()
+    deleted, (kept,) = await setup.service.trash.empty()
+    assert (deleted, len(files.trashed)) == ([], 1)
+    assert "referred to it. It is kept until" in kept.reason
+    (again,) = (await setup.service.remove(["a.img"], dry_run=True)).search.kept
+    assert again.reason.startswith("is not in the store")
