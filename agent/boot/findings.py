@@ -102,6 +102,7 @@ def boot_checks(keeper: BootKeeper | None, live: LiveConfig) -> list[DoctorCheck
         if keeper.is_witness():
             return DoctorCheckResult([ok(CHECK, THIS_HEAD, "a witness keeps none")])
         outcome = await keeper.look()
-        return DoctorCheckResult(check_outcome(outcome, keeper.root), is_complete=outcome.is_usable)
+        is_waiting = any(_may_wait(state, outcome) for state in outcome.update.states)
+        return DoctorCheckResult(check_outcome(outcome, keeper.root), is_complete=outcome.is_usable and not is_waiting)
 
     return [DoctorCheck(CHECK, check)] if live.config.boot.directory else []

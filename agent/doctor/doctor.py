@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
 import structlog
@@ -48,8 +48,10 @@ class DoctorCheckResult:
     findings: Sequence[Finding]
     report_fields: ReportFields = field(default_factory=dict)
     is_complete: bool = True
-    """False if the check could not examine everything. Then a problem without a finding may still exist."""
+    """False if the check could not examine everything. Then none of its ignored findings is forgotten."""
     unknown_reason: Text | None = None
+    unknown_subjects: Collection[str] = ()
+    """The subjects that an otherwise complete check could not examine, such as heads that did not answer."""
 
 
 def not_known(reason: Text) -> DoctorCheckResult:
@@ -173,6 +175,7 @@ class Doctor:
             tasks = [group.create_task(_run_check(check, self._check_timeout)) for check in self._checks]
         found: list[Finding] = []
         incomplete: set[str] = set()
+        unknown: set[tuple[str, str]] = set()
         fields: ReportFields = dict(self._head_info())
         problems: list[tuple[str, Finding]] = []
         results = [task.result() for task in tasks]
@@ -192,14 +195,17 @@ class Doctor:
             problems += [(check.name, finding) for finding in identified if finding.id]
             if not result.is_complete:
                 incomplete.add(check.name)
+            unknown.update((check.name, subject) for subject in result.unknown_subjects)
         self._problems = problems
-        ignored = await self._ignored.update(found, incomplete, self._former_id)
+        ignored = await self._ignored.update(found, incomplete, unknown, self._former_id)
+
+        def is_covered(finding: Finding) -> bool:
+            return finding.id is not None and finding.id in ignored and ignored[finding.id].covers(finding)
+
         # The report has one of the findings with the same sentence. It counts if one of them does.
-        counted = {
-            (one.id, one.detail) for one in found if one.id and one.id in ignored and not ignored[one.id].covers(one)
-        }
+        counted = {(one.id, one.detail) for one in found if not is_covered(one)}
         findings = [
-            replace(_shorten(finding), ignored=finding.id in ignored and (finding.id, finding.detail) not in counted)
+            replace(_shorten(finding), ignored=is_covered(finding) and (finding.id, finding.detail) not in counted)
             for finding in sort_findings(self._merge(found))
         ]
         return Report(

@@ -71,24 +71,29 @@ def adopt_former(
 
 
 def filter_ignored(
-    ignored: Mapping[str, IgnoredFinding], found: Sequence[Finding], incomplete: Collection[str]
+    ignored: Mapping[str, IgnoredFinding],
+    found: Sequence[Finding],
+    incomplete: Collection[str],
+    unknown: Collection[tuple[str, str]] = (),
 ) -> dict[str, IgnoredFinding]:
     """Return the entries that remain after a run of all checks, by ID.
 
     A finding counts again if it is worse than before, has a new item, or if its subject was without problems in
-    between. An item that is gone is forgotten. A check that is `incomplete` does not show that anything is gone.
+    between. An item that is gone is forgotten. An entry stays as it is if its check is `incomplete`, or if its check
+    and its subject are in `unknown`.
     """
     problems = {(finding.check, finding.subject) for finding in found if finding.level is not Level.OK}
     remaining = {}
     for finding_id, before in ignored.items():
+        if before.source in incomplete or (before.source, before.subject) in unknown:
+            remaining[finding_id] = before
+            continue
         present = [finding for finding in found if finding.id == finding_id]
         covered = [finding for finding in present if before.covers(finding)]
         is_worse = any(finding.level.severity > before.level.severity for finding in present)
         if is_worse or (present and not covered):
             continue
-        if before.source in incomplete:
-            remaining[finding_id] = before
-        elif (before.check, before.subject) in problems:
+        if (before.check, before.subject) in problems:
             items = frozenset(item for finding in covered for item in finding.items)
             remaining[finding_id] = before if before.items is None else replace(before, items=items)
     return remaining
@@ -117,11 +122,17 @@ class IgnoredFindings:
             self._ignored, self._is_saved = ignored, True
 
     async def update(
-        self, found: Sequence[Finding], incomplete: Collection[str], former_id: FormerId | None
+        self,
+        found: Sequence[Finding],
+        incomplete: Collection[str],
+        unknown: Collection[tuple[str, str]],
+        former_id: FormerId | None,
     ) -> Mapping[str, IgnoredFinding]:
         """Apply the result of a run of all checks. Returns the entries that remain."""
         ignored = await self.load()
-        remaining = filter_ignored(adopt_former(ignored, found, former_id) if former_id else ignored, found, incomplete)
+        if former_id:
+            ignored = adopt_former(ignored, found, former_id)
+        remaining = filter_ignored(ignored, found, incomplete, unknown)
         try:
             await self.save(remaining)
         except Unavailable:  # The next run tries again.

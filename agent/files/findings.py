@@ -71,7 +71,7 @@ async def _examine_scan(files: FileService, platform: PlatformObjects) -> Doctor
     files.scan_if_outdated(is_failing=failure is not None)
     if failure is not None and failure in list_disk_problems():
         return not_known(failure)
-    return DoctorCheckResult(check_scan(failure, code, totals.skipped))
+    return DoctorCheckResult(check_scan(failure, code, totals.skipped), is_complete=failure is None)
 
 
 async def _examine_keep_patterns(

@@ -113,7 +113,7 @@ class HeadChecks(Struct, frozen=True, kw_only=True):
         )
         fields = {"heads": lines, "standing": view.quorum_state, "verdict": view.source}
         if self.heads.problem:  # This head was removed. Another finding says so.
-            return DoctorCheckResult([], fields)
+            return DoctorCheckResult([], fields, is_complete=False)
         certificates = [
             check_certificate(uid, expires, self.clock.now())
             for uid, expires in self.peers.certificate_ends().items()
@@ -127,7 +127,10 @@ class HeadChecks(Struct, frozen=True, kw_only=True):
             *check_clocks(self_uid, clock_offsets),
             *(finding for finding in certificates if finding.level is not Level.OK),
         ]
-        return DoctorCheckResult(findings, fields)
+        silent = {uid for uid in urls if uid in errors or uid not in clock_offsets}
+        if not silent.isdisjoint(asked):  # This head's clock is judged by those of the others.
+            silent.add(THIS_HEAD)
+        return DoctorCheckResult(findings, fields, unknown_subjects=silent)
 
     async def _examine_split(self) -> DoctorCheckResult:
         """Check whether the cluster has split after a recovery."""
@@ -137,7 +140,7 @@ class HeadChecks(Struct, frozen=True, kw_only=True):
         departed, returned = await find_split_heads(
             self.store, self.pinned_ca_client, self.members(), down, self.clock.now()
         )
-        return DoctorCheckResult(check_split(departed, returned))
+        return DoctorCheckResult(check_split(departed, returned), unknown_subjects=down)
 
     def _head_facts(self, uid: str, head: Head, status: HeadStatus) -> HeadFacts:
         heartbeat, since = self.detector.last_heartbeat(uid), status.since
@@ -163,16 +166,20 @@ def name_checks(members: Callable[[], ClusterMembers]) -> list[DoctorCheck]:
             return DoctorCheckResult([], is_complete=False)  # The finding about the database has the reason.
         results = await asyncio.gather(*map(_resolves, addresses))
         unresolved = {name: addresses[name] for name, resolves in zip(addresses, results, strict=True) if not resolves}
-        return DoctorCheckResult(check_names(unresolved))
+        return DoctorCheckResult(check_names(unresolved), is_complete=None not in results)
 
     return [DoctorCheck("names", examine)]
 
 
-async def _resolves(host: str) -> bool:
-    with contextlib.suppress(OSError, UnicodeError):  # TimeoutError is an OSError.
+async def _resolves(host: str) -> bool | None:
+    """Return whether a host name resolves, or None after a timeout."""
+    try:
         async with asyncio.timeout(PEER_TIMEOUT):
             return bool(await asyncio.wrap_future(start_lookup(host, None)))
-    return False
+    except TimeoutError:
+        return None
+    except (OSError, UnicodeError):
+        return False
 
 
 def describe_head(uid: str, read_members: Callable[[], ClusterMembers]) -> ReportFields:

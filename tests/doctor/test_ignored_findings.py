@@ -98,11 +98,12 @@ class Examined:
     def __init__(self, state_file: MemoryState) -> None:
         self.findings: list[Finding] = []
         self.certain = True
+        self.silent: list[str] = []
         about = {"uid": "u", "description": "d", "version": "1"}
         self.doctor = Doctor([DoctorCheck("a", self._look)], lambda: about, StillClock(), IgnoredFindings(state_file))
 
     async def _look(self) -> DoctorCheckResult:
-        return DoctorCheckResult(self.findings, is_complete=self.certain)
+        return DoctorCheckResult(self.findings, is_complete=self.certain, unknown_subjects=self.silent)
 
     async def shown(self) -> list[tuple[str, bool]]:
         """Subjects, and whether each is ignored."""
@@ -222,3 +223,29 @@ async def test_the_report_has_100_items_without_paths_and_all_are_ignored() -> N
     assert "/srv" not in str(remote.items)
     examined.findings = [about(*paths, "/srv/new")]
     assert await examined.shown() == [("head2", False)]
+
+
+@pytest.mark.parametrize("meanwhile", [about("a", "b"), replace(about("a"), level=Level.FAILED)])
+async def test_what_an_incomplete_check_finds_counts_but_ends_no_ignoring(meanwhile: Finding) -> None:
+    examined = Examined(MemoryState())
+    examined.findings = [about("a")]
+    await examined.doctor.ignore(compute_id(ODD))
+    examined.findings = [meanwhile]
+    examined.certain = False
+    assert await examined.shown() == [("head2", False)]
+    examined.findings = [about("a")]
+    examined.certain = True
+    assert await examined.shown() == [("head2", True)]
+
+
+async def test_a_silent_head_keeps_only_its_own_findings_ignored() -> None:
+    examined = Examined(MemoryState())
+    both = [ODD, replace(ODD, subject="head3")]
+    examined.findings = both
+    for finding in both:
+        await examined.doctor.ignore(compute_id(finding))
+    examined.findings = []
+    examined.silent = ["head2"]
+    assert await examined.shown() == []
+    examined.findings = both
+    assert await examined.shown() == [("head3", False), ("head2", True)]
