@@ -62,6 +62,10 @@ class OwnCopies:
         """Return the last checksums that objects had for a file, if this head had it then."""
         return await self._checker.last_recorded(filename)
 
+    async def recorded_checksums(self, filename: str) -> frozenset[Checksum]:
+        """Return the checksums that the agent's records have for a file, or else the last ones."""
+        return (await self._describe(filename)).checksums or await self.last_recorded(filename)
+
     async def move_to_trash(self, copy: Copy) -> None:
         """Make way for a repair. Raises Conflict (`changed`) unless the file is still the one that was judged."""
         for now in await self._store.stat_files([copy.filename]):

@@ -18,7 +18,7 @@ from agent.records.record_schema import Body, RecordSchema, invalid_body
 
 
 class Registrations:
-    """The name of an uploaded file has its checksum, so no record can give it another."""
+    """The name of an uploaded file has its checksum, so no request can give it another."""
 
     def __init__(self, copies: OwnCopies, has_other_heads: Callable[[], bool]) -> None:
         self._copies = copies
@@ -37,7 +37,7 @@ class Registrations:
             filename, checksum = new["filename"], parse_checksum(new.get("chksum"))
             if old and (old["filename"], parse_checksum(old.get("chksum"))) == (filename, checksum):
                 continue
-            if not is_upload_name(filename):
+            if not is_upload_name(filename) or await self._is_recorded_as_changed(filename, checksum):
                 with suppress(Unavailable):  # The platform may be away.
                     warnings += await self._compare_with_others(filename, checksum, before, field)
                 continue
@@ -48,6 +48,13 @@ class Registrations:
                 problem = f"is not that of {filename}, whose name ends with the beginning of its SHA-256"
                 raise invalid_body(schema.noun, [FieldError(f"{field}.chksum", problem)])
         return warnings
+
+    async def _is_recorded_as_changed(self, filename: str, given: Checksum | None) -> bool:
+        """Return whether the records overrule the name of an upload, and agree with `given`. 0.3.0 wrote such ones."""
+        recorded = await self._copies.recorded_checksums(filename)
+        if any(is_uploaded(filename, str(one)) or _differ(given, one) for one in recorded):
+            return False
+        return given in recorded or any(contradicts_name(filename, one) for one in recorded)
 
     async def _examine(self, filename: str, given: Checksum | None) -> tuple[Checksum | None, bool]:
         """Return the SHA-256 of this head's copy if it is known, and whether the copy is damaged."""
