@@ -5,6 +5,7 @@ from __future__ import annotations
 from argparse import ArgumentParser, Namespace
 
 from agent.ctl.images.boot_sets import add_sets, format_heads
+from agent.ctl.images.file_sizes import FileSizes
 from agent.ctl.images.object_changes import add_checksum_option
 from agent.ctl.images.object_commands import FILE_HELP, add_commands, add_field, add_flag
 from agent.ctl.images.objects import BOOTCONFIG, IMAGE, format_size, list_objects, list_with_remark
@@ -48,6 +49,6 @@ def list_bootconfigs(arguments: Namespace) -> CommandResult:
             one["cmdline"] or None,
             *([format_heads(sets.get(one["uid"]))] if sets else []),
         )
-        for one in bootconfigs
+        for one in map(FileSizes(arguments.agent, BOOTCONFIG).complete, bootconfigs)
     ]
     return CommandResult(bootconfigs, (*_COLUMNS, "in force") if sets else _COLUMNS, rows, lines)

@@ -12,6 +12,7 @@ from agent.base.options import Switch
 from agent.ctl.agent_client import AgentEndpoint, request
 from agent.ctl.display.output import confirm, eprint_result
 from agent.ctl.images.boot_sets import add_sets, describe_behind, format_heads
+from agent.ctl.images.file_sizes import FileSizes
 from agent.ctl.images.object_changes import FIELD_PREFIX, add_object, set_object
 from agent.ctl.images.objects import (
     BOOTCONFIG,
@@ -90,7 +91,7 @@ def show_object(arguments: Namespace) -> CommandResult:
     agent, kind = arguments.agent, arguments.kind
     stored = get_object(agent, kind, arguments.name, f"show {kind.noun} {arguments.name}")
     data = stored.fields if kind is BOOTCONFIG else {**stored.fields, "booted_by": _booted_by(agent, stored)}
-    shown = dict(data)
+    shown = FileSizes(agent, kind).complete(data)
     sets = add_sets(agent, [data]).values() if kind is BOOTCONFIG else ()
     for one in sets:
         shown |= {"url": one.url, "in_force": format_heads(one)}
