@@ -20,7 +20,7 @@ from agent.base.threads import Threads
 from agent.boot.directory import BootDirectory, Update
 from agent.boot.plan import Cause, Plan, Problem, plan_sets
 from agent.config import LiveConfig
-from agent.copies.copy_state import Copy
+from agent.copies.copy_state import OUTSIDE, Copy
 from agent.copies.inventory import Transfers
 from agent.copies.own_copies import OwnCopies
 from agent.copies.wire import CopyState
@@ -101,10 +101,12 @@ class Outcome(Struct, frozen=True):
 
 async def find_faults(own: OwnCopies, transfers: Transfers, filenames: Set[str]) -> dict[str, Problem]:
     """Return those of the files that are not known to be whole on this head. Raises Unavailable."""
-    copies = [copy for copy in (await own.look(filenames)).values() if not copy.is_whole]
+    copies = [copy for copy in (await own.look(filenames)).values() if copy.is_outside or not copy.is_whole]
     arriving = await transfers.arriving() if copies else set()
 
     def describe(copy: Copy) -> Problem:
+        if copy.is_outside:  # A set would publish it.
+            return Problem(Cause.FILE, OUTSIDE)
         if copy.state is CopyState.UNREAD:
             return Problem(Cause.AWAITED, "is not verified yet")
         if copy.state is CopyState.MISSING and copy.filename in arriving:

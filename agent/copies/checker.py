@@ -22,7 +22,17 @@ from agent.base.errors import AgentError, NotFound, Unavailable
 from agent.base.persistent_state import PersistentState
 from agent.base.threads import Threads
 from agent.base.wire import steps_of
-from agent.copies.copy_state import Copy, Found, Measurement, NamedFile, ReadFailure, Stamp, judge, needs_reading
+from agent.copies.copy_state import (
+    Copy,
+    Found,
+    Measurement,
+    NamedFile,
+    ReadFailure,
+    Stamp,
+    judge,
+    judge_outside,
+    needs_reading,
+)
 from agent.copies.wire import CopyState, CopyStep, FailureCause, FileProgress
 from agent.files.disk.store_root import REMOVED_ERRORS, StoreRoot, check_path
 from agent.files.disk.stored_file import open_stored_file
@@ -67,9 +77,7 @@ class Checker:
 
         def work() -> dict[str, Copy]:
             with StoreRoot(self._root) as store:
-                return {
-                    one.filename: judge(one, _find(store, one.filename), measured.get(one.filename)) for one in files
-                }
+                return {one.filename: _examine(store, one, measured.get(one.filename)) for one in files}
 
         action = f"use the file store {self._root}"
         copies = await STORE_DISK.attempt(action, work, threads=self._thread) if files else {}
@@ -233,15 +241,23 @@ def _is_checkable(copy: Copy) -> bool:
     return bool(copy.file.checksums or (copy.reading and copy.reading.failure))
 
 
-def _find(store: StoreRoot, filename: str) -> Found | None:
-    for path in sorted(possible_paths(filename), key=lambda path: path != filename):
+def _examine(store: StoreRoot, file: NamedFile, last: Measurement | None) -> Copy:
+    """A file inside the store comes first. Of one outside, only its existence is used."""
+    paths = sorted(possible_paths(file.filename), key=lambda path: path != file.filename)
+    outside = []
+    for path in paths:
         if store.leads_outside(path):
-            continue
-        try:
-            status = os.stat(check_path(path), dir_fd=store.fd)
-        except OSError as err:
-            if err.errno not in (*REMOVED_ERRORS, errno.ENAMETOOLONG):
-                return Found(path, None)
-        else:
-            return Found(path, Stamp.of(status) if stat.S_ISREG(status.st_mode) else None)
-    return None
+            outside.append(path)
+        elif found := _find(store, path):
+            return judge(file, found, last)
+    if outside:
+        return judge_outside(file, next((Found(path, None) for path in outside if _find(store, path)), None))
+    return judge(file, None, last)
+
+
+def _find(store: StoreRoot, path: str) -> Found | None:
+    try:
+        status = os.stat(check_path(path), dir_fd=store.fd)
+    except OSError as err:
+        return None if err.errno in (*REMOVED_ERRORS, errno.ENAMETOOLONG) else Found(path, None)
+    return Found(path, Stamp.of(status) if stat.S_ISREG(status.st_mode) else None)

@@ -87,6 +87,14 @@ class CopyInventory:
         """Return whether another head could supply a file at the last survey."""
         return self.last.is_elsewhere(filename)
 
+    def is_lost(self, filename: str) -> bool:
+        """Return whether the last survey has shown that no other head can supply a file."""
+        return self.last.is_lost(filename)
+
+    async def list_outside(self) -> frozenset[str]:
+        """Return the files behind a link that leads out of this head's store. Raises Unavailable."""
+        return (await self._own.take_inventory()).outside
+
     async def list_damaged(self) -> set[str]:
         """Return the files whose copy on this head is damaged. Raises Unavailable."""
         return {name for name, held in (await self._own.take_inventory()).files.items() if held is Holding.DAMAGED}
@@ -142,6 +150,7 @@ class CopyInventory:
             can_sync=not self._live.config.store_from_platform,
             is_complete=is_complete,
             lacking_on_0_2=lacking,
+            down=[uid for uid in others if uid in states and states[uid].state is HeadState.DOWN],
         )
         self._surveyed_at = self._clock.monotonic()
         return self._last

@@ -15,6 +15,7 @@ from agent.copies.wire import CopyState, FailureCause, Outcome
 
 RETRY_INTERVAL = 600.0
 """Seconds after which a copy whose reading failed is read again, though it has not changed."""
+OUTSIDE = "is behind a link that leads out of the store"
 
 
 class NamedFile(Struct, frozen=True, kw_only=True):
@@ -124,6 +125,8 @@ class Copy(Struct, frozen=True):
     cause: FailureCause | None = None
     """What keeps it from being checked, fetched or repaired."""
     reason: Text | None = None
+    is_outside: bool = False
+    """A link takes its name out of the store. No answer to a token may tell whether it exists."""
 
     @property
     def filename(self) -> str:
@@ -170,6 +173,13 @@ def judge(file: NamedFile, found: Found | None, last: Measurement | None) -> Cop
         reason = Message("{}, and a repair needs a recorded checksum", copy.reason)
         return replace(copy, cause=FailureCause.NO_CHECKSUM, reason=reason)
     return copy
+
+
+def judge_outside(file: NamedFile, found: Found | None) -> Copy:
+    """Return the state of a copy behind a link that leads out of the store. Nodes may get it, but nothing reads it."""
+    if found is None:
+        return replace(judge(file, None, None), is_outside=True)
+    return Copy(file, CopyState.UNCHECKED, found, reason=f"it {OUTSIDE}", is_outside=True)
 
 
 def _judge_file(copy: Copy, stamp: Stamp) -> Copy:

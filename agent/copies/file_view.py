@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from enum import StrEnum
 
-from msgspec import Struct
+from msgspec import Struct, structs
 
 from agent.base.advice import AdviceStep
 from agent.base.wire import OpenEnum
@@ -44,6 +44,8 @@ class Inventory(Struct, frozen=True):
     """Those of the `failures` that have steps."""
     doubts: dict[str, Doubt] = {}
     """The `present` files that lack evidence. It is a field of its own, because 0.3.0 refuses an unknown `Holding`."""
+    outside: frozenset[str] = frozenset()
+    """The files, present or not, behind a link that leads out of the store. They are neither read nor sent."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,6 +62,8 @@ class FileView:
     """False if the objects could not be read. Then `filenames` are those that other heads have named."""
     lacking_on_0_2: Mapping[str, Collection[str]] = field(default_factory=dict)
     """The files that heads with version 0.2.0 lack, if they answered. Such a head does not tell which ones it has."""
+    down: Collection[str] = ()
+    """The heads that were not asked, because they are down."""
 
     def __iter__(self) -> Iterator[FileHolders]:
         """Yield the holders of each file."""
@@ -90,6 +94,33 @@ class FileView:
         """Return whether another head that answered can supply a file."""
         on_0_2 = any(filename not in lacking for lacking in self.lacking_on_0_2.values())
         return on_0_2 or any(uid != self.self_uid for uid in self.of(filename).sources)
+
+    def is_lost(self, filename: str) -> bool:
+        """Return whether there is evidence that no other head can supply a file. Without a survey there is none."""
+        return bool(self.heads) and not self.is_elsewhere(filename) and not self.list_undecided(filename)
+
+    def list_undecided(self, filename: str) -> list[str]:
+        """Return the other heads that may have a file: they are not down, and have not said that they lack it."""
+
+        def is_decided(uid: str) -> bool:
+            holding = self._last_said(uid, filename)
+            if self.heads[uid].answered:
+                return holding is not None
+            return holding in (Holding.MISSING, Holding.DAMAGED) or uid in self.lacking_on_0_2 or uid in self.down
+
+        return [uid for uid in self.heads if uid != self.self_uid and not is_decided(uid)]
+
+    def is_sendable(self, file: FileHolders) -> bool:
+        """Return whether one of the sources of a file has it inside its store."""
+        return any(file.filename not in self.inventories[uid].outside for uid in file.sources)
+
+    def without_outside(self) -> FileView:
+        """Return the view for a token, which must not learn whether a file outside a store exists."""
+        inventories = {}
+        for uid, inventory in self.inventories.items():
+            files = {name: holding for name, holding in inventory.files.items() if name not in inventory.outside}
+            inventories[uid] = structs.replace(inventory, files=files)
+        return replace(self, inventories=inventories)
 
     def sole_files(self, uid: str, also_going: Collection[str] = ()) -> SoleFiles:
         """Return the files that are at risk without the head `uid`. Copies on the heads `also_going` do not count."""

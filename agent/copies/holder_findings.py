@@ -15,7 +15,7 @@ from agent.base.formatting import format_duration, join_some
 from agent.copies import compat
 from agent.copies.catalog import Catalog
 from agent.copies.copy_inventory import CopyInventory
-from agent.copies.file_view import Doubt, FileView, Holding, Inventory
+from agent.copies.file_view import Doubt, FileView, Inventory
 from agent.copies.wire import FileHolders
 from agent.doctor.doctor import DoctorCheck, DoctorCheckResult
 from agent.doctor.finding import THIS_HEAD, Finding, failed, ok, reword, warning
@@ -60,8 +60,8 @@ async def _examine(
 ) -> DoctorCheckResult:
     try:
         has_store = not is_witness()  # No node boots from a witness.
-        recheck = missing.recheck() if has_store else asyncio.sleep(0)
-        view, named, _ = await asyncio.gather(copy_inventory.survey(), catalog.files(), recheck)
+        recheck = missing.recheck() if has_store else asyncio.sleep(0, result=True)
+        view, named, is_rechecked = await asyncio.gather(copy_inventory.survey(), catalog.files(), recheck)
     except Unavailable:
         return DoctorCheckResult([], is_complete=False)  # The database has a finding of its own.
     own_files = {name for name in named if not name.endswith("/")}
@@ -77,10 +77,11 @@ async def _examine(
         )
         objects = check_missing_objects([(one.name, one.kind, one.target) for one in missing.objects])
     findings = await asyncio.to_thread(check_holders, facts)
-    # A finding about a head stays ignored while that head reboots.
-    silent = [inventory for uid, inventory in view.inventories.items() if not view.heads[uid].answered]
-    may_last = any({Holding.MISSING, Holding.DAMAGED}.intersection(one.files.values()) for one in silent)
-    return DoctorCheckResult([*findings, *objects], is_complete=not may_last)
+    is_complete = is_rechecked and view.is_complete and all(answer.answered for answer in view.heads.values())
+    unknown_reason = None
+    if facts.missing and (own := view.heads.get(view.self_uid)) and not own.answered:
+        unknown_reason = f"whether this head is fetching the files that it lacks ({own.reason})"
+    return DoctorCheckResult([*findings, *objects], is_complete=is_complete, unknown_reason=unknown_reason)
 
 
 def check_holders(facts: HolderFacts) -> list[Finding]:
@@ -127,14 +128,16 @@ def _check_missing_here(facts: HolderFacts) -> list[Finding]:
     # The view can be newer, and then a transfer may have ended.
     absent = [file for file in map(view.of, sorted(facts.missing)) if me not in (*file.sources, *file.damaged)]
     absent = [file for file in absent if not view.doubt(me, file.filename)]
-    missing = [file for file in absent if me not in file.fetching or not (file.sources or file.unknown)]
-    nowhere = [file for file in missing if not view.is_elsewhere(file.filename)]
+    # A transfer is no problem while a head, even one that is down, may have the file.
+    unawaited = [file for file in absent if me not in file.fetching or not file.unknown]
+    nowhere = [file for file in unawaited if view.is_lost(file.filename)]
+    elsewhere = [file for file in unawaited if me in file.missing and not view.is_lost(file.filename)]
+    missing = sorted([*nowhere, *elsewhere], key=lambda file: file.filename)
     if not missing:
-        if absent:
-            return [ok(_MISSING, STORE, f"this head is fetching {join_some([file.filename for file in absent])}")]
-        return [check_missing_files(facts.referenced, (), ())] if view.heads[me].answered else []
+        if fetching := [file.filename for file in absent if me in file.fetching]:
+            return [ok(_MISSING, STORE, f"this head is fetching {join_some(fetching)}")]
+        return [check_missing_files(facts.referenced, (), ())] if view.heads[me].answered and not absent else []
     lost = [file.filename for file in nowhere]
-    elsewhere = sorted({*missing} - {*nowhere}, key=lambda file: file.filename)
     alone = check_missing_files(facts.referenced, [file.filename for file in missing], lost)
     if alone.cause == "store-empty":
         return [_check_empty_store(facts, alone, missing)]
@@ -218,6 +221,8 @@ def _advise(
         )
         if view.can_sync and any(file.filename in facts.with_checksum for file in files):
             todo = Message("`{}` searches the trash of all heads. Otherwise {}", ctl(*there, "files", "sync"), todo)
+        if any(view.list_undecided(file.filename) for file in files):
+            todo = Message("run `{}` again when all heads answer. If none has a copy: {}", ctl("status"), todo)
         return todo, None
     # By uid, because an operator may copy this text, and anyone with HeadsWrite chooses the names.
     sources = Message.join(" or ", map(head, sorted({source for file in available for source in file.sources})))
@@ -229,7 +234,7 @@ def _advise(
         ), None
     if uid in view.lacking_on_0_2:
         return compat.advise_upgrade(sources), None
-    if not any(file.filename in syncable for file in available):
+    if not any(file.filename in syncable and view.is_sendable(file) for file in available):
         return Message(
             "copy them from {} into the store; the objects: {}", sources, ctl(*there, "files", "missing")
         ), None

@@ -28,6 +28,8 @@ async def read_inventory(request: RequestContext, own: OwnFiles) -> Result:
 async def list_holders(request: RequestContext, copy_inventory: CopyInventory) -> Result:
     """List the files that objects name, each with the heads that have it, lack it, or could not be asked."""
     view = await copy_inventory.survey()
+    if not request.caller.local and request.caller.authenticated_by != "certificate":
+        view = await asyncio.to_thread(view.without_outside)
     return Result(await asyncio.to_thread(list, view), meta=HoldersMeta(self=view.self_uid, heads=dict(view.heads)))
 
 

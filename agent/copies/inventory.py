@@ -76,7 +76,7 @@ def build_inventory(copies: Mapping[str, Copy], arriving: Container[str], failur
     for filename in sorted(copies, key=lambda name: (copies[name].is_whole, name))[:MAX_FILES]:
         copy = copies[filename]
         doubt = _find_doubt(copy)
-        size += (len(msgspec.json.encode(filename)) + len(doubt or "")) * (2 if doubt else 1)
+        size += (len(msgspec.json.encode(filename)) + len(doubt or "")) * (2 if doubt or copy.is_outside else 1)
         if size > MAX_NAME_BYTES:
             break
         if copy.state is CopyState.MISSING:
@@ -88,7 +88,9 @@ def build_inventory(copies: Mapping[str, Copy], arriving: Container[str], failur
     failed = sorted(filename for filename in failures if files.get(filename) is Holding.MISSING)[:MAX_FAILURES]
     reasons = {filename: str(failures[filename])[:MAX_FAILURE_LENGTH] for filename in failed}
     whole = [filename for filename in failed if reasons[filename] == str(failures[filename])]
-    return Inventory(files, reasons, {name: steps for name in whole if (steps := steps_of(failures[name]))}, doubts)
+    failure_steps = {name: steps for name in whole if (steps := steps_of(failures[name]))}
+    outside = frozenset(name for name in files if copies[name].is_outside)
+    return Inventory(files, reasons, failure_steps, doubts, outside)
 
 
 def _find_doubt(copy: Copy) -> Doubt | None:

@@ -100,7 +100,9 @@ class Sources:
             if copy.state in _REFUSALS:
                 raise Unavailable(_REFUSALS[copy.state])
             if copy.state is CopyState.UNCHECKED and copy.size is None:
-                raise Unavailable("its copy is no regular file, but for example a directory. Copy it with rsync")
+                raise Unavailable(
+                    "its copy is outside its store, or no regular file, such as a directory. Copy it with rsync"
+                )
             if (checksum := parse_checksum(copy.chksum)) and copy.size is not None and 0 <= copy.size < 2**63:
                 return checksum, copy.size
         raise Unavailable("it cannot read its copy, or that is not a regular file in its store")

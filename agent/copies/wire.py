@@ -57,7 +57,7 @@ class CopyState(OpenEnum):
     UNREAD = "unread"
     """It exists, and has a recorded checksum, but this version of it was not read."""
     UNCHECKED = "unchecked"
-    """It exists, and no object records a checksum for it."""
+    """It exists, and no object records a checksum for it. Or, with a `reason`, it is outside the store."""
     MISSING = "missing"
     DAMAGED = "damaged"
     """It differs from the recorded checksum, is empty or too short, or the disk cannot deliver it."""

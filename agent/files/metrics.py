@@ -31,7 +31,7 @@ async def file_metrics(service: FileService, live: LiveConfig, clock: Clock) -> 
     yield gauge("files_bytes", "Size of the unused files and of the trash.", sizes, "state")
     yield gauge(
         "files_missing",
-        "Referenced files that do not exist. `here`: on this head. `everywhere`: on no head that answered.",
+        "Referenced files that do not exist. `here`: on this head. `everywhere`: each other head lacks it or is down.",
         {"here": len(missing.on_this_head), "everywhere": len(missing.on_all_heads)} if missing.is_known else {},
         "state",
     )

@@ -34,6 +34,14 @@ class KnownCopies(Protocol):
         """Return whether another head could supply a file when it was last asked."""
         ...
 
+    def is_lost(self, filename: str) -> bool:
+        """Return whether the last answers have shown that no other head can supply a file."""
+        ...
+
+    async def list_outside(self) -> frozenset[str]:
+        """Return the files behind a link that leads out of this head's store. Raises Unavailable."""
+        ...
+
     async def list_damaged(self) -> set[str]:
         """Return the files whose copy on this head is damaged. Raises Unavailable."""
         ...
@@ -68,8 +76,13 @@ class MissingFiles:
 
     @property
     def on_all_heads(self) -> set[str]:
-        """The missing files that no other head has, as far as the other heads answered."""
-        return {name for name in self.on_this_head if not (self.copies and self.copies.is_elsewhere(name))}
+        """The missing files that no other head can supply. A head that did not answer in time may have a file."""
+        return {name for name in self.on_this_head if self.copies is None or self.copies.is_lost(name)}
+
+    @property
+    def on_other_heads(self) -> set[str]:
+        """The missing files that another head can supply."""
+        return {name for name in self.on_this_head if self.copies and self.copies.is_elsewhere(name)}
 
     async def refresh(self, *, cached: bool = False) -> None:
         """Search again; with `cached`, without asking the platform. If it raises Unavailable, the last result stays."""
@@ -89,11 +102,13 @@ class MissingFiles:
         self.uses = await self.check(uses, for_operator=True)
         self.referenced_count = len({use.filename for use in uses})
 
-    async def recheck(self) -> None:
-        """Bring the result up to date for a report. What fails or takes too long stays as it was."""
+    async def recheck(self) -> bool:
+        """Bring the result up to date for a report. Returns False, and keeps the last one, if that fails or is slow."""
         with suppress(Unavailable, TimeoutError):
             async with asyncio.timeout(RECHECK_TIMEOUT):
                 await self.refresh(cached=True)
+                return True
+        return False
 
     async def compare_with_other_heads(self) -> None:
         """Ask the other heads whether they have the missing files."""

@@ -131,6 +131,8 @@ async def list_missing(request: RequestContext, files: FileService) -> Result:
         "incomplete": len(missing.incomplete),
         "missing_objects": list(missing.objects),
     }
+    if unknown := missing.on_this_head - missing.on_all_heads - missing.on_other_heads:
+        meta["unknown_elsewhere"] = len(unknown)
     if is_operator and missing.copies and (damaged := await missing.copies.list_damaged()):
         meta["damaged"] = sorted(damaged)
     return Result(missing.uses, meta=meta)

@@ -178,6 +178,8 @@ class MissingMeta(TypedDict):
     referenced: int
     missing: int
     missing_everywhere: int
+    unknown_elsewhere: NotRequired[int]
+    """The number of missing files that a head which did not answer may have, if there are any."""
     incomplete: int
     """The number of files that are empty, or shorter than an object says."""
     missing_objects: list[MissingObject]

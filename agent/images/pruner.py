@@ -94,6 +94,7 @@ class Pruner:
             kept = [KeptImage(record.uid, record.name, reason) for record in absent if record.uid not in uids]
             missing = {file.filename for file in await self._files.missing.check(uses)}
             if uses and (copies := self._files.missing.copies):
+                missing -= await copies.list_outside()
                 missing |= await copies.list_damaged() & {use.filename for use in uses}
             return UndoResult(restored, kept, sorted(files), sorted(missing))
 

@@ -121,6 +121,8 @@ class Uploads:
         if parse_checksum(recorded.get("chksum")) != arrival.checksum:
             return None
         copy = await self._copies.read(filename, "recorded")
+        if copy.is_outside:
+            return None
         if copy.state is CopyState.INTACT and copy.checksum == arrival.checksum:
             return True
         if copy.state not in (CopyState.MISSING, CopyState.DAMAGED) or copy.file.checksum != arrival.checksum:

@@ -107,6 +107,36 @@ async def test_a_head_that_is_down_is_never_said_to_lack_a_file(heads: ThreeStor
     )
 
 
+@pytest.mark.parametrize("was_asked_before", [False, True])
+async def test_a_file_is_not_lost_while_its_holder_is_silent(heads: ThreeStores, *, was_asked_before: bool) -> None:
+    heads.add("a", THREE)
+    if was_asked_before:
+        await heads.copy_inventory[ONE].survey()
+    heads.states[THREE] = HeadState.SUSPECT
+    (finding,) = [one for one in await status(heads, ONE) if one.subject != TWO]
+    assert (finding.level, finding.cause) == (Level.WARNING, "head-lacks-files")
+    assert finding.todo.startswith("run `cw-headctl status` again when all heads answer")
+    missing = heads.files[ONE].service.missing
+    assert (missing.on_all_heads, missing.on_other_heads) == (set(), set())
+
+
+@pytest.mark.parametrize("others", [HeadState.UP, HeadState.SUSPECT, HeadState.DOWN])
+async def test_a_slow_moment_during_a_fetch_ends_no_ignoring(heads: ThreeStores, others: HeadState) -> None:
+    heads.add("lost")
+    examiner = await doctor(heads, ONE)
+    await examiner.ignore((await examiner.examine(local=True)).findings[0].id)
+    heads.add("large", TWO, THREE)
+    heads.copies[ONE].coming.add("large")
+    heads.copies[ONE].is_slow = True
+    heads.states |= {TWO: others, THREE: others}
+    report = await examiner.examine(local=True)
+    assert report.level is (Level.FAILED if others is HeadState.DOWN else Level.WARNING)
+    assert others is HeadState.DOWN or not [one for one in report.findings if "large" in one.items]
+    heads.copies[ONE].is_slow = False
+    heads.states |= {TWO: HeadState.UP, THREE: HeadState.UP}
+    assert (await examiner.examine(local=True)).level is Level.OK
+
+
 async def test_a_file_that_an_old_head_may_have_is_no_failure(heads: ThreeStores) -> None:
     heads.add("a", THREE)
     heads.change(THREE, version="0.2.0")

@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+import hashlib
 import json
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
+from agent.images.object_types import object_records
+from agent.records.record import Kind
 from tests.copies.three_heads import StoreHead, three_heads
 
 GOOD, BAD, NEW = b"\0good", b"\0evil", b"\0new"
@@ -79,3 +82,73 @@ def test_the_undo_of_a_prune_names_a_damaged_file(heads: list[StoreHead]) -> Non
     head.run(head.copies.own.read(path.name))
     done = head.ctl("images", "restore", prune, "--json")
     assert (done.returncode, json.loads(done.stdout)["missing"]) == (3, [path.name])
+
+
+def register(head: StoreHead, name: str, filename: str, content: bytes | None) -> None:
+    """Write an image without the checks of the API, as an earlier release did."""
+    chksum = f"sha256:{hashlib.sha256(content).hexdigest()}" if content else None
+    images = object_records(head.records)[Kind.IMAGE]
+    head.run(images.create({"name": name, "content": {"filename": filename, "chksum": chksum}}))
+
+
+@pytest.mark.parametrize("recorded", [None, GOOD])
+def test_a_file_behind_a_link_is_neither_missing_nor_a_failure(
+    heads: list[StoreHead], tmp_path: Path, recorded: bytes | None
+) -> None:
+    one, two, _ = heads
+    (tmp_path / "isos").mkdir()
+    (tmp_path / "isos/rocky.iso").write_bytes(GOOD)
+    for head in heads:
+        (head.root / "isos").symlink_to(tmp_path / "isos")
+    register(one, "linked", "isos/rocky.iso", recorded)
+    for words in ("files verify", "files missing", "files sync", "status", "images", "images set linked --wait"):
+        done = one.ctl(*words.split())
+        assert (done.returncode, "missing" in done.stdout) == (0, False), done
+    assert one.ctl("files", "verify").stdout == "1 file: 1 outside the store.\n"
+    assert b'files_copies{state="missing"} 0' in one.get("/metrics")[1]
+    assert one.get("/image/linked/content")[0] == 404
+
+    (two.root / "isos").unlink()
+    (finding,) = [found for found in two.ask("/head/doctor")["data"]["findings"] if found["cause"]]
+    assert (finding["level"], finding["command"]) == ("warning", None), "no head sends it"
+    assert two.ctl("files", "sync").returncode == 3
+    assert not (two.root / "isos/rocky.iso").exists()
+
+    def as_token() -> object:
+        return one.run(one.copies.inventory.survey()).without_outside().of("isos/rocky.iso")
+
+    before = as_token()
+    (tmp_path / "isos/rocky.iso").unlink()
+    assert as_token() == before
+    assert [one.ctl("files", word).returncode for word in ("verify", "missing")] == [3, 3]
+    prune = json.loads(one.ctl("images", "prune", "--older-than", "0s", "--yes", "--json").stdout)["prune"]
+    assert json.loads(one.ctl("images", "restore", prune, "--json").stdout)["missing"] == []
+
+
+@pytest.mark.parametrize("is_still_named", [True, False])
+def test_an_upload_that_was_registered_as_changed_gets_a_second_object(
+    heads: list[StoreHead], *, is_still_named: bool
+) -> None:
+    head = heads[0]
+    path = upload(head, GOOD, "add", "original")
+    head.ctl("images", "rm", "original", "--yes")
+    path.write_bytes(NEW)
+    register(head, "patched", path.name, NEW)
+    assert head.ctl("files", "verify").stdout == "1 file: 1 intact.\n"
+    if not is_still_named:
+        head.ctl("images", "rm", "patched", "--yes")
+    second = head.ctl("images", "add", "second", path, "--json")
+    assert second.returncode == 0, second
+    assert json.loads(second.stdout)["content"]["filename"] == path.name
+    path.write_bytes(BAD)
+    assert head.ctl("images", "add", "third", path).returncode == 1
+
+
+def test_the_size_of_a_file_in_the_store_is_shown_without_a_recorded_one(heads: list[StoreHead]) -> None:
+    head = heads[0]
+    (head.root / "vmlinuz").write_bytes(bytes(2048))
+    fields = {"name": "node", "kernel": {"filename": "vmlinuz"}, "initramfs": {"filename": "gone"}}
+    head.run(object_records(head.records)[Kind.BOOTCONFIG].create(fields))
+    for words in (["ls"], ["show", "node"]):
+        shown = head.ctl("bootconfigs", *words).stdout
+        assert (shown.count("2.0 KiB"), shown.count("unknown")) == (1, 1), shown

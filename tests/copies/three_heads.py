@@ -66,7 +66,7 @@ class StoreHead:
         files = FilesConfig(root=self.root, min_age=0.0, trash_ttl=0.0, reserve=DiskShare())
         self._config = Config(head=HeadConfig(self.uid), files=files, state=StateConfig(state))
         self._key = pair("ed25519", number).write(directory / "ssh_key")
-        self._store, self.run, self._address = store, runner.run, (f"127.0.0.{number}", 0)
+        self.records, self.run, self._address = store, runner.run, (f"127.0.0.{number}", 0)
         self._running = AsyncExitStack()
 
     def start(self) -> None:
@@ -102,7 +102,7 @@ class StoreHead:
     @asynccontextmanager
     async def _agent(self) -> AsyncIterator[None]:
         live = LiveConfig(self._config, mode=Mode(owner=self.root.stat().st_uid, trusts_every_filesystem=True))
-        store, clock, members = self._store, SystemClock(), lambda: registry.members
+        store, clock, members = self.records, SystemClock(), lambda: registry.members
         async with AsyncExitStack() as stack:
             listener = stack.enter_context(socket.create_server(self._address))
             host, port = self._address = listener.getsockname()

@@ -1,5 +1,6 @@
 """Of a file that a link of the store leads out to, a token learns nothing, and an operator only if it is gone."""
 
+import json
 import re
 
 from tests.support.agent_with_store import agent_with_store
@@ -32,5 +33,7 @@ async def test_a_file_outside_the_store_is_not_described(tmp_path):
         assert {file["filename"]: file["found"] for file in missing} == {"out/none": None}, "nodes may get the others"
         told += [await head.ask("GET", f"/{path}") for path in PATHS]
         verified = (await head.ctl("files", "verify", "--json")).stdout
-        assert verified.count('"missing"') >= len(names), verified
+        assert [file["filename"] for file in json.loads(verified)["files"] if file["state"] != "unchecked"] == [
+            "out/none"
+        ]
         assert not re.search(rf"\b{SIZE}\b(?<!\.{SIZE})", f"{told} {verified} {await head.failures()}")

@@ -38,8 +38,11 @@ class KnownCopies:
     differing: set[str] = field(default_factory=set)
     unread: set[str] = field(default_factory=set)
     unreadable: set[str] = field(default_factory=set)
+    is_slow: bool = False
 
     async def arriving(self) -> set[str]:
+        if self.is_slow:
+            raise TimeoutError
         return self.coming
 
     def failure(self, filename: str) -> Text | None:

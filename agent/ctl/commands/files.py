@@ -185,7 +185,9 @@ def list_missing(arguments: Namespace) -> CommandResult:
             f"Missing here: {missing} of {format_count(referenced, 'file')} that objects refer to. "
             f"Missing on every head: {meta['missing_everywhere']}. Nodes that boot from this head need them."
         )
-    if elsewhere := missing - meta["missing_everywhere"]:
+    if unknown := meta.get("unknown_elsewhere", 0):
+        lines.append(Message("A head that did not answer may have {} of them. See: {}", unknown, ctl("status")))
+    if elsewhere := missing - meta["missing_everywhere"] - unknown:
         lines.append(
             Message("Other heads have {} of them. To see which, and how to get them: {}", elsewhere, ctl("status"))
         )

@@ -156,8 +156,10 @@ def _rows(files: Sequence[Outcome]) -> list[tuple[Any, ...]]:
 def _summarize(files: Sequence[Outcome]) -> str:
     if not files:
         return "No object names a file."
-    words = {"intact": "intact", "unchecked": "without a recorded checksum", "unknown": "not checked"}
-    states = [file.state for file in files]
+    words = {"unchecked": "without a recorded checksum", "unknown": "not checked"}
+    states = [
+        "outside the store" if file.state is CopyState.UNCHECKED and file.reason else file.state for file in files
+    ]
     counts = [
         f"{states.count(state)} {words.get(state, state)}"
         for state in dict.fromkeys([*CopyState, *states])
