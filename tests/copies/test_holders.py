@@ -8,16 +8,19 @@ from typing import Literal
 
 import msgspec
 import pytest
+from aiohttp import web
+from typing_extensions import override
 
 from agent.copies.copy_inventory import MAX_AGE
 from agent.copies.copy_state import Copy, NamedFile
 from agent.copies.file_view import FileView, Holding, Inventory
-from agent.copies.inventory import MAX_FILES, MAX_NAME_BYTES, build_inventory
+from agent.copies.inventory import MAX_FILES, MAX_NAME_BYTES, InventoryAnswer, build_inventory
 from agent.copies.wire import CopyState, FileHolders, HeadAnswer
 from agent.heads.sole_files import MAX_SOLE_FILES, SoleFiles
 from agent.peers.head_status import HeadState
+from agent.web.request_context import Caller
 from tests.support.file_holders import ONE, THREE, TWO, ThreeStores
-from tests.support.http import client, served
+from tests.support.http import AllowAll, client, served
 from tests.support.peers import answers
 from tests.support.routes import agent_routes
 from tests.support.waiting import wait_for
@@ -195,3 +198,24 @@ async def test_inventories_are_exchanged_with_0_3(heads: ThreeStores) -> None:
 
     heads.peers.heads[TWO] = answers({"digest": "1", "inventory": msgspec.to_builtins(old)})
     assert (await heads.copy_inventory[THREE].survey()).of("unread").present == (TWO,)
+
+
+class FromTheNetwork(AllowAll):
+    """Authorizes every request as a client that is neither local nor a head."""
+
+    @override
+    def identify_peer(self, request: web.BaseRequest) -> Caller:
+        return Caller(local=False, address="192.0.2.1")
+
+
+@pytest.mark.parametrize(("authorizer", "state"), [(AllowAll(), "missing"), (FromTheNetwork(), "unknown")])
+async def test_only_an_operator_learns_that_a_file_outside_a_store_is_gone(
+    heads: ThreeStores, tmp_path: Path, authorizer: AllowAll, state: str
+) -> None:
+    heads.add("a", ONE)
+    inventory = Inventory({"a": Holding.MISSING}, outside=frozenset("a"))
+    heads.peers.heads[TWO] = answers(msgspec.to_builtins(InventoryAnswer("digest", inventory)))
+    routes = agent_routes(copy_inventory=heads.copy_inventory[ONE])
+    async with served(tmp_path / "s", routes, authorizer=authorizer), client(tmp_path / "s") as http:
+        (file,) = (await (await http.get("/images/holders")).json())["data"]
+    assert TWO in file[state]
