@@ -76,7 +76,7 @@ build/lib/installed: packaging/requirements.lock packaging/fetch-libraries packa
 	@touch $@
 
 # Only `make test-release` needs Cockpit, a browser, and what a node boots with.
-test-release: build/kernel/modules build/nginx
+test-release: build/kernel/modules build/nginx build/repository
 test-release: .venv/release build/sqlite-3.34 build/nfs build/api-tools/installed build/ansible/installed
 .venv/release: packaging/requirements-release.lock tests/debian-packages-release | .venv/installed
 	@packaging/install-missing tests/debian-packages-release
@@ -106,6 +106,10 @@ build/promtool: | packages
 build/nginx: | packages
 	$(say) 'Fetching nginx, from which a node boots'
 	@packaging/fetch-program $@ /usr/sbin nginx
+
+build/repository: packaging/fetch-repository | .venv/release
+	$(say) 'Fetching the packages that the manual installs'
+	@packaging/fetch-repository $@ nginx nginx-common dnsmasq ipxe etcd-server ufw
 
 build/chronyd: | packages
 	$(say) 'Fetching chronyd, for health checks by NTP'

@@ -26,7 +26,7 @@ _SOURCES = ("agent", "systemd", "etc", "packaging", "docs", "CHANGELOG.md", "SEC
 _LIBRARIES = "build/lib/installed"
 _LOCK = "packaging/requirements.lock"
 NEXT = "0.99.0"
-"""The version number of `following`."""
+"""The version number of `renumbered` and `following`."""
 
 
 def current() -> Path:
@@ -43,6 +43,12 @@ def previous(commit: str = "") -> Path:
     with tempfile.TemporaryDirectory() as directory:
         tree = previous_tree(Path(directory), commit)
         return _built(tree, (commit or previous_commit())[:7], packaging=tree)
+
+
+def renumbered() -> Path:
+    """Return the package of this checkout with the number of a later version."""
+    with tempfile.TemporaryDirectory() as directory:
+        return _built(_named(current_tree(Path(directory)), NEXT), "renumbered")
 
 
 def following() -> Path:

@@ -19,9 +19,13 @@ _MODULES = "virtio_ring virtio virtio_pci_modern_dev virtio_pci_legacy_dev virti
 _INIT = f"""#!/bin/busybox sh
 /bin/busybox --install -s /bin
 mount -t proc proc /proc
+mount -t devtmpfs dev /dev
+exec > /dev/ttyS0
 for name in {_MODULES}; do [ ! -f /$name.ko ] || insmod /$name.ko; done
 ip link set eth0 up
-ip address add 10.54.0.2/24 dev eth0
+ip address add 10.54.0.99/24 dev eth0
+ip address add 10.0.2.15/24 dev eth0
+image=${{image:-$(sed -n 's/.*root=live:\\([^ ]*\\).*/\\1/p' /proc/cmdline)}}
 echo "NODE cmdline $(cat /proc/cmdline)"
 echo "NODE image $(wget -qO- "$image" | sha256sum | cut -c 1-64)"
 poweroff -f
@@ -29,8 +33,11 @@ poweroff -f
 
 
 def make_initramfs(place: Path) -> bytes:
-    """Return an initramfs that prints its command line and the checksum of the URL in `image=`. `place` is empty."""
-    for name in ("bin", "proc"):
+    """Return an initramfs that prints its command line and the checksum of the URL in `image=` or `root=live:`.
+
+    It has an address in the network of dnsmasq, and in QEMU's own. `place` is an empty directory.
+    """
+    for name in ("bin", "dev", "proc"):
         (place / name).mkdir()
     shutil.copy(CHECKOUT / "build/nfs/bin/busybox", place / "bin")
     for name in _MODULES.split():
@@ -42,10 +49,15 @@ def make_initramfs(place: Path) -> bytes:
     return subprocess.check_output("find . | cpio --quiet -o -H newc", shell=True, cwd=place)
 
 
-def serve_nodes(head: Head, network: Host) -> None:
-    """Give a head a port for one node, and start nginx and dnsmasq in it. `network` is the head's own namespace."""
+def add_port(network: Host) -> None:
+    """Give a head a port for one node. `network` is the head's own namespace."""
     port = f"tuntap add node mode tap\naddress add {HEAD_ADDRESS}/24 dev node\nlink set node up\n"
     network.run("ip", "-batch", "-", stdin=port)
+
+
+def serve_nodes(head: Head, network: Host) -> None:
+    """Give a head a port for one node, and start nginx and dnsmasq in it."""
+    add_port(network)
     head.write("/usr/local/sbin/nginx", (CHECKOUT / "build/nginx").read_bytes(), 0o755)
     head.write("/etc/test-nginx.conf", f"events {{}} http {{ server {{ include {EXAMPLES}/nginx-boot.conf; }} }}")
     head.run("mkdir", "-p", "/var/lib/nginx", "/var/log/nginx", "/var/lib/misc")

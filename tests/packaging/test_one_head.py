@@ -1,21 +1,20 @@
-"""A day of an operator: the package on three heads, and what the documents say typed as it stands there."""
+"""A day of an operator: the package on one head, with mistakes and their advice. tests/journey has the cluster."""
 
 from __future__ import annotations
 
 import json
 import re
 import shlex
-from collections.abc import Callable, Iterator
-from concurrent.futures import ThreadPoolExecutor
+from collections.abc import Callable
 from pathlib import Path
 
 import pytest
 
 from agent import __version__
 from tests.support.documents import MANUAL
-from tests.support.heads import Head, Heads
+from tests.support.heads import Head
 from tests.support.heads.head import CONFIG, UNIT, Done, wait_for
-from tests.support.installing import NAME, QUIET, active, platform, put
+from tests.support.installing import NAME, QUIET, active, put
 
 pytestmark = pytest.mark.release
 
@@ -76,57 +75,22 @@ def screen(head: Head) -> list[str]:
     return done.stdout.replace("\r", "").splitlines()
 
 
-@pytest.fixture
-def three(bare: Heads, current: Path) -> Iterator[list[Head]]:
-    """Three heads, on the first of which not even the platform is, with the package in root's home."""
-    heads = bare.boot_all("day1", "day2", "day3")
-    for head in heads:
-        put(head, current)
-        head.run("mv", f"/tmp/{current.name}", "/root")
-    for head in heads[1:]:
-        platform(head)
-    yield heads
-    for head in heads:
-        if head.is_on:
-            head.crash()
-    bare.shut_down_all(heads)
-
-
 def install(head: Head) -> str:
     """As the page says; what it prints of the agent."""
     output = types(head, f"apt-get install ./{NAME}_{__version__}-1_amd64.deb", more=" --yes")
     return "\n".join(line for line in output.splitlines() if line.startswith(NAME))
 
 
-def join(founder: Head, head: Head, more: str = "") -> None:
-    """As the page says: what `token --join` prints is run on the new head."""
-    output = types(founder, "cw-headctl token --join").splitlines()
-    (printed,) = (line for line in output if " | cw-headctl join " in line)
-    assert "is a member of the cluster" in said(head, printed + more)
-
-
-def all_up(head: Head, count: int) -> Callable[[], bool]:
-    """Return whether a head finds so many heads, all up."""
-    return lambda: [one["state"] for one in head.api("GET", "/heads").data.values()] == ["up"] * count
-
-
-def test_a_day_of_an_operator(bare: Heads, three: list[Head]) -> None:
-    one, two, last = three
-    with ThreadPoolExecutor(3) as pool:
-        output = list(pool.map(install, three))
-    _first_configuration(one, output[0])
-    assert output[1:] == ["", ""]
-
-    _form_a_cluster(one, two, last)
-    _mend_a_service(one)
-    for head in (two, last):
-        said(head, f"head -c 1000 /dev/zero > {STORE}/kept.squashfs")
-    _remove_files(one)
-    _keep_the_records(one)
-    _change_the_configuration(one)
-    _agent_is_down(one)
-    _replace_a_dead_head(bare, one, two, last)
-    _take_a_head_out(one, last)
+def test_a_day_of_an_operator(boot: Callable[[], Head], current: Path) -> None:
+    head = boot()
+    head.run("mv", put(head, current), "/root")
+    _first_configuration(head, install(head))
+    assert "cw-headctl(8)" in said(head, "man -P cat cw-headctl").lower()
+    _mend_a_service(head)
+    _remove_files(head)
+    _keep_the_records(head)
+    _change_the_configuration(head)
+    _agent_is_down(head)
 
 
 def _first_configuration(head: Head, output: str) -> None:
@@ -141,22 +105,6 @@ def _first_configuration(head: Head, output: str) -> None:
     assert NAME in said(head, "runuser -u alice -- cw-headctl services")
     assert "it is for root: use sudo" in said(head, "runuser -u alice -- cw-headctl token --join", status=DENIED)
     assert "become root, or a member" in said(head, "runuser -u nobody -- cw-headctl services", status=DENIED)
-
-
-def _form_a_cluster(one: Head, two: Head, last: Head) -> None:
-    join(one, two)
-    join(one, last)
-    for head in (one, two):
-        wait_for(all_up(head, 3), "three heads", TIMEOUT)
-        wait_for(tells(head, "1 may fail"), "the members", TIMEOUT)
-    assert types(two, "cw-headctl heads ls").count(" up ") == 3
-    rows = types(one, "cw-headctl --all-heads services").splitlines()[1:]
-    assert {row.split()[0] for row in rows} == {"day1", "day2", "day3"}
-    token = types(one, "cw-headctl token --lifespan 7d --permissions HeadsRead,HeadsWrite").strip()
-    curl = f"curl -sk -H 'Authorization: Bearer {token}' https://day2:52390"
-    assert '"standing":"majority"' in said(one, f"{curl}/api/v1/heads/down")
-    assert "clusterware_head_heads" in said(one, f"{curl}/metrics")
-    assert "cw-headctl(8)" in said(one, "man -P cat cw-headctl").lower()
 
 
 def _mend_a_service(head: Head) -> None:
@@ -227,38 +175,6 @@ def _agent_is_down(head: Head) -> None:
     (command,) = re.findall("`(cw-headctl setup)`", todo["agent"])
     said(head, command)
     _agent_answers(head)
-
-
-def _replace_a_dead_head(bare: Heads, one: Head, two: Head, last: Head) -> None:
-    bare.power_off(last)
-    for head in (one, two):
-        wait_for(lambda by=head: by.api("GET", "/heads/down").data, "the head to be down", TIMEOUT)  # type: ignore[misc]
-    assert last.uid in said(one, "cw-headctl heads down", status=DEGRADED)
-    listed = types(one, "cw-headctl heads ls", status=DEGRADED).splitlines()[1]
-    assert re.search(rf"^{last.uid} +down .* not for [0-9.]+ s ", listed)
-    wait_for(lambda: "heads" in steps(one, DEGRADED), "the doctor to say so", TIMEOUT)
-    assert "down" in next(line for line in screen(one) if line.startswith("failed"))
-    assert f"head {last.uid} cannot be reached" in said(one, "cw-headctl --head day3 services", status=UNREACHABLE)
-    assert last.uid in types(two, "cw-headctl heads evict --down", more=" --yes")
-    wait_for(all_up(one, 2), "the head to be gone", TIMEOUT)
-    bare.power_on(last)
-    _agent_answers(last)
-    wait_for(lambda: "cluster" in steps(last, DEGRADED), "the head to learn that it was removed", TIMEOUT)
-    join(one, last, " --force")
-    for head in (one, last):
-        wait_for(all_up(head, 3), "three heads again", TIMEOUT)
-        wait_for(tells(head, "1 may fail"), "the members", TIMEOUT)
-
-
-def _take_a_head_out(one: Head, last: Head) -> None:
-    types(last, "cw-headctl leave --yes")
-    wait_for(all_up(one, 2), "it to have left", TIMEOUT)
-    assert "still a member" not in types(last, "apt-get purge clusterware-head-agent", more=" --yes")
-    assert not any(
-        last.path(place).exists() for place in ("/usr/bin/cw-headctl", CONFIG, "/var/lib/clusterware-head-agent")
-    )
-    left = last.run("find", "/etc", "/usr", "/var/lib", "-path", f"*{NAME}*", "-not", "-path", "*/dpkg/*").stdout
-    assert left == ""
 
 
 def _set(head: Head, section: str, key: str, value: str) -> None:

@@ -1,0 +1,115 @@
+"""An administrator who follows the manual, and looks at the heads after each page."""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import re
+from collections.abc import Iterator, Mapping, Sequence
+
+from tests.journey.page import Page
+from tests.journey.shell import OPERATOR, log_out, type_command
+from tests.support.heads import Head
+from tests.support.heads.head import CONFIG, wait_for
+
+SECONDS = 90.0
+"""That a busy machine may take for anything."""
+_WATCHED = re.compile(r"clusterware|cw-headctl|nginx|dnsmasq")
+"""The units and programs whose warnings count. Others are about the container."""
+_SOURCES = ("_SYSTEMD_UNIT", "UNIT", "SYSLOG_IDENTIFIER")
+
+
+class Reader:
+    """Types the commands of one page after the other. `faults` has what went wrong: she goes on."""
+
+    def __init__(self, heads: Sequence[Head]) -> None:
+        self.heads = {head.name: head for head in heads}
+        self.installed: list[Head] = []
+        """The heads that must be well after a page."""
+        self.faults: list[str] = []
+        self._explained: list[re.Pattern[str]] = []
+        self._seen: set[str] = set()
+
+    @contextlib.contextmanager
+    def reads(self, name: str) -> Iterator[Page]:
+        """Follow a page. Afterwards all of it was used, `status` is well, and the page explains each warning."""
+        print(f"\n=== {name}")
+        self.page = Page(name)
+        self._explained = []
+        yield self.page
+        for unused in self.page.unused:
+            self._note(f"not followed: {unused}")
+        self.looks_at_the_heads()
+        for head in self.installed:
+            log_out(head)
+
+    def looks_at_the_heads(self) -> None:
+        """Wait until `status` is well on each head, and read the new warnings of its journal."""
+        for head in self.installed:
+            try:
+                wait_for(lambda head=head: _is_well(head), "a good status", SECONDS, 1)
+            except TimeoutError:
+                self._note(type_command(head, "cw-headctl status").screen)
+            for warning in self._read_warnings(head):
+                if not any(pattern.search(warning) for pattern in self._explained):
+                    self._note(warning)
+
+    def types(
+        self, words: str, on: Head | None = None, *, status: int = 0, own: Mapping[str, str] | None = None
+    ) -> str:
+        """Type the page's command with these words, on the head of its prompt or head1. Returns the screen.
+
+        `own` has her values for those of the example, such as an ID.
+        """
+        command = self.page.command(words)
+        text = command.text
+        for example, value in (own or {}).items():
+            assert example in text, f"{text} has no {example}"
+            text = text.replace(example, value)
+        head = on or self.heads[command.head or "head1"]
+        return self.runs(text, head, status=status, user=OPERATOR if command.is_for_operator else "root")
+
+    def runs(self, command: str, on: Head, *, status: int = 0, user: str = "root") -> str:
+        """Type a command that the page describes, or that another command has printed."""
+        typed = type_command(on, command, user)
+        print(f"{user}@{on.name}: {command}\n{typed.screen[-3000:]}", flush=True)
+        assert "Traceback" not in typed.screen
+        if typed.status != status:
+            self._note(f"{on.name}: exit {typed.status}: {command}\n{typed.screen[-1500:]}")
+        return typed.screen
+
+    def skips(self, *commands: str, because: str) -> None:
+        for words in commands:
+            print(f"skipped, because {because}: {self.page.command(words).text}")
+
+    def expects(self, warning: str, *, because: str) -> None:
+        """Accept the warnings that match a pattern. `because` are the words with which the page explains them."""
+        assert self.page.says(because), f"{self.page.name} does not say: {because}"
+        self._explained.append(re.compile(warning))
+
+    def edits(self, head: Head, settings: str) -> None:
+        """Put settings into the configuration: below the header of their section, or else at the end."""
+        text = head.path(CONFIG).read_text()
+        for section in settings.strip().split("\n\n"):
+            header = section.partition("\n")[0]
+            if f"\n{header}\n" in text:
+                text = text.replace(f"\n{header}\n", f"\n{section}\n")
+            else:
+                text += f"\n{section}\n"
+        head.path(CONFIG).write_text(text)
+
+    def _note(self, fault: str) -> None:
+        print(f"FAULT {fault}")
+        self.faults.append(f"{self.page.name}: {fault}")
+
+    def _read_warnings(self, head: Head) -> list[str]:
+        head.run("journalctl", "--sync")
+        lines = head.run("journalctl", "--merge", "--priority=warning", "--all", "--output=json").stdout.splitlines()
+        entries = [entry for entry in map(json.loads, lines) if entry["__CURSOR"] not in self._seen]
+        self._seen |= {entry["__CURSOR"] for entry in entries}
+        ours = (entry for entry in entries if any(_WATCHED.search(str(entry.get(key))) for key in _SOURCES))
+        return [f"{head.name}: {entry.get('SYSLOG_IDENTIFIER')}: {entry['MESSAGE']}" for entry in ours]
+
+
+def _is_well(head: Head) -> bool:
+    return head.run("cw-headctl", "status", check=False).returncode == 0

@@ -1,0 +1,442 @@
+"""An administrator's first month: the tutorial and each how-to guide, as printed, on the same three heads.
+
+Of alternatives she takes one. The tutorial's image is tiny, and `min_age` is short, so that a month passes in minutes.
+Run it with `-s` to read her terminal.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+
+import pytest
+
+from agent import __version__
+from tests.journey.machines import boot_machines
+from tests.journey.page import Page
+from tests.journey.reader import SECONDS, Reader
+from tests.journey.shell import OPERATOR, WORK
+from tests.support import packages
+from tests.support.documents import ROOT
+from tests.support.heads import Head, Heads
+from tests.support.heads.cluster import STATE, Cluster, says_removed, stop_with_etcd
+from tests.support.heads.head import CONFIG, wait_for
+from tests.support.heads.network import NETWORK
+from tests.support.installing import NAME, answering
+from tests.support.qemu_node import add_port, boot_node
+
+pytestmark = [pytest.mark.release, pytest.mark.timeout(2400), pytest.mark.programs("qemu-system-x86_64", "mksquashfs")]
+
+STORE = "/srv/images"
+SHARE = f"/usr/share/{NAME}"
+HEAD_IS_DOWN = "Head is down|Heartbeats do not reach a head"
+MEMBERSHIP = "Cluster formed|Joined a cluster|Left the cluster|head3: .*Database has no quorum"
+ALTERNATIVES = {"how-to/ansible.md"}
+"""The pages that do what another one does. tests/packaging/test_ansible.py runs this one."""
+
+
+def test_the_first_month(tmp_path):
+    with Heads(installed=False) as run:
+        heads = boot_machines(run, tmp_path)
+        month = Month(run, Reader(heads), *heads)
+        pages = {
+            "tutorial/first-node.md": month.tutorial,
+            "how-to/install.md": month.install,
+            "how-to/cluster.md": month.cluster,
+            "how-to/images.md": month.images,
+            "how-to/boot-a-node.md": month.boot_a_node,
+            "how-to/services.md": month.services,
+            "how-to/monitor.md": month.monitor,
+            "how-to/troubleshoot.md": month.troubleshoot,
+            "how-to/clean-up.md": month.clean_up,
+            "how-to/call-the-api.md": month.call_the_api,
+            "how-to/recover.md": month.recover,
+            "how-to/upgrade.md": month.upgrade_and_remove,
+        }
+        assert {f"how-to/{path.name}" for path in (ROOT / "docs/how-to").iterdir()} - set(pages) == ALTERNATIVES
+        for name, follow in pages.items():
+            with month.she.reads(name) as page:
+                follow(page)
+    assert not month.she.faults, "\n\n".join(month.she.faults)
+
+
+def checksum(head, path):
+    return head.run("sha256sum", path).stdout.split()[0]
+
+
+def names(head, kind):
+    return {one["name"] for one in head.api("GET", f"/{kind}").data.values()}
+
+
+def unused(head):
+    return {file["filename"] for file in head.api("GET", "/head/files/unused").data}
+
+
+def uid(head):
+    return head.path(f"{STATE}/uid").read_text().strip()
+
+
+class Month:
+    """One method for each page. What it does beside the page's commands, the page tells in words."""
+
+    def __init__(self, run: Heads, she: Reader, one: Head, two: Head, three: Head) -> None:
+        self.run = run
+        self.she = she
+        self.one = one
+        self.two = two
+        self.three = three
+        self.all = [one, two, three]
+
+    def tutorial(self, page: Page) -> None:
+        she = self.she
+        one = self.one
+        she.skips("make deb", because="the tests have built the package")
+        for words in ("apt-get update", "apt-get install make", "install ./build", "install nginx"):
+            she.types(words)
+        assert "all well" in she.types("cw-headctl setup")
+        she.installed = [one]
+        for words in ("examples=", "nginx-boot.conf", "services reload"):
+            she.types(words)
+        she.skips("mmdebstrap --variant", because="`node` has a tiny system")
+        for words in ("mksquashfs node", "images add", "bootconfigs add"):
+            she.types(words)
+        assert she.types("ls /srv/boot").split() == ["boot.ipxe", "image", "initramfs", "kernel"]
+        assert f"NODE image {checksum(one, f'{WORK}/node.squashfs')}" in she.types("qemu-system-x86_64 -m")
+        assert "Everything is well." in she.types("cw-headctl status")
+
+    def install(self, page: Page) -> None:
+        she = self.she
+        one = self.one
+        for head in (self.two, self.three):
+            assert "cw-headctl setup" in she.types(f"install ./{NAME}_", head)
+            she.types("cw-headctl setup --store", head)
+        she.installed = list(self.all)
+        for head in self.all:
+            head.uid = uid(head)
+            she.types("usermod", head)
+        assert "nginx" in she.runs("cw-headctl services", one, user=OPERATOR)
+        she.skips("install -m", "cw-adminctl", "--platform-url", because="these heads have no platform")
+        for head in self.all:
+            she.edits(head, "[files]\nmin_age = 2s")
+            assert "reload" in she.types("cw-headctl setup", head)
+        assert "Agent started" in she.types("cw-headctl logs")
+        she.types("cockpit")
+        assert list(one.path("/usr/share/cockpit").glob("clusterware*/manifest.json"))
+
+    def cluster(self, page: Page) -> None:
+        she = self.she
+        one, two, three = self.all
+        network = f"{NETWORK}.0/24"
+        she.skips("firewall-cmd --permanent", "firewall-cmd --reload", because="she uses ufw")
+        she.runs("apt-get install ufw", one)
+        she.types("ufw allow", own={"10.1.0.0/16": network})
+        for head in self.all:
+            she.types("systemctl mask", head)
+            she.types("install etcd-server", head)
+            she.edits(head, page.file("[heads]").replace("10.1.0.0/16", network))
+            she.types("cw-headctl setup", head)
+        she.expects(MEMBERSHIP, because="starts, joins or leaves a cluster. One that leaves may also log")
+        for head in (two, three):
+            self.join(head, she.types("token --join"))
+        self.settle(one, two, three)
+        assert "1 may fail" in she.types("cw-headctl status")
+        assert "chronyd" in she.types("--head head2 services")
+        assert "head3" in she.types("--all-heads services")
+        she.types("cw-headctl leave", three)
+        self.settle(one, two)
+        self.join(three, she.types("token --join"), "--force")
+        self.settle(one, two, three)
+
+        she.types("--for 4h")
+        she.types("systemctl reboot")
+        wait_for(lambda: not one.is_on, "the head to shut down", SECONDS)
+        one.crash()
+        wait_for(lambda: "Head has stopped" in two.journal(), "another head to notice", SECONDS, 1)
+        one.power_on()
+        she.types("--end")
+        self.settle(one, two, three)
+
+        for head in self.all:
+            she.runs(f"echo {one.address} head1.cluster.example >> /etc/hosts", head)
+        she.edits(one, page.file("[api]"))
+        she.types("cw-headctl setup")
+        she.looks_at_the_heads()
+        she.expects("Head key changed|Head CA rotated", because="logs the new key as a warning")
+        former = she.types("ca show")
+        she.types("ca rotate")
+        assert she.types("ca show") != former
+        assert she.types("cw-headctl ca").count("BEGIN CERTIFICATE") >= 3
+
+    def images(self, page: Page) -> None:
+        she = self.she
+        one = self.one
+        two = self.two
+        for words in ("images add gpu ./", "bootconfigs add", "repos add"):
+            she.types(words)
+        wait_for(lambda: she.types("cw-headctl images").count("3 of 3") == 2, "the copies", SECONDS, 1)
+        she.types("images add gpu-2")
+        she.types("--image gpu-2")
+        former = one.run("sh", "-c", f"cd {STORE}; ls gpu.content.*").stdout.strip()
+        she.types("--content ./gpu-2")
+        wait_for(lambda: former in she.types("files unused"), "the replaced file to be unused", SECONDS, 1)
+        she.types("--content NAME", own={"NAME": former})
+        she.types("--content FILE --wait", own={"FILE": "gpu.squashfs"})
+        she.types("--chksum", own={"SUM": f"{checksum(one, f'{WORK}/gpu.squashfs')} < gpu.squashfs"})
+        assert former in she.types("images show")
+        she.types("--unset")
+        she.types("--frozen")
+        she.types("--no-frozen")
+        she.types("images rm")
+        she.expects("File differs from its checksum|File repaired", because="a warning for the damaged copy")
+        (copy,) = two.path(STORE).glob("gpu-2.content.*")
+        with copy.open("r+b") as file:
+            file.write(b"damage")
+        assert "1 damaged" in she.types("files verify", status=3)
+        assert "repaired" in she.types("files sync")
+
+    def boot_a_node(self, page: Page) -> None:
+        she = self.she
+        one = self.one
+        two = self.two
+        for head in self.all:
+            for words in ("setup --boot", "apt-get install", "examples=", "nginx-boot.conf", "reload nginx"):
+                she.types(words, head)
+            add_port(self.run.host(head.name))
+            she.types("cp $examples", head)
+            she.types("restart dnsmasq", head)
+        she.types("images add compute ")
+        assert "in force on 3 heads" in she.types("bootconfigs add")
+        assert boot_node(self.run.host(two.name))["image"] == checksum(one, f"{WORK}/compute.squashfs")
+        she.types("cw-headctl status", two)
+        assert "/boot/compute/boot.ipxe" in she.types("access.log", two)
+        assert "DHCPACK" in she.types("journalctl", two)
+        she.types("images add compute-2")
+        for words, image in (("--image compute-2", "compute-2"), ("--image compute --wait", "compute")):
+            she.types(words)
+            assert {checksum(head, "/srv/boot/compute/image") for head in self.all} == {
+                checksum(one, f"{WORK}/{image}.squashfs")
+            }
+        assert "3 of 3" in she.types("cw-headctl bootconfigs")
+
+    def services(self, page: Page) -> None:
+        she = self.she
+        one = self.one
+        for head in self.all:
+            she.types("setup --services", head)
+        one.systemctl("stop", "dnsmasq")
+        assert "stopped" in she.types("cw-headctl services", status=3)
+        assert "done" in she.types("services start")
+        assert "ready" in she.types("services status")
+        for words in ("services logs", "services watch"):
+            assert "nginx" in she.types(words, own={"cw-headctl": "timeout --foreground 5 cw-headctl"}, status=124)
+        before = [head.show("nginx", "MainPID") for head in self.all]
+        she.types("--rolling")
+        assert all(head.show("nginx", "MainPID") != pid for head, pid in zip(self.all, before, strict=True))
+        she.types("services pause")
+        she.types("services resume")
+        for head in self.all:
+            she.edits(head, page.file("[check"))
+            she.types("cw-headctl setup", head)
+        she.looks_at_the_heads()
+        assert "passes its health check" in she.runs("cw-headctl services status dnsmasq", one)
+
+    def monitor(self, page: Page) -> None:
+        she = self.she
+        one = self.one
+        for words in ("cw-headctl status", "cw-headctl token", "cw-headctl ca"):
+            she.types(words)
+        she.runs(f"useradd prometheus; mkdir /etc/prometheus; cp {SHARE}/prometheus/alerts.yml .", one)
+        for words in ("install -m 0400", "heads.pem /etc", "alerts.yml /etc"):
+            she.types(words)
+        she.runs(f"cp {SHARE}/prometheus/scrape.yml /etc/prometheus/prometheus.yml", one)
+        assert "SUCCESS" in she.types("promtool")
+        credentials = '--cacert clusterware-heads.pem -H "Authorization: Bearer $(cat clusterware-heads.token)"'
+        for head in self.all:
+            scrape = f"curl -sS --fail {credentials} https://{head.name}:52390/api/v1/metrics | grep build_info"
+            assert __version__ in she.runs(scrape, one)
+        for words in ("mkdir -p", "cp /usr/share", "systemd-journald"):
+            she.types(words)
+
+    def troubleshoot(self, page: Page) -> None:
+        she = self.she
+        one, two, three = self.all
+        she.expects(HEAD_IS_DOWN, because="no head receives its heartbeats")
+        self.lose(three)
+        she.types("cw-headctl status", status=3)
+        screen = she.types("cw-headctl status", status=3)  # As the operator.
+        assert "cw-headctl heads evict head3" in screen
+        assert three.uid in she.runs("cw-headctl heads down | cat", one)
+        assert re.search(rf"(?m)^{three.uid} +down .* not for [0-9.]+ s ", she.runs("cw-headctl heads ls | cat", one))
+        assert "cannot be reached" in she.runs("cw-headctl --head head3 services", one, status=4)
+        finding = {"376ed9": re.search(r"it is down.*\[(\w{6})\]", screen)[1]}
+        she.types("cw-headctl doctor", status=3)
+        assert "Head is down" in she.types("cw-headctl logs")
+        assert re.search("ignored +heads, head3", she.types("--ignore", own=finding, status=3))
+        assert "ignored" not in she.types("--unignore", own=finding, status=3)
+        self.run.power_on(three)
+        self.settle(one, two, three)
+        she.types("cw-headctl report")
+        assert three.uid in one.run("tar", "-tf", "/tmp/report.tar.gz").stdout
+
+    def clean_up(self, page: Page) -> None:
+        she = self.she
+        one = self.one
+        she.types("files usage")
+        assert "Pruned" not in she.types("images prune")
+        pruned = she.types("images prune", own={"30d": "1s"})
+        assert "compute-2" not in names(one, "images")
+        she.runs(re.search(r"cw-headctl images restore \S+", pruned)[0], one)
+        assert "compute-2" in names(one, "images")
+        for head in self.all:
+            head.write(f"{STORE}/rescue.iso", b"\0rescue")
+            wait_for(lambda head=head: "rescue.iso" in unused(head), "the file to be unused", SECONDS, 1)
+        assert "rescue.iso" in she.types("cw-headctl files unused")
+        she.types("--all-heads files rm")
+        she.types("files restore")
+        assert [head.path(f"{STORE}/rescue.iso").exists() for head in self.all] == [True, False, False]
+        for head in self.all:
+            she.types("files empty-trash", head)
+        kernel = next(one.path(STORE).glob("compute.kernel.*")).name
+        assert "compute" in she.types("files references", own={"FILE": kernel})
+        for name in ("memtest.bin", "Rocky 9.iso", "former.iso"):
+            one.write(f"{STORE}/{name}", b"\0content")
+        she.edits(one, page.file("keep ="))
+        she.types("cw-headctl setup")
+        for kind in ("Service", "Timer"):
+            one.write(f"/etc/systemd/system/clusterware-cleanup.{kind.lower()}", page.file(f"[{kind}]"))
+        she.types("systemctl enable")
+        wait_for(lambda: unused(one) == {"former.iso"}, "the file to be unused", SECONDS, 1)
+        she.runs("systemctl start clusterware-cleanup.service", one)  # It is Sunday.
+        assert "former.iso" in she.runs("cw-headctl files trash", one)
+        she.types("cw-headctl status")
+
+    def call_the_api(self, page: Page) -> None:
+        she = self.she
+        one, two, three = self.all
+
+        def data(words):
+            answer = json.loads(she.types(words))
+            assert answer["success"], answer
+            return answer["data"]
+
+        assert data("--unix-socket") == []
+        self.try_the_readme()
+        she.runs("cw-headctl token --lifespan 1min --permissions HeadsRead", one)  # The clean forgets it.
+        for words in ("cw-headctl ca", "api=", "auth=", "cert="):
+            she.types(words)
+        assert data("/head/peerurl")["cluster"] == one.api("GET", "/head/peerurl").data["cluster"]
+        she.expects(f"{HEAD_IS_DOWN}|Head removed|{MEMBERSHIP}", because="goes down, is removed, joins or leaves")
+        self.lose(three)
+        assert [head["uid"] for head in data('"$auth" https://head2:52390/heads/down')] == [three.uid]
+        assert three.uid in str(data("DELETE https://head2:52390/heads/down"))
+        self.settle(one, two)
+        self.run.power_on(three)
+        self.join(three, she.runs("cw-headctl token --join", one), "--force")
+        self.settle(one, two, three)
+
+        assert {"name": "nginx", "status": "up"}.items() <= next(
+            service for service in data("$api https://head2:52390/head/services") if service["name"] == "nginx"
+        ).items()
+        before = two.show("chronyd", "MainPID")
+        data('"status": "restart"')
+        assert two.show("chronyd", "MainPID") not in (before, "0")
+        two.write(f"{STORE}/stray.iso", b"\0stray")
+        wait_for(lambda: unused(two), "the file to be unused", SECONDS, 1)
+        for words in ("$api https://head2:52390/head/files", "DELETE https://head2:52390/head/files"):
+            assert [file["filename"] for file in data(words)] == ["stray.iso"]
+        assert not two.path(f"{STORE}/stray.iso").exists()
+        data("/database/leave")
+        self.settle(one, two)
+        self.settle(three)
+        assert names(three, "images") == names(one, "images")
+        self.join(three, she.runs("cw-headctl token --join", one), "--force")
+        self.settle(one, two, three)
+        wait_for(lambda: two.api("GET", "/database/clean").data["actions"], "a token to expire", SECONDS, 1)
+        planned = data('"$auth" https://head2:52390/database/clean')["actions"]
+        done = data("POST https://head2:52390/database/clean")["performed"]
+        assert "token" in {action["kind"] for action in planned} & {action["kind"] for action in done}
+
+    def try_the_readme(self) -> None:
+        """Its requests, and those commands for the endpoints that no guide has."""
+        readme = Page("../README.md")
+        for words in ("ca > heads.pem", "token=", "heads down", "clean --dry-run", "cw-headctl database clean"):
+            self.she.runs(readme.command(words).text, self.one)
+        for words in ("Bearer $token", "--cert "):
+            assert json.loads(self.she.runs(readme.command(words).text, self.one))["success"]
+
+    def recover(self, page: Page) -> None:
+        she = self.she
+        one, two, three = self.all
+        images = names(one, "images")
+        she.expects(f"{HEAD_IS_DOWN}|Database has no quorum", because="warns of the lost heads, of the lost quorum")
+        she.expects(f"Head removed|Database recovered|restored|{MEMBERSHIP}", because="and of each step")
+        self.lose(three)
+        she.types("cw-headctl status", status=3)
+        assert "head3" in she.types("--down --dry-run")
+        she.types("cw-headctl heads evict --down")
+        self.settle(one, two)
+        self.lose(two)
+        she.types("--down --force")
+        self.settle(one)
+        for head in (two, three):
+            self.run.power_on(head)
+            wait_for(lambda head=head: says_removed(head), "the head to say how to join again", SECONDS, 1)
+            assert head.api("POST", "/repos", {"name": "refused"}).status == 503
+            self.join(head, she.runs("cw-headctl token --join", one), "--force")
+        self.settle(one, two, three)
+        she.types("heads evict UID", own={"UID": three.uid})
+        self.settle(one, two)
+
+        self.lose(two)
+        she.types("heads ls", status=3)
+        she.types("database recover")
+        assert names(one, "images") == images
+        backup = one.run("cw-headctl", "database", "backup").stdout.strip()
+        self.run.power_on(two)
+        stop_with_etcd(two)
+        two.run("sh", "-c", f"rm -r {STATE}/*")  # As after a new installation.
+        she.runs("cw-headctl setup", two)
+        two.write(f"{WORK}/backup.db", one.path(f"{STATE}/backups/{backup}").read_bytes())
+        she.types("database restore", two, own={"FILE": "backup.db"})
+        assert names(two, "images") == images
+        for head in (two, three):
+            self.join(head, she.runs("cw-headctl token --join", one), "--force")
+        self.settle(one, two, three)
+        assert names(three, "images") == images
+
+    def upgrade_and_remove(self, page: Page) -> None:
+        she = self.she
+        later = packages.renumbered().read_bytes()
+        for head in self.all:
+            head.write(f"{WORK}/{NAME}_{__version__}-1_amd64.deb", later)
+            she.types("ok-to-stop", head)
+            she.types("apt-get install", head)
+            assert answering(head) == packages.NEXT
+            she.types("cw-headctl status", head, status=0 if head is self.three else 3)
+        she.looks_at_the_heads()
+        for head in reversed(self.all):
+            she.types("cw-headctl leave", head)
+            she.types("apt-get remove", head)
+            assert head.path(CONFIG).exists()
+            she.types("apt-get purge", head)
+            assert [path for path in (CONFIG, STATE, "/usr/bin/cw-headctl") if head.path(path).exists()] == []
+            search = ("find", "/etc", "/usr", "/var/lib", "-path", f"*{NAME}*", "-not", "-path", "*/dpkg/*")
+            assert [path for path in head.run(*search).stdout.split() if "journald.conf.d" not in path] == []
+            assert list(head.path(STORE).glob("compute.content.*"))
+            she.installed.remove(head)
+
+    def join(self, head: Head, screen: str, *options: str) -> None:
+        """Run the command that `token --join` has printed."""
+        (printed,) = (line for line in screen.splitlines() if " | cw-headctl join " in line)
+        assert "is a member of the cluster" in self.she.runs(" ".join((printed, *options)), head)
+
+    def settle(self, *heads: Head) -> None:
+        cluster = Cluster(self.run, list(heads))
+        if len(heads) == 1:  # It has no etcd.
+            wait_for(lambda: cluster.well(*heads), "the head to run alone", SECONDS, 0.5)
+        else:
+            cluster.settled(seconds=SECONDS)
+
+    def lose(self, head: Head) -> None:
+        self.run.power_off(head)
+        wait_for(lambda: head.uid in str(self.one.api("GET", "/heads/down").data), "the head to be down", SECONDS, 0.5)
