@@ -171,12 +171,11 @@ class HeartbeatService:
             began, heartbeat = self._clock.monotonic(), self._live.config.heartbeat
             error, seconds_open = await self._run_connection(uid, outage)
             now = self._clock.monotonic()
-            if seconds_open > heartbeat.interval:
+            if seconds_open > heartbeat.interval or self._detector.is_absence_planned(uid):
                 outage = Outage(now, _MAX_LOGGED_REASONS)
             if now - began > MAX_RETRY_DELAY:
                 delay = MIN_RETRY_DELAY
-            is_expected = error.code == CREDENTIALS_CHANGED or self._detector.is_absence_planned(uid)
-            if not is_expected and outage.should_log(error.reason, now, heartbeat.timeout):
+            if error.code != CREDENTIALS_CHANGED and outage.should_log(error.reason, now, heartbeat.timeout):
                 log.warning("Heartbeats do not reach a head", head_uid=uid, reason=error.reason, todo=_TODO)
             else:
                 log.debug("Heartbeat link not open", head_uid=uid, reason=error.reason)

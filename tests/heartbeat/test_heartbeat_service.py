@@ -222,8 +222,9 @@ async def test_a_planned_outage_is_logged_only_when_it_is_overdue(room: Room, pl
             await room.registry.load()
         await retry_after(0)
         await retry_after(allowed - 1)
-        assert output(lines) == []
         await retry_after(2)
+        assert output(lines) == []
+        await retry_after(room.live.config.heartbeat.timeout)
     assert output(lines) == [("Heartbeats do not reach a head", PEER)]
 
 
