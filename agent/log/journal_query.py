@@ -7,6 +7,7 @@ import os
 import subprocess
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
+from datetime import datetime
 from functools import cache
 from pathlib import Path
 
@@ -24,14 +25,34 @@ def is_line_count(text: str) -> bool:
 def range_options(lines: str | None, since: str | None) -> list[str]:
     """Return the options of journalctl for a number of lines and a start. With a start, the default is all lines.
 
-    A duration such as `1h` means so long ago. journalctl reads every other start.
+    A duration such as `1h` means so long ago. Old versions of journalctl cannot read ISO 8601, which --json prints.
     """
     if not since:
         return [f"--lines={lines or DEFAULT_LINES}"]
     if since.strip()[:1] not in "+-" and since.strip()[-1].isalpha():
         with suppress(ValueError, OverflowError):
             since = f"-{math.ceil(parse_duration(since))}s"
+    if "T" in since:
+        with suppress(ValueError, OverflowError):
+            since = f"@{datetime.fromisoformat(since).timestamp()}"
     return [*([f"--lines={lines}"] if lines else []), f"--since={since}"]
+
+
+def select_newest(command: Sequence[str]) -> list[str]:
+    """Of --lines and --since in a command line of journalctl, keep the one that selects fewer lines. Blocks.
+
+    With both, old versions show the oldest lines of the range.
+    """
+    options = {word.partition("=")[0]: word for word in command}
+    limit = options.get("--lines", "").partition("=")[2]
+    if "--since" not in options or not limit.isdecimal():
+        return list(command)
+    probe = [word for word in command if word != "--follow"]
+    count = _read_output([*probe, "--output=cat", "--output-fields=_TRANSPORT"]).count(b"\n")
+    if not count:
+        return list(command)
+    wider = options["--lines" if count < int(limit) else "--since"]
+    return [word for word in command if word != wider]
 
 
 def is_start_time(since: str) -> bool:
@@ -74,11 +95,15 @@ def can_read_journal(*, user_units: bool = False) -> bool:
 
 def has_output(command: Sequence[str]) -> bool:
     """Return whether a command line of journalctl finds a line. Blocks."""
+    return bool(_read_output(command))
+
+
+def _read_output(command: Sequence[str]) -> bytes:
     command = [*command, "--quiet"]
     try:
         done = subprocess.run(
             command, env=journalctl_environment(), capture_output=True, timeout=_PROBE_TIMEOUT, check=False
         )
     except (OSError, subprocess.TimeoutExpired):
-        return False
-    return bool(done.stdout)
+        return b""
+    return done.stdout

@@ -13,7 +13,13 @@ from agent.base.advice import Command, Message
 from agent.base.errors import DependencyFailed, InvalidValue, Unavailable
 from agent.base.threads import JOURNAL_READER
 from agent.doctor.support_data import redact_secrets
-from agent.log.journal_query import can_read_journal, is_start_time, journalctl_environment, unit_journal_command
+from agent.log.journal_query import (
+    can_read_journal,
+    is_start_time,
+    journalctl_environment,
+    select_newest,
+    unit_journal_command,
+)
 from agent.web.event_streams import KEEP_ALIVE_COMMENT, KEEP_ALIVE_INTERVAL, MAX_EVENT_BYTES, Chunks, encode_event
 
 MAX_READERS = 8
@@ -37,7 +43,8 @@ class JournalStreams:
             await _check_readable(user_units=self._user_units)
             if since and not await JOURNAL_READER.run(is_start_time, since):
                 raise InvalidValue("since must be a duration or a time, such as 1h, today or 2026-11-24")
-        return self._stream(unit_journal_command(units, lines, since, follow=follow, user_units=self._user_units))
+            command = unit_journal_command(units, lines, since, follow=follow, user_units=self._user_units)
+            return self._stream(await JOURNAL_READER.run(select_newest, command))
 
     async def _stream(self, command: Sequence[str]) -> Chunks:
         async with self._slots, _run_journalctl(command) as output:

@@ -25,6 +25,8 @@ def command(*words: str, units: tuple[str, ...] = ()) -> str:
         ("--since -1h", "--since=-1h"),
         ("--since 1h", "--since=-3600s"),
         ("--since 1h30min -n 5", "--lines=5 --since=-5400s"),
+        ("--since 2026-11-24T10:00:00.5Z", "--since=@1795514400.5"),
+        ("--since 2026-11-24T11:00+01:00", "--since=@1795514400.0"),
         ("--since -2h --since -1h", "--since=-1h"),
         ("-p warning -x --json", "--lines=100 --no-pager --priority=warning --catalog --output=json --quiet"),
     ],

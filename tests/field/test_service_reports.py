@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import subprocess
 import threading
 from collections.abc import Iterator
@@ -197,3 +198,21 @@ def test_systemd_skipped_a_service_at_boot_to_break_a_cycle(heads: Heads, units:
     units.wait_finding(skipped, "enabled and down")
     entry = units.head.run("cw-headctl", "services", "status", skipped, check=False).stdout
     assert "systemd has not tried it since the boot" in entry
+
+
+def test_lines_with_since_showed_the_oldest_lines(units: UnitFiles) -> None:
+    """Old versions of journalctl count --lines from --since."""
+    head = units.head
+    units.run("clusterware-count", "ExecStart=/bin/sh -c 'seq 5; exec sleep infinity'")
+    wait_for(lambda: head.journal("clusterware-count").endswith("5\n"), "its last line")
+
+    def read(*words: str) -> list[str]:
+        output = head.run("cw-headctl", *words, "--json").stdout
+        return [json.loads(line)["MESSAGE"] for line in output.splitlines()]
+
+    service = ("services", "logs", "clusterware-count")
+    for words in (service, ("--head", head.uid, *service)):
+        assert read(*words, "-n", "2", "--since", "1h") == read(*words, "-n", "2")
+        assert read(*words, "-n", "99", "--since", "1h") == read(*words)
+        assert read(*words, "-n", "2", "--since", "+1h") == []
+    assert read("logs", "-n", "1", "--since", "1h") != read("logs", "--since", "1h")[:1]
