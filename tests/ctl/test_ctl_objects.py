@@ -298,6 +298,31 @@ def test_rm_of_several_asks_once_and_says_what_it_removed_before_a_failure(tmp_p
     assert '"changed": true' in user.output
 
 
+def test_the_plan_of_rm_has_the_size_of_a_file_without_a_recorded_one(tmp_path):
+    answers = {
+        "GET /bootconfig/a": ok({"a" * 32: {"name": "a", "kernel": {"filename": "vmlinuz", "size": None}}}),
+        f"GET /bootconfig/{'a' * 32}/kernel/stat": ok({"size": 5}),
+    }
+    with scripted(tmp_path, answers) as made:
+        assert "vmlinuz (5 B) stays" in ctl(made.socket, "bootconfigs", "rm", "a", "--dry-run").stdout
+
+
+def test_a_terminal_names_a_renamed_parent_and_both_go_together(agent):
+    uid = run(agent, "images add base one")["uid"]
+    run(agent, "images add child two --parent base")
+    run(agent, "images set base --name renamed")
+    with at_terminal(agent.unix, "images", "show", "child") as user:
+        user.expect(f"renamed ({uid})")
+    assert f"  {uid}\n" in ctl(agent.unix, "images", "show", "child").stdout
+    assert ctl(agent.unix, "images", "rm", "renamed", "child", "-y").stdout.count("Removed image") == 2
+
+
+def test_initrd_is_the_initramfs_wherever_a_field_is_named(agent):
+    assert run(agent, f"bootconfigs add short --kernel one --initrd two --checksum initrd={TWO}")["initramfs"]
+    assert not run(agent, "bootconfigs set short --unset initrd")["initramfs"]
+    run(agent, "bootconfigs rm short -y")
+
+
 def test_an_agent_without_uploads_gets_no_record(tmp_path):
     route = f"GET /head/files/stat?filename={quote(os.path.realpath('one'), safe='')}"
     answers = {route: refused(404, "this path does not exist", "no-such-path")}

@@ -31,6 +31,11 @@ def add_checksum_option(*parsers: ArgumentParser) -> None:
         parser.add_argument("--chksum", "--checksum", metavar="SUM", action="append", default=[], help=text)
 
 
+def resolve_field(name: str) -> str:
+    """Return the field that a person means by a name."""
+    return "initramfs" if name == "initrd" else name
+
+
 def add_object(arguments: Namespace) -> CommandResult:
     """Add an object with its files. An object that exists without a file gets it."""
     return _follow_copies(arguments, _add(arguments))
@@ -138,7 +143,8 @@ def _assign_checksums(texts: list[str], fields: list[str], doing: str) -> dict[s
     """Return the values of --chksum by field. `fields` are those of the given files."""
     checksums: dict[str, Checksum] = {}
     for text in texts:
-        field, _, value = text.partition("=")
+        name, _, value = text.partition("=")
+        field = resolve_field(name)
         if field not in fields:
             field, value = fields[0] if len(fields) == 1 else "", text
         if not field:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from argparse import ArgumentParser, Namespace, _SubParsersAction
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import replace
 from typing import Any
 
@@ -13,7 +13,7 @@ from agent.ctl.agent_client import AgentEndpoint, request
 from agent.ctl.display.output import confirm, eprint_result
 from agent.ctl.images.boot_sets import add_sets, describe_behind, format_heads
 from agent.ctl.images.file_sizes import FileSizes
-from agent.ctl.images.object_changes import FIELD_PREFIX, add_object, set_object
+from agent.ctl.images.object_changes import FIELD_PREFIX, add_object, resolve_field, set_object
 from agent.ctl.images.objects import (
     BOOTCONFIG,
     IMAGE,
@@ -29,7 +29,7 @@ from agent.ctl.images.objects import (
 )
 from agent.ctl.parser import add_command
 from agent.ctl.result import CliError, CommandResult, after_changes
-from agent.ctl.screen import Labelled, Line, Verbatim
+from agent.ctl.screen import Labelled, Line, Variant, Verbatim
 from agent.files.link_targets import iter_link_targets
 from agent.images.wire import ImageUsage
 
@@ -66,7 +66,9 @@ def add_commands(
     ]
     clearable = list(dict.fromkeys(name for name in (*kind.files, *names) if name not in _ALWAYS_SET))
     text = f"remove the value of a field: {', '.join(clearable)}"
-    setting.add_argument("--unset", metavar="FIELD", action="append", default=[], choices=clearable, help=text)
+    setting.add_argument(
+        "--unset", metavar="FIELD", action="append", default=[], type=resolve_field, choices=clearable, help=text
+    )
     removal = add("rm", remove_objects, f"Remove {one}, or several. Files stay until they are unused", "one head")
     removal.add_argument("--dry-run", action="store_true", help="only show what would be removed")
     if kind is not BOOTCONFIG:
@@ -95,16 +97,19 @@ def show_object(arguments: Namespace) -> CommandResult:
     sets = add_sets(agent, [data]).values() if kind is BOOTCONFIG else ()
     for one in sets:
         shown |= {"url": one.url, "in_force": format_heads(one)}
+    images = list_objects(agent, IMAGE) if shown.get("image") or shown.get("parent") else []
+    names = {image["uid"]: image["name"] for image in images}
     if uid := shown.get("image"):
-        name = next((image["name"] for image in list_objects(agent, IMAGE) if image["uid"] == uid), "deleted")
-        shown["image"] = f"{name} ({uid})"
+        shown["image"] = f"{names.get(uid, 'deleted')} ({uid})"
     rows = [row for name, value in shown.items() for row in _format_field(name, value, is_file=name in kind.files)]
     width = max(len(name) for name, _ in rows)
-    lines = [_format_line(f"{name:<{width}}  ", name.strip(), value) for name, value in rows]
+    lines = [_format_line(f"{name:<{width}}  ", name.strip(), value, names) for name, value in rows]
     return CommandResult(data, lines=[*lines, *describe_behind(sets)])
 
 
-def _format_line(label: str, field: str, value: str) -> Line:
+def _format_line(label: str, field: str, value: str, image_names: Mapping[str, str]) -> Line:
+    if field == "parent" and value in image_names:
+        return Variant(Verbatim(label + value), Verbatim(f"{label}{image_names[value]} ({value})"))
     if field == "mtime":
         return Labelled(label, Message.of(recorded_time(value) or value))
     return Labelled(label, value) if field == "description" else Verbatim(label + value)
@@ -146,7 +151,7 @@ def remove_objects(arguments: Namespace) -> CommandResult:
             eprint_result(removal)
         raise
     result = replace(_merge_removals(arguments, removals), changed=True)
-    if any(_files_of(stored) and not booted_by[stored.uid] for stored in objects):
+    if any(_files_of(kind, stored.fields) and not booted_by[stored.uid] for stored in objects):
         result.lines = [*result.lines, Message("To see when the space can be freed: {}", ctl("files", "unused"))]
     return result
 
@@ -155,7 +160,7 @@ def _plan_removal(arguments: Namespace, stored: StoredObject) -> CommandResult:
     """Return the plan for one object. Raises CliError if it must stay."""
     stored.check_not_frozen(f"remove {stored.label}")
     lines = [f"This removes {stored.label} from the records of all heads."]
-    for file in _files_of(stored):
+    for file in _files_of(stored.kind, FileSizes(arguments.agent, stored.kind).complete(stored.fields)):
         lines.append(f"Its file {file['filename']} ({format_size(file)}) stays until it is unused.")
     lines += [f"Warning: boot configuration {name} boots it." for name in _check_not_booted(arguments, stored)]
     return CommandResult({**stored.fields, "warnings": []}, lines=lines)
@@ -167,8 +172,8 @@ def _merge_removals(arguments: Namespace, results: list[CommandResult]) -> Comma
     return CommandResult(data, lines=[line for result in results for line in result.lines])
 
 
-def _files_of(stored: StoredObject) -> list[Fields]:
-    return [file for field in stored.kind.files if (file := stored.fields.get(field))]
+def _files_of(kind: ObjectKind, fields: Fields) -> list[Fields]:
+    return [file for field in kind.files if (file := fields.get(field))]
 
 
 def _check_not_booted(arguments: Namespace, stored: StoredObject) -> list[str]:
