@@ -17,8 +17,9 @@ _REMARKS = (
     *("comment", "comments", "note", "notes", "remark", "remarks", "annotation"),
     *("user", "username", "userid", "who", "by", "actor", "author", "operator", "caller", "client", "useragent"),
     *("requester", "requestor", "requestedby", "initiator", "initiatedby", "triggeredby", "approvedby"),
+    *("admin", "email", "contact", "performedby", "executedby", "deletedby"),
     *("ticket", "ticketid", "issue", "incident", "changeid", "changerequest"),
-    *("requestid", "correlationid", "traceid"),
+    *("requestid", "correlationid", "traceid", "jobid"),
 )
 """Keys that say why, who asks, or under which number. Keys such as `owner`, `tag` or `timestamp` may be filters."""
 _CONFIRMATIONS = ("all", "yes", "confirm")

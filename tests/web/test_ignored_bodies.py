@@ -21,6 +21,7 @@ ALL = [
     b"dry_run=0&reason=disk+full",
     b'{"user": "x"}',
     b'{"requested_by": "cron", "Request-ID": 7, "ticket_id": "OPS-1", "notes": null}',
+    b'{"admin": "x", "email": "x@example.org", "performed_by": "cron", "job_id": 7}',
     b"actor=ansible&justification=upgrade",
 ]
 LESS = [
