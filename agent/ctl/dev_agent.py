@@ -11,6 +11,7 @@ from agent.base.advice import Command, Message, ctl
 from agent.config import ConfigError, load
 from agent.config.mode import DEV_CONFIG, DEV_MARKER, NO_CLUSTER, SystemdAccess, for_user_units
 from agent.ctl.dev_logs import show_logs
+from agent.ctl.host.applied_config import format_warnings
 from agent.ctl.parser import DEFAULT_CONFIG
 from agent.ctl.result import CliError, CommandResult
 
@@ -48,9 +49,9 @@ def _check_config(arguments: Namespace) -> CommandResult:
     except ConfigError as err:
         raise CliError(str(err)) from None
     uid = config.head.uid
-    warnings = [Message("Warning: {}", text) for text in config.warnings]
     data = {"config": arguments.config, "uid": uid, "todo": []}
-    return CommandResult(data, lines=[f"Configuration OK: {arguments.config}. This head is {uid}", *warnings])
+    lines = [f"Configuration OK: {arguments.config}. This head is {uid}", *format_warnings(config)]
+    return CommandResult(data, lines=lines)
 
 
 _REFUSED = {

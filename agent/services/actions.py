@@ -252,10 +252,7 @@ def _judge_disable(unit: str, left: Enablement, wanted_by: Sequence[str]) -> tup
     if left.state not in DISABLED_STATES:
         return ActionStatus.FAILED, Message("its unit file is {}. Run: {}", left.state, systemctl("disable", unit))
     if targets := [name for name in wanted_by if name.endswith(".target")]:
-        return (
-            ActionStatus.DONE,
-            f"{', '.join(targets)} still starts it, which `disable` does not change",
-        )
+        return ActionStatus.DONE, f"{', '.join(targets)} still starts it, which `disable` does not change"
     return ActionStatus.DONE, ""
 
 

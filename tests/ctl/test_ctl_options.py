@@ -88,6 +88,11 @@ def test_a_url_stays_whole_with_a_warning_if_it_looks_like_several(
     assert ("is taken as one URL" in capsys.readouterr().err) is warns
 
 
+def test_a_refused_rate_gets_no_warning_on_how_it_is_read(tmp_path: Path) -> None:
+    done = ctl(tmp_path / "none", "files", "sync", "--rate", "1xb")
+    assert (done.returncode, "is read as" in done.stderr) == (2, False)
+
+
 def meaning(parser: ArgumentParser, word: str) -> list[str]:
     return [word] if word in parser._option_string_actions else [one[1] for one in parser._get_option_tuples(word)]
 

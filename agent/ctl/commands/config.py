@@ -23,7 +23,13 @@ from agent.ctl.agent_client import AgentEndpoint, get_doctor_report, request
 from agent.ctl.command_journal import CommandJournal
 from agent.ctl.findings import read_findings
 from agent.ctl.host import pip_setup, storage_directories
-from agent.ctl.host.applied_config import describe_differences, find_differences, load_config, primary_unit_names
+from agent.ctl.host.applied_config import (
+    describe_differences,
+    find_differences,
+    format_warnings,
+    load_config,
+    primary_unit_names,
+)
 from agent.ctl.parser import DEFAULT_CONFIG, add_command, add_config_option, add_subcommands, set_command
 from agent.ctl.result import CliError, CommandResult, after_changes, degraded_if
 from agent.ctl.screen import Labelled, Line, Table, Variant, Verbatim
@@ -121,11 +127,6 @@ def check(arguments: Namespace) -> CommandResult:
         *format_warnings(config),
     ]
     return CommandResult(data, lines=lines, exit_status=degraded_if(todo))
-
-
-def format_warnings(config: Config) -> list[Text]:
-    """Return a line for each warning about the file. They do not change the exit status."""
-    return [Message("Warning: {}", text) for text in config.warnings]
 
 
 def apply(arguments: Namespace) -> CommandResult:

@@ -24,7 +24,7 @@ from agent.ctl.commands.doctor import run_doctor
 from agent.ctl.display.output import confirm, eprint
 from agent.ctl.findings import format_findings, read_findings, summarize
 from agent.ctl.host import pip_checks, pip_files, pip_setup
-from agent.ctl.host.applied_config import load_config
+from agent.ctl.host.applied_config import format_warnings, load_config
 from agent.ctl.parser import add_config_option, set_command
 from agent.ctl.result import CliError, CommandResult, ExitStatus, after_changes
 from agent.ctl.url_option import warn_of_url_list
@@ -92,7 +92,7 @@ def _set_up(arguments: Namespace, done: list[str]) -> CommandResult:
         config_command.replace_file(path, text)
         done.append(f"Wrote {path}")
     config = load_config(path)
-    warnings = config_command.format_warnings(config)
+    warnings = format_warnings(config)
     written = config_command.write_files(config)
     done += written.done
     has_new_code = written.has_new_code

@@ -6,7 +6,7 @@ import os
 import subprocess
 from pathlib import Path
 
-from agent.base.advice import Message
+from agent.base.advice import Message, Text
 from agent.config import Config, ConfigError, check_readable, load, system_files
 from agent.ctl.result import CliError, ExitStatus
 
@@ -23,6 +23,11 @@ def load_config(path: Path) -> Config:
     if problem := system_files.find_unusable_value(config):
         raise CliError(f"{path}: {problem}")
     return config
+
+
+def format_warnings(config: Config) -> list[Text]:
+    """Return a line for each warning about the file. They do not change the exit status."""
+    return [Message("Warning: {}", text) for text in config.warnings]
 
 
 def find_differences(config: Config) -> dict[Path, str | None]:

@@ -169,11 +169,12 @@ def _summarize(files: Sequence[Outcome]) -> str:
 
 
 def _parse_rate(text: str) -> int:
-    if doubt := doubt_rate(text):
-        eprint(f"Warning: {doubt}")
     try:
-        return parse_rate(text)
+        rate = parse_rate(text)
     except FormError as err:
         raise argparse.ArgumentTypeError(str(err)) from None
     except (ValueError, OverflowError):
         raise argparse.ArgumentTypeError("must be bytes a second, such as 50M, or 0 for no limit") from None
+    if doubt := doubt_rate(text):
+        eprint(f"Warning: {doubt}")
+    return rate
