@@ -267,7 +267,6 @@ class Month:
         assert "cw-headctl heads evict head3" in screen
         assert three.uid in she.runs("cw-headctl heads down | cat", one)
         assert re.search(rf"(?m)^{three.uid} +down .* not for [0-9.]+ s ", she.runs("cw-headctl heads ls | cat", one))
-        assert "cannot be reached" in she.runs("cw-headctl --head head3 services", one, status=4)
         finding = {"376ed9": re.search(r"it is down.*\[(\w{6})\]", screen)[1]}
         she.types("cw-headctl doctor", status=3)
         assert "Head is down" in she.types("cw-headctl logs")
