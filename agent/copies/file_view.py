@@ -123,13 +123,17 @@ class FileView:
         return replace(self, inventories=inventories)
 
     def sole_files(self, uid: str, also_going: Collection[str] = ()) -> SoleFiles:
-        """Return the files that are at risk without the head `uid`. Copies on the heads `also_going` do not count."""
+        """Return the files that are at risk without the head `uid`.
+
+        Copies on the heads `also_going` do not count. Nor do those outside a store, because tokens get the result.
+        """
         staying = [other for other in self.heads if other != uid and other not in also_going]
         if uid not in self.heads or len(self.heads) == 1:
             return SoleFiles()
         files, possible = [], []
         for file in self:
-            if not set(file.present).isdisjoint(staying):
+            outside = {one for one, inventory in self.inventories.items() if file.filename in inventory.outside}
+            if uid in outside or not (set(file.present) - outside).isdisjoint(staying):
                 continue
             holding = self._last_said(uid, file.filename)
             if holding is Holding.PRESENT:

@@ -18,7 +18,7 @@ from agent.records.record_schema import Body, RecordSchema, invalid_body
 
 
 class Registrations:
-    """The name of an uploaded file has its checksum, so no request can give it another."""
+    """The name of an uploaded file has its checksum, so only an object that names the file can give it another."""
 
     def __init__(self, copies: OwnCopies, has_other_heads: Callable[[], bool]) -> None:
         self._copies = copies
@@ -37,20 +37,23 @@ class Registrations:
             filename, checksum = new["filename"], parse_checksum(new.get("chksum"))
             if old and (old["filename"], parse_checksum(old.get("chksum"))) == (filename, checksum):
                 continue
-            if not is_upload_name(filename) or await self._is_recorded_as_changed(filename, checksum):
-                with suppress(Unavailable):  # The platform may be away.
-                    warnings += await self._compare_with_others(filename, checksum, before, field)
-                continue
-            found, is_damaged = await self._examine(filename, checksum)
-            if is_damaged:
-                warnings.append(self._judge_damage(filename, checksum))
-            elif checksum and (contradicts_name(filename, checksum) or _differ(checksum, found)):
-                problem = f"is not that of {filename}, whose name ends with the beginning of its SHA-256"
-                raise invalid_body(schema.noun, [FieldError(f"{field}.chksum", problem)])
+            if is_upload_name(filename) and not await self._is_recorded_as_changed(filename, checksum):
+                found, is_damaged = await self._examine(filename, checksum)
+                if not is_damaged:
+                    if checksum and (contradicts_name(filename, checksum) or _differ(checksum, found)):
+                        problem = f"is not that of {filename}, whose name ends with the beginning of its SHA-256"
+                        raise invalid_body(schema.noun, [FieldError(f"{field}.chksum", problem)])
+                    continue
+                is_intended = old and old["filename"] == filename and found and checksum == found
+                if not is_intended:
+                    warnings.append(self._judge_damage(filename, checksum))
+                    continue
+            with suppress(Unavailable):  # The platform may be away.
+                warnings += await self._compare_with_others(filename, checksum, before, field)
         return warnings
 
     async def _is_recorded_as_changed(self, filename: str, given: Checksum | None) -> bool:
-        """Return whether the records overrule the name of an upload, and agree with `given`. 0.3.0 wrote such ones."""
+        """Return whether the records overrule the name of an upload, and agree with `given`."""
         recorded = await self._copies.recorded_checksums(filename)
         if any(is_uploaded(filename, str(one)) or _differ(given, one) for one in recorded):
             return False
@@ -71,12 +74,13 @@ class Registrations:
     def _judge_damage(self, filename: str, given: Checksum | None) -> str:
         """Refuse a damaged copy. With its true checksum it only gets a warning, if another head can repair it."""
         problem = f"{filename} is damaged on this head: it does not have the checksum in its name"
+        advice = "If it was changed on purpose, upload a copy of it. Otherwise upload the original file again"
         if not self._has_other_heads():
-            raise Conflict(f"{problem}. Upload the original file again", code="damaged")
+            raise Conflict(f"{problem}. {advice}", code="damaged")
         if is_uploaded(filename, str(given)):
             return f"{problem}. Repair it from another head."
         sync = ctl("files", "sync", *operands(filename))
-        advice = "Upload the original file again. Or register it on a head with a good copy, and then run here"
+        advice += ". Or register it on a head with a good copy, and then run here"
         raise Conflict(Message("{}. {}: {}", problem, advice, sync), code="damaged")
 
     async def _compare_with_others(

@@ -152,3 +152,45 @@ def test_the_size_of_a_file_in_the_store_is_shown_without_a_recorded_one(heads: 
     for words in (["ls"], ["show", "node"]):
         shown = head.ctl("bootconfigs", *words).stdout
         assert (shown.count("2.0 KiB"), shown.count("unknown")) == (1, 1), shown
+
+
+def test_an_upload_that_is_patched_in_the_store_can_be_registered_again(heads: list[StoreHead]) -> None:
+    one, two, _ = heads
+    path = upload(one, GOOD, "add", "compute")
+    one.ctl("images", "add", "twin", path.name)
+    two.work()
+    path.write_bytes(NEW)
+    refused = one.ctl("images", "add", "second", path.name)
+    assert (refused.returncode, "upload a copy" in refused.stderr) == (1, True), "it may be damage"
+
+    warnings = one.ctl("images", "set", "compute", "--content", path.name, "--json")
+    assert warnings.returncode == 0, warnings
+    assert "also named by image twin" in warnings.stdout
+    assert "copies with that one now count as damaged" in warnings.stdout
+    assert one.ctl("images", "set", "twin", "--content", path.name).returncode == 0
+    assert one.ctl("images", "add", "second", path.name).returncode == 0
+    assert one.ctl("files", "verify").stdout == "1 file: 1 intact.\n"
+
+    two.work()
+    assert (two.root / path.name).read_bytes() == GOOD, "no head repairs a copy by itself"
+    for head in heads:
+        assert head.ctl("files", "sync", "--yes").returncode == 0
+        assert head.get("/image/second/content") == (200, NEW)
+
+
+def test_the_sole_files_do_not_tell_whether_a_file_outside_a_store_exists(
+    heads: list[StoreHead], tmp_path: Path
+) -> None:
+    one, two, _ = heads
+    (two.root / "rocky.iso").write_bytes(GOOD)
+    (one.root / "rocky.iso").symlink_to(tmp_path / "rocky.iso")
+    (one.root / "other.iso").symlink_to(tmp_path / "rocky.iso")
+    register(one, "rocky", "rocky.iso", None)
+    register(one, "other", "other.iso", None)
+
+    def list_sole() -> list[list[str]]:
+        return [one.ask(f"/head/{head.uid}/sole-files")["data"][head.uid]["files"] for head in (one, two)]
+
+    assert list_sole() == [[], ["rocky.iso"]]
+    (tmp_path / "rocky.iso").write_bytes(GOOD)
+    assert list_sole() == [[], ["rocky.iso"]]
