@@ -10,6 +10,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from agent.base.durable_files import write_atomically
 from agent.base.errors import Unavailable
@@ -142,8 +143,8 @@ class BootDirectory:
     def _find_targets(self, plan: Plan, faults: Mapping[str, Problem], store: str) -> dict[str, str] | Problem:
         """A link in the store is resolved, so that a change of that link changes no set."""
         if found := [(part, faults[name]) for part, name in plan.files.items() if name in faults]:
-            part, fault = min(found, key=lambda one: one[1].cause is Cause.AWAITED)
-            return Problem(fault.cause, f"its {part} {fault.reason}")
+            part, fault = min(found, key=lambda one: (one[1].cause is Cause.AWAITED, one[1].is_outside))
+            return replace(fault, reason=f"its {part} {fault.reason}")
         targets = {part: _resolve(store, name) for part, name in plan.files.items()}
         for part, path in targets.items():
             if (status := _stat_file(path, store)) is None:

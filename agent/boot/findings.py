@@ -42,11 +42,12 @@ def check_outcome(outcome: Outcome, root: Path) -> list[Finding]:
         detail = Message("the web server may not get to the sets: not all users may enter {}", Path(items[0]))
         todo = Message("unless it gets in by a group or an ACL, run `{}`", fix)
         findings.append(warning(CHECK, THIS_HEAD, detail, todo, cause="boot-closed", items=items))
-    groups: dict[tuple[Cause, bool], list[tuple[str, Problem]]] = {}
+    groups: dict[tuple[Cause, bool, bool], list[tuple[str, Problem]]] = {}
     for state in sorted(update.states, key=lambda state: state.plan.name):
         if state.problem and not _may_wait(state, outcome):
-            groups.setdefault((state.problem.cause, state.is_bootable), []).append((state.plan.name, state.problem))
-    findings += [_report_sets(group, is_bootable=is_bootable) for (_, is_bootable), group in groups.items()]
+            key = (state.problem.cause, state.problem.is_outside, state.is_bootable)
+            groups.setdefault(key, []).append((state.plan.name, state.problem))
+    findings += [_report_sets(group, is_bootable=is_bootable) for (*_, is_bootable), group in groups.items()]
     if names := sorted(state.plan.name for state in update.states if not state.problem and state.plan.lacks_image):
         detail = Message("the cmdline of {} has {}, but there is no image", join_some(names), "${image-url}")
         todo = Message("see `{}`, and set an image or another cmdline", ctl("bootconfigs", "show", *operands(names[0])))
@@ -73,13 +74,17 @@ def _report_error(error: Message, root: Path, *, is_own: bool) -> Finding:
 
 
 def _report_sets(group: Sequence[tuple[str, Problem]], *, is_bootable: bool) -> Finding:
-    names, cause = [name for name, _ in group], group[0][1].cause
+    names = [name for name, _ in group]
+    cause = group[0][1].cause
+    is_outside = group[0][1].is_outside
     reasons = join_some([f"{name} ({problem.reason})" for name, problem in group])
     todo: Text = Message("see `{}`, and correct that field", ctl("bootconfigs", "show", *operands(names[0])))
     fix = None
     if cause is Cause.PRIVATE:
         fix = command("chmod", "o+r", *sorted({Path(problem.path) for _, problem in group}), root=True)
         todo = Message("let the web server read it: `{}`", fix)
+    elif is_outside:
+        todo = "a set has only files of the store. Upload that file, or mount its directory in the store"
     elif cause is Cause.FILE:
         todo = Message("run `{}`, or upload the file again", ctl("files", "sync"))
     elif cause is Cause.AWAITED:
@@ -87,7 +92,7 @@ def _report_sets(group: Sequence[tuple[str, Problem]], *, is_bootable: bool) -> 
     detail = (
         f"nodes still get the former set of {reasons}" if is_bootable else f"no whole set is in force for {reasons}"
     )
-    report = warning if is_bootable or cause is Cause.AWAITED else failed
+    report = warning if is_bootable or is_outside or cause is Cause.AWAITED else failed
     return report(CHECK, THIS_HEAD, detail, todo, cause=cause.value, command=fix, items=names)
 
 

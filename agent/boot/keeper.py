@@ -106,7 +106,7 @@ async def find_faults(own: OwnCopies, transfers: Transfers, filenames: Set[str])
 
     def describe(copy: Copy) -> Problem:
         if copy.is_outside:  # A set would publish it.
-            return Problem(Cause.FILE, OUTSIDE)
+            return Problem(Cause.FILE, OUTSIDE, is_outside=True)
         if copy.state is CopyState.UNREAD:
             return Problem(Cause.AWAITED, "is not verified yet")
         if copy.state is CopyState.MISSING and copy.filename in arriving:

@@ -40,6 +40,8 @@ class Problem(Struct, frozen=True):
     cause: Cause
     reason: str
     path: str = ""
+    is_outside: bool = False
+    """The file is behind a link that leads out of the store."""
 
 
 class Plan(Struct, frozen=True):

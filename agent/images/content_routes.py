@@ -78,7 +78,7 @@ class _FileField:
         with request.transfers.admit(local=request.caller.local):
             after = (await self.uploads.upload(target, iter_bodies())).after
         request.audit_fields["filename"] = after.body[self.field]["filename"]
-        return await self._describe_change(before, after)
+        return await self._describe_change(request, before, after)
 
     async def delete(self, request: RequestContext) -> Result:
         """Empty the field. The file stays in the store until it is unused."""
@@ -87,10 +87,10 @@ class _FileField:
         if reference := before.body.get(self.field):
             request.audit_fields["filename"] = reference["filename"]
         after = await target.records.patch(before.uid, {self.field: None}, target.revision, target.guard)
-        return await self._describe_change(before, after)
+        return await self._describe_change(request, before, after)
 
-    async def _describe_change(self, before: Record, after: Record) -> Result:
-        meta = await describe_change(self.objects, None, self.live, before, after)
+    async def _describe_change(self, request: RequestContext, before: Record, after: Record) -> Result:
+        meta = await describe_change(self.objects, None, self.live, request, before, after)
         return Result({after.uid: self.objects[self.kind].schema.view(after)}, revision=after.revision, meta=meta)
 
     async def _get_record(self, request: RequestContext) -> Record:
@@ -173,7 +173,7 @@ class _WholeObject:
             before, after, is_changed = await self.uploads.upload(target, body.iter_files(self.fields))
         filenames = [file["filename"] for field in self.fields if (file := after.body.get(field))]
         request.audit_fields |= {"object": after.uid, "filename": filenames}
-        meta = await describe_change(self.objects, self.files, self.live, before, after, warnings)
+        meta = await describe_change(self.objects, self.files, self.live, request, before, after, warnings)
         meta = {**(meta or {}), "changed": is_changed}
         return Result({after.uid: records.schema.view(after)}, revision=after.revision, meta=meta)
 

@@ -35,7 +35,9 @@ from agent.records.record_schema import Body, Guard, RecordSchema
 from agent.web.request_context import RequestContext, Result
 from agent.web.router import Handler, Route, RouteAccess
 
-_ChangeMetaOf = Callable[[Record | None, Record | None, Sequence[str]], Awaitable[dict[str, Any] | None]]
+_ChangeMetaOf = Callable[
+    [RequestContext, Record | None, Record | None, Sequence[str]], Awaitable[dict[str, Any] | None]
+]
 
 
 def _routes_of_kind(
@@ -71,7 +73,7 @@ def _routes_of_kind(
         if not replaced:
             return record_result(after)
         before = Record(after.kind, after.uid, 0, replaced[-1], replaced[-1].get("name"))
-        return record_result(after, await change_meta(before, after, warnings))
+        return record_result(after, await change_meta(request, before, after, warnings))
 
     @Route("GET", plural, access, read, summary=f"List the {plural[1:]} by uid", data=by_uid, meta=ListMeta)
     async def list_all(request: RequestContext) -> Result:
@@ -95,7 +97,7 @@ def _routes_of_kind(
         record = await objects[schema.kind].create(body)
         request.audit_fields["object"] = record.uid
         location = f"/api/v1{singular}/{record.uid}"
-        meta = await change_meta(None, record, warnings)
+        meta = await change_meta(request, None, record, warnings)
         return Result(record.uid, status=201, revision=record.revision, headers={"Location": location}, meta=meta)
 
     @Route(
@@ -153,7 +155,7 @@ def _routes_of_kind(
     )
     async def delete(request: RequestContext) -> Result:
         record = await objects[schema.kind].delete(request.path_param("uid"), request.if_match)
-        return Result(record.uid, meta=await change_meta(record, None, ()))
+        return Result(record.uid, meta=await change_meta(request, record, None, ()))
 
     bound = (route.bind() for route in (list_all, create, describe, read_one, patch, replace, delete))
     return [
@@ -181,6 +183,7 @@ async def describe_change(
     objects: Mapping[Kind, RecordCollection],
     files: FileService | None,
     live: LiveConfig,
+    request: RequestContext,
     before: Record | None,
     after: Record | None,
     known: Sequence[str] = (),
@@ -195,7 +198,8 @@ async def describe_change(
         warnings += await asyncio.to_thread(lambda: warn_about_change(before, after, RelatedObjects(related)))
         root = live.config.files.root
         if after and (named := await asyncio.to_thread(new_files, before, after, root)):
-            warnings += map(warn_about_file, await files.missing.check(named)) if files else ()
+            if files:
+                warnings += map(warn_about_file, await files.missing.check(named, for_operator=request.caller.local))
             for filename in dict.fromkeys(use.filename for use in named):
                 warnings += await _check_header(root, filename)
     except Unavailable as err:

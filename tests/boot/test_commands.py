@@ -8,6 +8,7 @@ import pytest
 from agent.config import ConfigError, load, system_files
 from tests.support.ctl import ctl
 from tests.support.daemon import configure, ready
+from tests.support.http import client
 
 
 def test_from_an_upload_to_a_set_and_its_findings(tmp_path):
@@ -46,6 +47,23 @@ def test_from_an_upload_to_a_set_and_its_findings(tmp_path):
         run("bootconfigs", "set", "compute", "--cmdline", "a", "--wait")
         (boot / "compute/kernel").write_bytes(b"short")
         assert causes() == {"boot-file"}
+
+
+async def test_a_kernel_behind_a_link_is_a_warning_whose_advice_puts_the_set_in_force(tmp_path):
+    boot = tmp_path / "boot"
+    (kernel := tmp_path / "kernel").write_bytes(os.urandom(100))
+    with ready(configure(tmp_path / "head", f"[boot]\ndirectory = {boot}\n")) as agent:
+        (agent.directory / "store/vmlinuz").symlink_to(kernel)
+        async with client(agent.unix) as http:
+            assert (await http.post("/bootconfigs", json={"name": "node", "kernel": {"filename": "vmlinuz"}})).ok
+        findings = json.loads(ctl(agent.unix, "--json", "status").stdout)["findings"]
+        (finding,) = [one for one in findings if one["cause"] == "boot-file"]
+        assert (finding["level"], os.listdir(boot)) == ("warning", [".sets"])
+
+        assert "Upload" in finding["todo"]
+        assert "files sync" not in finding["todo"]
+        assert ctl(agent.unix, "bootconfigs", "set", "node", "--kernel", str(kernel), "--wait").returncode == 0
+        assert (boot / "node/kernel").read_bytes() == kernel.read_bytes()
 
 
 @pytest.mark.parametrize(

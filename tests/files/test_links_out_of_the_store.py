@@ -23,7 +23,7 @@ async def test_a_file_outside_the_store_is_not_described(tmp_path):
         for number, name in enumerate(names):
             content = {"filename": name, "size": 9000, "chksum": "sha256:" + "1" * 64}
             created = await head.ask("POST", "/images", {"name": f"i{number}", "content": content})
-            assert "is not in this head's file store" in created["meta"]["warnings"][0]
+            assert ("is not in this head's file store" in str(created)) == (name == "out/none")
             told += [await head.ask("GET", f"/image/i{number}/content{end}", status=404) for end in ("", "/stat")]
         await head.ask("POST", "/images", {"name": "z", "content": {"filename": "in/real/file"}})
 
