@@ -20,6 +20,7 @@ from agent.files.file_kinds import declared_size
 from agent.files.file_referrers import iter_filename_fields
 from agent.files.object_links import NOUNS, Link, Target, iter_links, label, targets_of
 from agent.files.wire import FileReferrer, MissingFile
+from agent.images.image_uses import parent_of
 from agent.records.file_references import has_file
 from agent.records.record import Kind, Record
 
@@ -86,16 +87,12 @@ def warn_about_length(filename: str, start: bytes, size: int) -> list[str]:
     return [f"{filename} is cut short: it has {size} bytes, and its header says {declared}. Set the whole file."]
 
 
-def _parent(record: Record) -> str:
-    return str(record.body.get("parent") or "").strip() if record.kind is Kind.IMAGE else ""
-
-
 def _warn_about_links(after: Record, changed: dict[str, Any], related: RelatedObjects) -> Iterator[str]:
     for link in iter_links([after]):
         kind, key = link.target
         if not related.has(kind, key):
             yield f"its {link.field} names {NOUNS[kind]} {key[:255]}, which is not in the agent's records."
-    parent = _parent(after) if "parent" in changed else ""
+    parent = parent_of(after) if "parent" in changed else ""
     if parent and "://" not in parent and not related.has(Kind.IMAGE, parent):
         yield f"its parent {parent[:255]!r} is not an image in the agent's records, so it keeps none from a prune."
 

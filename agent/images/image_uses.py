@@ -24,11 +24,17 @@ _MAX_KEY_LENGTH = 255
 """No name of an image is longer or has a slash, but `parent` can be any text."""
 
 
+def parent_of(one: StoredObject) -> str:
+    """Return the `parent` of an image, or an empty string."""
+    parent = one.body.get("parent")
+    return parent.strip() if one.kind == Kind.IMAGE and isinstance(parent, str) else ""
+
+
 def iter_image_links(one: StoredObject) -> Iterator[tuple[str, Target]]:
     """Yield each field of an object that uses an image, with its target."""
     keys = [(link.field, link.target[1]) for link in iter_links([one]) if link.target[0] == Kind.IMAGE]
-    if one.kind == Kind.IMAGE and isinstance(parent := one.body.get("parent"), str) and parent.strip():
-        keys.append(("parent", parent.strip()))
+    if parent := parent_of(one):
+        keys.append(("parent", parent))
     for field, key in keys:
         for spelling in dict.fromkeys((key, normalize_uid(key))):
             yield field, (Kind.IMAGE, spelling)

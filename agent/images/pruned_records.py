@@ -21,13 +21,20 @@ MAX_PRUNES = 1000
 _ID = re.compile(r"[0-9]+-[0-9a-f]+")
 
 
+class PrunedImage(Record, frozen=True):
+    """The record of a pruned image."""
+
+    parent_uid: str | None = None
+    """The image that had the name in its `parent`. That image can be renamed before the undo."""
+
+
 class PrunedRecords:
     """The id of a prune is its number on this head and a random part, so it means nothing on another head."""
 
     def __init__(self, directory: Path) -> None:
         self._directory = directory
 
-    def add(self, records: Sequence[Record]) -> str:
+    def add(self, records: Sequence[PrunedImage]) -> str:
         """Save the records of a new prune, and forget the oldest prunes. Returns its id."""
         self._directory.mkdir(mode=0o700, exist_ok=True)
         fsync_path(self._directory.parent)
@@ -38,17 +45,17 @@ class PrunedRecords:
             self._path(old).unlink()
         return prune
 
-    def write(self, prune: str, records: Sequence[Record]) -> None:
+    def write(self, prune: str, records: Sequence[PrunedImage]) -> None:
         """Replace the records of a prune."""
         write_atomically(self._path(prune), msgspec.json.encode(records))
 
-    def read(self, prune: str) -> list[Record]:
+    def read(self, prune: str) -> list[PrunedImage]:
         """Return the records of a prune. Raises NotFound, and Unavailable if its file is damaged."""
         if prune not in (known := self._list()):
             last = f"Its last prune is {known[-1]}" if known else "It has pruned nothing"
             raise NotFound(f"this head has no prune {prune[:40]!r}. {last}. Ask the head that pruned the images")
         try:
-            return msgspec.json.decode(self._path(prune).read_bytes(), type=list[Record])
+            return msgspec.json.decode(self._path(prune).read_bytes(), type=list[PrunedImage])
         except (msgspec.MsgspecError, UnicodeDecodeError) as err:
             raise Unavailable(Message("cannot read {}: {}", self._path(prune), err)) from err
 

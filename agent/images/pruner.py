@@ -10,6 +10,7 @@ from functools import partial
 from math import ceil
 
 import structlog
+from msgspec.structs import asdict, replace
 
 from agent.base.advice import Message, ctl
 from agent.base.disks import STATE_DISK
@@ -22,9 +23,9 @@ from agent.files.object_links import StoredObject
 from agent.files.references import References, ReferenceSearch
 from agent.images.image_peers import AskOtherHeads
 from agent.images.image_usage import UsageService
-from agent.images.image_uses import build_mark
+from agent.images.image_uses import build_mark, parent_of
 from agent.images.prune_plan import CHANGED, GONE, file_reason, plan_prune, use_reason
-from agent.images.pruned_records import PrunedRecords
+from agent.images.pruned_records import PrunedImage, PrunedRecords
 from agent.images.unused_images import find_booted_by_file, find_users, key_of
 from agent.images.wire import ImageUsage, KeptImage, PruneResult, RestoredImage, UndoResult
 from agent.records.maintenance_lock import MaintenanceLock, RenewableLock
@@ -87,7 +88,8 @@ class Pruner:
             named = [record for record in absent if not (record.name and await self._images.has(record.name))]
             uses = list(iter_filename_fields(named, self._live.config.files.root))
             files = await self._files.trash.restore_referenced({use.filename for use in uses})
-            restored = [RestoredImage(record.uid, record.name) for record in named if await self._put_back(record)]
+            linked = [await self._follow_parent(record) for record in named]
+            restored = [RestoredImage(record.uid, record.name) for record in linked if await self._put_back(record)]
             for image in restored:
                 log.info("Pruned image restored", object=image.uid, name=image.name, prune=prune)
             uids, reason = {image.uid for image in restored}, "has a name that another image has now. Rename that one"
@@ -129,7 +131,8 @@ class Pruner:
                 records.append(record)
             else:
                 reasons[image.uid] = CHANGED if record else GONE
-        prune = await STATE_DISK.attempt("save the records for an undo", partial(self._pruned.add, records))
+        saved = [await self._note_parent(record) for record in records]
+        prune = await STATE_DISK.attempt("save the records for an undo", partial(self._pruned.add, saved))
         deleted: list[Record] = []
         try:
             for batch in batches(records, max(_IMAGES_PER_CHECK, ceil(len(records) / _MAX_BATCHES))):
@@ -144,8 +147,9 @@ class Pruner:
             for record in deleted:
                 log.info("Image pruned", object=record.uid, name=record.name, prune=prune)
         if len(deleted) < len(records):
+            saved = [image for image in saved if image.uid not in reasons]
             with suppress(AgentError):  # The undo skips images that exist.
-                await STATE_DISK.attempt("save the records for an undo", partial(self._pruned.write, prune, deleted))
+                await STATE_DISK.attempt("save the records for an undo", partial(self._pruned.write, prune, saved))
         return prune, reasons
 
     async def _delete(self, records: Sequence[Record], deleted: list[Record], lock: RenewableLock) -> dict[str, str]:
@@ -180,6 +184,17 @@ class Pruner:
     async def _explain_needs(self, records: Sequence[Record]) -> dict[str, str]:
         search = await self._references.search(())
         return await asyncio.to_thread(_need_reasons, records, await self._references.objects(cached=True), search)
+
+    async def _note_parent(self, record: Record) -> PrunedImage:
+        parent = await self._store.get_by_name(Kind.IMAGE, parent_of(record))
+        return PrunedImage(**asdict(record), parent_uid=parent.uid if parent else None)
+
+    async def _follow_parent(self, image: PrunedImage) -> Record:
+        """Return the image with the uid of its parent, if that was renamed after the prune."""
+        parent = await self._store.get(Kind.IMAGE, image.parent_uid) if image.parent_uid else None
+        if parent is None or parent.name == parent_of(image):
+            return image
+        return replace(image, body=image.body | {"parent": parent.uid})
 
     async def _put_back(self, record: Record) -> bool:
         """Add an image as it was, with its age at zero. Returns False if another one has its uid or its name."""

@@ -131,6 +131,23 @@ async def test_a_parent_gets_its_own_time_after_its_child(site: ImageSite) -> No
     assert names((await prune(site))["images"]) == ["b", "young"]
 
 
+@pytest.mark.parametrize(
+    ("renames", "is_pinned"),
+    [([], False), ([("b", "rocky")], True), ([("b", "rocky"), ("young", "b")], True), ([("young", "new")], False)],
+)
+async def test_a_restored_child_keeps_its_parent_after_a_rename(
+    site: ImageSite, renames: list[tuple[str, str]], *, is_pinned: bool
+) -> None:
+    images = site.objects[Kind.IMAGE]
+    parent = await images.get("b")
+    await images.patch("a", {"parent": "b"})
+    undo = {"prune": (await prune(site))["prune"]}
+    for old, new in renames:
+        await images.patch(old, {"name": new})
+    await site.ask("POST", "/images/restore", undo)
+    assert (await images.get("a")).body["parent"] == (parent.uid if is_pinned else "b")
+
+
 async def test_an_image_of_the_platform_stays_with_its_command(site: ImageSite) -> None:
     site.platform = {"image": {"p" * 32: {"name": "theirs", "content": {"filename": "theirs.img"}}}}
     (kept,) = (await prune(site, {"older_than": 0}))["kept"]
