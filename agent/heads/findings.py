@@ -127,8 +127,9 @@ class HeadChecks(Struct, frozen=True, kw_only=True):
             *check_clocks(self_uid, clock_offsets),
             *(finding for finding in certificates if finding.level is not Level.OK),
         ]
-        silent = {uid for uid in urls if uid in errors or uid not in clock_offsets}
-        if not silent.isdisjoint(asked):  # This head's clock is judged by those of the others.
+        others = [uid for uid, head in heads.items() if head.url and uid != self_uid]
+        silent = {uid for uid in others if uid in errors or uid not in clock_offsets}
+        if silent:  # This head's clock is judged by those of the others.
             silent.add(THIS_HEAD)
         return DoctorCheckResult(findings, fields, unknown_subjects=silent)
 

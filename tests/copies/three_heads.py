@@ -114,7 +114,7 @@ class StoreHead:
             await certificate.enable_tls(registry)
             peers = HttpPeerClient(live, members, certificate.identity, clock)
             beats = build_heartbeats(runtime, store, registry, peers, connect_to_old_head, accept_old_head)
-            heads = build_heads(
+            self.heads = heads = build_heads(
                 runtime, store, registry, certificate, peers, beats, etcd_members=None, has_etcd_member=None
             )
             records = build_copy_records(runtime, store)
