@@ -170,7 +170,7 @@ test-release: setup
 	$(say) 'An ordinary user on a minimal Debian 13'
 	@tests/in-debian build/debian-13 build/debian-13-libraries -q $(parallel) \
 	    -m 'not (booted or bus or etcd or root or release)'
-	$(say) 'An upgrade under load'
+	$(say) 'Alone: the first month of an administrator, and an upgrade under load'
 	@$(pytest) -m alone
 
 record-release: setup
