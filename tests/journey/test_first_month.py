@@ -35,7 +35,10 @@ pytestmark = [
 STORE = "/srv/images"
 SHARE = f"/usr/share/{NAME}"
 HEAD_IS_DOWN = "Head is down|Heartbeats do not reach a head"
-MEMBERSHIP = "Cluster formed|Joined a cluster|Left the cluster|head3: .*Database has no quorum"
+MEMBERSHIP = "Cluster formed|Joined a cluster|Left the cluster"
+HEAD3_IS_REFUSED = (
+    "Certificate of a client refused|code=not-a-known-head|^head3: .*(no quorum|removed from its cluster)"
+)
 ALTERNATIVES = {"how-to/ansible.md"}
 """The pages that do what another one does. tests/packaging/test_ansible.py runs this one."""
 
@@ -140,13 +143,14 @@ class Month:
             she.types("install etcd-server", head)
             she.edits(head, page.file("[heads]").replace("10.1.0.0/16", network))
             she.types("cw-headctl setup", head)
-        she.expects(MEMBERSHIP, because="starts, joins or leaves a cluster. One that leaves may also log")
+        she.expects(MEMBERSHIP, because="starts, joins or leaves a cluster")
         for head in (two, three):
             self.join(head, she.types("token --join"))
         self.settle(one, two, three)
         assert "1 may fail" in she.types("cw-headctl status")
         assert "chronyd" in she.types("--head head2 services")
         assert "head3" in she.types("--all-heads services")
+        she.expects(HEAD3_IS_REFUSED, because="it has no quorum, and the others that they refuse it")
         she.types("cw-headctl leave", three)
         self.settle(one, two)
         self.join(three, she.types("token --join"), "--force")
@@ -330,6 +334,7 @@ class Month:
             she.types(words)
         assert data("/head/peerurl")["cluster"] == one.api("GET", "/head/peerurl").data["cluster"]
         she.expects(f"{HEAD_IS_DOWN}|Head removed|{MEMBERSHIP}", because="goes down, is removed, joins or leaves")
+        she.expects(HEAD3_IS_REFUSED, because="A removed head that still runs has no quorum, and is refused")
         self.lose(three)
         assert [head["uid"] for head in data('"$auth" https://head2:52390/heads/down')] == [three.uid]
         assert three.uid in str(data("DELETE https://head2:52390/heads/down"))
