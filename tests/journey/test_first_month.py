@@ -32,6 +32,7 @@ pytestmark = [
     pytest.mark.programs("qemu-system-x86_64", "mksquashfs"),
 ]
 
+NEXT_VERSION = re.sub(r"\.(\d+)\.", lambda minor: f".{int(minor[1]) + 1}.", __version__)
 STORE = "/srv/images"
 SHARE = f"/usr/share/{NAME}"
 HEAD_IS_DOWN = "Head is down|Heartbeats do not reach a head"
@@ -414,27 +415,25 @@ class Month:
 
     def upgrade_and_remove(self, page: Page) -> None:
         she = self.she
-        later = packages.renumbered().read_bytes()
+        later = packages.renumbered(NEXT_VERSION).read_bytes()
         for head in self.all:
             head.write(f"{WORK}/{NAME}_{__version__}-1_amd64.deb", later)
             she.types("ok-to-stop", head)
             she.types("apt-get install", head)
-            assert answering(head) == packages.NEXT
+            assert answering(head) == NEXT_VERSION
             self.settle(*self.all)
             if head is not self.three:
-                assert "versions" in she.types("cw-headctl status", head, status=3)
+                assert "they are compatible" in she.types("cw-headctl status", head, status=3)
         she.looks_at_the_heads()
-        for head in reversed(self.all):
-            if head is not self.one:
-                she.types("cw-headctl leave", head)
-            she.types("apt-get remove", head)
-            assert head.path(CONFIG).exists()
-            she.types("apt-get purge", head)
-            assert [path for path in (CONFIG, STATE, "/usr/bin/cw-headctl") if head.path(path).exists()] == []
+        she.installed = []
+        for head in (self.three, self.two):
+            she.types("cw-headctl leave", head)
+            assert "still a member" not in she.types("apt-get purge", head)
             search = ("find", "/etc", "/usr", "/var/lib", "-path", f"*{NAME}*", "-not", "-path", "*/dpkg/*")
-            assert [path for path in head.run(*search).stdout.split() if "journald.conf.d" not in path] == []
-            assert list(head.path(STORE).glob("compute.content.*"))
-            she.installed.remove(head)
+            assert head.run(*search).stdout == ""
+        she.types("apt-get remove")
+        assert [self.one.path(path).exists() for path in (CONFIG, STATE, "/usr/bin/cw-headctl")] == [True, True, False]
+        assert all(list(head.path(STORE).glob("compute.content.*")) for head in self.all)
 
     def join(self, head: Head, screen: str, *options: str) -> None:
         """Run the command that `token --join` has printed."""

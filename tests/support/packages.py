@@ -26,7 +26,7 @@ _SOURCES = ("agent", "systemd", "etc", "packaging", "docs", "CHANGELOG.md", "SEC
 _LIBRARIES = "build/lib/installed"
 _LOCK = "packaging/requirements.lock"
 NEXT = "0.99.0"
-"""The version number of `renumbered` and `following`."""
+"""The version number of `following`."""
 
 
 def current() -> Path:
@@ -45,10 +45,10 @@ def previous(commit: str = "") -> Path:
         return _built(tree, (commit or previous_commit())[:7], packaging=tree)
 
 
-def renumbered() -> Path:
-    """Return the package of this checkout with the number of a later version."""
+def renumbered(version: str) -> Path:
+    """Return the package of this checkout with another version number."""
     with tempfile.TemporaryDirectory() as directory:
-        return _built(_named(current_tree(Path(directory)), NEXT), "renumbered")
+        return _built(_named(current_tree(Path(directory)), version), "renumbered")
 
 
 def following() -> Path:
