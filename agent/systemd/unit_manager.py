@@ -169,7 +169,7 @@ class SystemdUnitManager:
         # A failed `enable` may have made some of its links. After `disable`, the links that are left tell the result.
         if word == "enable" and result not in ("done", UNKNOWN_RESULT):
             raise DependencyFailed(
-                Message("cannot {}: systemctl has failed. To see why, run: {}", doing, systemctl(word, unit))
+                Message("cannot {}: it has failed. To see why, run: {}", doing, systemctl(word, unit))
             )
         return state
 

@@ -74,8 +74,9 @@ def test_only_a_head_that_confirms_the_same_records_counts():
     assert (found.url, found.awaiting) == (f"{URL}/a%20b/boot.ipxe", ["fetching"])
 
 
-def test_a_head_of_an_earlier_release_takes_the_question_for_none_of_its_routes():
+def test_a_release_before_boot_sets_takes_the_question_for_none_of_its_routes():
     """Then it answers 404, which means no boot directory. `/head/{uid}` would ask for a token."""
-    paths = {line.split()[1] for file in RELEASES.glob("*/surface/api.txt") for line in file.read_text().splitlines()}
+    surfaces = [(RELEASES / commit / "surface/api.txt").read_text() for commit in ("674b54b", "c16ca8e", "842a7bb6")]
+    paths = {line.split()[1] for surface in surfaces for line in surface.splitlines()}
     assert "/head/{uid}" in paths
     assert [path for path in paths if re.fullmatch(re.sub(r"\{\w+\}", "[^/]+", path), SERVED_PATH)] == []
