@@ -191,13 +191,10 @@ class RecordSchema:
     def _check_settable(self, name: str, value: Any, record: Record | None) -> None:
         if name in self.fields:
             return
-        if name in _fields(self.computed_fields):
-            if record is not None:
-                return  # The client returns the value of an earlier response. It is ignored.
-            raise FieldError(name, "is set by the agent. Leave it out")
-        if name in self.defaults:
-            if record is not None and value == record.body.get(name, self.defaults[name]):
-                return
+        is_computed = name in _fields(self.computed_fields)
+        if record is not None and (is_computed or value == self.view(record).get(name, msgspec.UNSET)):
+            return  # The client returns the value of an earlier response. It is ignored.
+        if is_computed or name in _fields(self.managed_fields):
             raise FieldError(name, "is set by the agent. Leave it out")
         raise FieldError(name[:100], f"is not a field of {self.noun}, which has {', '.join(self.fields)}")
 

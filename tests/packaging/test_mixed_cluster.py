@@ -72,7 +72,10 @@ def test_an_old_head_accepts_the_records_that_a_new_one_shows(cluster):
     everywhere([old], lambda one: one.api("GET", paths[repo]).data, "the repository")
 
     for uid, path in paths.items():
-        answer = old.api("PUT", path, new.api("GET", path).data[uid])
+        shown = new.api("GET", path).data[uid]
+        if answering(old) == "0.4.0" and uid == new.uid:
+            del shown["host_name"]  # That release refuses the field in its own record, too.
+        answer = old.api("PUT", path, shown)
         assert answer.status == 200, answer.body
     assert new.api("DELETE", paths[boot]).status == 200  # Its image has no file, which is a finding.
 

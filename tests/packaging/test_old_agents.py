@@ -67,8 +67,8 @@ ONLY_674B54B = ["database save /root/saved.json --force", "database load /root/s
 IN_NEITHER = ["database restore $(cw-headctl database backup) --dry-run"]
 SINCE_842A7BB6 = """\
 heads ok-to-stop
-images add image /root/saved.json
-bootconfigs add boot --image image --kernel /root/saved.json
+images add image /etc/hostname
+bootconfigs add boot --image image --kernel /etc/hostname
 images
 images ls --unused
 images show image

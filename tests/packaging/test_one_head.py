@@ -170,10 +170,10 @@ def _agent_is_down(head: Head) -> None:
     head.write(CONFIG, text + "\n[nonsense]\nx = 1\n")
     said(head, f"systemctl restart {UNIT}", status=1)
     assert "doctor" in said(head, "cw-headctl status", status=UNREACHABLE)
-    todo = steps(head, UNREACHABLE)
+    # Each connection to the socket starts the agent again, so the doctor may find it activating.
+    wait_for(lambda: "`cw-headctl setup`" in steps(head, UNREACHABLE)["agent"], "the doctor's advice", TIMEOUT)
     head.write(CONFIG, text)
-    (command,) = re.findall("`(cw-headctl setup)`", todo["agent"])
-    said(head, command)
+    said(head, "cw-headctl setup")
     _agent_answers(head)
 
 

@@ -6,7 +6,7 @@ import asyncio
 from typing import Annotated, Any, Literal
 
 import pytest
-from msgspec import Meta, Struct
+from msgspec import UNSET, Meta, Struct, UnsetType
 from typing_extensions import override
 
 from agent.base.errors import AgentError, Conflict, InvalidValue, NotFound, PreconditionFailed, Unavailable
@@ -40,9 +40,10 @@ class Fields(Struct):
 
 
 class Kept(Struct):
-    """A field that the agent keeps."""
+    """Fields that the agent keeps."""
 
     made: str | None = None
+    seen: str | UnsetType = UNSET
 
 
 class Told(Struct):
@@ -142,6 +143,17 @@ async def test_the_error_names_all_invalid_fields(things: RecordCollection, stor
     assert "set by the agent" in found["made"]
     assert "set by the agent" in found["state"]
     assert store.revision == 0
+
+
+@pytest.mark.parametrize("field", ["seen", "of_a_later_version"])
+async def test_a_stored_field_without_a_default_can_be_sent_back(things, store, field):
+    await store.commit(Put(Kind.IMAGE, A, {"name": "one", "count": 4, field: "stored"}))
+    shown = SPEC.view(await store.get(Kind.IMAGE, A))
+
+    assert SPEC.view(await things.replace(A, shown | {"text": "new"})) == shown | {"text": "new"}
+    with pytest.raises(InvalidValue) as refused:
+        await things.replace(A, shown | {field: "changed"})
+    assert ("set by the agent" in faults(refused.value)[field]) == (field == "seen")
 
 
 async def test_a_client_can_send_back_a_response(things: RecordCollection) -> None:
@@ -374,7 +386,7 @@ async def test_every_method_fails_without_the_database(things: RecordCollection,
 def test_describe_fields_returns_types_and_defaults() -> None:
     described = SPEC.describe_fields()
     assert list(described) == [
-        *("uid", "name", "text", "count", "flag", "style", "tags", "inner", "made", "state"),
+        *("uid", "name", "text", "count", "flag", "style", "tags", "inner", "made", "seen", "state"),
     ]
     assert described["name"] == {"type": "string", "minLength": 1, "required": True, "read_only": False}
     assert described["count"] == {"type": "integer", "required": False, "read_only": False, "default": 7}
