@@ -210,15 +210,16 @@ async def test_healthy_head_is_not_told_to_follow_a_reinstalled_first_head(heads
     await second.write(IMAGE)
 
     starts = first.starts
-    first.state.rename(first.state.with_name("old disk"))
-    first.state.mkdir(mode=0o700)
-    first.restart()
-    await first.etcd.end(signal.SIGKILL)
+    async with first.agent_stopped():  # An agent that runs could still write to the new disk.
+        await first.etcd.end(signal.SIGKILL)
+        first.state.rename(first.state.with_name("old disk"))
+        first.state.mkdir(mode=0o700)
     await first.restarted(starts)
     await first.form()
     await wait_for(lambda: (second.database.store.has_quorum) == (survivors == 2))
 
     for force in (False, True):
+        await wait_for(lambda: first.database.store.has_quorum)
         with pytest.raises(Conflict, match="has lost its state") as refusal:
             await second.cluster.membership.join(replace(await first.invitation(), force=force))
         assert refusal.value.code == "joined-elsewhere"

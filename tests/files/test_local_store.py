@@ -201,7 +201,7 @@ async def test_a_cancelled_scan_ends(root: Path, files: LocalFileStore) -> None:
     scan = asyncio.create_task(files.scan(Names()))
     await asyncio.wait([scan])
     assert scan.cancelled()
-    await files.filesystem_time()  # the thread does one thing after the other
+    await files.scan(set())  # One thread runs all scans, one after the other.
     assert seen == ["first"]
 
 

@@ -70,14 +70,17 @@ async def test_a_slow_watch_gets_the_time_that_it_needs(one_etcd: Etcd, root: st
         await wait_for(lambda: store.revision >= revision and store.has_quorum, seconds=30)
 
 
-async def test_a_backlog_larger_than_all_records_is_not_read(one_etcd: Etcd, root: str) -> None:
+async def test_a_backlog_larger_than_all_records_is_not_read(one_etcd: Etcd, client: EtcdClient, root: str) -> None:
     async with relaying(one_etcd.urls[0]) as relay, open_store(one_etcd, root, relay.url) as store:
         await wait_for(lambda: relay.watches == 1)
         target, relay.target = relay.target, "http://127.0.0.1:1"
         relay.cut()
+        # Not by a store: it gives a commit one second, and on a busy machine a megabyte takes longer.
+        large = {"success": [put_op(f"{root}backlog".encode(), bytes(1_000_000))]}
+        for _ in range(MAX_MESSAGE_BYTES // 1_200_000):  # Base64 adds a third.
+            await client.call("kv/txn", large, EtcdResponse, deadline=60, attempt=60)
         async with open_store(one_etcd, root, owner=B) as other:
-            for _ in range(MAX_MESSAGE_BYTES // 1_200_000):  # Base64 adds a third.
-                revision = await other.commit(Put(Kind.IMAGE, A, {"text": "x" * 1_000_000}))
+            revision = await other.commit(Put(Kind.IMAGE, A, {}))
         with log_lines() as lines:
             relay.target = target
             await wait_for(lambda: store.revision >= revision, seconds=120)
