@@ -8,6 +8,7 @@ import itertools
 import mmap
 import re
 import signal
+import socket
 import sys
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from contextlib import AsyncExitStack
@@ -63,8 +64,13 @@ class Head:
 
     def usage(self) -> Usage:
         """Measure the agent's process."""
-        threads = len(list(Path(f"/proc/{self.daemon.process.pid}/task").iterdir()))
-        return Usage(threads, len(self.daemon.descriptors()), self.daemon.memory())
+        pid = self.daemon.process.pid
+        threads = len(list(Path(f"/proc/{pid}/task").iterdir()))
+        with socket.socket(socket.AF_UNIX) as connection:  # site/sitecustomize.py answers.
+            connection.settimeout(30)
+            connection.connect(f"\0descriptors-{pid}")
+            descriptors = int(connection.recv(16))
+        return Usage(threads, descriptors, self.daemon.memory())
 
     async def answers(self) -> None:
         """The agent is alive, and shows its records."""
