@@ -16,6 +16,8 @@ TESTS =
 workers = $(shell expr $$(nproc) + 2)
 pytest = tests/with-tmp $(python) -m pytest -q
 parallel = --numprocesses $(workers) --dist loadfile --no-loadscope-reorder
+# After a failed download, the tests that need it are left out. In CI that is an error.
+or_leave_out = $(if $(filter true True TRUE 1,$(CI)),,|| echo 'Going on without it. The tests that need it are left out.' >&2)
 say = @printf '\n\033[1m== %s\033[0m\n'
 
 ifeq ($(shell id -u),0)
@@ -30,6 +32,7 @@ endif
 help:
 	@echo 'make run           run the agent: as root in a temporary container (HEADS=3 for a cluster), else with --dev'
 	@echo 'make test          lint, and all tests that this user and machine can run, but those of a release'
+	@echo 'make test-without-root  for root: `make test` as an ordinary user on a minimal Debian 13'
 	@echo 'make test-unit     the tests that boot no head    (TESTS="tests/files -k name" to select)'
 	@echo 'make test-system   tests on booted heads only'
 	@echo 'make test-release  clusters, upgrades, both releases of Debian, a browser'
@@ -54,7 +57,7 @@ setup: build/lib/installed build/kernel/vmlinuz build/promtool build/chronyd bui
 endif
 
 packages: $(if $(installs),build-packages)
-	@$(if $(installs),packaging/install-missing packaging/debian-packages)
+	@$(if $(installs),packaging/install-missing packaging/debian-packages $(or_leave_out))
 
 build-packages:
 	@[ ! -e /etc/debian_version ] || packaging/install-missing packaging/deb/debian-packages
@@ -85,11 +88,11 @@ test-release: .venv/release build/sqlite-3.34 build/nfs build/api-tools/installe
 
 build/kernel/vmlinuz build/kernel/modules: | packages
 	$(say) 'Fetching a kernel, for stores with real images'
-	@packaging/fetch-kernel $(@D)
+	@packaging/fetch-kernel $(@D) $(or_leave_out)
 
 build/etcd-3.5: | packages
 	$(say) 'Fetching the etcd of Debian 13, for tests with two versions'
-	@packaging/fetch-package $@ trixie etcd-server /usr/bin/etcd
+	@packaging/fetch-package $@ trixie etcd-server /usr/bin/etcd $(or_leave_out)
 
 build/nfs: | packages
 	$(say) 'Fetching the programs of NFS, for a store on it'
@@ -101,7 +104,7 @@ build/sqlite-3.34: | packages
 
 build/promtool: | packages
 	$(say) 'Fetching promtool, which checks metrics and alert rules'
-	@packaging/fetch-program $@ /usr/bin promtool prometheus
+	@packaging/fetch-program $@ /usr/bin promtool prometheus $(or_leave_out)
 
 build/nginx: | packages
 	$(say) 'Fetching nginx, from which a node boots'
@@ -113,7 +116,7 @@ build/repository: packaging/fetch-repository | .venv/release
 
 build/chronyd: | packages
 	$(say) 'Fetching chronyd, for health checks by NTP'
-	@packaging/fetch-program $@ /usr/sbin chrony
+	@packaging/fetch-program $@ /usr/sbin chrony $(or_leave_out)
 
 # Minimal installations for tests of the package. The one of Debian 12 has the packages for an upgrade to 13.
 build/debian-12 build/debian-13: packaging/fetch-debian packaging/deb/control.in | packages
@@ -161,15 +164,12 @@ test: lint
 
 # Slow by nature: clusters of booted heads, upgrades, other releases of Debian, a browser.
 test-release: setup
-	@$(MAKE) --no-print-directory -j 2 build/debian-12 build/debian-13 build/debian-13-libraries
+	@$(MAKE) --no-print-directory -j 2 build/debian-12 build/debian-13
 	$(say) 'Tests of a release'
 	@$(pytest) $(parallel) -m 'release and not alone'
 	$(say) 'The records on SQLite 3.34'
 	@LD_LIBRARY_PATH=$(CURDIR)/build/sqlite-3.34 $(pytest) $(parallel) -m 'not (booted or etcd or release)' \
 	    tests/records tests/database tests/compat tests/releases/test_state.py
-	$(say) 'An ordinary user on a minimal Debian 13'
-	@tests/in-debian build/debian-13 build/debian-13-libraries -q $(parallel) \
-	    -m 'not (booted or bus or etcd or root or release)'
 	$(say) 'Alone: the first month of an administrator, and an upgrade under load'
 	@$(pytest) -m alone
 
@@ -187,7 +187,13 @@ coverage: setup
 test-unit: setup
 	@$(pytest) -m 'not (booted or release)' $(or $(TESTS),$(parallel))
 
+ifeq ($(installs),)
 test-without-root: test
+else
+test-without-root: setup build/debian-13 build/debian-13-libraries
+	$(say) 'An ordinary user on a minimal Debian 13'
+	@tests/in-debian build/debian-13 build/debian-13-libraries make --assume-old=lint test
+endif
 
 test-system: setup
 	@$(pytest) -m 'booted and not release' $(or $(TESTS),$(parallel))

@@ -22,8 +22,9 @@ from tests.support.etcd import ETCD, etcd, open_store
 BINARIES = [Path(ETCD), Path(__file__).parents[2] / "build/etcd-3.5"]
 
 
-@pytest.mark.parametrize("binary", BINARIES, ids=["own", "3.5"])
-@pytest.mark.root  # Only then does `make setup` fetch the second etcd.
+@pytest.mark.parametrize(
+    "binary", [BINARIES[0], pytest.param(BINARIES[1], marks=pytest.mark.fetched("etcd-3.5"))], ids=["own", "3.5"]
+)
 async def test_a_member_that_has_applied_its_own_removal_is_read(tmp_path: Path, binary: Path) -> None:
     with etcd(2, options=["--strict-reconfig-check=false"]) as cluster:
         async with open_store(cluster, "/test") as store:
@@ -43,7 +44,7 @@ async def test_a_member_that_has_applied_its_own_removal_is_read(tmp_path: Path,
         assert any(b"rocky" in one.value for one in written)
 
 
-@pytest.mark.root
+@pytest.mark.fetched("etcd-3.5")
 @pytest.mark.room
 @pytest.mark.release
 async def test_a_long_log_needs_no_memory_for_what_the_database_has(tmp_path: Path) -> None:

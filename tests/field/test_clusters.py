@@ -209,6 +209,7 @@ def test_one_head_tells_the_others_that_they_were_removed(cluster: Cluster) -> N
 
 
 @pytest.mark.skipif(platform.freedesktop_os_release().get("VERSION_ID") != "12", reason="need the etcd of Debian 12")
+@pytest.mark.fetched("etcd-3.5")
 def test_two_versions_of_etcd(cluster: Cluster) -> None:
     """Debian 12 has 3.4, Debian 13 has 3.5. They work together. Once all members are new, no old one can come back."""
     old, new = Path("/usr/bin/etcd"), Path("build/etcd-3.5")

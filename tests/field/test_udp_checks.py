@@ -30,6 +30,7 @@ def problems(head):
     return " ".join(one["detail"] for one in findings if one["check"] == "health checks" and one["level"] != "ok")
 
 
+@pytest.mark.fetched("chronyd")
 def test_services_on_udp_are_unhealthy_until_they_serve(heads):
     head = heads.boot("udp")
     head.write("/srv/chronyd", CHRONYD.read_bytes(), 0o755)

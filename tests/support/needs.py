@@ -59,13 +59,18 @@ def _missing_for_root() -> str | None:
         return "root"
     if not _succeeds("unshare", "--mount", "--net", "--pid", "--fork", "--mount-proc", "true"):
         return "the right to mount"
-    return None if (CHECKOUT / "build/kernel/vmlinuz").exists() else "`make setup` on Debian 12 or 13"
+    return None if (CHECKOUT / "build/lib/installed").exists() else "`make setup` on Debian 12 or 13"
+
+
+def _missing_download(name: str) -> str | None:
+    return None if (CHECKOUT / "build" / name).exists() else f"build/{name}, which `make setup` fetches for root"
 
 
 @functools.cache
 def _missing_for_booting() -> str | None:
     has_cgroups = _succeeds("sh", "-c", '[ -w "$(findmnt --noheadings --first-only --types cgroup2 --output TARGET)" ]')
-    return _missing_for_root() or (None if has_cgroups else "writable cgroups")
+    missing_program = _missing_program("systemd-nspawn", "ip", "iptables", "dbus-daemon", "pkaction", "etcd")
+    return _missing_for_root() or missing_program or (None if has_cgroups else "writable cgroups")
 
 
 @functools.cache
@@ -84,6 +89,7 @@ _MARKS: dict[str, tuple[str, Callable[..., str | None]]] = {
     "bus": ("a dbus-daemon and PyGObject", lambda: "PyGObject" if IMPORT_ERROR else _missing_program("dbus-daemon")),
     "etcd": ("etcd", lambda: None if shutil.which("/usr/bin/etcd") else "etcd"),
     "room": ("more space than the /dev/shm of a container has", _missing_room),
+    "fetched": ("the file of build/ that it names", _missing_download),
     "programs": ("the programs that it names, and starts through a shell", _missing_program),
 }
 """For each mark, its meaning, and a function of its arguments that returns what this machine lacks."""

@@ -20,6 +20,9 @@ def test_is_slow(): pass
 @pytest.mark.programs("sh", "absent-one")
 def test_names_a_program(): pass
 
+@pytest.mark.fetched("absent-download")
+def test_needs_a_download(): pass
+
 def test_starts_a_program(): subprocess.run(["absent-two"])
 
 @pytest.fixture
@@ -46,13 +49,14 @@ def run(directory: Path, ci: str) -> list[str]:
 def test_one_line_says_what_was_left_out_and_other_errors_stay_errors(tmp_path: Path) -> None:
     lines = run(tmp_path, ci="")
 
-    assert lines[-1].startswith("2 failed, 1 passed, 4 skipped")
+    assert lines[-1].startswith("2 failed, 1 passed, 5 skipped")
     reasons = "2 that need absent-two, 1 that need `make test-release`, 1 that need absent-one"
-    assert f"Left out 4 of the tests: {reasons}." in lines
+    download = "1 that need build/absent-download, which `make setup` fetches for root"
+    assert f"Left out 5 of the tests: {reasons}, {download}." in lines
 
 
 def test_nothing_is_left_out_in_ci(tmp_path: Path) -> None:
     lines = run(tmp_path, ci="true")
 
-    assert lines[-1].startswith("3 failed, 2 passed, 2 errors")
+    assert lines[-1].startswith("3 failed, 2 passed, 3 errors")
     assert "this test needs absent-one. With CI=true, no test may be left out" in lines

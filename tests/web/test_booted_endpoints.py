@@ -156,6 +156,7 @@ def test_head_and_options_and_wrong_methods(stranger: Caller) -> None:
     assert stranger.ask("GET", "/nonsense")[0] == 404
 
 
+@pytest.mark.fetched("kernel/vmlinuz")
 def test_files_live_while_they_are_referred_to(fresh: Callable[[], Head]) -> None:
     one = fresh()
     one.start_agent()
