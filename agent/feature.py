@@ -11,6 +11,7 @@ from uuid import uuid4
 from msgspec import Struct, field
 
 from agent.base.clock import SystemClock
+from agent.base.disks import Disks
 from agent.base.loops import BackgroundTasks, Loops
 from agent.config import LiveConfig
 from agent.doctor.doctor import DoctorCheck
@@ -23,6 +24,7 @@ class Runtime(Struct, frozen=True):
 
     live: LiveConfig
     clock: SystemClock
+    disks: Disks
     loops: Loops
     stack: AsyncExitStack
     """Closes resources when the agent stops."""

@@ -3,6 +3,9 @@
 from __future__ import annotations
 
 import os
+from collections.abc import Callable
+from contextlib import AsyncExitStack
+from datetime import datetime
 from functools import partial
 from pathlib import Path
 
@@ -14,9 +17,12 @@ from agent.app.findings import agent_checks, dependency_checks
 from agent.app.metrics import agent_metrics
 from agent.app.part_watch import PartWatch
 from agent.app.routes import routes
+from agent.base.advice import Message, moment
+from agent.base.clock import SystemClock
+from agent.base.disks import Disks
 from agent.base.environment import Dependency
 from agent.base.errors import Unavailable
-from agent.base.loops import BackgroundTasks
+from agent.base.loops import BackgroundTasks, Loops
 from agent.boot.build import build_boot, build_boot_disk
 from agent.cluster.build import build_cluster
 from agent.cluster.lost_quorum import merge_quorum_findings
@@ -26,12 +32,13 @@ from agent.compat.build import build_upgrade
 from agent.compat.finding_ids import compute_former_id
 from agent.compat.heartbeats import accept_old_head, connect_to_old_head
 from agent.compat.state_import import import_old_state
+from agent.config import LiveConfig
 from agent.copies.build import build_copies, build_copy_records
 from agent.database.build import build_maintenance
 from agent.doctor import routes as doctor_routes
 from agent.doctor.build import build_doctor
 from agent.feature import Feature, Runtime
-from agent.files.build import build_files
+from agent.files.build import build_file_store, build_files
 from agent.files.file_store import ObjectSource
 from agent.heads.build import build_heads
 from agent.heads.findings import describe_head, name_checks
@@ -42,6 +49,8 @@ from agent.images.build import build_images
 from agent.log.setup import Logging
 from agent.peers.client import HttpPeerClient
 from agent.services.build import Services, build_services
+from agent.services.restarter import Restarter
+from agent.tls.cluster_members import ClusterMembers
 from agent.tls.server_tls import ServerTls
 from agent.tokens.build import build_tokens
 from agent.tokens.ssh_keys import signing_key_path
@@ -60,23 +69,34 @@ class AgentComponents(Struct, frozen=True):
     vote: VoteKeeper | None
 
 
+def build_runtime(live: LiveConfig, stack: AsyncExitStack, restart: Callable[[], None]) -> Runtime:
+    """Create the state directory, and return what every feature needs. Raises Unavailable."""
+    state = live.config.state.directory
+    try:
+        state.mkdir(mode=0o700, parents=True, exist_ok=True)
+        disks = Disks(state, live.config.files.root, live.config.boot_directory)
+    except OSError as err:
+        raise Unavailable(f"cannot create the state directory {state}: {err.strerror}") from err
+    return Runtime(live, SystemClock(), disks, Loops(disks), stack, restart)
+
+
 async def build_agent(
     runtime: Runtime, config_path: Path, background: BackgroundTasks, logging: Logging
 ) -> AgentComponents:
     """Build and start everything but the HTTP server. Raises Unavailable if the agent cannot do anything useful."""
     live, clock, loops, config = runtime.live, runtime.clock, runtime.loops, runtime.live.config
-    _create_directory(config.state.directory)
-    parts = PartWatch(config, logging, clock)
+    disks = runtime.disks
+    parts = PartWatch(disks, logging, clock)
     background.run_forever(parts.run)
 
     # The services start first, so that systemd answers while the database opens.
     services = build_services(runtime, config_path)
     services.start(background, loops)
 
-    await import_old_state(config, services.units)
+    await import_old_state(disks, config, services.units)
     ssh_key_path = signing_key_path(config.auth, os.environ)
     certificate = CertificateService(runtime, ssh_key_path, partial(find_addresses, config, live.mode.addresses))
-    database, registry = await open_membership(runtime, services.units, certificate)
+    database, registry, tls = await open_membership(runtime, services.units, certificate)
     store, etcd, members = database.store, database.etcd, lambda: registry.members
     peers = HttpPeerClient(live, members, certificate.identity, clock)
     heartbeats = build_heartbeats(runtime, store, registry, peers, connect_to_old_head, accept_old_head)
@@ -85,13 +105,23 @@ async def build_agent(
         etcd_members=partial(etcd.cluster.members, probe=True) if etcd is not None else None,
         has_etcd_member=etcd.cluster.has_member if etcd is not None else None,
     )  # fmt: skip
-    services.pause_reasons.append(lambda: heads.service.pause_reason)
+    registry.follow(partial(_pause_restarts, services.supervisor.restarter))
     upgrade = await build_upgrade(runtime, database, registry)
     tokens = build_tokens(runtime, store, registry, ssh_key_path, upgrade.records.unlisted_tokens_end)
-    copy_records = build_copy_records(runtime, store)
-    boot_disk = build_boot_disk(config)
+    file_store = build_file_store(runtime)
+    copy_records = build_copy_records(runtime, store, file_store)
+    boot_disk = build_boot_disk(runtime)
     other_sources: tuple[ObjectSource, ...] = (upgrade.records, copy_records.kept, *filter(None, [boot_disk]))
-    files = build_files(runtime, store, registry, heads, other_sources, services.units.clock_is_synchronized)
+    files = build_files(
+        runtime,
+        store,
+        registry,
+        heads,
+        file_store,
+        other_sources,
+        copy_records.spares.select_needed,
+        services.units.clock_is_synchronized,
+    )
     copies = build_copies(runtime, store, registry, peers, heads, files, copy_records)
     boot = build_boot(runtime, store, registry, peers, heads, copies, boot_disk)
     images = build_images(runtime, store, registry, peers, heads, files, copies)
@@ -104,7 +134,7 @@ async def build_agent(
     dependencies = list_dependencies(live.mode, services, database, registry, certificate, files.service)
     checks = [  # In the order of the report.
         *name_checks(members),
-        *dependency_checks(dependencies, store),
+        *dependency_checks(disks, dependencies, store),
         *services.checks,
         *heads.checks,
         *cluster.checks,
@@ -115,19 +145,30 @@ async def build_agent(
         *copies.checks,
         *boot.checks,
         *maintenance.checks,
-        *agent_checks(loops, lambda: [files.service.totals.failure, registry.problem], config_path, live, clock),
+        *agent_checks(disks, loops, lambda: [files.service.totals.failure, registry.problem], config_path, live, clock),
         parts.check,
     ]
     doctor = build_doctor(
-        checks, partial(describe_head, config.head.uid, members), merge_quorum_findings, compute_former_id, live, clock
+        disks,
+        checks,
+        partial(describe_head, config.head.uid, members),
+        merge_quorum_findings,
+        compute_former_id,
+        live,
+        clock,
     )
     if cluster.vote is not None:  # The doctor has its own finding about a head without a vote.
         dependencies = [*dependencies, Dependency("database vote", cluster.vote.problem)]
     agent = Feature(
-        routes=[*routes(live), *doctor_routes.routes(doctor, config_path), *health_routes.routes(loops, dependencies)],
+        routes=[
+            *routes(live),
+            *doctor_routes.routes(doctor, config_path),
+            *health_routes.routes(disks, loops, dependencies),
+        ],
         metrics=[
             partial(
                 agent_metrics,
+                disks,
                 config.head.uid,
                 members,
                 certificate.identity,
@@ -149,11 +190,16 @@ async def build_agent(
         feature.start(background, loops)
     await cluster.membership.pause_writes_if_joining()
     background.run_once(cluster.membership.resume)
-    return AgentComponents(api, certificate.tls, services, heartbeats.service, cluster.vote)
+    return AgentComponents(api, tls, services, heartbeats.service, cluster.vote)
 
 
-def _create_directory(directory: Path) -> None:
-    try:
-        directory.mkdir(mode=0o700, parents=True, exist_ok=True)
-    except OSError as err:
-        raise Unavailable(f"cannot create the state directory {directory}: {err.strerror}") from err
+def _pause_restarts(restarter: Restarter, members: ClusterMembers) -> None:
+    """Tell the restarter whether this head is a witness or in maintenance."""
+    own = members.heads.get(members.self_uid)
+    if own is not None and own.witness:
+        restarter.pause_head("this machine is a witness, which runs no services")
+    elif own is not None and own.maintenance is not None:
+        reason = Message("the head is in maintenance {}", moment(own.maintenance, "until "))
+        restarter.pause_head(reason, datetime.fromisoformat(own.maintenance).timestamp())
+    else:
+        restarter.pause_head("")

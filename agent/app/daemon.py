@@ -19,9 +19,8 @@ from pathlib import Path
 import structlog
 
 from agent import __version__
-from agent.app.build import AgentComponents, build_agent
-from agent.base.clock import SystemClock
-from agent.base.disks import STORE_DISK, DiskHangs
+from agent.app.build import AgentComponents, build_agent, build_runtime
+from agent.base.disks import DiskHangs
 from agent.base.errors import AgentError
 from agent.base.loops import BackgroundTasks, Loops, run_unwatched
 from agent.base.threads import Threads, finish_work
@@ -81,19 +80,19 @@ async def run(config_path: Path, live: LiveConfig, on_ready: Callable[[], None])
         live.config.log.level, live.config.log.format, head_uid=live.config.head.uid, copy=live.mode.log_file
     )
     sys.unraisablehook = _ignore_invalid_server_name
-    signals, loops = Signals(), Loops()
+    signals = Signals()
     try:
         async with AsyncExitStack() as stack, asyncio.TaskGroup() as group:
             background = BackgroundTasks(group)
-            background.run_once(partial(_check_static_files, live))
             for warning in live.config.retired.warnings():
                 log.warning("Configuration has a retired key", reason=str(warning))
             for reason in list_unsupported():
                 log.warning("Version is not supported", reason=reason)
-            runtime = Runtime(live, SystemClock(), loops, stack, signals.request_restart)
+            runtime = build_runtime(live, stack, signals.request_restart)
+            background.run_once(partial(_check_static_files, runtime))
             agent = await build_agent(runtime, config_path, background, logging)
-            background.run_forever(partial(_handle_reloads, config_path, live, signals, logging, agent))
-            background.run_once(partial(_run_watchdog, loops))
+            background.run_forever(partial(_handle_reloads, config_path, runtime, signals, logging, agent))
+            background.run_once(partial(_run_watchdog, runtime.loops))
             background.run_forever(_trim_heap)
             await _serve(agent, live, signals, on_ready)
             background.stop()
@@ -140,7 +139,7 @@ async def _serve(agent: AgentComponents, live: LiveConfig, signals: Signals, on_
 
 
 async def _handle_reloads(
-    config_path: Path, live: LiveConfig, signals: Signals, logging: Logging, agent: AgentComponents
+    config_path: Path, runtime: Runtime, signals: Signals, logging: Logging, agent: AgentComponents
 ) -> None:
     """Read the configuration again after each SIGHUP. If it is not valid, nothing changes."""
     thread = Threads("reload")
@@ -149,33 +148,35 @@ async def _handle_reloads(
         signals.reload.clear()
         sd_daemon.notify(f"RELOADING=1\nMONOTONIC_USEC={time.monotonic_ns() // 1000}")
         try:
-            changed, later = await _reload(live, config_path, thread)
+            changed, later = await _reload(runtime, config_path, thread)
         except (ConfigError, DiskHangs) as err:
             log.error("Configuration refused", reason=str(err), todo="nothing changed: fix the file, and reload again")
         else:
-            logging.set_level(live.config.log.level)
+            logging.set_level(runtime.live.config.log.level)
             agent.services.supervisor.apply_config()
             agent.services.health_checker.config_changed.set()
-            await _check_static_files(live)
+            await _check_static_files(runtime)
             log.info("Configuration reloaded", changed=changed, needs_restart=later)
         sd_daemon.notify("READY=1")
 
 
-async def _reload(live: LiveConfig, config_path: Path, thread: Threads) -> tuple[list[str], list[str]]:
+async def _reload(runtime: Runtime, config_path: Path, thread: Threads) -> tuple[list[str], list[str]]:
     """Call `reload`, which looks at the store if there is a base.ini. After DiskHangs its late result has no effect."""
-    draft = replace(live)
+    draft = replace(runtime.live)
     result = thread.run(reload, draft, config_path)
     try:
-        keys = await STORE_DISK.wait_for(result)
+        keys = await runtime.disks.store.wait_for(result)
     finally:
         result.cancel()
-    live.config = draft.config
+    runtime.live.config = draft.config
     return keys
 
 
-async def _check_static_files(live: LiveConfig) -> None:
+async def _check_static_files(runtime: Runtime) -> None:
     with contextlib.suppress(DiskHangs):  # They depend on the store's group. The doctor compares them again.
-        await STORE_DISK.attempt("compare the static files", partial(_log_static_file_differences, live))
+        await runtime.disks.store.attempt(
+            "compare the static files", partial(_log_static_file_differences, runtime.live)
+        )
 
 
 def _log_static_file_differences(live: LiveConfig) -> None:

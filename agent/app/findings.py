@@ -7,7 +7,7 @@ from functools import partial
 from pathlib import Path
 
 from agent.base.advice import Message, Part, Text, command, ctl, systemctl
-from agent.base.disks import STORE_DISK, list_disk_problems
+from agent.base.disks import Disks
 from agent.base.environment import Clock, Dependency
 from agent.base.loops import Loop, Loops
 from agent.cluster.member_supervisor import SEE_MEMBER_JOURNAL
@@ -36,12 +36,13 @@ _NEXT_STEPS = {
 _SEE_JOURNAL = Message("see `{}`", command("journalctl", "-u", AGENT_UNIT, "-p", "warning"))
 
 
-def dependency_checks(dependencies: Sequence[Dependency], store: RecordStore) -> list[DoctorCheck]:
+def dependency_checks(disks: Disks, dependencies: Sequence[Dependency], store: RecordStore) -> list[DoctorCheck]:
     """Return the doctor's check for each dependency."""
-    return [DoctorCheck(one.name, partial(_examine_dependency, one, store)) for one in dependencies]
+    return [DoctorCheck(one.name, partial(_examine_dependency, disks, one, store)) for one in dependencies]
 
 
 def agent_checks(
+    disks: Disks,
     loops: Loops,
     reported: Callable[[], Collection[Text | None]],
     config_path: Path,
@@ -57,14 +58,14 @@ def agent_checks(
     )
     return [
         # The configuration and the drop-ins depend on the store's path and group.
-        DoctorCheck("static files", partial(STORE_DISK.attempt, "read the configuration", read_configuration)),
-        DoctorCheck("loops", partial(_examine_loops, loops, reported, clock)),
+        DoctorCheck("static files", partial(disks.store.attempt, "read the configuration", read_configuration)),
+        DoctorCheck("loops", partial(_examine_loops, disks, loops, reported, clock)),
     ]
 
 
-async def _examine_dependency(dependency: Dependency, store: RecordStore) -> DoctorCheckResult:
+async def _examine_dependency(disks: Disks, dependency: Dependency, store: RecordStore) -> DoctorCheckResult:
     problem = await dependency.problem()
-    if problem in list_disk_problems():
+    if problem in disks.list_problems():
         return not_known(problem or "")
     finding = check_dependency(dependency.name, problem, dependency.todo, has_quorum=store.has_quorum)
     return DoctorCheckResult([finding])
@@ -92,9 +93,10 @@ def _read_configuration(
 
 
 async def _examine_loops(
-    loops: Loops, reported: Callable[[], Collection[Text | None]], clock: Clock
+    disks: Disks, loops: Loops, reported: Callable[[], Collection[Text | None]], clock: Clock
 ) -> DoctorCheckResult:
-    return DoctorCheckResult(check_loops(loops.all, clock.monotonic(), [*reported(), *list_disk_problems()]))
+    now = clock.monotonic()
+    return DoctorCheckResult(check_loops(loops.all, now, loops.stuck_names(now), [*reported(), *disks.list_problems()]))
 
 
 def check_dependency(name: str, problem: Text | None, todo: Text | None = None, *, has_quorum: bool = True) -> Finding:
@@ -122,14 +124,16 @@ def _without_advice(problem: Text, todo: Text) -> Text:
             return problem
 
 
-def check_loops(all_loops: Sequence[Loop], now: float, reported: Collection[Text | None] = ()) -> list[Finding]:
+def check_loops(
+    all_loops: Sequence[Loop], now: float, stuck: Collection[str], reported: Collection[Text | None] = ()
+) -> list[Finding]:
     """Find loops that are stuck or fail. `now` is monotonic. `reported` are failures that other findings report."""
     found = []
     for loop in all_loops:
         if loop.is_overdue(now):
             detail = f"the loop `{loop.name}` has not run for {now - loop.last_run:.0f} s"
             todo = "systemd restarts the agent; report this as a bug"
-            if not loop.is_stuck(now):
+            if loop.name not in stuck:
                 todo = "it may wait for a disk or another head; if they answer, restart the agent"
             found.append(failed("loops", THIS_HEAD, detail, todo, cause="loop-stuck", items=[loop.name]))
         elif loop.failure is not None and str(loop.failure) not in map(str, reported):

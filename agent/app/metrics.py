@@ -9,6 +9,7 @@ from collections.abc import AsyncIterator, Callable, Sequence
 from prometheus_client.metrics_core import Metric
 
 from agent import __version__
+from agent.base.disks import Disks
 from agent.base.environment import Clock, Dependency
 from agent.base.loops import Loops
 from agent.tls.ca_certificates import parse_cas
@@ -19,6 +20,7 @@ from agent.web.health_routes import check_dependencies
 
 
 async def agent_metrics(
+    disks: Disks,
     uid: str,
     read_members: Callable[[], ClusterMembers],
     identity: Callable[[], HeadIdentity],
@@ -28,7 +30,7 @@ async def agent_metrics(
     clock: Clock,
 ) -> AsyncIterator[Metric]:
     """Yield the version, the dependencies, the periodic tasks, and the certificate."""
-    ready = {dependency.name: problem is None for dependency, problem in await check_dependencies(dependencies)}
+    ready = {one.name: problem is None for one, problem in await check_dependencies(disks, dependencies)}
     members, own = call_or_none(read_members), call_or_none(identity)
     loops, now = {loop.name: loop for loop in all_loops.all}, clock.monotonic()
     yield gauge(

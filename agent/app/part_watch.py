@@ -5,11 +5,10 @@ from __future__ import annotations
 import structlog
 
 from agent.app.findings import check_journal
-from agent.base.disks import BACKUP_DISK, PROBED_DISKS, STATE_DISK, STORE_DISK, Disk, list_silent_disks
+from agent.base.disks import Disk, Disks
 from agent.base.environment import Clock
 from agent.base.loops import run_unwatched
 from agent.base.probe import PROBE_INTERVAL
-from agent.config import Config
 from agent.doctor.disk_findings import lost_disk, silent_disk
 from agent.doctor.doctor import DoctorCheck, DoctorCheckResult
 from agent.log.setup import Logging
@@ -21,12 +20,10 @@ LOSS_MEMORY = 600.0
 
 
 class PartWatch:
-    """Create it before the first work on a disk."""
+    """Logs and reports the disks and the journal while they hang."""
 
-    def __init__(self, config: Config, logging: Logging, clock: Clock) -> None:
-        STATE_DISK.pin(config.state.directory)
-        STORE_DISK.directory = config.files.root
-        BACKUP_DISK.directory = config.state.directory / "backups"
+    def __init__(self, disks: Disks, logging: Logging, clock: Clock) -> None:
+        self._disks = disks
         self._logging = logging
         self._clock = clock
         self._logged_disks: list[Disk] = []
@@ -38,8 +35,8 @@ class PartWatch:
         await run_unwatched("probes", PROBE_INTERVAL, self._probe)
 
     async def _probe(self) -> None:
-        hanging = list_silent_disks()
-        for disk in PROBED_DISKS:
+        hanging = self._disks.list_silent()
+        for disk in self._disks.probed:
             if disk in hanging and disk not in self._logged_disks:
                 log.error("Disk does not answer", reason=str(disk.problem), todo="run `cw-headctl status`")
             elif disk in self._logged_disks and disk not in hanging:
@@ -59,6 +56,6 @@ class PartWatch:
     async def _examine(self) -> DoctorCheckResult:
         probe = self._logging.probe
         journal = check_journal(self._count_recent_losses(), hangs=probe is not None and probe.hangs)
-        disks = [silent_disk(disk.name, disk.directory) for disk in list_silent_disks()]
-        disks += [lost_disk(disk.name, disk.loss) for disk in PROBED_DISKS if disk.loss and not disk.probe.hangs]
-        return DoctorCheckResult([*disks, journal])
+        silent = [silent_disk(disk.name, disk.directory) for disk in self._disks.list_silent()]
+        lost = [lost_disk(disk.name, disk.loss) for disk in self._disks.probed if disk.loss and not disk.probe.hangs]
+        return DoctorCheckResult([*silent, *lost, journal])

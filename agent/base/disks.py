@@ -1,7 +1,6 @@
 """The disks of this head. Each has its own threads, so one that hangs takes only its own work with it.
 
-Like asyncio's threads, they belong to the process. Work that takes long proves nothing: it may be large. A disk hangs
-if it does not answer a probe.
+Work that takes long proves nothing: it may be large. A disk hangs if it does not answer a probe.
 """
 
 from __future__ import annotations
@@ -26,8 +25,6 @@ _PATIENCE = 0.5
 """Seconds that work waits before it starts a probe, and between two looks at the probe."""
 SLOW_TIMEOUT = 6.0
 """Seconds that a check may take while a disk is slow. `status` may wait for two runs, and gives up after 15 s."""
-_awaited: list[Disk] = []
-"""The disk of each piece of work for which somebody waits."""
 
 
 class DiskHangs(Unavailable):
@@ -37,19 +34,20 @@ class DiskHangs(Unavailable):
 class Disk:
     """The disk of a directory. `name` is what messages call the directory."""
 
-    def __init__(self, name: str, *, must_sync: bool = False, inside: Disk | None = None) -> None:
-        """With `must_sync` the probe is a durable write. Behind large files, that takes long on a healthy disk.
+    def __init__(self, name: str, directory: Path | None, *, pin: bool = False, inside: Disk | None = None) -> None:
+        """Without a directory, the disk never counts as hanging.
 
-        Work is refused while the pinned directory of `inside` is gone.
+        With `pin`, work is refused while the path leads elsewhere, such as to an empty mount point, and the probe is a
+        durable write. Work is also refused while the pinned directory of `inside` is gone.
         """
         self._inside = inside
         self.name = name
-        self.directory: Path | None = None
-        """The daemon sets it at its start. Without it, the disk never counts as hanging."""
+        self.directory = directory
+        self.waiting = 0
+        """The number of callers in `wait_for`."""
         self.loss: Message | None = None
         """A sentence if the last look did not find the pinned directory."""
-        self._pinned: os.stat_result | None = None
-        self._must_sync = must_sync
+        self._pinned = directory.stat() if pin and directory else None
         self._threads = Threads(name, 4)
         self.probe = Probe(self._touch)
 
@@ -57,10 +55,6 @@ class Disk:
     def problem(self) -> Message | None:
         """A sentence if the disk hangs or is gone."""
         return Message("the {} {} does not answer", self.name, self.directory) if self.probe.hangs else self.loss
-
-    def pin(self, directory: Path) -> None:
-        """Set `directory`, and refuse all work while its path leads elsewhere, such as to an empty mount point."""
-        self.directory, self._pinned = directory, directory.stat()
 
     async def run(self, work: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> T:
         """Call `work` in a thread of this disk, and wait for as long as it takes. It replaces `asyncio.to_thread`."""
@@ -83,12 +77,12 @@ class Disk:
     async def wait_for(self, result: asyncio.Future[T]) -> T:
         """Wait for work on this disk. Raises DiskHangs. Neither that nor a cancellation cancels the work."""
         result.add_done_callback(lambda done: done.cancelled() or done.exception())  # The caller may be gone by then.
-        _awaited.append(self)
+        self.waiting += 1
         try:
             async with self.unless_hanging():
                 await asyncio.wait([result])
         finally:
-            _awaited.remove(self)
+            self.waiting -= 1
         return result.result()
 
     @asynccontextmanager
@@ -136,46 +130,48 @@ class Disk:
             self._in_place(partial(os.statvfs, self.directory))
             descriptor = os.open(self.directory, os.O_TMPFILE | os.O_WRONLY, 0o600)  # A frozen disk still reads.
             try:
-                if self._must_sync:
+                if self._pinned is not None:  # Behind the large files of a store, this is slow on a healthy disk.
                     os.fsync(descriptor)
             finally:
                 os.close(descriptor)
 
 
-STORE_DISK = Disk("file store")
-STATE_DISK = Disk("state directory", must_sync=True)
-BACKUP_DISK = Disk("backup directory", inside=STATE_DISK)
-"""It is in the state directory, but a site may mount another disk there."""
-SYSTEM_DISK = Disk("system")
-"""For the configuration, the files that it names, and unit files. They have no common directory, so it has no probe."""
-PROBED_DISKS = (STATE_DISK, BACKUP_DISK, STORE_DISK)
+class Disks:
+    """The disks of one agent. The state directory must exist."""
 
+    def __init__(self, state: Path, store: Path, boot: Path | None = None) -> None:
+        self.state = Disk("state directory", state, pin=True)
+        self.backup = Disk("backup directory", state / "backups", inside=self.state)
+        """It is in the state directory, but a site may mount another disk there."""
+        self.store = Disk("file store", store)
+        self.boot = Disk("boot directory", boot)
+        self.system = Disk("system", None)
+        """For the configuration, the files that it names, and unit files. They have no common directory."""
+        self.probed = (self.state, self.backup, self.store)
 
-def list_silent_disks(seconds: float = HANG_TIMEOUT) -> list[Disk]:
-    """Return the disks whose probe has waited so long. The state directory also stands for the backups in it."""
-    silent = [disk for disk in PROBED_DISKS if disk.probe.silence >= seconds]
-    return [disk for disk in silent if disk is not BACKUP_DISK or not STATE_DISK.probe.silence]
+    def list_silent(self, seconds: float = HANG_TIMEOUT) -> list[Disk]:
+        """Return the disks whose probe has waited so long. The state directory also stands for the backups in it."""
+        silent = [disk for disk in self.probed if disk.probe.silence >= seconds]
+        return [disk for disk in silent if disk is not self.backup or not self.state.probe.silence]
 
+    def list_problems(self) -> list[Message]:
+        """Return the sentences about disks that hang or are gone. They have their own findings."""
+        return [problem for disk in self.probed if (problem := disk.problem)]
 
-def list_disk_problems() -> list[Message]:
-    """Return the sentences about disks that hang or are gone. They have their own findings."""
-    return [problem for disk in PROBED_DISKS if (problem := disk.problem)]
+    def patient_timeout(self, seconds: float) -> AbstractAsyncContextManager[None]:
+        """Like `asyncio.timeout`, but time spent waiting for a slow disk does not count, up to SLOW_TIMEOUT."""
+        now = asyncio.get_running_loop().time
+        began = looked = now()
+        left = seconds
 
+        def is_over() -> bool:
+            nonlocal left, looked
+            if not any(disk.waiting and disk.probe.silence < SLOW_TIMEOUT for disk in (*self.probed, self.boot)):
+                left -= now() - looked
+            looked = now()
+            return left <= 0 or looked - began >= max(seconds, SLOW_TIMEOUT)
 
-def patient_timeout(seconds: float) -> AbstractAsyncContextManager[None]:
-    """Like `asyncio.timeout`, but the time in which work waits for a slow disk does not count, up to SLOW_TIMEOUT."""
-    now = asyncio.get_running_loop().time
-    began = looked = now()
-    left = seconds
-
-    def is_over() -> bool:
-        nonlocal left, looked
-        if not any(disk.probe.silence < SLOW_TIMEOUT for disk in _awaited):
-            left -= now() - looked
-        looked = now()
-        return left <= 0 or looked - began >= max(seconds, SLOW_TIMEOUT)
-
-    return _timeout_when(is_over, seconds / 8)
+        return _timeout_when(is_over, seconds / 8)
 
 
 @asynccontextmanager

@@ -15,7 +15,7 @@ import structlog
 from msgspec import Struct
 
 from agent.base.advice import Message
-from agent.base.disks import BACKUP_DISK, STATE_DISK, DiskHangs
+from agent.base.disks import DiskHangs, Disks
 from agent.base.errors import AgentError
 from agent.base.probe import PROBE_INTERVAL
 
@@ -70,21 +70,16 @@ class Loop(Struct):
         """Change the interval, and the timeout with it."""
         self.interval, self.stall_timeout = interval, _default_stall_timeout(interval)
 
-    def is_stuck(self, now: float) -> bool:
-        """Return whether the loop is overdue, and the agent itself is the cause."""
-        # Most loops write to these disks at times. While one hangs, the agent could not start again.
-        is_disk_silent = max(STATE_DISK.probe.silence, BACKUP_DISK.probe.silence) > PROBE_INTERVAL / 2
-        return not self.may_wait and self.is_overdue(now) and not is_disk_silent
-
     def is_overdue(self, now: float) -> bool:
         """Return whether the last run was longer ago than `stall_timeout`."""
         return now - self.last_run > self.stall_timeout
 
 
 class Loops:
-    """All loops of the process."""
+    """All loops of the agent."""
 
-    def __init__(self) -> None:
+    def __init__(self, disks: Disks) -> None:
+        self._disks = disks
         self.all: list[Loop] = []
 
     def add(self, name: str, interval: float, *, may_wait: bool = False, max_retry_delay: float = math.inf) -> Loop:
@@ -95,8 +90,10 @@ class Loops:
         return loop
 
     def stuck_names(self, now: float) -> list[str]:
-        """Return the names of all stuck loops."""
-        return [loop.name for loop in self.all if loop.is_stuck(now)]
+        """Return the names of the loops that are overdue because of the agent itself."""
+        if max(self._disks.state.probe.silence, self._disks.backup.probe.silence) > PROBE_INTERVAL / 2:
+            return []  # Most loops write to these disks at times. While one hangs, the agent could not start again.
+        return [loop.name for loop in self.all if not loop.may_wait and loop.is_overdue(now)]
 
 
 class BackgroundTasks:

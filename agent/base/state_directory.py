@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import TypeVar
 
 from agent.base.disk_usage import DiskUsage, read_disk_usage
-from agent.base.disks import STATE_DISK
+from agent.base.disks import Disks
 
 T = TypeVar("T")
 
@@ -18,7 +18,8 @@ T = TypeVar("T")
 class StateDirectory:
     """The state directory. All methods raise Unavailable if it cannot be read."""
 
-    def __init__(self, directory: Path) -> None:
+    def __init__(self, disks: Disks, directory: Path) -> None:
+        self._disks = disks
         self._directory = directory
 
     async def read_usage(self) -> DiskUsage:
@@ -42,4 +43,4 @@ class StateDirectory:
         return await self._read(lambda: now.timestamp() - path.stat().st_mtime if path.exists() else None)
 
     async def _read(self, work: Callable[[], T]) -> T:
-        return await STATE_DISK.attempt(f"read {self._directory}", work)
+        return await self._disks.state.attempt(f"read {self._directory}", work)

@@ -10,7 +10,7 @@ from typing import Any
 import msgspec
 from typing_extensions import override
 
-from agent.base.disks import STATE_DISK
+from agent.base.disks import Disks
 from agent.base.durable_files import write_atomically
 from agent.base.errors import Unavailable
 from agent.base.persistent_state import PersistentState
@@ -20,7 +20,8 @@ from agent.base.threads import Threads
 class JsonStateFile(PersistentState):
     """`PersistentState` in one file."""
 
-    def __init__(self, path: Path) -> None:
+    def __init__(self, disks: Disks, path: Path) -> None:
+        self._disks = disks
         self._path = path
         self._thread = Threads("state file")
         """A write that has outlasted its caller must not overtake the next one."""
@@ -32,7 +33,7 @@ class JsonStateFile(PersistentState):
     @override
     async def write(self, content: Mapping[str, Any]) -> None:
         write = partial(write_atomically, self._path, msgspec.json.encode(content))
-        await STATE_DISK.attempt(f"write {self._path}", write, threads=self._thread)
+        await self._disks.state.attempt(f"write {self._path}", write, threads=self._thread)
 
     def _read(self) -> dict[str, Any] | None:
         try:

@@ -9,7 +9,6 @@ from agent.boot.keeper import BootDisk, BootKeeper, find_faults
 from agent.boot.metrics import boot_metrics
 from agent.boot.routes import routes
 from agent.boot.survey import SetSurvey
-from agent.config import Config
 from agent.copies.build import Copies
 from agent.feature import Feature, Runtime
 from agent.heads.build import Heads
@@ -18,9 +17,10 @@ from agent.peers.head_registry import HeadRegistry
 from agent.records.record_store import RecordStore
 
 
-def build_boot_disk(config: Config) -> BootDisk | None:
+def build_boot_disk(runtime: Runtime) -> BootDisk | None:
     """Build what needs only the disk. The search for unused files needs it, so this is built before that."""
-    return BootDisk(config.boot_directory, config.files.root) if config.boot_directory else None
+    config = runtime.live.config
+    return BootDisk(runtime.disks, config.boot_directory, config.files.root) if config.boot_directory else None
 
 
 def build_boot(

@@ -11,7 +11,7 @@ import structlog
 from msgspec import Struct
 
 from agent.base.advice import Message
-from agent.base.disks import Disk, DiskHangs
+from agent.base.disks import DiskHangs, Disks
 from agent.base.environment import Clock
 from agent.base.errors import AgentError, Unavailable
 from agent.base.formatting import join_some
@@ -48,10 +48,9 @@ class DirectoryHangs(DiskHangs):
 class BootDisk:
     """The boot directory and its thread. It is an `ObjectSource` without objects, which keeps the files of all sets."""
 
-    def __init__(self, root: Path, store: Path) -> None:
+    def __init__(self, disks: Disks, root: Path, store: Path) -> None:
         self.directory = BootDirectory(root, store)
-        self._disk = Disk("boot directory")
-        self._disk.directory = root
+        self._disk = disks.boot
         self._thread = Threads("boot")
 
     def close(self) -> None:

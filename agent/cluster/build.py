@@ -63,9 +63,10 @@ def build_cluster(
     client = PinnedCaClient(clock)
 
     async def check_not_copy(record: Head) -> None:
-        await check_not_cloned(database.identity(), record, runtime.run_id, clock, "Then join again")
+        await check_not_cloned(runtime.disks, database.identity(), record, runtime.run_id, clock, "Then join again")
 
     membership = MembershipManager(
+        runtime.disks,
         database.memberships,
         database.membership,
         store,
@@ -90,7 +91,7 @@ def build_cluster(
     view = heads.service.observed_view
     vote = VoteKeeper(etcd.cluster, registry, store, view, etcd.remove_own_member) if etcd is not None else None
     interruptions = Interruptions(etcd.cluster, database.etcd_unit, registry, heads.lock, clock) if etcd else None
-    rotation = CaRotation(database, registry, client, backups, runtime.restart, vote, interruptions)
+    rotation = CaRotation(runtime.disks, database, registry, client, backups, runtime.restart, vote, interruptions)
     clock_check = ClockCheck(store, heads.peer_clocks.find_wrong_clock)
     periodic = []
     if certificate.renewer is not None:
@@ -111,6 +112,7 @@ def build_cluster(
         interruptions=interruptions,
         routes=[
             *routes(
+                runtime.disks,
                 membership,
                 heads.service,
                 join_server,

@@ -18,7 +18,7 @@ from collections.abc import Callable, Sequence
 import structlog
 
 from agent.base.advice import Message, ctl
-from agent.base.disks import STATE_DISK
+from agent.base.disks import Disks
 from agent.base.errors import AgentError, Conflict, Unavailable
 from agent.cluster.ca_files import CaFiles
 from agent.cluster.database_manager import DatabaseManager
@@ -55,6 +55,7 @@ class CaRotation:
 
     def __init__(
         self,
+        disks: Disks,
         database: DatabaseManager,
         registry: HeadRegistry,
         peers: PinnedCaClient,
@@ -63,6 +64,7 @@ class CaRotation:
         vote: VoteKeeper | None,
         interruptions: Interruptions | None,
     ) -> None:
+        self._disks = disks
         self._peers = peers
         self._database = database
         self._cache = registry
@@ -80,7 +82,8 @@ class CaRotation:
     async def state(self) -> CaState:
         """Return the CAs."""
         (issuing,) = _hashes(self._database.identity().ca_pem)
-        following, former = await self._decided_next(), await STATE_DISK.attempt("read the CA", self._files.read_former)
+        following = await self._decided_next()
+        former = await self._disks.state.attempt("read the CA", self._files.read_former)
         has_member = self._database.etcd is not None and self._database.etcd.peer_url is not None
         return CaState(
             issuing,
@@ -94,7 +97,7 @@ class CaRotation:
         """Return the steps of the rotation in progress."""
         if self._steps is not None:
             return self._steps.all
-        return [Step(_LAST_STEP)] if await STATE_DISK.attempt("read the CA", self._files.read_former) else None
+        return [Step(_LAST_STEP)] if await self._disks.state.attempt("read the CA", self._files.read_former) else None
 
     async def rotate(self) -> RotationResult:
         """Change to a new CA. It continues if the client disconnects. Raises Conflict or Unavailable."""
@@ -106,10 +109,10 @@ class CaRotation:
             return
         if await self._decided_next() and self._steps is None:
             await self._switch()
-        elif former := await STATE_DISK.attempt("read the CA", self._files.read_former):
+        elif former := await self._disks.state.attempt("read the CA", self._files.read_former):
             if self._database.store.problem is None and await self._is_member_back():
                 await retry_on_stale_revision(lambda: self._write_cas(lambda cas: cas.replace(former, "")))
-                await STATE_DISK.run(self._files.forget_former)
+                await self._disks.state.run(self._files.forget_former)
             else:
                 asyncio.get_running_loop().call_later(RETRY_DELAY, self.changed.set)
 
@@ -123,7 +126,7 @@ class CaRotation:
                 async with contextlib.AsyncExitStack() as turn:
                     with steps.record("look at the cluster"):
                         await self._take_turn(turn)
-                        new = await STATE_DISK.run(self._files.make_next)
+                        new = await self._disks.state.run(self._files.make_next)
                     if self._database.etcd is not None and len(await self._database.members()) == 2:
                         with steps.record("let the other head hold the database alone"):
                             has_left = True
@@ -156,14 +159,14 @@ class CaRotation:
 
     async def _switch(self) -> None:
         former = self._database.identity().ca_pem
-        await STATE_DISK.run(self._files.switch, former)
+        await self._disks.state.run(self._files.switch, former)
         self._steps = self._steps or StepLog()  # Nothing else begins before the restart.
         log.warning("Head CA rotated", former=_hashes(former)[0], audit=1)
         self._restart()
 
     async def _decided_next(self) -> str | None:
         """Return the next CA if this head's record has it."""
-        following = await STATE_DISK.attempt("read the CA", self._files.read_next)
+        following = await self._disks.state.attempt("read the CA", self._files.read_next)
         own = self._cache.members.heads.get(self._uid) if following else None
         return following if following and own and following in (own.ca_pem or "") else None
 
@@ -171,7 +174,7 @@ class CaRotation:
         """Raise unless the cluster can do without this head for a moment, and all heads can follow."""
         if problem := self._cache.problem or self._database.store.problem:
             raise Unavailable(Message("cannot rotate the CA: {}", problem))
-        if await STATE_DISK.attempt("read the membership", self._database.memberships.pending) is not None:
+        if await self._disks.state.attempt("read the membership", self._database.memberships.pending) is not None:
             raise Conflict("cannot rotate the CA: this head is joining or leaving a cluster", code="busy")
         others = self._other_heads()
         self._check_no_other_rotation(await self._database.store.list_records(Kind.HEAD))

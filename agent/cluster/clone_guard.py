@@ -29,7 +29,12 @@ class CloneGuard:
         with contextlib.suppress(Unavailable):
             if own := self._members().heads.get(runtime.live.config.head.uid):
                 await check_not_cloned(
-                    self._identity(), own, runtime.run_id, runtime.clock, "Then the agent starts by itself"
+                    self._runtime.disks,
+                    self._identity(),
+                    own,
+                    runtime.run_id,
+                    runtime.clock,
+                    "Then the agent starts by itself",
                 )
 
     def watch(self) -> None:

@@ -13,6 +13,7 @@ from typing import Any
 
 import msgspec
 
+from agent.base.disks import Disks
 from agent.base.durable_files import write_atomically
 from agent.base.errors import AgentError
 from agent.cluster.etcd_certificates import PeerTlsFiles
@@ -30,7 +31,10 @@ _decode = msgspec.json.Decoder(dict[str, tuple[str, str]]).decode
 class CrossSignatures:
     """The signatures of this head's CA by the other heads, also in a file."""
 
-    def __init__(self, self_uid: str, file: Path, peer_files: PeerTlsFiles, peers: PinnedCaClient) -> None:
+    def __init__(
+        self, disks: Disks, self_uid: str, file: Path, peer_files: PeerTlsFiles, peers: PinnedCaClient
+    ) -> None:
+        self._disks = disks
         self._self_uid = self_uid
         self._file = file
         self._peer_files = peer_files
@@ -46,7 +50,7 @@ class CrossSignatures:
     async def exchange(self, heads: Mapping[str, Head], signers: Collection[str]) -> bool:
         """Get missing signatures from `signers`, and write the files. Returns whether etcd needs a reload."""
         if self._received is None:
-            self._received = await prepare_in_thread(self._read)
+            self._received = await prepare_in_thread(self._disks, self._read)
         others = {uid: head for uid, head in heads.items() if uid != self._self_uid and head.ca_pem}
         cas = {uid: head.ca_pem or "" for uid, head in others.items()}
         received = {uid: pair for uid, pair in self._received.items() if pair[0] == cas.get(uid)}
@@ -55,13 +59,15 @@ class CrossSignatures:
             signature = answer.get("signature")
             if not isinstance(signature, str):
                 continue
-            if await prepare_in_thread(partial(self._peer_files.is_valid_signature, signature, uid, cas[uid])):
+            if await prepare_in_thread(
+                self._disks, partial(self._peer_files.is_valid_signature, signature, uid, cas[uid])
+            ):
                 received[uid] = (cas[uid], signature)
         if received != self._received:
             self._received = received
-            await prepare_in_thread(lambda: write_atomically(self._file, msgspec.json.encode(received)))
+            await prepare_in_thread(self._disks, lambda: write_atomically(self._file, msgspec.json.encode(received)))
         signatures = {uid: signature for uid, (_, signature) in received.items()}
-        return await prepare_in_thread(lambda: self._peer_files.write(signatures, cas))
+        return await prepare_in_thread(self._disks, lambda: self._peer_files.write(signatures, cas))
 
     async def are_complete(self, owners: Collection[str], heads: Mapping[str, Head]) -> bool:
         """Return whether these heads have all signed each other's CA."""

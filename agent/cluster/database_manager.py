@@ -9,6 +9,7 @@ from pathlib import Path
 
 from agent.base.advice import Text
 from agent.base.clock import SystemClock
+from agent.base.disks import Disks
 from agent.base.errors import AgentError
 from agent.cluster.directories import Membership, MembershipDirectories, MembershipDirectory
 from agent.cluster.etcd_bootstrap import bootstrap_etcd
@@ -32,6 +33,7 @@ from agent.tls.identity import HeadIdentity
 class DatabaseManager:
     """The open database, and the operations on it that a change of the membership needs."""
 
+    disks: Disks
     config: Config
     memberships: MembershipDirectories
     membership_directory: MembershipDirectory
@@ -65,7 +67,7 @@ class DatabaseManager:
 
     async def create_sqlite(self, path: Path, records: Sequence[Record]) -> None:
         """Create a SQLite database with these records."""
-        await write_records(path, records)
+        await write_records(self.disks, path, records)
 
     async def check_etcd_installed(self) -> None:
         """Raises Unavailable if etcd is not installed."""
@@ -75,7 +77,15 @@ class DatabaseManager:
     async def create_etcd(self, directory: MembershipDirectory, records: Sequence[Record]) -> Membership:
         """Start a new etcd, and write these records to it."""
         return await bootstrap_etcd(
-            self.config, self.etcd_unit, self.peer_files, self.tls, self.identity(), directory, records, self.clock
+            self.disks,
+            self.config,
+            self.etcd_unit,
+            self.peer_files,
+            self.tls,
+            self.identity(),
+            directory,
+            records,
+            self.clock,
         )
 
     async def members(self, *, probe: bool = False) -> Sequence[EtcdMemberStatus]:
@@ -89,7 +99,9 @@ class DatabaseManager:
             return RecordSource("copy", "this head has no member of the database")
         reason = "this head's member of the database has no newer records"
         if not store.has_quorum:
-            copy = open_member_copy(self.config.etcd.binary, data, self.memberships.scratch_path, self.clock)
+            copy = open_member_copy(
+                self.disks, self.config.etcd.binary, data, self.memberships.scratch_path, self.clock
+            )
             try:
                 async with self._scratch_lock, copy as client:
                     if await store.load_if_newer(client):

@@ -5,7 +5,6 @@ from __future__ import annotations
 import structlog
 
 from agent.base.advice import ctl
-from agent.base.disks import STATE_DISK
 from agent.cluster.database_manager import DatabaseManager
 from agent.cluster.divergence_check import DivergenceCheck
 from agent.database.backups import BackupManager
@@ -32,10 +31,10 @@ async def restart_if_diverged(
     # The agent's own cache may have the records of another member.
     client = EtcdClient([url], database.tls, clock)
     try:
-        async with EtcdStore.open(client, uid, clock) as store:
+        async with EtcdStore.open(runtime.disks, client, uid, clock) as store:
             with backups.exclusive("back up a member of the database"):
                 directory = live.config.state.directory / "backups"
-                backup = await BackupManager(store, directory, live, clock, registry.load).write()
+                backup = await BackupManager(runtime.disks, store, directory, live, clock, registry.load).write()
     finally:
         await client.close()
     log.error(
@@ -44,5 +43,5 @@ async def restart_if_diverged(
         todo=f"if this head had the right records, run here: {ctl('database', 'restore', backup.name, root=True)}",
     )
     await database.etcd_unit.stop()
-    await STATE_DISK.run(database.membership_directory.remove_member_data)
+    await runtime.disks.state.run(database.membership_directory.remove_member_data)
     runtime.restart()

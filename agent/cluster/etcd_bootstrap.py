@@ -7,6 +7,7 @@ from collections.abc import Sequence
 
 from msgspec.structs import replace
 
+from agent.base.disks import Disks
 from agent.base.environment import Clock
 from agent.base.errors import AgentError, Conflict, Unavailable
 from agent.cluster.directories import Membership, MembershipDirectory
@@ -30,7 +31,7 @@ _FIRST_MEMBER = "first"
 
 
 async def bootstrap_etcd(
-    config: Config, unit: EtcdUnit, peer_files: PeerTlsFiles, tls: TlsProvider, identity: HeadIdentity,
+    disks: Disks, config: Config, unit: EtcdUnit, peer_files: PeerTlsFiles, tls: TlsProvider, identity: HeadIdentity,
     directory: MembershipDirectory, records: Sequence[Record], clock: Clock,
 ) -> Membership:  # fmt: skip
     """Write these records to a new etcd on this head, or to the site's etcd. Raises Unavailable, Conflict.
@@ -44,7 +45,7 @@ async def bootstrap_etcd(
         if member is not None:
             if problem := await unit.start_problem(member):
                 raise Unavailable(problem, code="member-down")
-            await prepare_in_thread(lambda: peer_files.write({}, {}))
+            await prepare_in_thread(disks, lambda: peer_files.write({}, {}))
             await unit.run(render_settings(member, secrets.token_hex(8)), fresh=True)
             await client.wait_until_ready(member.client_url, BOOTSTRAP_TIMEOUT)
             records = [_with_peer_url(record, identity.uid, member.peer_url) for record in records]

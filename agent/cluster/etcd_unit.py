@@ -17,7 +17,7 @@ import structlog
 from agent.base import durable_files
 from agent.base.addresses import accepted_connections, is_port_taken
 from agent.base.advice import Message, Text, command, ctl, systemctl
-from agent.base.disks import STATE_DISK, SYSTEM_DISK
+from agent.base.disks import Disks
 from agent.base.errors import DependencyFailed, Forbidden, NotFound, TimedOut, Unavailable
 from agent.cluster.etcd_certificates import RELOAD_FILE
 from agent.cluster.etcd_settings import DATA_LINK, DATABASE_FILE, NEW_MEMBER_FILE, SETTINGS_FILE, LocalMember
@@ -39,7 +39,8 @@ class EtcdUnit:
     The configuration file changes only while the unit is stopped. So it is always that of the running member.
     """
 
-    def __init__(self, state: Path, units: UnitManager, binary: Path) -> None:
+    def __init__(self, disks: Disks, state: Path, units: UnitManager, binary: Path) -> None:
+        self._disks = disks
         self._settings_file = state / SETTINGS_FILE
         self._units = units
         self._binary = binary
@@ -54,19 +55,20 @@ class EtcdUnit:
         await self.require_binary()
         if await self.read_settings() != settings:
             await self._run_job(JobType.STOP)
-            await prepare_in_thread(lambda: self._write(settings, fresh=fresh))
+            await prepare_in_thread(self._disks, lambda: self._write(settings, fresh=fresh))
         await self._run_job(JobType.START)
 
     async def mark_initialized(self) -> None:
         """Note that the member has data. From now on it does not start without them."""
         mark = self._settings_file.with_name(NEW_MEMBER_FILE)
-        if await prepare_in_thread(mark.exists):  # On a frozen file system, unlink(2) blocks even without a file.
-            await prepare_in_thread(lambda: mark.unlink(missing_ok=True))
+        # On a frozen file system, unlink(2) blocks even without a file.
+        if await prepare_in_thread(self._disks, mark.exists):
+            await prepare_in_thread(self._disks, lambda: mark.unlink(missing_ok=True))
 
     async def read_revoked(self) -> set[str]:
         """Return the heads whose revoked signatures the member may still accept. Empty if they are not known."""
         mark = self._settings_file.with_name(RELOAD_FILE)
-        return set((await prepare_in_thread(lambda: _read_text(mark)) or "").split())
+        return set((await prepare_in_thread(self._disks, lambda: _read_text(mark)) or "").split())
 
     async def close_peer_connections(self, member: LocalMember) -> None:
         """End all connections to the peer port, unless the member has stopped since the last revocation.
@@ -74,29 +76,29 @@ class EtcdUnit:
         A reload of the unit does this, and the other members connect again at once. Raises Unavailable.
         """
         mark = self._settings_file.with_name(RELOAD_FILE)
-        if not await prepare_in_thread(mark.exists):
+        if not await prepare_in_thread(self._disks, mark.exists):
             return
         list_connections = partial(accepted_connections, member.address, member.peer_port)
-        before = await prepare_in_thread(list_connections)
+        before = await prepare_in_thread(self._disks, list_connections)
         with contextlib.suppress(Unavailable):  # Only the result counts: `ss --kill` also fails without an error.
             await self._run_job(JobType.RELOAD)
-        if before & await prepare_in_thread(list_connections):
+        if before & await prepare_in_thread(self._disks, list_connections):
             log.warning("Database member restarted, to end the connections of an evicted head")
             await self._run_job(JobType.STOP)
             await self._run_job(JobType.START)
-        await prepare_in_thread(lambda: mark.unlink(missing_ok=True))
+        await prepare_in_thread(self._disks, lambda: mark.unlink(missing_ok=True))
 
     async def stop(self) -> None:
         """Stop the member, and remove its configuration so that nothing starts it. Raises Unavailable."""
-        if await prepare_in_thread(self._settings_file.exists):
+        if await prepare_in_thread(self._disks, self._settings_file.exists):
             try:
                 await self._run_job(JobType.STOP)
             finally:  # During a shutdown systemd accepts no jobs.
-                await prepare_in_thread(self._remove_files)
+                await prepare_in_thread(self._disks, self._remove_files)
 
     async def read_settings(self) -> str | None:
         """Return the configuration of the running member. None if it was stopped."""
-        return await prepare_in_thread(lambda: _read_text(self._settings_file))
+        return await prepare_in_thread(self._disks, lambda: _read_text(self._settings_file))
 
     def _write(self, settings: str, *, fresh: bool) -> None:
         data = Path(json.loads(settings)["data-dir"])
@@ -116,9 +118,9 @@ class EtcdUnit:
 
     async def require_binary(self) -> None:
         """Raises Unavailable (`no-etcd`), with the commands that install it, if there is no etcd to run."""
-        if await SYSTEM_DISK.run(os.access, self._binary, os.X_OK):
+        if await self._disks.system.run(os.access, self._binary, os.X_OK):
             return
-        if await SYSTEM_DISK.run(os.path.exists, "/etc/debian_version"):
+        if await self._disks.system.run(os.path.exists, "/etc/debian_version"):
             todo = Message.of(command("apt-get", "install", "etcd-server").then(systemctl("mask", "--now", "etcd")))
         else:
             todo = Message("install etcd 3.4 or newer as {}, or set [etcd] binary to its path", self._binary)
@@ -129,7 +131,7 @@ class EtcdUnit:
     async def start_problem(self, member: LocalMember) -> Text | None:
         """Return why etcd could not open the ports of this member. None if it could."""
         for key, port in (("client_port", member.client_port), ("peer_port", member.peer_port)):
-            if await SYSTEM_DISK.run(is_port_taken, member.address, port):
+            if await self._disks.system.run(is_port_taken, member.address, port):
                 return Message(
                     "another program uses port {}, which etcd needs. Stop that program (`{}` names it), or set another "
                     "[etcd] {}, run `{}` and restart the agent",
@@ -143,7 +145,7 @@ class EtcdUnit:
     async def installed_version(self) -> str:
         """Return the version of the program, which may be newer than the running member. Empty if it is not known."""
         try:
-            status = await SYSTEM_DISK.run(self._binary.stat)
+            status = await self._disks.system.run(self._binary.stat)
             if self._installed[0] != (identity := (status.st_ino, status.st_ctime_ns)):
                 process = await asyncio.create_subprocess_exec(self._binary, "--version", stdout=subprocess.PIPE)
                 output = (await process.communicate())[0].decode(errors="replace")
@@ -173,7 +175,9 @@ class EtcdUnit:
         if result != "done":
             raise Unavailable(Message("{}: systemd says {}: {}", failure, result, look))
         if verb is JobType.STOP:
-            await prepare_in_thread(lambda: self._settings_file.with_name(RELOAD_FILE).unlink(missing_ok=True))
+            await prepare_in_thread(
+                self._disks, lambda: self._settings_file.with_name(RELOAD_FILE).unlink(missing_ok=True)
+            )
 
 
 def _read_text(path: Path) -> str | None:
@@ -182,7 +186,7 @@ def _read_text(path: Path) -> str | None:
     return None
 
 
-async def prepare_in_thread(work: Callable[[], T]) -> T:
+async def prepare_in_thread(disks: Disks, work: Callable[[], T]) -> T:
     """Run blocking work on the files of etcd. Raises Unavailable for an OSError, and if the disk hangs."""
 
     def name_file() -> T:
@@ -192,4 +196,4 @@ async def prepare_in_thread(work: Callable[[], T]) -> T:
             place = f"{err.filename}: " if err.filename else ""
             raise Unavailable(f"cannot prepare the database: {place}{err.strerror}") from err
 
-    return await STATE_DISK.attempt("prepare the database", name_file)
+    return await disks.state.attempt("prepare the database", name_file)

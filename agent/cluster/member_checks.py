@@ -7,7 +7,7 @@ from collections.abc import Callable, Sequence
 
 from agent.base import durable_files
 from agent.base.advice import Text
-from agent.base.disks import STATE_DISK
+from agent.base.disks import Disks
 from agent.base.errors import AgentError, Unavailable
 from agent.cluster.bolt_file import read_applied_index
 from agent.cluster.etcd_settings import DATABASE_FILE, LocalMember
@@ -26,7 +26,8 @@ VERSION_FILE = "last-version"
 class MemberChecks:
     """A problem is a sentence with what to do, or None. `cluster_version` is a version such as 3.5, or empty."""
 
-    def __init__(self, client: EtcdClient, unit: EtcdUnit) -> None:
+    def __init__(self, disks: Disks, client: EtcdClient, unit: EtcdUnit) -> None:
+        self._disks = disks
         self._client = client
         self._unit = unit
         self._saved_version: tuple[LocalMember, str] | None = None
@@ -43,7 +44,7 @@ class MemberChecks:
     async def start_problem(self, member: LocalMember, cluster_version: str) -> Text | None:
         """Return why a member with data must not start."""
         try:
-            previous = await STATE_DISK.run((member.data_directory / VERSION_FILE).read_text, "ascii")
+            previous = await self._disks.state.run((member.data_directory / VERSION_FILE).read_text, "ascii")
         except (OSError, UnicodeDecodeError):
             previous = ""
         installed = await self._unit.installed_version()
@@ -56,7 +57,7 @@ class MemberChecks:
         if self._saved_version != (member, status.version):
             with contextlib.suppress(Unavailable):  # The check of the disk reports this, and the next pass tries again.
                 path = member.data_directory / VERSION_FILE
-                await STATE_DISK.run(durable_files.write_atomically, path, status.version.encode())
+                await self._disks.state.run(durable_files.write_atomically, path, status.version.encode())
                 self._saved_version = member, status.version
         installed = await self._unit.installed_version()
         if installed == status.version:
@@ -71,7 +72,7 @@ class MemberChecks:
         """
         voters = [one for one in listed if not one.learner]
         with contextlib.suppress(OSError, ValueError, AgentError):
-            applied = await STATE_DISK.run(read_applied_index, member.data_directory / DATABASE_FILE)
+            applied = await self._disks.state.run(read_applied_index, member.data_directory / DATABASE_FILE)
             await flush_log(self._client)  # In the same history, this entry comes after the applied one.
             found = await self._client.statuses([one for one in voters if one.name != member.uid])
             return len(found) >= quorum_size(len(voters)) and all(one.raft_index < applied for one in found.values())
@@ -84,6 +85,8 @@ class MemberChecks:
         if own is None or own.learner:
             return False
         if own not in self._lacks_vote and status is not None and not status.learner:
-            is_learner = await STATE_DISK.run(is_raft_learner, member().data_directory, own.id, status.raft_index)
+            is_learner = await self._disks.state.run(
+                is_raft_learner, member().data_directory, own.id, status.raft_index
+            )
             self._lacks_vote = {} if is_learner is None else {own: is_learner}
         return self._lacks_vote.get(own, False)

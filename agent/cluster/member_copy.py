@@ -15,7 +15,7 @@ from pathlib import Path
 import aiohttp
 from typing_extensions import override
 
-from agent.base.disks import STATE_DISK
+from agent.base.disks import Disks
 from agent.base.environment import Clock
 from agent.base.errors import AgentError, Unavailable
 from agent.cluster.bolt_file import read_applied_index
@@ -77,30 +77,32 @@ class _SocketClient(EtcdClient):
 
 
 @contextlib.asynccontextmanager
-async def open_member_copy(binary: Path, data: Path, scratch: Path, clock: Clock) -> AsyncIterator[EtcdClient]:
+async def open_member_copy(
+    disks: Disks, binary: Path, data: Path, scratch: Path, clock: Clock
+) -> AsyncIterator[EtcdClient]:
     """Return a client that reads all that the member in `data` knows to be committed. Raises Unavailable.
 
     `data` is not changed. The directory `scratch` is created and removed, and only the agent's user can enter it.
     """
     async with contextlib.AsyncExitStack() as stack:
         try:
-            client = await stack.enter_async_context(_open_copy(binary, data, scratch, clock, with_log=True))
+            client = await stack.enter_async_context(_open_copy(disks, binary, data, scratch, clock, with_log=True))
         except _MemberRemoved:  # Its database has all entries before the removal, because etcd applies them in order.
-            client = await stack.enter_async_context(_open_copy(binary, data, scratch, clock, with_log=False))
+            client = await stack.enter_async_context(_open_copy(disks, binary, data, scratch, clock, with_log=False))
         yield client
 
 
 @contextlib.asynccontextmanager
 async def _open_copy(
-    binary: Path, data: Path, scratch: Path, clock: Clock, *, with_log: bool
+    disks: Disks, binary: Path, data: Path, scratch: Path, clock: Clock, *, with_log: bool
 ) -> AsyncIterator[EtcdClient]:
     async with contextlib.AsyncExitStack() as stack:
-        stack.push_async_callback(STATE_DISK.run, partial(shutil.rmtree, scratch, ignore_errors=True))
+        stack.push_async_callback(disks.state.run, partial(shutil.rmtree, scratch, ignore_errors=True))
         try:
-            await STATE_DISK.run(_copy, data, scratch, with_log=with_log)
-            directory = await STATE_DISK.run(os.open, scratch, os.O_PATH)
+            await disks.state.run(_copy, data, scratch, with_log=with_log)
+            directory = await disks.state.run(os.open, scratch, os.O_PATH)
             stack.callback(os.close, directory)
-            with await STATE_DISK.run((scratch / _LOG_FILE).open, "wb") as log:
+            with await disks.state.run((scratch / _LOG_FILE).open, "wb") as log:
                 options = (f"--{name}={value}" for name, value in _OPTIONS.items())
                 process = await asyncio.create_subprocess_exec(
                     binary, *options, cwd=scratch, env=_ENVIRONMENT, stdout=log, stderr=log
@@ -113,7 +115,7 @@ async def _open_copy(
         # The path of a socket has at most 107 bytes, and the state directory may be anywhere.
         client = _SocketClient(f"/proc/self/fd/{directory}/{_CLIENT_SOCKET}", clock)
         stack.push_async_callback(client.close)
-        await _wait_until_ready(client, process, scratch / _LOG_FILE, clock)
+        await _wait_until_ready(disks, client, process, scratch / _LOG_FILE, clock)
         yield client
 
 
@@ -140,7 +142,9 @@ def _copy(data: Path, scratch: Path, *, with_log: bool) -> None:
             shutil.copyfile(file, wal / file.name)
 
 
-async def _wait_until_ready(client: EtcdClient, process: asyncio.subprocess.Process, log: Path, clock: Clock) -> None:
+async def _wait_until_ready(
+    disks: Disks, client: EtcdClient, process: asyncio.subprocess.Process, log: Path, clock: Clock
+) -> None:
     ends = clock.monotonic() + START_TIMEOUT
     while process.returncode is None:
         with contextlib.suppress(AgentError):
@@ -149,7 +153,7 @@ async def _wait_until_ready(client: EtcdClient, process: asyncio.subprocess.Proc
         if clock.monotonic() > ends:
             raise Unavailable(f"etcd does not answer within {START_TIMEOUT:g} s")
         await asyncio.sleep(RETRY_DELAY)
-    last_words = await STATE_DISK.run(_read_last_words, log)
+    last_words = await disks.state.run(_read_last_words, log)
     kind = _MemberRemoved if last_words.endswith("removed all voters") else Unavailable
     raise kind(f"etcd ends with status {process.returncode}{last_words}")
 

@@ -15,7 +15,7 @@ import structlog
 from msgspec.structs import replace
 
 from agent.base.advice import Message, Text, command, ctl
-from agent.base.disks import STATE_DISK
+from agent.base.disks import Disks
 from agent.base.environment import Clock
 from agent.base.errors import AgentError, Unavailable
 from agent.cluster.cross_signatures import CrossSignatures
@@ -67,6 +67,7 @@ class MemberSupervisor:
 
     def __init__(
         self,
+        disks: Disks,
         config: Config,
         directory: MembershipDirectory,
         membership: Membership,
@@ -79,6 +80,7 @@ class MemberSupervisor:
         peers: PinnedCaClient,
         clock: Clock,
     ) -> None:
+        self._disks = disks
         self.wake_event = asyncio.Event()
         """Starts the next pass."""
         self.problem: Text | None = None
@@ -89,9 +91,9 @@ class MemberSupervisor:
         self._membership = membership
         self._client = client
         self._unit = unit
-        self._checks = MemberChecks(client, unit)
+        self._checks = MemberChecks(disks, client, unit)
         self._peer_files = peer_files
-        self._signatures = CrossSignatures(self._uid, directory.path / "signatures.json", peer_files, peers)
+        self._signatures = CrossSignatures(disks, self._uid, directory.path / "signatures.json", peer_files, peers)
         self._identity = identity
         self._registry = registry
         self._store = store
@@ -252,7 +254,7 @@ class MemberSupervisor:
             own,
             peer_url=self._possible_peer_url(),
             has_member_directory=bool(self._membership.member),
-            has_data=own is not None and bool(own.name) and await prepare_in_thread(self._local_member().has_data),
+            has_data=own is not None and bool(own.name) and await self._has_data(),
             is_lost=is_silent or await self._checks.lacks_listed_vote(self._local_member, own, status),
             is_leaving=self._is_leaving,
         )
@@ -295,7 +297,7 @@ class MemberSupervisor:
         name = f"{own.id:x}"
         if name != self._membership.member:
             await self._unit.stop()
-            await STATE_DISK.run(self._directory.remove_member_data)
+            await self._disks.state.run(self._directory.remove_member_data)
             await self._save_member_name(name)
         peers = {member.name or f"{member.id:x}": member.peer_urls[0] for member in listed if member is not own}
         await self._unit.run(render_settings(self._local_member(), name, peers), fresh=True)
@@ -314,7 +316,7 @@ class MemberSupervisor:
         self._update_endpoints()
 
     async def _run_existing_member(self) -> None:
-        if bool(self._membership.member) and await prepare_in_thread(self._local_member().has_data):
+        if bool(self._membership.member) and await self._has_data():
             await self._run_member(self._local_member(), await self.cluster.status(self._client_url))
         elif self._membership.member:
             self.problem = _NO_DATA
@@ -395,6 +397,9 @@ class MemberSupervisor:
             self._unresponsive_since = self._outdated_url = None
             self._update_endpoints()
 
+    async def _has_data(self) -> bool:
+        return await prepare_in_thread(self._disks, self._local_member().has_data)
+
     async def _save_membership(self, membership: Membership) -> None:
-        await prepare_in_thread(lambda: self._directory.write(membership))
+        await prepare_in_thread(self._disks, lambda: self._directory.write(membership))
         self._membership = membership

@@ -17,7 +17,7 @@ import msgspec
 import structlog
 
 from agent.base.advice import Message, ctl
-from agent.base.disks import STATE_DISK
+from agent.base.disks import Disks
 from agent.base.environment import Clock
 from agent.base.errors import AgentError, Conflict, Forbidden, NotFound, PreconditionFailed, TimedOut, Unavailable
 from agent.base.formatting import rfc3339
@@ -54,6 +54,7 @@ class MembershipManager:
 
     def __init__(
         self,
+        disks: Disks,
         directories: MembershipDirectories,
         current: Membership,
         store: RecordStore,
@@ -71,6 +72,7 @@ class MembershipManager:
 
         `check_not_copy` raises Conflict if another machine answers as the head with this record.
         """
+        self._disks = disks
         self._directories = directories
         self._current = current
         self._store = store
@@ -96,16 +98,16 @@ class MembershipManager:
 
     async def pause_writes_if_joining(self) -> None:
         """Refuse writes if a restart interrupted a join. Call this before the agent serves requests."""
-        directory = await STATE_DISK.run(self._directories.pending)
-        if directory is not None and (await STATE_DISK.run(directory.read)).join is not None:
+        directory = await self._disks.state.run(self._directories.pending)
+        if directory is not None and (await self._disks.state.run(directory.read)).join is not None:
             await self._database.pause_writes(_JOINING_MESSAGE)
 
     async def resume(self) -> None:
         """Continue the change that a restart interrupted."""
-        directory = await STATE_DISK.run(self._directories.pending)
+        directory = await self._disks.state.run(self._directories.pending)
         if directory is None:
             return
-        attempt, steps = (await STATE_DISK.run(directory.read)).join, StepLog()
+        attempt, steps = (await self._disks.state.run(directory.read)).join, StepLog()
         log.warning("Change of membership was interrupted: the agent continues it", joining=attempt is not None)
         if attempt is not None:
             self.joining_url = next(iter(attempt.heads.values())).url
@@ -123,11 +125,11 @@ class MembershipManager:
             await self._database.pause_writes("this head moves its records to etcd: try again in a few seconds")
             try:
                 records = await read_all_records(self._store)
-                directory = await STATE_DISK.run(self._directories.create, Membership(ETCD))
+                directory = await self._disks.state.run(self._directories.create, Membership(ETCD))
                 membership = await self._database.create_etcd(directory, records)
                 await self._database.create_sqlite(directory.records_path, records)
-                await STATE_DISK.run(directory.write, membership)
-                await STATE_DISK.run(self._directories.switch, directory)
+                await self._disks.state.run(directory.write, membership)
+                await self._disks.state.run(self._directories.switch, directory)
             except Exception:
                 self._database.resume_writes()
                 raise
@@ -198,11 +200,11 @@ class MembershipManager:
             endpoints.pop(uid, None)
             attempt = JoinAttempt(parameters.token, msgspec.to_builtins(request), endpoints, info.cluster)
             membership = Membership(ETCD, cluster.etcd, join=attempt)
-            directory = await STATE_DISK.run(self._directories.create, membership)
+            directory = await self._disks.state.run(self._directories.create, membership)
             if self._checks.has_own_objects(info) and not parameters.force:
                 with steps.record("keep this head's objects for the cluster"):
                     await self._database.create_sqlite(directory.own_objects_path, await read_all_records(self._store))
-            await STATE_DISK.run(self._directories.begin_change, directory)
+            await self._disks.state.run(self._directories.begin_change, directory)
         except BaseException:
             self._database.resume_writes()
             raise
@@ -230,7 +232,7 @@ class MembershipManager:
                 return uid, await self._client.join(endpoint, attempt.token, request, uid)
             except AgentError as err:
                 if not isinstance(err, Unavailable | TimedOut) and err.code != "removing":
-                    await STATE_DISK.run(self._directories.abandon_change)
+                    await self._disks.state.run(self._directories.abandon_change)
                     raise
                 log.debug("Join has no answer yet", peer=uid, reason=err.reason)
                 step.result = f"no answer yet: {err.reason}"
@@ -251,8 +253,8 @@ class MembershipManager:
         with steps.record("back up the database"):
             await self.load_newest_records()
             await self._backups.create()
-        directory = await STATE_DISK.run(self._directories.create, Membership(leaving=True))
-        await STATE_DISK.run(self._directories.begin_change, directory)
+        directory = await self._disks.state.run(self._directories.create, Membership(leaving=True))
+        await self._disks.state.run(self._directories.begin_change, directory)
         return await self._run_in_background(self._finish_leave(directory, steps), steps)
 
     async def _finish_leave(self, directory: MembershipDirectory, steps: StepLog) -> LeaveResult:
@@ -268,7 +270,7 @@ class MembershipManager:
                     await self._copy_records(directory, cluster)
                     with steps.record("leave the list of heads"):
                         await self._delete_own_record()
-                elif not await STATE_DISK.run(directory.records_path.exists):
+                elif not await self._disks.state.run(directory.records_path.exists):
                     await self._copy_records(directory, cluster)
                 break
             except Unavailable as err:
@@ -311,11 +313,11 @@ class MembershipManager:
         with self._backups.exclusive("continue alone"):
             origin = await self.load_newest_records()
             backup, others = await self._backups.write(), self._checks.other_heads()
-            directory = await STATE_DISK.run(self._directories.create, Membership())
+            directory = await self._disks.state.run(self._directories.create, Membership())
             count = await self._copy_records(directory, uuid4().hex, lost=others)
             self._checks.check_recovery()  # If the quorum is back, the copy lacks what was acknowledged meanwhile.
             await self._abort_change()  # A leave would wait for the quorum for ever.
-            await STATE_DISK.run(self._directories.switch, directory)
+            await self._disks.state.run(self._directories.switch, directory)
             await self._database.pause_writes("this head continues alone: try again in a few seconds")
         log.warning(
             "Database recovered: this head continues alone, in a new cluster",
@@ -338,8 +340,8 @@ class MembershipManager:
             try:
                 if records:
                     await self._database.create_sqlite(directory.records_path, records)
-                await STATE_DISK.run(directory.write, membership)
-                return await STATE_DISK.run(self._directories.switch, directory)
+                await self._disks.state.run(directory.write, membership)
+                return await self._disks.state.run(self._directories.switch, directory)
             except Unavailable as err:
                 if err.reason != logged:
                     log.error("Change of membership failed", reason=err.reason, todo="fix this; the agent tries again")
@@ -353,7 +355,7 @@ class MembershipManager:
         if self._task is not None:
             self._task.cancel()
             await asyncio.wait([self._task])
-            await STATE_DISK.run(self._directories.abandon_change)
+            await self._disks.state.run(self._directories.abandon_change)
             self._end_change()
 
     async def _run_in_background(self, work: Coroutine[Any, Any, T], steps: StepLog) -> T:

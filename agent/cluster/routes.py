@@ -7,7 +7,7 @@ from collections.abc import Callable
 import msgspec.structs
 
 from agent import __version__
-from agent.base.disks import STATE_DISK
+from agent.base.disks import Disks
 from agent.base.errors import Forbidden
 from agent.base.forms import normalize_url
 from agent.cluster.join_client import JoinParameters
@@ -31,6 +31,7 @@ from agent.web.router import Route, RouteAccess
 @Route("GET", "/head/peerurl", RouteAccess.PUBLIC, parameters=("uid",), data=ClusterInfo)
 async def show_cluster_info(
     request: RequestContext,
+    disks: Disks,
     etcd: MemberSupervisor | None,
     store: RecordStore,
     identity: Callable[[], HeadIdentity],
@@ -44,7 +45,7 @@ async def show_cluster_info(
     each other's CA yet.
     """
     own, uid = identity(), request.query_param("uid")
-    signature = await STATE_DISK.run(etcd.cross_sign_ca, uid) if etcd is not None and uid else None
+    signature = await disks.state.run(etcd.cross_sign_ca, uid) if etcd is not None and uid else None
     return Result(
         ClusterInfo(
             uid=own.uid,
@@ -139,6 +140,7 @@ async def make_backup(
 
 
 def routes(
+    disks: Disks,
     membership: MembershipManager,
     heads: HeadService,
     join_server: JoinServer,
@@ -153,7 +155,7 @@ def routes(
 ) -> list[Route]:
     """Return the routes of the membership. `run_id` identifies this run of the agent."""
     return [
-        show_cluster_info.bind(etcd, store, identity, members, run_id, live),
+        show_cluster_info.bind(disks, etcd, store, identity, members, run_id, live),
         show_join_info.bind(join_server),
         add_head.bind(join_server),
         join.bind(membership),

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import structlog
 
-from agent.base.disks import STATE_DISK
+from agent.base.disks import Disks
 from agent.base.errors import Conflict, Unavailable
 from agent.cluster.ca_files import CaFiles
 from agent.cluster.clone_guard import CloneGuard
@@ -31,14 +31,15 @@ from agent.records.record_store import ETCD
 from agent.records.sqlite.sqlite_errors import DatabaseDamaged
 from agent.records.sqlite.store import SqliteStore
 from agent.systemd.units import UnitManager
+from agent.tls.server_tls import ServerTls
 
 log = structlog.get_logger()
 
 
 async def open_membership(
     runtime: Runtime, units: UnitManager, certificate: CertificateService
-) -> tuple[DatabaseManager, HeadRegistry]:
-    """Return the open database, and the heads in it.
+) -> tuple[DatabaseManager, HeadRegistry, ServerTls | None]:
+    """Return the open database, the heads in it, and the TLS contexts if this head has a certificate.
 
     Raises ConfigError if the configuration contradicts the membership, Unavailable if the disk fails, and Conflict if
     this machine is a copy of a running head.
@@ -46,8 +47,10 @@ async def open_membership(
     config, clock, identity = runtime.live.config, runtime.clock, certificate.identity
     state, members = config.state.directory, lambda: registry.members
     memberships = MembershipDirectories(state)
-    directory, membership = await _read_membership(memberships, state, is_disk_full=certificate.renewer is None)
-    unit, peer_files = EtcdUnit(state, units, config.etcd.binary), PeerTlsFiles(state)
+    directory, membership = await _read_membership(
+        runtime.disks, memberships, state, is_disk_full=certificate.renewer is None
+    )
+    unit, peer_files = EtcdUnit(runtime.disks, state, units, config.etcd.binary), PeerTlsFiles(state)
     tls = _site_tls(config, membership) if config.etcd.endpoints else HeadsTlsProvider(identity, members, clock.now)
     client = None
     etcd: MemberSupervisor | None = None
@@ -62,16 +65,17 @@ async def open_membership(
         )
         runtime.stack.push_async_callback(client.close)
         opening = EtcdStore.open(
-            client, config.head.uid, clock, directory.records_path, runtime.loops, backups=state / "backups", wait=0.0,
+            runtime.disks, client, config.head.uid, clock, directory.records_path, runtime.loops,
+            backups=state / "backups", wait=0.0,
             must_flush=lambda: etcd is not None and etcd.cluster.may_have_two_voters,
         )  # fmt: skip
         store = await runtime.stack.enter_async_context(opening)
     else:
         await unit.stop()  # An interrupted change of the membership may have started etcd.
         store = await runtime.stack.enter_async_context(
-            SqliteStore.open(directory.records_path, backups=state / "backups")
+            SqliteStore.open(runtime.disks, directory.records_path, backups=state / "backups")
         )
-    await STATE_DISK.run(memberships.remove_unused)
+    await runtime.disks.state.run(memberships.remove_unused)
 
     clone_guard = CloneGuard(runtime, identity, members)
     registry: HeadRegistry = HeadRegistry(
@@ -81,33 +85,45 @@ async def open_membership(
         registry.on_change(lambda known: loop.remember_addresses(known.addresses_by_host))
     if client is not None and not config.etcd.endpoints:
         etcd = MemberSupervisor(
-            config, directory, membership, client, unit, peer_files, identity, registry, store,
+            runtime.disks, config, directory, membership, client, unit, peer_files, identity, registry, store,
             PinnedCaClient(clock), clock,
         )  # fmt: skip
 
     await _load_heads(registry)  # In a cluster, this reads the copy on the disk: etcd needs the addresses of the heads.
     if etcd is not None:
-        await _start_member(config, etcd, unit, clone_guard)
+        await _start_member(runtime.disks, config, etcd, unit, clone_guard)
     if isinstance(store, EtcdStore):
         await store.wait_for_quorum()
         with contextlib.suppress(Unavailable):
             await registry.load()
-    await certificate.enable_tls(registry)
+    server_tls = await certificate.enable_tls(registry)
     if etcd is not None:
         clone_guard.watch()
     database = DatabaseManager(
-        config, memberships, directory, membership, store, unit, peer_files, tls, identity, clock, client, etcd
+        runtime.disks,
+        config,
+        memberships,
+        directory,
+        membership,
+        store,
+        unit,
+        peer_files,
+        tls,
+        identity,
+        clock,
+        client,
+        etcd,
     )
-    return database, registry
+    return database, registry, server_tls
 
 
 async def _read_membership(
-    memberships: MembershipDirectories, state: Path, *, is_disk_full: bool
+    disks: Disks, memberships: MembershipDirectories, state: Path, *, is_disk_full: bool
 ) -> tuple[MembershipDirectory, Membership]:
     """`is_disk_full` means that the certificate could not be written. Then a first start works without a database."""
     try:
-        directory = await STATE_DISK.run(memberships.current)
-        return directory, await STATE_DISK.run(directory.read)
+        directory = await disks.state.run(memberships.current)
+        return directory, await disks.state.run(directory.read)
     except Unavailable:
         if not (is_disk_full and memberships.is_first_start):
             raise
@@ -136,12 +152,14 @@ async def _load_heads(registry: HeadRegistry) -> None:
         log.error("Database cannot be used", reason=err.reason, todo=todo)
 
 
-async def _start_member(config: Config, etcd: MemberSupervisor, unit: EtcdUnit, clone_guard: CloneGuard) -> None:
+async def _start_member(
+    disks: Disks, config: Config, etcd: MemberSupervisor, unit: EtcdUnit, clone_guard: CloneGuard
+) -> None:
     try:
         await clone_guard.check()
     except Conflict:
         await unit.stop()  # It has the member id of the original.
         raise
-    if await STATE_DISK.run(CaFiles(config.state.directory, config.head.uid).read_former):
+    if await disks.state.run(CaFiles(config.state.directory, config.head.uid).read_former):
         await unit.stop()  # It may still trust the former CA.
     await etcd.start()

@@ -21,6 +21,7 @@ class Upgrade(Feature, frozen=True, kw_only=True):
 async def build_upgrade(runtime: Runtime, database: DatabaseManager, registry: HeadRegistry) -> Upgrade:
     """Look for old databases, and add their objects if that is possible at once."""
     records = UpgradedRecords(
+        runtime.disks,
         runtime.live.config,
         database.store,
         database.membership_directory,

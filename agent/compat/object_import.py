@@ -9,7 +9,7 @@ from pathlib import Path
 
 import structlog
 
-from agent.base.disks import STATE_DISK
+from agent.base.disks import Disks
 from agent.records.file_references import find_record_references
 from agent.records.record import OBJECT_KINDS, Record
 from agent.records.record_store import ABSENT, Put, RecordStore, split_into_commits
@@ -20,9 +20,9 @@ log = structlog.get_logger()
 _MAX_NAME = 255
 
 
-async def read_objects(path: Path) -> list[Record]:
+async def read_objects(disks: Disks, path: Path) -> list[Record]:
     """Return the objects in a database file. Raises InvalidValue or Unavailable."""
-    rows = (await STATE_DISK.run(archive.read, path)).rows
+    rows = (await disks.state.run(archive.read, path)).rows
     return [row.record for row in rows if row.record.kind in OBJECT_KINDS]
 
 

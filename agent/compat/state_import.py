@@ -15,7 +15,7 @@ import msgspec
 import structlog
 
 from agent.base.advice import Message, Text, ctl
-from agent.base.disks import STATE_DISK
+from agent.base.disks import Disks
 from agent.base.durable_files import fsync_path, write_atomically
 from agent.base.errors import Unavailable
 from agent.cluster.directories import DIRECTORIES, Membership, MembershipDirectories, MembershipDirectory
@@ -41,16 +41,16 @@ _UNFINISHED_CHANGES: dict[str, Text] = {
 }
 
 
-async def import_old_state(config: Config, units: UnitManager) -> None:
+async def import_old_state(disks: Disks, config: Config, units: UnitManager) -> None:
     """Take over what the first release stored, if there is any. Call this first. Raises Unavailable."""
     state = config.state.directory
     try:
-        directory = await STATE_DISK.run(_prepare, state, config.retired.path)
+        directory = await disks.state.run(_prepare, state, config.retired.path)
         if directory is not None:
             with contextlib.suppress(Unavailable):  # The start of the member stops the old one too.
-                await EtcdUnit(state, units, config.etcd.binary).stop()
-            await STATE_DISK.run(_finish, state, directory)
-        await STATE_DISK.run(import_ca, state)
+                await EtcdUnit(disks, state, units, config.etcd.binary).stop()
+            await disks.state.run(_finish, state, directory)
+        await disks.state.run(import_ca, state)
     except OSError as err:
         raise Unavailable(
             f"cannot import the earlier version's state: {err.filename or state}: {err.strerror}. Nothing is lost: "

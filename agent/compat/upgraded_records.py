@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import cast
 
 from agent.base.advice import Message, Text, command, ctl
-from agent.base.disks import STATE_DISK
+from agent.base.disks import Disks
 from agent.base.environment import Clock
 from agent.base.errors import AgentError, Conflict, NotFound, PreconditionFailed, Unavailable
 from agent.cluster.directories import MembershipDirectory
@@ -39,6 +39,7 @@ _FIRST_VERSION = "0.2.0"
 class UpgradedRecords:
     """As an `ObjectSource` it has no objects, and fails while the database lacks some that exist elsewhere."""
 
+    disks: Disks
     config: Config
     store: RecordStore
     directory: MembershipDirectory
@@ -54,11 +55,13 @@ class UpgradedRecords:
     async def start(self) -> None:
         """Look for old databases, and do what is possible at once."""
         own = self.directory.own_objects_path
-        ignored = await STATE_DISK.run(find_ignored_databases, self.config.state.directory, self.config.retired.path)
-        self._files = [*([own] if await STATE_DISK.run(own.exists) else []), *ignored]
+        ignored = await self.disks.state.run(
+            find_ignored_databases, self.config.state.directory, self.config.retired.path
+        )
+        self._files = [*([own] if await self.disks.state.run(own.exists) else []), *ignored]
         with contextlib.suppress(AgentError):  # The loop tries again, and reports it.
             await self.reconcile()
-        self.unlisted_tokens_end = await STATE_DISK.run(find_unlisted_tokens_end, self.config.state.directory)
+        self.unlisted_tokens_end = await self.disks.state.run(find_unlisted_tokens_end, self.config.state.directory)
         self.store.on_change(lambda kinds: self.changed.set() if self._files or Kind.HEAD in kinds else None)
 
     async def reconcile(self) -> None:
@@ -106,17 +109,17 @@ class UpgradedRecords:
     async def _waiting_files(self) -> Sequence[Path]:
         if self._files:
             state, files = self.config.state.directory, self._files
-            self._files = await STATE_DISK.run(
+            self._files = await self.disks.state.run(
                 lambda: [path for path in files if path.exists() and not old_files.is_put_away(state, path)]
             )
         return self._files
 
     async def _add_objects(self, path: Path) -> None:
         if path == self.directory.own_objects_path:
-            await add_objects(self.store, await read_objects(path), path, self.config.head.uid)
-            await STATE_DISK.run(remove_database, path)
+            await add_objects(self.store, await read_objects(self.disks, path), path, self.config.head.uid)
+            await self.disks.state.run(remove_database, path)
         else:
-            await take_over(self.store, self.config.state.directory, path, self.config.head.uid)
+            await take_over(self.disks, self.store, self.config.state.directory, path, self.config.head.uid)
 
     async def _problems(self) -> list[tuple[Text, Text, list[str]]]:
         """Return why the database lacks objects, each with the next step, and the files or heads that have them."""

@@ -26,6 +26,7 @@ from agent.copies.sources import Sources
 from agent.copies.spares import Spares
 from agent.feature import Feature, Runtime
 from agent.files.build import Files
+from agent.files.file_store import FileStore
 from agent.heads.build import Heads
 from agent.peers.client import HttpPeerClient
 from agent.peers.head_registry import HeadRegistry
@@ -33,12 +34,13 @@ from agent.records.record_store import RecordStore
 
 
 class CopyRecords(NamedTuple):
-    """What this head knows about its copies. The search for unused files needs `kept`, so this is built before it."""
+    """What this head knows about its copies. The files need `kept` and `spares`, so this is built before them."""
 
     catalog: Catalog
     checker: Checker
     parts: Parts
     kept: KeptFiles
+    spares: Spares
 
 
 class Copies(Feature, frozen=True, kw_only=True):
@@ -51,14 +53,16 @@ class Copies(Feature, frozen=True, kw_only=True):
     inventory: CopyInventory
 
 
-def build_copy_records(runtime: Runtime, store: RecordStore) -> CopyRecords:
+def build_copy_records(runtime: Runtime, store: RecordStore, file_store: FileStore) -> CopyRecords:
     """Build what needs only the records and the disk."""
     config = runtime.live.config
     root, state = config.files.root, config.state.directory
-    catalog, parts = Catalog(store, root), Parts(root, config.head.uid)
-    checks = Checker(root, JsonStateFile(state / checker.STATE_FILE), runtime.clock)
-    kept = KeptFiles(catalog, checks, parts, JsonStateFile(state / kept_files.STATE_FILE), runtime.live, runtime.clock)
-    return CopyRecords(catalog, checks, parts, kept)
+    catalog, parts = Catalog(store, root), Parts(runtime.disks, root, config.head.uid)
+    checks = Checker(runtime.disks, root, JsonStateFile(runtime.disks, state / checker.STATE_FILE), runtime.clock)
+    kept = KeptFiles(
+        catalog, checks, parts, JsonStateFile(runtime.disks, state / kept_files.STATE_FILE), runtime.live, runtime.clock
+    )
+    return CopyRecords(catalog, checks, parts, kept, Spares(runtime.disks, catalog, checks, file_store, root))
 
 
 def build_copies(
@@ -71,19 +75,19 @@ def build_copies(
     records: CopyRecords,
 ) -> Copies:
     """Build the checks, the transfers and the inventory, with their routes and their loops."""
-    live, clock, (catalog, checks, parts, kept) = runtime.live, runtime.clock, records
+    live, clock, (catalog, checks, parts, kept, spares) = runtime.live, runtime.clock, records
     members, is_witness = lambda: registry.members, lambda: registry.is_witness
-    own = OwnCopies(catalog, checks, files.store, files.references, live)
+    own = OwnCopies(runtime.disks, catalog, checks, files.store, files.references, live)
     reader = Reader(own, catalog, checks, kept, live, clock)
     sources = Sources(peers, members, heads.service.observed_view)
-    spares = Spares(catalog, checks, files.store, live.config.files.root)
-    fetcher = Fetcher(sources, spares, catalog, parts, live)
-    service = CopyService(catalog, checks, fetcher, parts, files.store, files.service.trash, own, is_witness, live)
+    fetcher = Fetcher(runtime.disks, sources, spares, catalog, parts, live)
+    service = CopyService(
+        runtime.disks, catalog, checks, fetcher, parts, files.store, files.service.trash, own, is_witness, live
+    )
     replicator, jobs = Replicator(service, catalog, checks, fetcher, kept, sources), Jobs(service.progress)
     own_files = OwnFiles(own.named_files, reader.look, replicator)
-    state = JsonStateFile(live.config.state.directory / STATE_FILE)
+    state = JsonStateFile(runtime.disks, live.config.state.directory / STATE_FILE)
     inventory = CopyInventory(own_files, members, heads.service.observed_view, peers, state, live, clock)
-    files.service.missing.copies, files.service.trash.select_spares = inventory, spares.select_needed
     for follower in (reader, replicator, inventory):
         store.on_change(follower.on_change)
     return Copies(
@@ -92,9 +96,12 @@ def build_copies(
         transfers=replicator,
         jobs=jobs,
         inventory=inventory,
-        routes=[*routes(service, jobs, own, spares), *holder_routes.routes(own_files, inventory)],
+        routes=[
+            *routes(service, jobs, own, spares),
+            *holder_routes.routes(own_files, inventory, files.service.missing),
+        ],
         checks=holder_checks(inventory, files.service.missing, catalog, is_witness, clock),
-        metrics=[partial(copy_metrics, fetcher, reader, inventory)],
+        metrics=[partial(copy_metrics, fetcher, reader, inventory, files.service.missing)],
         tasks=[
             reader.run_first_readings,
             reader.run_verifications,

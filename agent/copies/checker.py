@@ -16,7 +16,7 @@ import structlog
 from msgspec.structs import replace
 
 from agent.base.checksums import DEFAULT_ALGORITHM, Checksum, Hasher
-from agent.base.disks import STORE_DISK, DiskHangs
+from agent.base.disks import DiskHangs, Disks
 from agent.base.environment import Clock
 from agent.base.errors import AgentError, NotFound, Unavailable
 from agent.base.persistent_state import PersistentState
@@ -54,7 +54,8 @@ _DAMAGE_ERRORS = (errno.EIO, errno.EBADMSG, errno.EUCLEAN, errno.ENODATA, errno.
 class Checker:
     """Looks at copies, and reads one at a time. Methods raise Unavailable if the store cannot be opened."""
 
-    def __init__(self, root: Path, state: PersistentState, clock: Clock) -> None:
+    def __init__(self, disks: Disks, root: Path, state: PersistentState, clock: Clock) -> None:
+        self._disks = disks
         self._root = root
         self._thread = Threads("copies")
         self._state = state
@@ -80,7 +81,7 @@ class Checker:
                 return {one.filename: _examine(store, one, measured.get(one.filename)) for one in files}
 
         action = f"use the file store {self._root}"
-        copies = await STORE_DISK.attempt(action, work, threads=self._thread) if files else {}
+        copies = await self._disks.store.attempt(action, work, threads=self._thread) if files else {}
         self._announce(copies.values())
         return copies
 
@@ -117,7 +118,7 @@ class Checker:
         hashers = [Hasher(algorithm) for algorithm in sorted(algorithms, reverse=True)]
         stamp, failure, is_complete = copy.stamp, None, True
         try:
-            async with open_stored_file(self._root, copy.found.path) as stored:
+            async with open_stored_file(self._disks, self._root, copy.found.path) as stored:
                 stamp = Stamp.of(stored.status)
                 async with aclosing(stored.feed(hashers, from_disk=from_disk)) as sizes:
                     async for size in sizes:

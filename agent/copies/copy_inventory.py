@@ -83,14 +83,6 @@ class CopyInventory:
         """The result of the last survey. If that is too old, nothing is known."""
         return self._last if self._clock.monotonic() - self._surveyed_at <= MAX_AGE else FileView("")
 
-    def is_elsewhere(self, filename: str) -> bool:
-        """Return whether another head could supply a file at the last survey."""
-        return self.last.is_elsewhere(filename)
-
-    def is_lost(self, filename: str) -> bool:
-        """Return whether the last survey has shown that no other head can supply a file."""
-        return self.last.is_lost(filename)
-
     async def list_outside(self) -> frozenset[str]:
         """Return the files behind a link that leads out of this head's store. Raises Unavailable."""
         return (await self._own.take_inventory()).outside

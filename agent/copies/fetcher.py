@@ -15,6 +15,7 @@ import structlog
 
 from agent.base.advice import Message, head
 from agent.base.checksums import Checksum
+from agent.base.disks import Disks
 from agent.base.errors import Conflict, NoSpace, Unavailable
 from agent.config import LiveConfig
 from agent.copies.catalog import Catalog
@@ -75,7 +76,10 @@ class Pacer:
 class Fetcher:
     """Runs the transfers that its caller admits. Only the most urgent one receives, and the others pause."""
 
-    def __init__(self, sources: Sources, spares: Spares, catalog: Catalog, parts: Parts, live: LiveConfig) -> None:
+    def __init__(
+        self, disks: Disks, sources: Sources, spares: Spares, catalog: Catalog, parts: Parts, live: LiveConfig
+    ) -> None:
+        self._disks = disks
         self._sources = sources
         self._spares = spares
         self._catalog = catalog
@@ -178,7 +182,7 @@ class Fetcher:
         files, filename = self._live.config.files, transfer.file.filename
         name = self._parts.add(filename, checksum)
         async with receive_file(
-            files.root, name, size, files.reserve, algorithm=checksum.algorithm, resumable=True
+            self._disks, files.root, name, size, files.reserve, algorithm=checksum.algorithm, resumable=True
         ) as part:
             transfer.senders = {None} if part.size else set()
             transfer.progress.done, transfer.progress.total = part.size, size

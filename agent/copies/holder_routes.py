@@ -1,4 +1,4 @@
-"""Which head has which file: the route on which heads tell each other, and the one with the answers of all."""
+"""Which head has which file: what heads tell each other, the answers of all, and what this head lacks."""
 
 from __future__ import annotations
 
@@ -7,6 +7,9 @@ import asyncio
 from agent.copies.copy_inventory import INVENTORY_PATH, CopyInventory
 from agent.copies.inventory import InventoryAnswer, OwnFiles
 from agent.copies.wire import FileHolders, HoldersMeta
+from agent.files.missing_files import MissingFiles
+from agent.files.wire import MissingFile, MissingMeta
+from agent.web.forwarding import OPERATOR_HEADER
 from agent.web.request_context import RequestContext, Result
 from agent.web.router import Route, RouteAccess
 
@@ -33,6 +36,29 @@ async def list_holders(request: RequestContext, copy_inventory: CopyInventory) -
     return Result(await asyncio.to_thread(list, view), meta=HoldersMeta(self=view.self_uid, heads=dict(view.heads)))
 
 
-def routes(own: OwnFiles, copy_inventory: CopyInventory) -> list[Route]:
+@Route("GET", "/head/files/missing", RouteAccess.KNOWN_HEAD, data=list[MissingFile], meta=MissingMeta)
+async def list_missing(request: RequestContext, missing: MissingFiles, copy_inventory: CopyInventory) -> Result:
+    """List the files that objects name and that are not in this head's store, or are incomplete."""
+    is_operator = request.caller.local or OPERATOR_HEADER in request.http.headers
+    # Other agents call this route to compare, at each check of their status.
+    await missing.refresh(cached=not is_operator and request.caller.authenticated_by == "certificate")
+    if is_operator and missing.on_this_head:
+        await copy_inventory.refresh()
+    view = copy_inventory.last
+    meta: MissingMeta = {
+        "referenced": missing.referenced_count,
+        "missing": len(missing.on_this_head),
+        "missing_everywhere": sum(map(view.is_lost, missing.on_this_head)),
+        "incomplete": len(missing.incomplete),
+        "missing_objects": list(missing.objects),
+    }
+    if unknown := sum(not view.is_lost(name) and not view.is_elsewhere(name) for name in missing.on_this_head):
+        meta["unknown_elsewhere"] = unknown
+    if is_operator and (damaged := await copy_inventory.list_damaged()):
+        meta["damaged"] = sorted(damaged)
+    return Result(missing.uses, meta=meta)
+
+
+def routes(own: OwnFiles, copy_inventory: CopyInventory, missing: MissingFiles) -> list[Route]:
     """Return the routes about the holders of files."""
-    return [read_inventory.bind(own), list_holders.bind(copy_inventory)]
+    return [read_inventory.bind(own), list_holders.bind(copy_inventory), list_missing.bind(missing, copy_inventory)]

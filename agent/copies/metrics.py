@@ -12,10 +12,13 @@ from agent.copies.copy_inventory import CopyInventory
 from agent.copies.fetcher import Fetcher
 from agent.copies.file_view import Doubt, FileView, Holding
 from agent.copies.reader import Reader
+from agent.files.missing_files import MissingFiles
 from agent.web.exposition import counter, gauge
 
 
-async def copy_metrics(fetcher: Fetcher, reader: Reader, inventory: CopyInventory) -> AsyncIterator[Metric]:
+async def copy_metrics(
+    fetcher: Fetcher, reader: Reader, inventory: CopyInventory, missing: MissingFiles
+) -> AsyncIterator[Metric]:
     """Yield the last results. A scrape neither looks into the store nor asks another head."""
     yield counter(
         "files_fetches_total", "Attempts to fetch a file from other heads, by result.", fetcher.results, "result"
@@ -33,6 +36,13 @@ async def copy_metrics(fetcher: Fetcher, reader: Reader, inventory: CopyInventor
     )
     yield gauge(
         "files_verify_interval_seconds", "The setting files.verify_every. 0 if it is off.", reader.verify_interval
+    )
+    absent = missing.on_this_head
+    yield gauge(
+        "files_missing",
+        "Referenced files that do not exist. `here`: on this head. `everywhere`: each other head lacks it or is down.",
+        {"here": len(absent), "everywhere": sum(map(inventory.last.is_lost, absent))} if missing.is_known else {},
+        "state",
     )
     copies = await asyncio.to_thread(_count_copies, inventory.last)
     yield gauge(

@@ -10,6 +10,7 @@ from typing import Any
 
 from agent.base.advice import Message, ctl, operands
 from agent.base.checksums import Checksum, parse_checksum
+from agent.base.disks import Disks
 from agent.base.errors import Conflict
 from agent.config import LiveConfig
 from agent.copies.catalog import Catalog, list_named_files
@@ -25,8 +26,15 @@ class OwnCopies:
     """Methods take any name in the store, and raise Unavailable if the records or the store cannot be read."""
 
     def __init__(
-        self, catalog: Catalog, checker: Checker, store: FileStore, references: References, live: LiveConfig
+        self,
+        disks: Disks,
+        catalog: Catalog,
+        checker: Checker,
+        store: FileStore,
+        references: References,
+        live: LiveConfig,
     ) -> None:
+        self._disks = disks
         self._catalog = catalog
         self._checker = checker
         self._store = store
@@ -88,7 +96,7 @@ class OwnCopies:
         if checksum or not file.checksums:
             sizes, checksums = frozenset([size] if size else ()), frozenset([checksum] if checksum else ())
             expected = NamedFile(filename=name, sizes=sizes, checksums=checksums, checksum=checksum)
-        async with open_stored_file(self._live.config.files.root, name) as stored:
+        async with open_stored_file(self._disks, self._live.config.files.root, name) as stored:
             copy = await self._checker.look_at_open(expected, stored.status)
             if copy.state is CopyState.DAMAGED:
                 verify = ctl("files", "verify", *operands(name))

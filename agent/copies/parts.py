@@ -11,7 +11,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from agent.base.checksums import Checksum
-from agent.base.disks import STORE_DISK
+from agent.base.disks import Disks
 from agent.base.threads import Threads
 from agent.copies.copy_state import NamedFile
 
@@ -32,7 +32,8 @@ class Parts:
     heads that share a directory leave each other's parts alone.
     """
 
-    def __init__(self, root: Path, head_uid: str) -> None:
+    def __init__(self, disks: Disks, root: Path, head_uid: str) -> None:
+        self._disks = disks
         self._root = root
         self._thread = Threads("parts")
         self._prefix = f".fetch-{_short_hash(head_uid)}-"
@@ -79,7 +80,7 @@ class Parts:
             self._names = await self._run(lambda: work(names))
 
     async def _run(self, work: Callable[[], set[str]]) -> set[str]:
-        return await STORE_DISK.attempt(f"use the file store {self._root}", work, threads=self._thread)
+        return await self._disks.store.attempt(f"use the file store {self._root}", work, threads=self._thread)
 
     def _stem(self, filename: str) -> str:
         return self._prefix + _short_hash(filename)

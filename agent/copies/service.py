@@ -9,6 +9,7 @@ import structlog
 from msgspec.structs import replace
 
 from agent.base.advice import Message, ctl
+from agent.base.disks import Disks
 from agent.base.errors import AgentError, Conflict, NotFound
 from agent.config import LiveConfig
 from agent.copies.catalog import Catalog, in_order
@@ -34,6 +35,7 @@ class CopyService:
 
     def __init__(
         self,
+        disks: Disks,
         catalog: Catalog,
         checker: Checker,
         fetcher: Fetcher,
@@ -44,6 +46,7 @@ class CopyService:
         is_witness: Callable[[], bool],
         live: LiveConfig,
     ) -> None:
+        self._disks = disks
         self._catalog = catalog
         self._checker = checker
         self._fetcher = fetcher
@@ -166,7 +169,7 @@ class CopyService:
 
     async def _as_named(self, files: Mapping[str, NamedFile], typed: Sequence[str]) -> list[str]:
         """Return the names as objects have them. People also type `./`, or the path of the store."""
-        plain = await resolve_typed_names(typed, self._live.config.files.root)
+        plain = await resolve_typed_names(self._disks, typed, self._live.config.files.root)
         return [name if name in files else other for name, other in zip(typed, plain, strict=True)]
 
     async def _check(self, file: NamedFile, reading: Reading) -> Outcome:

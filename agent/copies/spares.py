@@ -8,6 +8,7 @@ from collections.abc import AsyncGenerator, AsyncIterator, Collection
 from contextlib import aclosing, asynccontextmanager, suppress
 from pathlib import Path
 
+from agent.base.disks import Disks
 from agent.base.errors import NotFound, Unavailable
 from agent.copies.catalog import Catalog
 from agent.copies.checker import Checker
@@ -24,7 +25,8 @@ MAX_SPARES = 8
 class Spares:
     """Nothing here is read: whoever takes a spare copy checks it. Methods raise Unavailable."""
 
-    def __init__(self, catalog: Catalog, checker: Checker, store: FileStore, root: Path) -> None:
+    def __init__(self, disks: Disks, catalog: Catalog, checker: Checker, store: FileStore, root: Path) -> None:
+        self._disks = disks
         self._catalog = catalog
         self._checker = checker
         self._store = store
@@ -54,7 +56,7 @@ class Spares:
         places = {spare.id: place for spare, place in (await self._find(filename)).items()}
         if spare_id not in places:
             raise NotFound("it no longer has this spare copy", code="no-file")
-        async with open_stored_file(self._root, *places[spare_id]) as stored:
+        async with open_stored_file(self._disks, self._root, *places[spare_id]) as stored:
             yield stored
 
     async def read(self, filename: str, spare_id: str, offset: int) -> AsyncGenerator[bytes, None]:
@@ -79,7 +81,7 @@ class Spares:
         spares = {}
         for place in places:
             with suppress(NotFound, Unavailable):
-                async with open_stored_file(self._root, *place) as stored:
+                async with open_stored_file(self._disks, self._root, *place) as stored:
                     if not file.sizes or stored.size in file.sizes:
                         spares[SpareCopy(stored.etag.strip('"'), stored.size)] = place
             if len(spares) == MAX_SPARES:

@@ -12,7 +12,7 @@ from pathlib import Path
 import structlog
 
 from agent.base.advice import Message, ctl
-from agent.base.disks import BACKUP_DISK
+from agent.base.disks import Disks
 from agent.base.environment import Clock
 from agent.base.errors import AgentError, Conflict, InvalidValue, NotFound, Unavailable
 from agent.base.formatting import rfc3339
@@ -40,6 +40,7 @@ class BackupManager:
 
     def __init__(
         self,
+        disks: Disks,
         store: RecordStore,
         directory: Path,
         live: LiveConfig,
@@ -47,6 +48,7 @@ class BackupManager:
         on_restore: Callable[[], Awaitable[object]],
     ) -> None:
         """`on_restore` is awaited after a restore. It updates copies of records in memory."""
+        self._disks = disks
         self._store = store
         self._directory = BackupDirectory(directory, clock.now)
         self._live = live
@@ -68,7 +70,7 @@ class BackupManager:
 
     async def list_backups(self) -> list[Backup]:
         """Return all backups, the newest first. Raises Unavailable if the directory cannot be read."""
-        return await BACKUP_DISK.attempt("list the backups", self._directory.list_backups)
+        return await self._disks.backup.attempt("list the backups", self._directory.list_backups)
 
     async def create(self) -> Backup:
         """Write a backup that newer ones do not replace for a time. Raises Conflict or Unavailable."""
@@ -92,7 +94,7 @@ class BackupManager:
         """
         directory = self._directory
         try:
-            await BACKUP_DISK.attempt("write a backup", directory.prepare)
+            await self._disks.backup.attempt("write a backup", directory.prepare)
             for old in await self.select_to_free_space(free_share, also_kept=bool(removable)):
                 if old.kept_until and old.name not in removable:
                     raise Unavailable("cannot write a backup: the disk has less room than the plan expected")
@@ -102,10 +104,10 @@ class BackupManager:
                 raise Unavailable(
                     Message("cannot write a backup: the database is damaged. Run: {}", ctl("database", "check"))
                 )
-            backup = await BACKUP_DISK.attempt("write a backup", partial(directory.publish, keep=keep))
+            backup = await self._disks.backup.attempt("write a backup", partial(directory.publish, keep=keep))
         except AgentError as err:
             with suppress(AgentError):
-                await BACKUP_DISK.attempt("remove an unfinished backup", directory.prepare)
+                await self._disks.backup.attempt("remove an unfinished backup", directory.prepare)
             log.warning("Backup failed", reason=err.reason, todo="fix this, then run: cw-headctl database backup")
             raise Unavailable(Message("{}; the database was not changed", err), code="no-backup") from err
         log.info("Backup written", backup=backup.path, bytes=backup.bytes)
@@ -120,11 +122,11 @@ class BackupManager:
         """Return the backups that `write` would remove first. Raises Unavailable if they do not free enough space."""
         needed = await self._store.backup_size()
         select = partial(self._directory.select_to_free_space, needed, self._is_valid, free_share, also_kept=also_kept)
-        return await BACKUP_DISK.attempt("write a backup", select)
+        return await self._disks.backup.attempt("write a backup", select)
 
     async def remove_file(self, backup: Backup, reason: str) -> None:
         """Remove a backup, and log the reason. The caller is in `exclusive`. Raises Unavailable."""
-        await BACKUP_DISK.attempt("remove a backup", lambda: self._directory.remove(backup, reason))
+        await self._disks.backup.attempt("remove a backup", lambda: self._directory.remove(backup, reason))
 
     async def remove(self, name: str, *, force: bool = False) -> Backup:
         """Remove a backup. Raises NotFound, Unavailable, and without `force` Conflict for the only valid backup."""
@@ -173,7 +175,7 @@ class BackupManager:
             return await self._restore(name, source)
 
     async def _read(self, name: str, source: Path) -> list[Record]:
-        return await BACKUP_DISK.attempt(f"read {name}", partial(self._store.read_backup, source))
+        return await self._disks.backup.attempt(f"read {name}", partial(self._store.read_backup, source))
 
     @asynccontextmanager
     async def _source(self, name: str, content: bytes | None) -> AsyncIterator[Path]:
@@ -185,11 +187,11 @@ class BackupManager:
                 yield directory.path / name
                 return
             try:
-                await BACKUP_DISK.attempt(f"restore {name}", partial(directory.write_unfinished, content))
+                await self._disks.backup.attempt(f"restore {name}", partial(directory.write_unfinished, content))
                 yield directory.unfinished_path
             finally:
                 with suppress(Unavailable):  # The next backup removes it.
-                    await BACKUP_DISK.attempt("remove an unfinished backup", directory.prepare)
+                    await self._disks.backup.attempt("remove an unfinished backup", directory.prepare)
 
     async def _restore(self, name: str, source: Path) -> RestoreResult:
         now, releases = self._clock.now(), list[Put]()
@@ -222,7 +224,7 @@ class BackupManager:
         )
 
     async def _any_valid(self, paths: Sequence[Path]) -> bool:
-        return await BACKUP_DISK.attempt("read a backup", lambda: any(map(self._is_valid, paths)))
+        return await self._disks.backup.attempt("read a backup", lambda: any(map(self._is_valid, paths)))
 
     def _is_valid(self, path: Path) -> bool:
         try:

@@ -49,9 +49,9 @@ def build_maintenance(
 ) -> Maintenance:
     """`object_schemas` are those of images, boot configurations and repositories."""
     live, clock, state = runtime.live, runtime.clock, runtime.live.config.state.directory
-    state_disk = StateDirectory(state)
+    state_disk = StateDirectory(runtime.disks, state)
     schemas = {Kind.HEAD: HEADS, **object_schemas}
-    backups = BackupManager(store, state / "backups", live, clock, registry.load)
+    backups = BackupManager(runtime.disks, store, state / "backups", live, clock, registry.load)
     cleaner = DatabaseCleaner(store, LeftoverCleaner(files), backups, lock, live, clock)
     transfer = RecordTransfer(store, schemas, backups, registry.self_uid, clock, files.missing)
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 
+from agent.base.disks import Disks
 from agent.base.environment import Clock
 from agent.base.state_file import JsonStateFile
 from agent.config import LiveConfig
@@ -15,6 +16,7 @@ from agent.doctor.wire import ReportFields
 
 
 def build_doctor(
+    disks: Disks,
     checks: Sequence[DoctorCheck],
     head_info: Callable[[], ReportFields],
     merge: Callable[[Sequence[Finding]], Sequence[Finding]],
@@ -23,5 +25,5 @@ def build_doctor(
     clock: Clock,
 ) -> Doctor:
     """`checks` are those of all features, in the order of the report. `Doctor` explains the next three."""
-    ignored = IgnoredFindings(JsonStateFile(live.config.state.directory / "ignored-findings.json"))
-    return Doctor(adapt_checks(checks, live.mode), head_info, clock, ignored, merge=merge, former_id=former_id)
+    ignored = IgnoredFindings(JsonStateFile(disks, live.config.state.directory / "ignored-findings.json"))
+    return Doctor(disks, adapt_checks(checks, live.mode), head_info, clock, ignored, merge=merge, former_id=former_id)

@@ -10,7 +10,7 @@ import structlog
 from msgspec import structs
 
 from agent.base.advice import Message, Text, command, ctl
-from agent.base.disks import DiskHangs, list_silent_disks, patient_timeout
+from agent.base.disks import DiskHangs, Disks
 from agent.base.environment import Clock
 from agent.base.errors import AgentError, NotFound, TimedOut
 from agent.base.loops import run_unwatched
@@ -76,6 +76,7 @@ class Doctor:
 
     def __init__(
         self,
+        disks: Disks,
         checks: Sequence[DoctorCheck],
         head_info: Callable[[], ReportFields],
         clock: Clock,
@@ -84,6 +85,7 @@ class Doctor:
         merge: Callable[[Sequence[Finding]], Sequence[Finding]] = list,
         former_id: FormerId | None = None,
     ) -> None:
+        self._disks = disks
         self._checks = checks
         self._head_info = head_info
         self._clock = clock
@@ -172,7 +174,7 @@ class Doctor:
     async def _run_checks(self) -> Report:
         started = self._clock.monotonic()
         async with asyncio.TaskGroup() as group:
-            tasks = [group.create_task(_run_check(check, self._check_timeout)) for check in self._checks]
+            tasks = [group.create_task(_run_check(self._disks, check, self._check_timeout)) for check in self._checks]
         found: list[Finding] = []
         incomplete: set[str] = set()
         unknown: set[tuple[str, str]] = set()
@@ -224,9 +226,9 @@ def _shorten(finding: Finding) -> Finding:
     return replace(finding, items=tuple(sorted(set(finding.items))[:MAX_SHOWN_ITEMS]))
 
 
-async def _run_check(check: DoctorCheck, timeout: float) -> DoctorCheckResult:
+async def _run_check(disks: Disks, check: DoctorCheck, timeout: float) -> DoctorCheckResult:
     try:
-        async with patient_timeout(timeout):
+        async with disks.patient_timeout(timeout):
             return await check.run()
     except DiskHangs as err:
         return not_known(err.message)
@@ -235,7 +237,7 @@ async def _run_check(check: DoctorCheck, timeout: float) -> DoctorCheckResult:
     except AgentError as err:
         finding = failed(check.name, THIS_HEAD, err.message, _TODO, cause=err.code, items=[as_item(err.message)])
     except TimeoutError:
-        if silent := list_silent_disks(timeout / 2):
+        if silent := disks.list_silent(timeout / 2):
             return DoctorCheckResult(
                 [silent_disk(one.name, one.directory, hangs=one.probe.hangs) for one in silent], is_complete=False
             )

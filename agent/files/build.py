@@ -19,6 +19,7 @@ from agent.files.platform_client import PlatformClient
 from agent.files.platform_objects import PlatformObjects, references_unknown_reason
 from agent.files.references import RecordObjects, References
 from agent.files.routes import routes
+from agent.files.trash import SelectSpares
 from agent.heads.build import Heads
 from agent.peers.head_registry import HeadRegistry
 from agent.records.record_store import RecordStore
@@ -32,33 +33,41 @@ class Files(Feature, frozen=True, kw_only=True):
     references: References
 
 
+def build_file_store(runtime: Runtime) -> FileStore:
+    """Build the access to the files. The spare copies need it, and the trash needs those."""
+    store_type = TrustingFileStore if runtime.live.mode.trusts_every_filesystem else LocalFileStore
+    file_store = store_type(runtime.disks, runtime.live.config.files.root)
+    runtime.stack.callback(file_store.close)
+    return file_store
+
+
 def build_files(
     runtime: Runtime,
     store: RecordStore,
     registry: HeadRegistry,
     heads: Heads,
+    file_store: FileStore,
     other_sources: Sequence[ObjectSource],
+    select_spares: SelectSpares,
     clock_is_synchronized: Callable[[], Awaitable[bool]],
 ) -> Files:
     """`other_sources` keep files, as the records and the platform do."""
     live, clock, state = runtime.live, runtime.clock, runtime.live.config.state.directory
-    store_type = TrustingFileStore if live.mode.trusts_every_filesystem else LocalFileStore
-    file_store = store_type(live.config.files.root)
-    runtime.stack.callback(file_store.close)
-    client = PlatformClient(live, clock)
+    client = PlatformClient(runtime.disks, live, clock)
 
     def has_reliable_leases() -> bool:
         return file_store.has_reliable_leases
 
-    platform_state = JsonStateFile(state / platform_objects.STATE_FILE)
+    platform_state = JsonStateFile(runtime.disks, state / platform_objects.STATE_FILE)
     platform = PlatformObjects(
         client.fetch_objects, file_store.stat_files, platform_state, live, clock, has_reliable_leases
     )
     references = References(
+        runtime.disks,
         [RecordObjects(store, live, clock, clock_is_synchronized, has_reliable_leases), platform, *other_sources],
         lambda: references_unknown_reason(live.config),
         file_store,
-        JsonStateFile(state / text_files.STATE_FILE),
+        JsonStateFile(runtime.disks, state / text_files.STATE_FILE),
         live,
         clock,
     )
@@ -70,6 +79,7 @@ def build_files(
         runtime.loops,
         clock,
         clock_is_synchronized,
+        select_spares,
     )
     store.on_change(service.on_change)
     needs = boot_needs.BootNeeds(file_store, references, live.config.files.root, lambda: registry.members)
@@ -77,9 +87,9 @@ def build_files(
         store=file_store,
         service=service,
         references=references,
-        routes=routes(service, references, platform, live),
+        routes=routes(runtime.disks, service, references, platform, live),
         checks=[
-            *file_checks(service, client, platform, lambda: registry.is_witness, live, clock),
+            *file_checks(runtime.disks, service, client, platform, lambda: registry.is_witness, live, clock),
             DoctorCheck(boot_needs.CHECK, needs.examine),
         ],
         metrics=[partial(file_metrics, service, live, clock)],

@@ -31,7 +31,7 @@ from agent.files.finder import (
 from agent.files.missing_files import MissingFiles
 from agent.files.paths import escape_non_utf8
 from agent.files.references import References
-from agent.files.trash import FileTotals, TrashService
+from agent.files.trash import FileTotals, SelectSpares, TrashService
 from agent.files.unused_rules import safety_refusal
 from agent.files.wire import KeptFile, RemovalMeta, StoredFile
 from agent.records.maintenance_lock import MaintenanceLock, RenewableLock
@@ -82,6 +82,7 @@ class FileService:
         loops: Loops,
         clock: Clock,
         is_clock_synchronized: Callable[[], Awaitable[bool]],
+        select_spares: SelectSpares,
     ) -> None:
         self._store = store
         self._references = references
@@ -99,7 +100,7 @@ class FileService:
         self.removed = FileTotals()
         self.space = DiskSpace(store, references)
         self.missing = MissingFiles(store, references, live.config.files.root)
-        self.trash = TrashService(store, references, lock, live, clock, is_clock_synchronized)
+        self.trash = TrashService(store, references, lock, live, clock, is_clock_synchronized, select_spares)
 
     @property
     def totals(self) -> SearchTotals:

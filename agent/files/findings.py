@@ -10,7 +10,7 @@ from functools import partial
 
 from agent.base.advice import Message, Text, command, ctl, systemctl
 from agent.base.disk_usage import DiskUsage
-from agent.base.disks import list_disk_problems
+from agent.base.disks import Disks
 from agent.base.environment import Clock
 from agent.base.errors import Unavailable
 from agent.base.formatting import format_bytes, format_duration, join_some
@@ -42,6 +42,7 @@ RESCAN_MISSING = FindingAction("Rescan", "GET", "/head/files/missing")
 
 
 def file_checks(
+    disks: Disks,
     files: FileService,
     platform: PlatformClient,
     platform_objects: PlatformObjects,
@@ -51,14 +52,14 @@ def file_checks(
 ) -> list[DoctorCheck]:
     """Return the doctor's checks of the file store. `agent.images` checks for missing files, on all heads."""
     return [
-        DoctorCheck(STORE, partial(_examine_scan, files, platform_objects)),
+        DoctorCheck(STORE, partial(_examine_scan, disks, files, platform_objects)),
         DoctorCheck("files to keep", partial(_examine_keep_patterns, files, is_witness, live)),
         DoctorCheck("platform", partial(_examine_platform, platform, live, clock)),
         DoctorCheck("disk", partial(_examine_disk, files, is_witness, live, clock)),
     ]
 
 
-async def _examine_scan(files: FileService, platform: PlatformObjects) -> DoctorCheckResult:
+async def _examine_scan(disks: Disks, files: FileService, platform: PlatformObjects) -> DoctorCheckResult:
     try:
         async with asyncio.timeout(0.9 * CHECK_TIMEOUT):
             await files.first_scan.wait()
@@ -69,7 +70,7 @@ async def _examine_scan(files: FileService, platform: PlatformObjects) -> Doctor
     if failure is None and (err := platform.error):  # Not only a scan asks the platform.
         failure, code = err.message, err.code
     files.scan_if_outdated(is_failing=failure is not None)
-    if failure is not None and failure in list_disk_problems():
+    if failure is not None and failure in disks.list_problems():
         return not_known(failure)
     return DoctorCheckResult(check_scan(failure, code, totals.skipped), is_complete=failure is None)
 

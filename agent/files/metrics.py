@@ -14,7 +14,8 @@ from agent.web.exposition import counter, gauge
 
 async def file_metrics(service: FileService, live: LiveConfig, clock: Clock) -> AsyncIterator[Metric]:
     """Yield the files of this head, as of the last scan. A scrape does not start a scan."""
-    scan, trash, missing = service.totals, service.trash, service.missing
+    scan = service.totals
+    trash = service.trash
     files: dict[str, float] = {}
     sizes: dict[str, float] = {}
     if scan.last_success is not None:
@@ -29,12 +30,6 @@ async def file_metrics(service: FileService, live: LiveConfig, clock: Clock) -> 
         "state",
     )
     yield gauge("files_bytes", "Size of the unused files and of the trash.", sizes, "state")
-    yield gauge(
-        "files_missing",
-        "Referenced files that do not exist. `here`: on this head. `everywhere`: each other head lacks it or is down.",
-        {"here": len(missing.on_this_head), "everywhere": len(missing.on_all_heads)} if missing.is_known else {},
-        "state",
-    )
     yield counter("files_scans_total", "Scans by result.", {"done": scan.succeeded, "failed": scan.failed}, "result")
     yield counter("files_scan_seconds_total", "Total duration of the successful scans.", scan.seconds)
     yield gauge(

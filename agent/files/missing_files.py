@@ -6,7 +6,6 @@ import asyncio
 from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
-from typing import Protocol
 
 from msgspec.structs import asdict
 
@@ -23,30 +22,6 @@ RECHECK_TIMEOUT = 1.5
 """Seconds. The doctor gives a check two."""
 
 
-class KnownCopies(Protocol):
-    """What is known about the copies of files, on this head and on the others."""
-
-    async def refresh(self) -> None:
-        """Ask the other heads."""
-        ...
-
-    def is_elsewhere(self, filename: str) -> bool:
-        """Return whether another head could supply a file when it was last asked."""
-        ...
-
-    def is_lost(self, filename: str) -> bool:
-        """Return whether the last answers have shown that no other head can supply a file."""
-        ...
-
-    async def list_outside(self) -> frozenset[str]:
-        """Return the files behind a link that leads out of this head's store. Raises Unavailable."""
-        ...
-
-    async def list_damaged(self) -> set[str]:
-        """Return the files whose copy on this head is damaged. Raises Unavailable."""
-        ...
-
-
 class MissingFiles:
     """The missing files at the last `refresh`. `root` is the directory of the store."""
 
@@ -54,8 +29,6 @@ class MissingFiles:
         self._store = store
         self._references = references
         self.root = root
-        self.copies: KnownCopies | None = None
-        """`agent.copies` sets it."""
         self.is_known = False
         """Whether the last search has succeeded."""
         self.referenced_count = 0
@@ -73,16 +46,6 @@ class MissingFiles:
     def incomplete(self) -> dict[str, str]:
         """The files that are empty or shorter than an object says, each with its problem."""
         return {use.filename: use.problem for use in self.uses if use.found is not None}
-
-    @property
-    def on_all_heads(self) -> set[str]:
-        """The missing files that no other head can supply. A head that did not answer in time may have a file."""
-        return {name for name in self.on_this_head if self.copies is None or self.copies.is_lost(name)}
-
-    @property
-    def on_other_heads(self) -> set[str]:
-        """The missing files that another head can supply."""
-        return {name for name in self.on_this_head if self.copies and self.copies.is_elsewhere(name)}
 
     async def refresh(self, *, cached: bool = False) -> None:
         """Search again; with `cached`, without asking the platform. If it raises Unavailable, the last result stays."""
@@ -109,11 +72,6 @@ class MissingFiles:
                 await self.refresh(cached=True)
                 return True
         return False
-
-    async def compare_with_other_heads(self) -> None:
-        """Ask the other heads whether they have the missing files."""
-        if self.copies and self.on_this_head:
-            await self.copies.refresh()
 
     async def list_uses(self, objects: Sequence[StoredObject]) -> list[FileReferrer]:
         """Return the fields of these objects that name files."""

@@ -20,7 +20,7 @@ import jwt
 from yarl import URL
 
 from agent.base.advice import Command, Message, Text, command
-from agent.base.disks import SYSTEM_DISK
+from agent.base.disks import Disks
 from agent.base.environment import Clock
 from agent.base.errors import Unavailable
 from agent.base.formatting import format_duration
@@ -70,21 +70,22 @@ _WORDING = {
 class PlatformClient:
     """Reads all objects that can refer to files. `time_limit` is in seconds."""
 
-    def __init__(self, live: LiveConfig, clock: Clock, time_limit: float = TIMEOUT) -> None:
+    def __init__(self, disks: Disks, live: LiveConfig, clock: Clock, time_limit: float = TIMEOUT) -> None:
+        self._disks = disks
         self._live = live
         self._clock = clock
         self._timeout = time_limit
 
     async def read_token_expiry(self) -> datetime | None:
         """Return when the token expires, or None if it has no such field. Raises Unavailable."""
-        return _token_expiry(await SYSTEM_DISK.run(_read_token, self._live.config.files.platform_token))
+        return _token_expiry(await self._disks.system.run(_read_token, self._live.config.files.platform_token))
 
     async def fetch_objects(self) -> ObjectsByKind:
         """Read the objects of all kinds. Raises Unavailable unless all answers are complete."""
         files = self._live.config.files
-        token = await SYSTEM_DISK.run(_read_token, files.platform_token)
+        token = await self._disks.system.run(_read_token, files.platform_token)
         async with aiohttp.ClientSession(
-            connector=aiohttp.TCPConnector(ssl=await SYSTEM_DISK.run(_tls_context, files.platform_ca)),
+            connector=aiohttp.TCPConnector(ssl=await self._disks.system.run(_tls_context, files.platform_ca)),
             headers={"Authorization": f"Bearer {token}", "Accept": "application/json"},
             timeout=aiohttp.ClientTimeout(total=None),
         ) as session:

@@ -10,7 +10,7 @@ from math import inf
 from typing import NamedTuple
 
 from agent.base.advice import Message, Text, moment
-from agent.base.disks import STORE_DISK
+from agent.base.disks import Disks
 from agent.base.environment import Clock
 from agent.base.errors import Unavailable
 from agent.base.formatting import rfc3339
@@ -151,6 +151,7 @@ class References:
 
     def __init__(
         self,
+        disks: Disks,
         sources: Sequence[ObjectSource],
         unknown_reason: Callable[[], Text | None],
         store: FileStore,
@@ -158,6 +159,7 @@ class References:
         live: LiveConfig,
         clock: Clock,
     ) -> None:
+        self._disks = disks
         self._sources = sources
         self._unknown_reason = unknown_reason
         self._store = store
@@ -234,7 +236,9 @@ class References:
 
     async def _keep_patterns(self, keep: tuple[str, ...]) -> KeepPatterns:
         root = self._live.config.files.root
-        return await STORE_DISK.attempt(f"use the file store {root}", lambda: compile_keep(keep, store_paths(root)))
+        return await self._disks.store.attempt(
+            f"use the file store {root}", lambda: compile_keep(keep, store_paths(root))
+        )
 
     async def uses(self, filename: str = "") -> list[FileReferrer]:
         """Return the fields that refer to this file, or without `filename` all fields that name a file.

@@ -6,6 +6,7 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 
 from msgspec import UNSET
 
+from agent.base.disks import Disks
 from agent.base.errors import FieldError, InvalidValue
 from agent.base.progress import Progress
 from agent.config import LiveConfig
@@ -21,8 +22,6 @@ from agent.files.wire import (
     EmptyTrashRequest,
     FileReferrer,
     KeptFile,
-    MissingFile,
-    MissingMeta,
     RemovalMeta,
     RemoveFilesRequest,
     RestoreFilesRequest,
@@ -32,7 +31,6 @@ from agent.files.wire import (
     TrashMeta,
     UnusedMeta,
 )
-from agent.web.forwarding import OPERATOR_HEADER
 from agent.web.plans import plan_meta
 from agent.web.request_context import Changed, RequestContext, Result, invalid_field
 from agent.web.router import SCOPE, Route, RouteAccess
@@ -70,7 +68,7 @@ async def remove_unused(request: RequestContext, files: FileService) -> Result:
     data=list[StoredFile],
     meta=RemovalMeta,
 )
-async def remove_named(request: RequestContext, files: FileService, live: LiveConfig) -> Result:
+async def remove_named(request: RequestContext, disks: Disks, files: FileService, live: LiveConfig) -> Result:
     """Move some of the unused files to the trash, by name."""
     body = await request.body_as(RemoveFilesRequest)
     if body.plan is not UNSET:
@@ -82,12 +80,12 @@ async def remove_named(request: RequestContext, files: FileService, live: LiveCo
     if body.filenames is UNSET:
         fault = FieldError("filenames", "is required")
         raise InvalidValue(f"the body is invalid: {fault}", fields=[fault])
-    request.audit_fields["filename"] = filenames = await _names_in_store(live, sorted(body.filenames))
+    request.audit_fields["filename"] = filenames = await _names_in_store(disks, live, sorted(body.filenames))
     return await _remove(request, files, frozenset(filenames))
 
 
-async def _names_in_store(live: LiveConfig, typed: Iterable[str]) -> list[str]:
-    return await resolve_typed_names(typed, live.config.files.root)
+async def _names_in_store(disks: Disks, live: LiveConfig, typed: Iterable[str]) -> list[str]:
+    return await resolve_typed_names(disks, typed, live.config.files.root)
 
 
 async def _remove(
@@ -109,33 +107,10 @@ async def show_progress(request: RequestContext, files: FileService) -> Result:
 
 
 @Route("GET", "/head/files/references", RouteAccess.KNOWN_HEAD, parameters=("filename",), data=list[FileReferrer])
-async def list_references(request: RequestContext, references: References, live: LiveConfig) -> Result:
+async def list_references(request: RequestContext, disks: Disks, references: References, live: LiveConfig) -> Result:
     """List the fields of objects that name files. With `filename`, list every field that means this file."""
-    (filename,) = await _names_in_store(live, [request.query_param("filename")])
+    (filename,) = await _names_in_store(disks, live, [request.query_param("filename")])
     return Result(await references.uses(filename))
-
-
-@Route("GET", "/head/files/missing", RouteAccess.KNOWN_HEAD, data=list[MissingFile], meta=MissingMeta)
-async def list_missing(request: RequestContext, files: FileService) -> Result:
-    """List the files that objects name and that are not in this head's store, or are incomplete."""
-    missing = files.missing
-    is_operator = request.caller.local or OPERATOR_HEADER in request.http.headers
-    # Other agents call this route to compare, at each check of their status.
-    await missing.refresh(cached=not is_operator and request.caller.authenticated_by == "certificate")
-    if is_operator:
-        await missing.compare_with_other_heads()
-    meta: MissingMeta = {
-        "referenced": missing.referenced_count,
-        "missing": len(missing.on_this_head),
-        "missing_everywhere": len(missing.on_all_heads),
-        "incomplete": len(missing.incomplete),
-        "missing_objects": list(missing.objects),
-    }
-    if unknown := missing.on_this_head - missing.on_all_heads - missing.on_other_heads:
-        meta["unknown_elsewhere"] = len(unknown)
-    if is_operator and missing.copies and (damaged := await missing.copies.list_damaged()):
-        meta["damaged"] = sorted(damaged)
-    return Result(missing.uses, meta=meta)
 
 
 @Route("POST", "/head/files/accept-empty", RouteAccess.ROOT, body=AcceptEmptyRequest, data=str, meta=Changed)
@@ -165,10 +140,10 @@ async def list_trash(request: RequestContext, files: FileService) -> Result:
     meta=Totals,
     extra_fields={"kept": list[KeptFile], "other_copies": list[TrashEntry]},
 )
-async def restore_files(request: RequestContext, files: FileService, live: LiveConfig) -> Result:
+async def restore_files(request: RequestContext, disks: Disks, files: FileService, live: LiveConfig) -> Result:
     """Restore files from the trash: all named files, or none. Never replaces another file."""
     body = await request.body_as(RestoreFilesRequest)
-    request.audit_fields["filename"] = filenames = await _names_in_store(live, body.filenames)
+    request.audit_fields["filename"] = filenames = await _names_in_store(disks, live, body.filenames)
     restored, kept = await files.trash.restore(filenames, body.slot)
     names = {file.filename for file in restored}
     others = [_trash_entry(file) for file in await files.trash.list_files() if file.filename in names]
@@ -223,18 +198,19 @@ def _totals(files: Sequence[TrashedFile]) -> Totals:
     return {"files": len(files), "bytes": sum(file.size for file in files)}
 
 
-def routes(files: FileService, references: References, platform: PlatformObjects, live: LiveConfig) -> list[Route]:
+def routes(
+    disks: Disks, files: FileService, references: References, platform: PlatformObjects, live: LiveConfig
+) -> list[Route]:
     """Return the routes of the file store."""
     return [
         list_unused.bind(files),
         remove_unused.bind(files),
-        remove_named.bind(files, live),
+        remove_named.bind(disks, files, live),
         show_progress.bind(files),
-        list_references.bind(references, live),
-        list_missing.bind(files),
+        list_references.bind(disks, references, live),
         accept_empty.bind(platform, live),
         list_trash.bind(files),
-        restore_files.bind(files, live),
+        restore_files.bind(disks, files, live),
         empty_trash.bind(files),
         delete_planned.bind(files),
     ]

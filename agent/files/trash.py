@@ -24,6 +24,9 @@ from agent.records.maintenance_lock import MaintenanceLock
 
 log = structlog.get_logger()
 
+SelectSpares = Callable[[Collection[str]], Awaitable[set[str]]]
+"""Returns those names in the trash that may repair a copy."""
+
 _SPARE = Message("it may repair a copy that is not known to be whole. Run: {}", ctl("files", "sync"))
 _LIST_TRASH = Message("To list the trash: {}", ctl("files", "trash"))
 
@@ -56,6 +59,7 @@ class TrashService:
         live: LiveConfig,
         clock: Clock,
         is_clock_synchronized: Callable[[], Awaitable[bool]],
+        select_spares: SelectSpares,
     ) -> None:
         self._store = store
         self._references = references
@@ -64,8 +68,7 @@ class TrashService:
         self._clock = clock
         self._clock_jumps = ClockJumpDetector()
         self._is_clock_synchronized = is_clock_synchronized
-        self.select_spares: Callable[[Collection[str]], Awaitable[set[str]]] | None = None
-        """Returns those names in the trash that may repair a copy. `agent.copies` sets it."""
+        self._select_spares = select_spares
         self.restored, self.purged = FileTotals(), FileTotals()
         """The files that were restored and deleted since the agent started."""
         self.content = FileTotals()
@@ -167,7 +170,7 @@ class TrashService:
         names = {file.filename for file in files}
         reasons = await self._references.explain_needed(names)
         in_store = {file.filename for file in await self._store.stat_files(sorted(reasons)) if file.is_regular}
-        needed: dict[str, Text] = dict.fromkeys(await self.select_spares(names) if self.select_spares else (), _SPARE)
+        needed: dict[str, Text] = dict.fromkeys(await self._select_spares(names), _SPARE)
         return needed | {name: reason for name, reason in reasons.items() if name not in in_store}
 
     async def measure(self) -> None:

@@ -6,7 +6,7 @@ import os
 from collections.abc import Iterable, Sequence
 from pathlib import Path, PurePosixPath
 
-from agent.base.disks import STORE_DISK
+from agent.base.disks import Disks
 
 
 def store_paths(root: Path) -> tuple[str, ...]:
@@ -20,9 +20,9 @@ def names_in_store(typed: Iterable[str], root: Path) -> list[str]:
     return [_name_in_store(name, roots) for name in typed]
 
 
-async def resolve_typed_names(typed: Iterable[str], root: Path) -> list[str]:
+async def resolve_typed_names(disks: Disks, typed: Iterable[str], root: Path) -> list[str]:
     """Call `names_in_store` in a thread of the store. Raises DiskHangs."""
-    return await STORE_DISK.attempt(f"use the file store {root}", lambda: names_in_store(typed, root))
+    return await disks.store.attempt(f"use the file store {root}", lambda: names_in_store(typed, root))
 
 
 def _name_in_store(name: str, roots: Sequence[str]) -> str:

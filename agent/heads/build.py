@@ -2,11 +2,9 @@
 
 from __future__ import annotations
 
-import contextlib
 from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 
-from agent.base.errors import Unavailable
 from agent.doctor.doctor import DoctorCheck
 from agent.feature import Feature, Periodic, Runtime
 from agent.heads.ca_file import write_ca_file
@@ -65,9 +63,7 @@ def build_heads(
         has_etcd_member,
         heartbeats.firewall,
     )
-    registry.on_change(write_ca_file)
-    with contextlib.suppress(Unavailable):
-        write_ca_file(registry.members)
+    registry.follow(write_ca_file)
     pinned_ca_client = PinnedCaClient(clock)
     peer_status = PeerStatus(registry, service)
     peer_clocks = PeerClocks(members, heartbeats.detector, peers, pinned_ca_client, clock)

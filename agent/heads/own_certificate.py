@@ -14,7 +14,6 @@ import structlog
 from agent import __version__
 from agent.base.addresses import addresses_in, expiring_addresses, host_names, reachable_addresses
 from agent.base.advice import Message
-from agent.base.disks import STATE_DISK, SYSTEM_DISK
 from agent.base.dns import start_lookup
 from agent.base.errors import Unavailable
 from agent.config import Config
@@ -41,16 +40,18 @@ class CertificateService:
         """Blocks for the disk."""
         live, clock, loops = runtime.live, runtime.clock, runtime.loops
         files = IdentityFiles(live.config.state.directory, live.config.head.uid, addresses)
+        self._disks = runtime.disks
         self.site_certificate = SiteCertificate(live, clock.now)
         self.problem: Message | None = None
-        self.tls: ServerTls | None = None
         self.renewer: CertificateRenewer | None = None
         self._files = files
         self._clock = clock
         self._ssh_key_path = ssh_key_path
         self._callbacks: list[Callable[[HeadIdentity], Awaitable[None]]] = []
         try:
-            self.renewer = CertificateRenewer(files, files.load_or_issue(clock.now()), clock, loops, self._on_change)
+            self.renewer = CertificateRenewer(
+                runtime.disks, files, files.load_or_issue(clock.now()), clock, loops, self._on_change
+            )
         except Unavailable as err:
             log.error("Certificate cannot be used: only the Unix socket is served", reason=err.reason)
             self.problem = err.message
@@ -63,28 +64,28 @@ class CertificateService:
 
     async def restart_when_available(self, restart: Callable[[], None]) -> None:
         """Issue the missing certificate, then restart the agent. Raises Unavailable while that is not possible."""
-        await STATE_DISK.run(self._files.load_or_issue, self._clock.now())
+        await self._disks.state.run(self._files.load_or_issue, self._clock.now())
         restart()
 
-    async def enable_tls(self, registry: HeadRegistry) -> None:
-        """Use the certificate for TLS, and write it to the record of this head now and after each renewal."""
+    async def enable_tls(self, registry: HeadRegistry) -> ServerTls | None:
+        """Return the TLS contexts. They and the record of this head follow each renewal. None without a certificate."""
         if self.renewer is None:
-            return
-        self._callbacks.append(partial(self._publish, registry))
-        self.tls = await STATE_DISK.run(ServerTls, lambda: registry.members, self.identity, self.site_certificate)
+            return None
+        tls = await self._disks.state.run(ServerTls, lambda: registry.members, self.identity, self.site_certificate)
+        self._callbacks.append(partial(self._publish, registry, tls))
         try:
             await self._on_change(self.identity())
         except Unavailable as err:
             log.error("This head's own record is not written", reason=err.reason)
+        return tls
 
     async def _on_change(self, identity: HeadIdentity) -> None:
-        if self.tls is not None:
-            self.tls.refresh()
         for callback in self._callbacks:
             await callback(identity)
 
-    async def _publish(self, registry: HeadRegistry, identity: HeadIdentity) -> None:
-        signing_key = await SYSTEM_DISK.run(load_signing_key, self._ssh_key_path)
+    async def _publish(self, registry: HeadRegistry, tls: ServerTls, identity: HeadIdentity) -> None:
+        tls.refresh()
+        signing_key = await self._disks.system.run(load_signing_key, self._ssh_key_path)
         await registry.publish_own_head(
             Head(
                 ssh_public=signing_key.ssh_public,

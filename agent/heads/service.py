@@ -102,16 +102,6 @@ class HeadService:
         """Return the states that the failure detector reports. Raises Unavailable."""
         return self._get_cluster_view(self._registry.members, self._clock.now())
 
-    @property
-    def pause_reason(self) -> Text:
-        """Why this head restarts no service. Empty if it does, or if the database cannot be read."""
-        if self._registry.is_witness:
-            return "this machine is a witness, which runs no services"
-        with contextlib.suppress(Unavailable):
-            if end := self.maintenance_end(self.self_uid):
-                return Message("the head is in maintenance {}", moment(end, "until "))
-        return ""
-
     def maintenance_end(self, uid: str) -> str | None:
         """Return when the maintenance of a head ends, RFC 3339 UTC. None if it is not in maintenance."""
         return maintenance_end(self._registry.members.heads.get(self.resolve_uid(uid)), self._clock.now())

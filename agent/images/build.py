@@ -45,13 +45,17 @@ def build_images(
     """Build the objects, their uploads and their prunes."""
     live, clock, state = runtime.live, runtime.clock, runtime.live.config.state.directory
     objects = object_records(store)
-    dead_uploads = DeadUploads(live.config.files.root, store, files.references.recently_released, registry.self_uid)
-    uploads = Uploads(store, dead_uploads, copies.own, lambda: registry.is_witness, live)
+    dead_uploads = DeadUploads(
+        runtime.disks, live.config.files.root, store, files.references.recently_released, registry.self_uid
+    )
+    uploads = Uploads(runtime.disks, store, dead_uploads, copies.own, lambda: registry.is_witness, live)
     registrations = Registrations(
         copies.own, lambda: sum(not one.witness for one in registry.members.heads.values()) > 1
     )
-    dates = modification_dates.ModificationDates(JsonStateFile(state / modification_dates.STATE_FILE), clock)
-    ages = JsonStateFile(state / image_watch.STATE_FILE)
+    dates = modification_dates.ModificationDates(
+        JsonStateFile(runtime.disks, state / modification_dates.STATE_FILE), clock
+    )
+    ages = JsonStateFile(runtime.disks, state / image_watch.STATE_FILE)
     watch = image_watch.ImageWatch(
         store, files.references, files.service.totals, ages, lambda: registry.members, live, clock
     )
@@ -59,12 +63,26 @@ def build_images(
     files.service.on_scan(usage.measure_store)
     pruned = pruned_records.PrunedRecords(state / pruned_records.DIRECTORY)
     ask = partial(ask_needed_images, peers, lambda: registry.members, heads.peer_status)
-    pruner = Pruner(usage, objects[Kind.IMAGE], store, files.references, files.service, heads.lock, pruned, live, ask)
+    pruner = Pruner(
+        runtime.disks,
+        usage,
+        objects[Kind.IMAGE],
+        store,
+        files.references,
+        files.service,
+        copies.inventory,
+        heads.lock,
+        pruned,
+        live,
+        ask,
+    )
     return Images(
         schemas={kind: records.schema for kind, records in objects.items()},
         routes=[
-            *routes(objects, files.service, registrations, live),
-            *content_routes.routes(objects, uploads, copies.own, registrations, dates, files.service, live),
+            *routes(runtime.disks, objects, files.service, registrations, live),
+            *content_routes.routes(
+                runtime.disks, objects, uploads, copies.own, registrations, dates, files.service, live
+            ),
             *usage_routes.routes(usage, pruner),
         ],
         metrics=[partial(image_metrics, watch, usage)],

@@ -9,6 +9,7 @@ from dataclasses import dataclass, replace
 from functools import partial
 from typing import Any
 
+from agent.base.disks import Disks
 from agent.base.errors import InvalidValue, NotFound, PreconditionFailed
 from agent.config import LiveConfig
 from agent.copies.own_copies import OwnCopies
@@ -42,6 +43,7 @@ _FILE_FIELDS = (
 class _FileField:
     """The handlers for one field with a file."""
 
+    disks: Disks
     objects: Mapping[Kind, RecordCollection]
     uploads: Uploads
     copies: OwnCopies
@@ -90,7 +92,7 @@ class _FileField:
         return await self._describe_change(request, before, after)
 
     async def _describe_change(self, request: RequestContext, before: Record, after: Record) -> Result:
-        meta = await describe_change(self.objects, None, self.live, request, before, after)
+        meta = await describe_change(self.disks, self.objects, None, self.live, request, before, after)
         return Result({after.uid: self.objects[self.kind].schema.view(after)}, revision=after.revision, meta=meta)
 
     async def _get_record(self, request: RequestContext) -> Record:
@@ -106,7 +108,7 @@ class _FileField:
         """Open the copy, also a damaged one."""
         reference = self._get_reference(record)
         with request.transfers.admit(local=request.caller.local):
-            async with open_stored_file(self.live.config.files.root, str(reference["filename"])) as file:
+            async with open_stored_file(self.disks, self.live.config.files.root, str(reference["filename"])) as file:
                 yield file
 
     async def _look_up_date(self, request: RequestContext, file: OpenFile) -> int:
@@ -144,6 +146,7 @@ class _FileField:
 class _WholeObject:
     """The handlers that write an object together with its files. `fields` are those with a file."""
 
+    disks: Disks
     objects: Mapping[Kind, RecordCollection]
     uploads: Uploads
     registrations: Registrations | None
@@ -173,26 +176,26 @@ class _WholeObject:
             before, after, is_changed = await self.uploads.upload(target, body.iter_files(self.fields))
         filenames = [file["filename"] for field in self.fields if (file := after.body.get(field))]
         request.audit_fields |= {"object": after.uid, "filename": filenames}
-        meta = await describe_change(self.objects, self.files, self.live, request, before, after, warnings)
+        meta = await describe_change(self.disks, self.objects, self.files, self.live, request, before, after, warnings)
         meta = {**(meta or {}), "changed": is_changed}
         return Result({after.uid: records.schema.view(after)}, revision=after.revision, meta=meta)
 
 
 @Route("GET", "/head/files/stat", RouteAccess.LOCAL, parameters=("filename",), data=FileInStore | None)
-async def find_in_store(request: RequestContext, uploads: Uploads, live: LiveConfig) -> Result:
+async def find_in_store(request: RequestContext, disks: Disks, uploads: Uploads, live: LiveConfig) -> Result:
     """Describe a file that an object can name, by its name in the store or its absolute path.
 
     The answer for any other path is null, and no error: `cw-headctl` asks before each upload.
     """
     uploads.check_holds_files()
     root = live.config.files.root
-    (filename,) = await resolve_typed_names([request.query_param("filename")], root)
+    (filename,) = await resolve_typed_names(disks, [request.query_param("filename")], root)
     try:
         check_filename(filename)
     except ValueError:
         return Result(None)
     with request.transfers.admit(local=True), suppress(NotFound):
-        async with open_stored_file(root, filename) as file:
+        async with open_stored_file(disks, root, filename) as file:
             path, mtime = os.path.join(root, filename), format_timestamp(file.status.st_mtime_ns)
             return Result(FileInStore(filename, path, file.status.st_ino, file.size, mtime))
     return Result(None)
@@ -226,6 +229,7 @@ def _routes_of_object(handlers: _WholeObject, schema: RecordSchema, permission: 
 
 
 def routes(
+    disks: Disks,
     objects: Mapping[Kind, RecordCollection],
     uploads: Uploads,
     copies: OwnCopies,
@@ -238,8 +242,8 @@ def routes(
     found = []
     for schema, permission, fields in _FILE_FIELDS:
         for field, what in fields.items():
-            handlers = _FileField(objects, uploads, copies, dates, live, schema.kind, field)
+            handlers = _FileField(disks, objects, uploads, copies, dates, live, schema.kind, field)
             found += _routes_of_field(handlers, schema, permission, what)
-        whole = _WholeObject(objects, uploads, registrations, files, live, schema.kind, tuple(fields))
+        whole = _WholeObject(disks, objects, uploads, registrations, files, live, schema.kind, tuple(fields))
         found += _routes_of_object(whole, schema, permission)
-    return [*found, find_in_store.bind(uploads, live)]
+    return [*found, find_in_store.bind(disks, uploads, live)]

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import structlog
 
-from agent.base.disks import STORE_DISK
+from agent.base.disks import Disks
 from agent.base.errors import Unavailable
 from agent.base.loops import Pause, run_unwatched
 from agent.files.disk import upload_traces
@@ -26,8 +26,14 @@ class DeadUploads:
     """`list_released` returns the names that records had a short time ago."""
 
     def __init__(
-        self, root: Path, store: RecordStore, list_released: Callable[[], Awaitable[Container[str]]], head_uid: str = ""
+        self,
+        disks: Disks,
+        root: Path,
+        store: RecordStore,
+        list_released: Callable[[], Awaitable[Container[str]]],
+        head_uid: str = "",
     ) -> None:
+        self._disks = disks
         self.owner = upload_traces.owner_tag(head_uid)
         """What the names of this head's traces contain."""
         self._root = root
@@ -64,7 +70,7 @@ class DeadUploads:
     async def sweep(self) -> bool:
         """Remove the traces of dead uploads. Returns False if one must wait. Raises Unavailable."""
         doubted, self._doubted = self._doubted, set()
-        traces = await STORE_DISK.attempt(
+        traces = await self._disks.store.attempt(
             "read the file store", partial(upload_traces.list_traces, self._root, self.owner)
         )
         dead = {trace: upload_traces.marked_file(trace) for trace in traces if trace not in self._running}
@@ -93,4 +99,6 @@ class DeadUploads:
         return is_decided
 
     async def _remove(self, *names: str) -> None:
-        await STORE_DISK.attempt("remove an unfinished upload", partial(upload_traces.remove, self._root, *names))
+        await self._disks.store.attempt(
+            "remove an unfinished upload", partial(upload_traces.remove, self._root, *names)
+        )

@@ -13,9 +13,10 @@ import structlog
 from msgspec.structs import asdict, replace
 
 from agent.base.advice import Message, ctl
-from agent.base.disks import STATE_DISK
+from agent.base.disks import Disks
 from agent.base.errors import AgentError, Conflict, NotFound, PreconditionFailed
 from agent.config import LiveConfig
+from agent.copies.copy_inventory import CopyInventory
 from agent.files.file_referrers import iter_filename_fields
 from agent.files.file_service import FileService
 from agent.files.finder import batches
@@ -47,22 +48,26 @@ class Pruner:
 
     def __init__(
         self,
+        disks: Disks,
         usage: UsageService,
         images: RecordCollection,
         store: RecordStore,
         references: References,
         files: FileService,
+        copies: CopyInventory,
         lock: MaintenanceLock,
         pruned: PrunedRecords,
         live: LiveConfig,
         ask_other_heads: AskOtherHeads,
     ) -> None:
+        self._disks = disks
         self._ask_other_heads = ask_other_heads
         self._usage = usage
         self._images = images
         self._store = store
         self._references = references
         self._files = files
+        self._copies = copies
         self._maintenance_lock = lock
         self._pruned = pruned
         self._live = live
@@ -83,7 +88,7 @@ class Pruner:
         """Add the images that a prune has deleted, and take their files out of the trash. Changes no other record."""
         async with self._lock:
             self._maintenance_lock.check_quorum("restore images")
-            records = await STATE_DISK.attempt("read the pruned records", partial(self._pruned.read, prune))
+            records = await self._disks.state.attempt("read the pruned records", partial(self._pruned.read, prune))
             absent = [record for record in records if await self._store.get(Kind.IMAGE, record.uid) is None]
             named = [record for record in absent if not (record.name and await self._images.has(record.name))]
             uses = list(iter_filename_fields(named, self._live.config.files.root))
@@ -95,9 +100,9 @@ class Pruner:
             uids, reason = {image.uid for image in restored}, "has a name that another image has now. Rename that one"
             kept = [KeptImage(record.uid, record.name, reason) for record in absent if record.uid not in uids]
             missing = {file.filename for file in await self._files.missing.check(uses)}
-            if uses and (copies := self._files.missing.copies):
-                missing -= await copies.list_outside()
-                missing |= await copies.list_damaged() & {use.filename for use in uses}
+            if uses:
+                missing -= await self._copies.list_outside()
+                missing |= await self._copies.list_damaged() & {use.filename for use in uses}
             return UndoResult(restored, kept, sorted(files), sorted(missing))
 
     async def list_needed(self) -> dict[str, str]:
@@ -132,7 +137,7 @@ class Pruner:
             else:
                 reasons[image.uid] = CHANGED if record else GONE
         saved = [await self._note_parent(record) for record in records]
-        prune = await STATE_DISK.attempt("save the records for an undo", partial(self._pruned.add, saved))
+        prune = await self._disks.state.attempt("save the records for an undo", partial(self._pruned.add, saved))
         deleted: list[Record] = []
         try:
             for batch in batches(records, max(_IMAGES_PER_CHECK, ceil(len(records) / _MAX_BATCHES))):
@@ -149,7 +154,9 @@ class Pruner:
         if len(deleted) < len(records):
             saved = [image for image in saved if image.uid not in reasons]
             with suppress(AgentError):  # The undo skips images that exist.
-                await STATE_DISK.attempt("save the records for an undo", partial(self._pruned.write, prune, saved))
+                await self._disks.state.attempt(
+                    "save the records for an undo", partial(self._pruned.write, prune, saved)
+                )
         return prune, reasons
 
     async def _delete(self, records: Sequence[Record], deleted: list[Record], lock: RenewableLock) -> dict[str, str]:

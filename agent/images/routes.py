@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Any
 
 from agent.base.advice import Message
+from agent.base.disks import Disks
 from agent.base.errors import NotFound, Unavailable
 from agent.config import LiveConfig
 from agent.copies.platform_commands import PLATFORM_COMMANDS, help_command
@@ -180,6 +181,7 @@ async def _name_platform_command(handler: Handler, kind: Kind, live: LiveConfig,
 
 
 async def describe_change(
+    disks: Disks,
     objects: Mapping[Kind, RecordCollection],
     files: FileService | None,
     live: LiveConfig,
@@ -201,7 +203,7 @@ async def describe_change(
             if files:
                 warnings += map(warn_about_file, await files.missing.check(named, for_operator=request.caller.local))
             for filename in dict.fromkeys(use.filename for use in named):
-                warnings += await _check_header(root, filename)
+                warnings += await _check_header(disks, root, filename)
     except Unavailable as err:
         failure = Message("the agent could not check what this change breaks: {}", err)
         warnings.append(str(failure))
@@ -210,9 +212,9 @@ async def describe_change(
     return {"warnings": warnings} if warnings else None
 
 
-async def _check_header(root: Path, filename: str) -> list[str]:
+async def _check_header(disks: Disks, root: Path, filename: str) -> list[str]:
     with suppress(NotFound, Unavailable):  # Such a file has a warning or a finding of its own.
-        async with open_stored_file(root, filename) as file:
+        async with open_stored_file(disks, root, filename) as file:
             start = b"".join([block async for block in file.blocks(0, min(file.size, DECLARED_SIZE_BYTES))])
             return warn_about_length(filename, start, file.size)
     return []
@@ -234,10 +236,14 @@ async def _read_related(
 
 
 def routes(
-    objects: Mapping[Kind, RecordCollection], files: FileService, registrations: Registrations | None, live: LiveConfig
+    disks: Disks,
+    objects: Mapping[Kind, RecordCollection],
+    files: FileService,
+    registrations: Registrations | None,
+    live: LiveConfig,
 ) -> list[Route]:
     """Return the routes of all kinds."""
-    change_meta = partial(describe_change, objects, files, live)
+    change_meta = partial(describe_change, disks, objects, files, live)
     return [
         *_routes_of_kind(IMAGES, "/images", "/image", "Images", objects, change_meta, registrations, live),
         *_routes_of_kind(

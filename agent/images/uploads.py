@@ -13,7 +13,7 @@ from uuid import uuid4
 import structlog
 
 from agent.base.checksums import Checksum, parse_checksum
-from agent.base.disks import STORE_DISK
+from agent.base.disks import Disks
 from agent.base.errors import AgentError, Conflict, InvalidValue, NotFound, PreconditionFailed, Unavailable
 from agent.config import LiveConfig
 from agent.copies.own_copies import OwnCopies
@@ -66,8 +66,15 @@ class Uploads:
     """The uploads to this head."""
 
     def __init__(
-        self, store: RecordStore, dead: DeadUploads, copies: OwnCopies, is_witness: Callable[[], bool], live: LiveConfig
+        self,
+        disks: Disks,
+        store: RecordStore,
+        dead: DeadUploads,
+        copies: OwnCopies,
+        is_witness: Callable[[], bool],
+        live: LiveConfig,
     ) -> None:
+        self._disks = disks
         self._store = store
         self._dead = dead
         self._copies = copies
@@ -142,7 +149,7 @@ class Uploads:
             raise InvalidValue(_EMPTY)
         files, part = self._live.config.files, upload_traces.part_name(uuid4().hex, self._dead.owner)
         stack.enter_context(self._dead.protect(part))
-        file = await stack.enter_async_context(receive_file(files.root, part, body.size, files.reserve))
+        file = await stack.enter_async_context(receive_file(self._disks, files.root, part, body.size, files.reserve))
         await body.receive(file.write)
         if not file.size:
             raise InvalidValue(_EMPTY)
@@ -188,7 +195,7 @@ class Uploads:
         root, owner = self._live.config.files.root, self._dead.owner
         mark = upload_traces.mark_name(filename, owner)
         with self._dead.protect(mark):
-            await STORE_DISK.attempt(
+            await self._disks.store.attempt(
                 "write to the file store", partial(upload_traces.create_mark, root, filename, owner)
             )
             try:
@@ -199,4 +206,4 @@ class Uploads:
                 self._dead.wake()
                 raise
             with suppress(Unavailable):  # The next start removes the mark.
-                await STORE_DISK.attempt("write to the file store", partial(upload_traces.remove, root, mark))
+                await self._disks.store.attempt("write to the file store", partial(upload_traces.remove, root, mark))

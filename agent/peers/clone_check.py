@@ -6,7 +6,7 @@ from urllib.parse import urlsplit
 
 from agent.base.addresses import own_addresses
 from agent.base.advice import Message, command, head
-from agent.base.disks import STATE_DISK
+from agent.base.disks import Disks
 from agent.base.environment import Clock
 from agent.base.errors import Conflict, Unavailable
 from agent.peers.http import client_session, send_request
@@ -18,7 +18,9 @@ _TIMEOUT = 3.0
 """Seconds."""
 
 
-async def check_not_cloned(identity: HeadIdentity, record: Head, run_id: str, clock: Clock, next_step: str) -> None:
+async def check_not_cloned(
+    disks: Disks, identity: HeadIdentity, record: Head, run_id: str, clock: Clock, next_step: str
+) -> None:
     """Raise Conflict if another machine answers as this head, at the address in this head's record.
 
     The other agent logs the request. `next_step` says what follows when that machine is off.
@@ -28,7 +30,7 @@ async def check_not_cloned(identity: HeadIdentity, record: Head, run_id: str, cl
         url = https_url(record.addresses[0], urlsplit(url).port or 443) if record.addresses else None
     if url is None or urlsplit(url).hostname in own_addresses():
         return
-    context = await STATE_DISK.run(member_context, identity, {identity.uid: record}, clock.now)
+    context = await disks.state.run(member_context, identity, {identity.uid: record}, clock.now)
     path = f"/head/peerurl?uid={identity.uid}"
     async with client_session(context, _TIMEOUT, identity.uid) as client:
         try:

@@ -122,6 +122,12 @@ class HeadRegistry:
         """Call `callback` with each new list of members."""
         self._callbacks.append(callback)
 
+    def follow(self, callback: Callable[[ClusterMembers], None]) -> None:
+        """Like `on_change`, but begin with the present members if they are known."""
+        self.on_change(callback)
+        if self._members is not None:
+            callback(self._members)
+
     async def reconcile(self) -> None:
         """Read the members, and correct this head's own record. Raises Unavailable."""
         is_first = self._members is None

@@ -2,11 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from functools import partial
 from pathlib import Path
 
-from agent.base.advice import Text
 from agent.base.state_file import JsonStateFile
 from agent.config import load
 from agent.config.mode import SystemdAccess
@@ -29,29 +27,26 @@ class Services(Feature, frozen=True, kw_only=True):
     units: SystemdUnitManager
     supervisor: Supervisor
     health_checker: HealthChecker
-    pause_reasons: list[Callable[[], Text]]
-    """Other features add functions that return why this head restarts no service, or an empty text."""
 
 
 def build_services(runtime: Runtime, config_path: Path) -> Services:
     """The services need no other feature, so that they are supervised while the database opens."""
     live, clock, mode = runtime.live, runtime.clock, runtime.live.mode
-    units = UNIT_MANAGERS[mode.systemd](mode.bus_address)
-    pause_reasons: list[Callable[[], Text]] = [lambda: mode.no_restart_reason]
+    units = UNIT_MANAGERS[mode.systemd](runtime.disks, mode.bus_address)
     supervisor = Supervisor(
+        runtime.disks,
         units,
         live,
         runtime.loops,
         clock,
         partial(load, config_path),
-        state_file=JsonStateFile(live.config.state.directory / "services.json"),
+        state_file=JsonStateFile(runtime.disks, live.config.state.directory / "services.json"),
         restart_wanted=lambda unit: health_checker.needs_restart(unit),
-        head_pause_reason=lambda: next((reason for find in pause_reasons if (reason := find())), ""),
         health=lambda unit: health_checker.health(unit),
     )
     health_checker: HealthChecker = HealthChecker(
         live,
-        HealthProbe().connect,
+        HealthProbe(runtime.disks).connect,
         clock,
         paused=lambda unit: bool(supervisor.restarter.pause_reason(unit)),
         on_failure=supervisor.restarter.wake.set,
@@ -62,7 +57,6 @@ def build_services(runtime: Runtime, config_path: Path) -> Services:
         units=units,
         supervisor=supervisor,
         health_checker=health_checker,
-        pause_reasons=pause_reasons,
         routes=[*routes(supervisor), *inspection_routes.routes(supervisor, health_checker, journals)],
         checks=service_checks(supervisor, health_checker, live),
         metrics=[partial(service_metrics, supervisor, health_checker)],

@@ -14,7 +14,7 @@ from aiohttp.abc import AbstractResolver, ResolveResult
 from typing_extensions import override
 
 from agent import __version__
-from agent.base.disks import SYSTEM_DISK
+from agent.base.disks import Disks
 from agent.config import CheckConfig
 from agent.services.check_state import ProbeResult
 from agent.services.udp_probes import probe_udp
@@ -41,7 +41,8 @@ _WORDING = {
 class HealthProbe:
     """Runs the health checks of all services. `read_timeout` is in seconds."""
 
-    def __init__(self, read_timeout: float = READ_TIMEOUT) -> None:
+    def __init__(self, disks: Disks, read_timeout: float = READ_TIMEOUT) -> None:
+        self._disks = disks
         self._read_timeout = read_timeout
         self._tls_contexts: dict[Path | None, asyncio.Task[ssl.SSLContext]] = {}
         """TLS contexts by the CA's file. To load the system's CAs takes 0.1 s of CPU time."""
@@ -92,7 +93,7 @@ class HealthProbe:
     async def _tls_context(self, ca: Path | None) -> ssl.SSLContext:
         """Return a TLS context that trusts a CA, or the system's CAs. Raises OSError, also as ssl.SSLError."""
         if ca not in self._tls_contexts:
-            self._tls_contexts[ca] = asyncio.create_task(SYSTEM_DISK.run(client_context, ca))
+            self._tls_contexts[ca] = asyncio.create_task(self._disks.system.run(client_context, ca))
         try:
             return await asyncio.shield(self._tls_contexts[ca])  # A disk that hangs then holds only one thread.
         except OSError:

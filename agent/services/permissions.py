@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection
 
-from agent.base.disks import SYSTEM_DISK
+from agent.base.disks import Disks
 from agent.base.service_names import full_name
 from agent.config import LiveConfig
 from agent.config.mode import SystemdAccess
@@ -17,7 +17,8 @@ from agent.systemd.units import Unit
 class Permissions:
     """The agent may not read polkit's rule. It learns from a line of its own drop-in, and from each refusal."""
 
-    def __init__(self, live: LiveConfig) -> None:
+    def __init__(self, disks: Disks, live: LiveConfig) -> None:
+        self._disks = disks
         self._live = live
         self._allowed: UnitFilter | None = None
         self._refused: set[str] = set()
@@ -42,7 +43,7 @@ class Permissions:
     async def read(self) -> None:
         """Read what `cw-headctl config apply` has allowed."""
         if self._live.mode.owner is None:  # With --dev, the drop-in belongs to another agent.
-            patterns = await SYSTEM_DISK.run(read_allowed_units)
+            patterns = await self._disks.system.run(read_allowed_units)
             self._allowed = None if patterns is None else UnitFilter(patterns)
 
     def _is_listed(self, unit: str) -> bool:

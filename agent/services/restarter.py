@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import math
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime
@@ -51,7 +52,6 @@ class Restarter:
         find: Callable[[str], Unit | None],
         start_restart: Callable[[str, str], None],
         needs_restart: Callable[[Unit], bool],
-        head_pause_reason: Callable[[], Text],
         permissions: Permissions,
     ) -> None:
         """`find` returns the current state of a unit. `start_restart(unit, cause)` does not wait for the restart."""
@@ -61,7 +61,7 @@ class Restarter:
         self._saved = saved
         self._find = find
         self._start_restart = start_restart
-        self._head_pause_reason = head_pause_reason
+        self._head_pause: tuple[Text, float] = ("", 0.0)
         self._permissions = permissions
         self._needs_restart = needs_restart
         self._down_since: dict[str, float] = {}
@@ -167,7 +167,12 @@ class Restarter:
         for key, what in ((name, "its restarts are paused"), (ALL_SERVICES, "all restarts are paused")):
             if (until := pauses.get(key, 0.0)) > now:
                 return Message("{} {}", what, moment(rfc3339(datetime.fromtimestamp(until, UTC)), "until "))
-        return self._head_pause_reason()
+        reason, until = self._head_pause
+        return self._live.mode.no_restart_reason or (reason if until > now else "")
+
+    def pause_head(self, reason: Text, until: float = math.inf) -> None:
+        """Restart no unit before `until`, a Unix time. An empty reason ends the pause."""
+        self._head_pause = (reason, until)
 
     def record_restart(self, name: str) -> None:
         """Record a restart that begins now."""

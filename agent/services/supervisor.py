@@ -12,7 +12,7 @@ import msgspec
 import structlog
 
 from agent.base.advice import Message, Text, command
-from agent.base.disks import STORE_DISK
+from agent.base.disks import Disks
 from agent.base.environment import Clock
 from agent.base.errors import AgentError, Conflict, Unavailable
 from agent.base.formatting import rfc3339
@@ -58,6 +58,7 @@ class Supervisor:
 
     def __init__(
         self,
+        disks: Disks,
         manager: ServiceManager,
         live: LiveConfig,
         loops: Loops,
@@ -66,22 +67,21 @@ class Supervisor:
         *,
         state_file: PersistentState | None = None,
         restart_wanted: Callable[[Unit], bool] = lambda _: False,
-        head_pause_reason: Callable[[], Text] = lambda: "",
         health: Callable[[Unit], Health | None] = lambda _: None,
     ) -> None:
         """`check_config` raises ConfigError if the agent could not start with the configuration on disk.
 
         `state_file` survives a restart of the agent. `restart_wanted` returns whether a running unit
-        needs a restart because it fails its health check. `head_pause_reason` returns why the head restarts nothing.
-        `health` returns the results of a unit's health check.
+        needs a restart because it fails its health check. `health` returns the results of a unit's health check.
         """
+        self._disks = disks
         self._manager = manager
         self._live = live
         self._check_config = check_config
         self._clock = clock
         self._loop = loops.add("services", _INTERVAL)
         self._saved = PersistentStateFile(state_file)
-        self._permissions = Permissions(live)
+        self._permissions = Permissions(disks, live)
         self.restarter = Restarter(
             manager,
             live,
@@ -90,7 +90,6 @@ class Supervisor:
             self.unit,
             self._start_restart,
             restart_wanted,
-            head_pause_reason,
             self._permissions,
         )
         self.last_lines = LastLines(manager, user_units=live.mode.systemd is SystemdAccess.USER)
@@ -199,7 +198,7 @@ class Supervisor:
 
     async def _check_own_config(self) -> None:
         try:
-            await STORE_DISK.attempt("check the configuration", self._check_config)  # It looks at the store.
+            await self._disks.store.attempt("check the configuration", self._check_config)  # It looks at the store.
         except ConfigError as err:
             log.error("Configuration refused", reason=str(err), todo="fix the file, then repeat the request")
             raise Conflict(

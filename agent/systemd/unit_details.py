@@ -9,7 +9,7 @@ from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from typing import Any
 
-from agent.base.disks import SYSTEM_DISK
+from agent.base.disks import Disks
 from agent.systemd.dbus_interface import CLD_EXITED
 from agent.systemd.proxy import SystemdProxy
 from agent.systemd.units import ACTIVE_STATES, Enablement, UnitDetails
@@ -102,14 +102,14 @@ async def read_details(systemd: SystemdProxy, unit: str) -> UnitDetails:
     )
 
 
-async def read_enablement(systemd: SystemdProxy, unit: str) -> Enablement:
+async def read_enablement(disks: Disks, systemd: SystemdProxy, unit: str) -> Enablement:
     """Read the state of a unit file, and its links. Raises BusError."""
     state = await systemd.file_state(unit)
     if state and not state.startswith("masked"):
         return Enablement(state, await systemd.file_links(unit), await systemd.file_links(unit, is_runtime=True))
     # systemd reports no links of a unit whose file it cannot read.
-    links = await SYSTEM_DISK.run(_find_links, "/etc/systemd/system", unit)
-    return Enablement(state, links, await SYSTEM_DISK.run(_find_links, "/run/systemd/system", unit))
+    links = await disks.system.run(_find_links, "/etc/systemd/system", unit)
+    return Enablement(state, links, await disks.system.run(_find_links, "/run/systemd/system", unit))
 
 
 def _find_links(directory: str, unit: str) -> frozenset[str]:

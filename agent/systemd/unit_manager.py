@@ -8,6 +8,7 @@ from contextlib import suppress
 from typing import Any, TypeVar
 
 from agent.base.advice import Message, systemctl
+from agent.base.disks import Disks
 from agent.base.errors import DependencyFailed, NotFound, TimedOut, Unavailable
 from agent.systemd import unit_details
 from agent.systemd.bus import BusError
@@ -49,7 +50,8 @@ JOB_METHODS = {
 class SystemdUnitManager:
     """The ServiceManager for systemd. `address` is that of the bus. `max_silence` is in seconds."""
 
-    def __init__(self, address: str | None = None, *, max_silence: float = MAX_SILENCE) -> None:
+    def __init__(self, disks: Disks, address: str | None = None, *, max_silence: float = MAX_SILENCE) -> None:
+        self._disks = disks
         self._tracker = UnitTracker(address, max_silence)
         self.todo = self._tracker.todo
         """What the operator must do before the agent can connect at all."""
@@ -76,7 +78,9 @@ class SystemdUnitManager:
 
     async def read_enablement(self, unit: str) -> Enablement:
         """See ServiceManager."""
-        return await self._query(f"examine {unit}", lambda systemd: unit_details.read_enablement(systemd, unit))
+        return await self._query(
+            f"examine {unit}", lambda systemd: unit_details.read_enablement(self._disks, systemd, unit)
+        )
 
     async def refresh_freezer_states(self, units: Sequence[str]) -> None:
         """See ServiceManager."""

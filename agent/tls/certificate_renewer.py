@@ -7,7 +7,7 @@ import contextlib
 from collections.abc import Awaitable, Callable
 
 from agent.base.addresses import reachable_addresses
-from agent.base.disks import STATE_DISK
+from agent.base.disks import Disks
 from agent.base.environment import Clock
 from agent.base.errors import Unavailable
 from agent.base.loops import Loop, Loops, Pause, run_periodically, run_unwatched, seconds_until_next
@@ -28,12 +28,14 @@ class CertificateRenewer:
 
     def __init__(
         self,
+        disks: Disks,
         files: IdentityFiles,
         identity: HeadIdentity,
         clock: Clock,
         loops: Loops,
         on_change: Callable[[HeadIdentity], Awaitable[object]],
     ) -> None:
+        self._disks = disks
         self.identity = identity
         self._notified_identity = identity
         self._files = files
@@ -58,7 +60,7 @@ class CertificateRenewer:
                 self._addresses_changed.set()
             if (address := self.identity.address) and address != saved and is_reached_at(address):
                 with contextlib.suppress(Unavailable):  # The disk is full.
-                    await STATE_DISK.run(self._files.save_reached_address, address)
+                    await self._disks.state.run(self._files.save_reached_address, address)
                     saved = address
             return Pause(seconds_until_next(self._clock.now().timestamp(), ADDRESS_INTERVAL))
 
@@ -67,7 +69,7 @@ class CertificateRenewer:
     async def check(self) -> None:
         """Issue a new certificate if necessary. Raises Unavailable if the files cannot be read or written."""
         async with self._lock:
-            self.identity = await STATE_DISK.run(self._files.load_or_issue, self._clock.now())
+            self.identity = await self._disks.state.run(self._files.load_or_issue, self._clock.now())
             if self._notified_identity != self.identity:
                 identity = self.identity
                 await self._on_change(identity)

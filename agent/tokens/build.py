@@ -18,8 +18,8 @@ def build_tokens(
     runtime: Runtime, store: RecordStore, registry: HeadRegistry, ssh_key_path: Path, unlisted_end: datetime | None
 ) -> Feature:
     """Until `unlisted_end`, tokens of an earlier version may be valid."""
-    maker = JwtMaker(ssh_key_path, lambda: registry.members, runtime.clock)
+    maker = JwtMaker(runtime.disks, ssh_key_path, lambda: registry.members, runtime.clock)
     return Feature(
         routes=routes(maker, TokenStore(store, registry, runtime.clock, unlisted_end)),
-        checks=token_checks(runtime.live),
+        checks=token_checks(runtime.disks, runtime.live),
     )

@@ -6,7 +6,7 @@ import os
 from functools import partial
 
 from agent.base.advice import Message, systemctl
-from agent.base.disks import SYSTEM_DISK
+from agent.base.disks import Disks
 from agent.base.installation import DOCUMENTS
 from agent.config import LiveConfig
 from agent.config.system_files import AGENT_UNIT
@@ -15,14 +15,14 @@ from agent.doctor.finding import Finding, warning
 from agent.tokens.ssh_keys import has_ssh_key_changed
 
 
-def token_checks(live: LiveConfig) -> list[DoctorCheck]:
+def token_checks(disks: Disks, live: LiveConfig) -> list[DoctorCheck]:
     """Return the doctor's check of the SSH key."""
-    return [DoctorCheck("SSH key", partial(_examine_key, live))]
+    return [DoctorCheck("SSH key", partial(_examine_key, disks, live))]
 
 
-async def _examine_key(live: LiveConfig) -> DoctorCheckResult:
+async def _examine_key(disks: Disks, live: LiveConfig) -> DoctorCheckResult:
     auth = live.config.auth
-    has_changed = await SYSTEM_DISK.run(has_ssh_key_changed, auth, os.environ)
+    has_changed = await disks.system.run(has_ssh_key_changed, auth, os.environ)
     return DoctorCheckResult(check_signing_key(str(auth.ssh_key), has_changed=has_changed))
 
 

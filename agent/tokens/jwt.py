@@ -11,7 +11,7 @@ from typing import Any
 import jwt
 from jwt.types import Options
 
-from agent.base.disks import SYSTEM_DISK
+from agent.base.disks import Disks
 from agent.base.environment import Clock
 from agent.base.errors import Conflict, Unauthorized
 from agent.tls.cluster_members import ClusterMembers
@@ -83,7 +83,8 @@ def _verify_signature(token: str, ssh_public: str, cluster: str) -> Claims:
 class JwtMaker:
     """Makes tokens with the SSH key in `path`. Reads the key for each token."""
 
-    def __init__(self, path: Path, members: Callable[[], ClusterMembers], clock: Clock) -> None:
+    def __init__(self, disks: Disks, path: Path, members: Callable[[], ClusterMembers], clock: Clock) -> None:
+        self._disks = disks
         self._path = path
         self._members = members
         self._clock = clock
@@ -91,7 +92,7 @@ class JwtMaker:
     async def make(self, subject: str, permissions: Collection[str], lifespan: timedelta) -> IssuedToken:
         """Make a token. Raises Unavailable without a usable key, Conflict if this head's record has another one."""
         members, now = self._members(), self._clock.now()
-        return await SYSTEM_DISK.run(self._make, subject, permissions, lifespan, members, now)
+        return await self._disks.system.run(self._make, subject, permissions, lifespan, members, now)
 
     def _make(
         self, subject: str, permissions: Collection[str], lifespan: timedelta, members: ClusterMembers, now: datetime

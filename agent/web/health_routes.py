@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from typing import NotRequired, TypedDict
 
 from agent.base.advice import Text
-from agent.base.disks import patient_timeout
+from agent.base.disks import Disks
 from agent.base.environment import Dependency
 from agent.base.errors import AgentError, Unavailable
 from agent.base.loops import Loops
@@ -42,10 +42,10 @@ async def healthz(request: RequestContext, loops: Loops) -> Result:
 
 
 @Route("GET", "/readyz", RouteAccess.PUBLIC, data=list[DependencyStatus])
-async def readyz(request: RequestContext, dependencies: Sequence[Dependency]) -> Result:
+async def readyz(request: RequestContext, disks: Disks, dependencies: Sequence[Dependency]) -> Result:
     """Check that all dependencies of the agent are usable."""
     statuses: list[DependencyStatus] = []
-    for dependency, problem in await check_dependencies(dependencies):
+    for dependency, problem in await check_dependencies(disks, dependencies):
         status = DependencyStatus(name=dependency.name, ready=problem is None)
         if problem is not None and request.caller.local:
             status["problem"] = str(problem)
@@ -56,15 +56,15 @@ async def readyz(request: RequestContext, dependencies: Sequence[Dependency]) ->
     return Result(statuses)
 
 
-async def check_dependencies(dependencies: Sequence[Dependency]) -> list[tuple[Dependency, Text | None]]:
+async def check_dependencies(disks: Disks, dependencies: Sequence[Dependency]) -> list[tuple[Dependency, Text | None]]:
     """Check all dependencies at the same time. Returns each with its problem, or None if it is usable."""
-    problems = await asyncio.gather(*map(_find_problem, dependencies))
+    problems = await asyncio.gather(*(_find_problem(disks, dependency) for dependency in dependencies))
     return list(zip(dependencies, problems, strict=True))
 
 
-async def _find_problem(dependency: Dependency) -> Text | None:
+async def _find_problem(disks: Disks, dependency: Dependency) -> Text | None:
     try:
-        async with patient_timeout(DEPENDENCY_TIMEOUT):
+        async with disks.patient_timeout(DEPENDENCY_TIMEOUT):
             return await dependency.problem()
     except AgentError as err:
         return err.reason
@@ -72,6 +72,6 @@ async def _find_problem(dependency: Dependency) -> Text | None:
         return f"has not answered within {DEPENDENCY_TIMEOUT:g} s"
 
 
-def routes(loops: Loops, dependencies: Sequence[Dependency]) -> list[Route]:
+def routes(disks: Disks, loops: Loops, dependencies: Sequence[Dependency]) -> list[Route]:
     """Return the routes of the health checks."""
-    return [healthz.bind(loops), readyz.bind(dependencies)]
+    return [healthz.bind(loops), readyz.bind(disks, dependencies)]

@@ -14,7 +14,7 @@ from agent.doctor.finding import Level
 def test_a_stuck_loop_has_failed_and_a_failing_one_is_a_warning() -> None:
     stuck = Loop("files", 5.0, 30.0, last_run=0.0)
     failing = Loop("members", 5.0, 30.0, last_run=90.0, failure="no quorum")
-    found = check_loops([stuck, failing, Loop("fine", 5.0, 30.0, last_run=99.0)], now=100.0)
+    found = check_loops([stuck, failing, Loop("fine", 5.0, 30.0, last_run=99.0)], 100.0, ["files"])
     assert [(finding.level, finding.detail) for finding in found] == [
         (Level.FAILED, "the loop `files` has not run for 100 s"),
         (Level.WARNING, "no quorum"),
@@ -22,7 +22,7 @@ def test_a_stuck_loop_has_failed_and_a_failing_one_is_a_warning() -> None:
 
 
 def test_a_failure_that_another_finding_reports_is_not_repeated() -> None:
-    (finding,) = check_loops([Loop("files", 5.0, 30.0, last_run=99.0, failure="no token")], 100.0, ["no token"])
+    (finding,) = check_loops([Loop("files", 5.0, 30.0, last_run=99.0, failure="no token")], 100.0, [], ["no token"])
     assert finding.level is Level.OK
 
 
@@ -63,6 +63,6 @@ def test_a_changed_configuration_needs_a_reload_or_a_restart(
 
 
 def test_a_loop_that_waits_too_long_is_reported_without_promising_a_restart() -> None:
-    (finding,) = check_loops([Loop("files", 5.0, 30.0, last_run=0.0, may_wait=True)], now=100.0)
+    (finding,) = check_loops([Loop("files", 5.0, 30.0, last_run=0.0, may_wait=True)], 100.0, [])
     assert finding.cause == "loop-stuck"
     assert "a disk or another head" in str(finding.todo)

@@ -14,6 +14,7 @@ from agent.base.errors import Unavailable
 from agent.base.loops import Loops
 from agent.web import health_routes as health
 from agent.web.request_context import Caller, RequestContext
+from tests.support.disks import DISKS
 
 
 def request(*, local: bool = False) -> RequestContext:
@@ -38,7 +39,7 @@ async def hanging() -> str | None:
 
 def loops(*, ago: float) -> Loops:
     """One loop that last turned `ago` seconds before now; it may take 30."""
-    made = Loops()
+    made = Loops(DISKS)
     made.add("files-trash", 5.0).record_run(asyncio.get_running_loop().time() - ago)
     return made
 
@@ -55,7 +56,7 @@ async def test_healthz_names_a_stuck_loop() -> None:
 
 async def test_readyz_lists_the_dependencies() -> None:
     answer = await health.readyz.handler(
-        request(), [Dependency("dbus", saying(None)), Dependency("files", saying(None))]
+        request(), DISKS, [Dependency("dbus", saying(None)), Dependency("files", saying(None))]
     )
     assert answer.data == [{"name": "dbus", "ready": True}, {"name": "files", "ready": True}]
 
@@ -64,18 +65,18 @@ async def test_readyz_lists_the_dependencies() -> None:
 async def test_readyz_hides_the_problem_from_remote_clients(bad: Callable[[], Awaitable[str | None]]) -> None:
     dependencies = (Dependency("dbus", saying(None)), Dependency("database", bad))
     with pytest.raises(Unavailable) as refused:
-        await health.readyz.handler(request(), dependencies)
+        await health.readyz.handler(request(), DISKS, dependencies)
     assert "database" in refused.value.reason
     assert refused.value.data == [{"name": "dbus", "ready": True}, {"name": "database", "ready": False}]
 
 
 async def test_readyz_shows_the_problem_on_the_socket() -> None:
     with pytest.raises(Unavailable) as refused:
-        await health.readyz.handler(request(local=True), [Dependency("dbus", failing)])
+        await health.readyz.handler(request(local=True), DISKS, [Dependency("dbus", failing)])
     assert refused.value.data == [{"name": "dbus", "ready": False, "problem": "the bus is away"}]
 
 
 async def test_a_dependency_that_does_not_answer_is_not_ready() -> None:
     with pytest.raises(Unavailable) as refused:
-        await health.readyz.handler(request(local=True), [Dependency("files", hanging)])
+        await health.readyz.handler(request(local=True), DISKS, [Dependency("files", hanging)])
     assert "has not answered within" in cast("list[dict[str, Any]]", refused.value.data)[0]["problem"]

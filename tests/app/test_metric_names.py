@@ -15,6 +15,7 @@ from agent.records.commit_gate import CommitGate
 from agent.web.exposition import collect_metrics, encode_metrics
 from tests.support.clock import StillClock
 from tests.support.daemon import ROOT
+from tests.support.disks import DISKS
 from tests.support.exposition import Scraped, rules
 from tests.support.files import FilesSetup, SetReferences
 from tests.support.memory_files import MemoryFiles
@@ -95,7 +96,7 @@ async def test_removed_restored_and_purged_files_are_counted() -> None:
 
 
 async def test_loops_count_their_failures_and_overruns() -> None:
-    loop, enough = Loops().add("scan", 0.0001), asyncio.Event()
+    loop, enough = Loops(DISKS).add("scan", 0.0001), asyncio.Event()
 
     async def work() -> None:
         await asyncio.sleep(0.001)

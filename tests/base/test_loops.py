@@ -19,6 +19,7 @@ from agent.base.loops import (
     run_unwatched,
     seconds_until_next,
 )
+from tests.support.disks import DISKS
 from tests.support.skipping_loop import SkippingLoop
 
 
@@ -38,7 +39,7 @@ async def run_until(work: object, loop: Loop, done: asyncio.Event, **options: ob
 
 
 async def test_a_failure_counts_as_a_run() -> None:
-    loop, done = Loops().add("scan", 0.001), asyncio.Event()
+    loop, done = Loops(DISKS).add("scan", 0.001), asyncio.Event()
 
     async def work() -> None:
         done.set()
@@ -51,7 +52,7 @@ async def test_a_failure_counts_as_a_run() -> None:
 
 
 async def test_a_success_clears_the_failure() -> None:
-    loop, done = Loops().add("scan", 0.001), asyncio.Event()
+    loop, done = Loops(DISKS).add("scan", 0.001), asyncio.Event()
     results = iter([Unavailable("away"), None, None])
 
     async def work() -> None:
@@ -71,11 +72,11 @@ async def test_an_unexpected_exception_ends_the_loop() -> None:
         raise RuntimeError("bug")
 
     with pytest.raises(RuntimeError, match="bug"):
-        await run_until(work, Loops().add("scan", 0.001), asyncio.Event())
+        await run_until(work, Loops(DISKS).add("scan", 0.001), asyncio.Event())
 
 
 async def test_wake_starts_the_next_run() -> None:
-    loop, done, wake = Loops().add("scan", 3600.0), asyncio.Event(), asyncio.Event()
+    loop, done, wake = Loops(DISKS).add("scan", 3600.0), asyncio.Event(), asyncio.Event()
     passes = 0
 
     async def work() -> None:
@@ -92,7 +93,7 @@ async def test_wake_starts_the_next_run() -> None:
 
 
 def test_a_loop_is_stuck_after_its_timeout() -> None:
-    loops = Loops()
+    loops = Loops(DISKS)
     slow, quick = loops.add("slow", 3600.0), loops.add("quick", 1.0)
     assert (slow.stall_timeout, quick.stall_timeout) == (10800.0, 30.0)
     assert loops.stuck_names(quick.last_run + 29.0) == []
@@ -177,7 +178,7 @@ def test_loops_run_at_multiples_of_their_interval(now: float, pause: float) -> N
 
 
 def test_a_loop_that_may_wait_is_overdue_but_never_stuck() -> None:
-    loops = Loops()
+    loops = Loops(DISKS)
     waiting, own = loops.add("files", 1.0, may_wait=True), loops.add("services", 1.0)
     assert loops.stuck_names(own.last_run + 86400) == ["services"]
     assert (waiting.is_overdue(waiting.last_run + 29), waiting.is_overdue(waiting.last_run + 31)) == (False, True)

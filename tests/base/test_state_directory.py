@@ -10,6 +10,7 @@ import pytest
 
 from agent.base.errors import Unavailable
 from agent.base.state_directory import StateDirectory
+from tests.support.disks import DISKS
 
 NOW = datetime(2026, 11, 24, 12, tzinfo=UTC)
 
@@ -17,7 +18,7 @@ NOW = datetime(2026, 11, 24, 12, tzinfo=UTC)
 @pytest.fixture
 def disk(tmp_path: Path) -> StateDirectory:
     """The disk of an empty directory."""
-    return StateDirectory(tmp_path)
+    return StateDirectory(DISKS, tmp_path)
 
 
 async def test_a_missing_file_has_no_age(tmp_path: Path, disk: StateDirectory) -> None:
@@ -36,6 +37,6 @@ async def test_usage_matches_df(tmp_path: Path, disk: StateDirectory) -> None:
 
 
 async def test_a_missing_directory_is_unavailable(tmp_path: Path) -> None:
-    one = StateDirectory(tmp_path / "none")
+    one = StateDirectory(DISKS, tmp_path / "none")
     with pytest.raises(Unavailable, match="No such file"):
         await one.read_usage()

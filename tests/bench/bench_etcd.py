@@ -17,6 +17,7 @@ from agent.base.errors import Unavailable
 from agent.records.etcd.store import EtcdStore
 from agent.records.record import Kind
 from agent.records.record_store import Put
+from tests.support.disks import DISKS
 from tests.support.etcd import Etcd, EtcdMember, etcd
 
 COMMITS = 500
@@ -52,7 +53,7 @@ async def _latency(cluster: Etcd) -> None:
 
         baseline = await _each(bare)
     client = cluster.client()
-    async with EtcdStore.open(client, "a" * 32, SystemClock()) as store:
+    async with EtcdStore.open(DISKS, client, "a" * 32, SystemClock()) as store:
 
         async def commit() -> None:
             await store.commit(Put(Kind.IMAGE, "a" * 32, BODY, "name"))
@@ -76,7 +77,7 @@ async def _each(do: Callable[[], Awaitable[object]]) -> tuple[float, float]:
 
 async def _idle(cluster: Etcd) -> None:
     client = cluster.client()
-    async with EtcdStore.open(client, "a" * 32, SystemClock()):
+    async with EtcdStore.open(DISKS, client, "a" * 32, SystemClock()):
         await asyncio.sleep(2)
         before = time.process_time()
         await asyncio.sleep(IDLE)
@@ -91,7 +92,7 @@ async def _gap(cluster: Etcd, spoil: Callable[[EtcdMember, EtcdMember], None]) -
     await client.close()
     follower = next(member for member in cluster.members if member is not leader)
     client = cluster.client(sorted(cluster.urls, key=lambda url: url != follower.url))
-    async with EtcdStore.open(client, "a" * 32, SystemClock()) as store:
+    async with EtcdStore.open(DISKS, client, "a" * 32, SystemClock()) as store:
         began = last = time.perf_counter()
         gap, spoiled = 0.0, False
         while time.perf_counter() - began < 6:

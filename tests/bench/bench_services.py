@@ -27,6 +27,7 @@ from agent.services.supervisor import Supervisor
 from agent.systemd.unit_manager import SystemdUnitManager
 from agent.systemd.units import UnitEvent
 from tests.demo.throwaway import furnish
+from tests.support.disks import DISKS
 from tests.support.heads import Head, Heads
 from tests.support.heads.head import SOCKET, UNIT, wait_for
 
@@ -132,9 +133,9 @@ async def deaths(head: Head) -> None:
     """From systemd's timestamp of a death to the table that shows it."""
     head.write(f"/etc/systemd/system/{SUBJECT}", "[Service]\nExecStart=/bin/sleep infinity\n")
     head.systemctl("daemon-reload")
-    units = Stamping(head.bus_address)
+    units = Stamping(DISKS, head.bus_address)
     live = LiveConfig(Config())
-    supervisor = Supervisor(units, live, Loops(), SystemClock())
+    supervisor = Supervisor(DISKS, units, live, Loops(DISKS), SystemClock())
     shown: dict[int, float] = {}
     heard: dict[int, float] = {}
     news = asyncio.Event()

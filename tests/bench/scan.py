@@ -30,6 +30,7 @@ from agent.images.object_types import object_records
 from agent.records.record import Kind
 from agent.records.record_store import ABSENT, Put
 from agent.records.sqlite.store import SqliteStore
+from tests.support.disks import DISKS
 from tests.support.memory_state import MemoryState
 
 BASELINE = r"find {root} -type f -mmin +60 -printf '%P\n' | sort | comm -23 - {references}"
@@ -61,7 +62,7 @@ async def prepare_site(packages: int, directory: Path) -> None:
             os.truncate(root / name, 2**30)
         os.utime(root / name, (written, written))
     (directory / "site.list").write_text("".join(f"{name}\n" for name in sorted(images[:IMAGES] + others)))
-    async with SqliteStore.open(directory / "site.db") as database:
+    async with SqliteStore.open(DISKS, directory / "site.db") as database:
         objects = object_records(database)
         for n, name in enumerate(images[:IMAGES]):
             await objects[Kind.IMAGE].create({"name": f"node-{n}", "content": {"filename": name}})
@@ -90,7 +91,7 @@ async def prepare(layout: str, files: int, directory: Path) -> None:
         os.utime(directory / layout / name, (written, written))
     referenced = sorted(name for n, name in enumerate(names) if n % 100)
     (directory / f"{layout}.list").write_text("".join(f"{name}\n" for name in referenced))
-    async with SqliteStore.open(directory / f"{layout}.db") as database:
+    async with SqliteStore.open(DISKS, directory / f"{layout}.db") as database:
         for n in range(0, len(referenced), 1000):
             name = f"image-{n}"
             some = referenced[n : n + 1000]
@@ -109,7 +110,7 @@ def finder(database: SqliteStore, store: LocalFileStore) -> UnusedFileFinder:
     """Build the finder that GET /head/files/unused uses."""
     live, clock = LiveConfig(Config(files=FilesConfig(min_age=0.0))), SystemClock()
     objects = RecordObjects(database, live, clock, lambda: asyncio.sleep(0, result=True))
-    references = References([objects], lambda: None, store, MemoryState(), live, clock)
+    references = References(DISKS, [objects], lambda: None, store, MemoryState(), live, clock)
     return UnusedFileFinder(store, references, live, clock)
 
 
@@ -146,8 +147,8 @@ async def measure(layout: str, files: int, rounds: int, directory: Path) -> None
     expected = files - files * 99 // 100
     if layout == "site":
         files, expected = files // 3 + IMAGES, IMAGES // 100
-    store = LocalFileStore(root)
-    async with SqliteStore.open(directory / f"{layout}.db") as database:
+    store = LocalFileStore(DISKS, root)
+    async with SqliteStore.open(DISKS, directory / f"{layout}.db") as database:
         agent = finder(database, store)
         Path("/proc/self/clear_refs").write_text("5")
         before = _memory("VmRSS")

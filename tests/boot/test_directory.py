@@ -20,6 +20,7 @@ from agent.config import Config, LiveConfig
 from agent.records.record import Kind
 from agent.records.record_store import Delete, Put
 from tests.support.clock import StillClock
+from tests.support.disks import DISKS
 from tests.support.memory_store import MemoryStore
 
 MIN_AGE = Config().files.min_age
@@ -52,7 +53,7 @@ class Site:
                 self.asked.set()
             return self.faults
 
-        self.disk = disk = BootDisk(self.root, self.store)
+        self.disk = disk = BootDisk(DISKS, self.root, self.store)
         self.keeper = BootKeeper(self.disk, self.records, find_faults, lambda: False, LiveConfig(Config()), self.clock)
         task = asyncio.create_task(self.keeper.run())
         try:

@@ -141,7 +141,7 @@ def test_a_lost_quorum_hides_failures_by_their_cause_and_not_by_their_words(stal
     loops = [Loop("backups", 5.0, 30.0, last_run=0.0) for _ in errors]
     for loop, error in zip(loops, errors, strict=True):
         loop.record_run(0.0, error)
-    findings = [*check_database(DatabaseFacts("etcd", 0, staleness)), *check_loops(loops, 0.0)]
+    findings = [*check_database(DatabaseFacts("etcd", 0, staleness)), *check_loops(loops, 0.0, [])]
     assert [finding.detail for finding in merge_quorum_findings(findings)[1:]] == [errors[1].reason]
 
 

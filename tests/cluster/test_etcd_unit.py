@@ -10,6 +10,7 @@ from typing import cast
 from agent.cluster.etcd_settings import NEW_MEMBER_FILE
 from agent.cluster.etcd_unit import EtcdUnit
 from agent.systemd.units import JobType, UnitManager
+from tests.support.disks import DISKS
 
 
 class RecordingUnits:
@@ -26,7 +27,7 @@ class RecordingUnits:
 
 async def test_new_member_is_not_restarted_while_it_receives_the_records(tmp_path: Path) -> None:
     units = RecordingUnits()
-    unit = EtcdUnit(tmp_path, cast("UnitManager", units), Path(sys.executable))
+    unit = EtcdUnit(DISKS, tmp_path, cast("UnitManager", units), Path(sys.executable))
     settings = json.dumps({"data-dir": str(tmp_path / "etcd" / "1")})
     for _ in range(3):
         await unit.run(settings, fresh=True)

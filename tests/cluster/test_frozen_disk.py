@@ -9,6 +9,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from agent.cluster.etcd_unit import EtcdUnit
+from tests.support.disks import DISKS
 from tests.support.etcd_unit import EtcdProcess
 from tests.support.loop_disk import loop_disk
 
@@ -26,7 +27,7 @@ def frozen(disk: Path) -> Iterator[None]:
 async def test_the_supervision_of_a_running_member_does_not_hang(tmp_path: Path) -> None:
     """cloudamqp/lavinmq#2151. Each pass makes these calls. One of them blocked, and the watchdog killed the agent."""
     with loop_disk(tmp_path / "state", "ext4") as state:
-        unit = EtcdUnit(state, EtcdProcess(state / "etcd.yaml"), Path("/usr/bin/etcd"))
+        unit = EtcdUnit(DISKS, state, EtcdProcess(state / "etcd.yaml"), Path("/usr/bin/etcd"))
         with frozen(state):
             calls = (asyncio.create_task(unit.read_settings()), asyncio.create_task(unit.mark_initialized()))
             _, hanging = await asyncio.wait(calls, timeout=10)

@@ -11,6 +11,7 @@ from agent.cluster.etcd_unit import EtcdUnit
 from agent.cluster.member_checks import MemberChecks
 from agent.records.etcd.log_flush import flush_log
 from agent.records.etcd.messages import EtcdResponse, StatusResponse, put_op
+from tests.support.disks import DISKS
 from tests.support.etcd import client, etcd, one_etcd  # noqa: F401
 from tests.support.etcd_unit import EtcdProcess
 
@@ -30,7 +31,7 @@ def member(tmp_path):
 @pytest.fixture
 def new_checks(tmp_path, client):  # noqa: F811
     """Return the checks of a new run of the agent."""
-    return lambda: MemberChecks(client, EtcdUnit(tmp_path, EtcdProcess(tmp_path), tmp_path / "etcd"))
+    return lambda: MemberChecks(DISKS, client, EtcdUnit(DISKS, tmp_path, EtcdProcess(tmp_path), tmp_path / "etcd"))
 
 
 async def test_data_of_3_5_16_need_a_later_3_5_before_3_6(tmp_path, member, new_checks):

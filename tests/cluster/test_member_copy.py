@@ -17,6 +17,7 @@ from agent.records.etcd.log_flush import flush_log
 from agent.records.etcd.messages import EtcdResponse, put_op
 from agent.records.record import Kind
 from agent.records.record_store import Put
+from tests.support.disks import DISKS
 from tests.support.etcd import ETCD, etcd, open_store
 
 BINARIES = [Path(ETCD), Path(__file__).parents[2] / "build/etcd-3.5"]
@@ -39,7 +40,9 @@ async def test_a_member_that_has_applied_its_own_removal_is_read(tmp_path: Path,
         finally:
             await client.close()
         await asyncio.to_thread(leader.process.wait, 60)
-        async with open_member_copy(binary, leader.directory / leader.name, tmp_path / "copy", SystemClock()) as copy:
+        async with open_member_copy(
+            DISKS, binary, leader.directory / leader.name, tmp_path / "copy", SystemClock()
+        ) as copy:
             assert (await copy.range(b"\0", b"\0")).kvs == written
         assert any(b"rocky" in one.value for one in written)
 
@@ -70,6 +73,6 @@ async def test_a_long_log_needs_no_memory_for_what_the_database_has(tmp_path: Pa
         newest.write_bytes(newest.read_bytes().replace(b"a torn record", bytes(13)))
 
         for binary in BINARIES:
-            async with open_member_copy(binary, data, tmp_path / "copy", SystemClock()) as copy:
+            async with open_member_copy(DISKS, binary, data, tmp_path / "copy", SystemClock()) as copy:
                 assert (await copy.range(b"\0", b"\0")).kvs == written
                 assert files_since_snapshot(tmp_path / "copy/data")[0].stat().st_size < 2**20

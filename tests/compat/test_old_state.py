@@ -33,6 +33,7 @@ from agent.tokens.store import TokenStore
 from tests.releases.state import KINDS, RELEASES, expected, unpack_state
 from tests.support.crashes import Crasher
 from tests.support.daemon import configure, ready
+from tests.support.disks import DISKS
 from tests.support.etcd_unit import EtcdProcess
 
 
@@ -52,7 +53,7 @@ class OldHead:
 
     async def start(self):
         """Do what a start does with the files. Returns the membership directory."""
-        await import_old_state(self.config, EtcdProcess(self.state / "etcd.yaml"))
+        await import_old_state(DISKS, self.config, EtcdProcess(self.state / "etcd.yaml"))
         self.identity = self.load_identity()
         return MembershipDirectories(self.state).current()
 
@@ -72,11 +73,11 @@ class OldHead:
     @contextlib.asynccontextmanager
     async def running(self):
         directory, clock = await self.start(), SystemClock()
-        async with SqliteStore.open(directory.records_path, self.state / "backups") as store:
+        async with SqliteStore.open(DISKS, directory.records_path, self.state / "backups") as store:
             self.cache = HeadRegistry(store, self.old["uid"], clock)
             await self.cache.load()
             upgrade = UpgradedRecords(
-                self.config, store, directory, lambda: self.cache.members, lambda: self.identity, clock
+                DISKS, self.config, store, directory, lambda: self.cache.members, lambda: self.identity, clock
             )
             await upgrade.start()
             yield upgrade
@@ -185,7 +186,7 @@ async def test_an_ignored_member_is_imported_if_the_head_got_no_other_database(t
 async def test_ignored_objects_return_beside_the_newer_ones(tmp_path, name):
     head = OldHead(tmp_path, name)
     head.set_path(None)
-    async with SqliteStore.open(head.ignore(with_database=True).records_path) as store:
+    async with SqliteStore.open(DISKS, head.ignore(with_database=True).records_path) as store:
         await store.commit(Put(Kind.IMAGE, "1" * 32, {"name": "newer"}, "newer"))
     async with head.running() as upgrade:
         assert {one.name for one in await list_objects(upgrade.store)} == head.names | {"newer"}
@@ -196,7 +197,7 @@ async def test_ignored_objects_return_beside_the_newer_ones(tmp_path, name):
 async def test_after_a_partial_restore_no_file_is_unused_until_the_operator_decides(tmp_path):
     head = OldHead(tmp_path, "cluster-etcd")
     (copy,) = head.state.glob("copy-*.db")
-    async with SqliteStore.open(head.ignore(with_database=True).records_path) as store:
+    async with SqliteStore.open(DISKS, head.ignore(with_database=True).records_path) as store:
         await store.restore(head.state / "backups" / head.old["backups"][0], OBJECT_KINDS)
     async with head.running() as upgrade:
         with pytest.raises(Unavailable, match=copy.name) as raised:
@@ -240,7 +241,7 @@ async def test_files_in_the_texts_of_old_records_are_referenced(tmp_path):
     backup = shutil.copy(RELEASES / "674b54b/state/backup.db", tmp_path / "backup.db")
     with contextlib.closing(sqlite3.connect(backup)) as connection, connection:
         connection.execute("UPDATE record SET body = ? WHERE kind = 'bootconfig'", (json.dumps(body),))
-    async with SqliteStore.open(tmp_path / "records.db") as store:
+    async with SqliteStore.open(DISKS, tmp_path / "records.db") as store:
         await store.restore(backup, OBJECT_KINDS)
         assert "/a.ks" in await store.list_references()
 
@@ -264,7 +265,7 @@ async def test_a_head_that_was_imported_can_still_restore_a_backup_after_it_lost
     await head.start()
     (head.state / "memberships").rename(head.state / "memberships.damaged")
     (head.state / "current").unlink()
-    async with SqliteStore.open((await head.start()).records_path, head.state / "backups") as store:
+    async with SqliteStore.open(DISKS, (await head.start()).records_path, head.state / "backups") as store:
         assert "backups of it exist" in str(store.problem)
 
 

@@ -39,6 +39,7 @@ from agent.records.record_store import Delete, Put
 from agent.tls.cluster_members import ClusterMembers, Head
 from agent.web.router import RouteAccess
 from tests.support.clock import StillClock
+from tests.support.disks import DISKS
 from tests.support.memory_store import MemoryStore
 
 MIN_AGE = FilesConfig().min_age
@@ -59,14 +60,14 @@ class OneHead:
 
     def start(self, *, is_witness: bool = False, **config: object) -> None:
         live = LiveConfig(Config(files=FilesConfig(root=self.root), **config))
-        self.catalog, self.parts = Catalog(self.store, self.root), Parts(self.root, "a" * 32)
-        self.checker = Checker(self.root, JsonStateFile(self._state / "checksums.json"), self.clock)
-        state = JsonStateFile(self._state / "replaced.json")
+        self.catalog, self.parts = Catalog(self.store, self.root), Parts(DISKS, self.root, "a" * 32)
+        self.checker = Checker(DISKS, self.root, JsonStateFile(DISKS, self._state / "checksums.json"), self.clock)
+        state = JsonStateFile(DISKS, self._state / "replaced.json")
         self.kept = KeptFiles(self.catalog, self.checker, self.parts, state, live, self.clock)
-        self.own = OwnCopies(self.catalog, self.checker, None, None, live)
+        self.own = OwnCopies(DISKS, self.catalog, self.checker, None, None, live)
         self.reader = Reader(self.own, self.catalog, self.checker, self.kept, live, self.clock)
         self.service = CopyService(
-            self.catalog, self.checker, None, self.parts, None, None, self.own, lambda: is_witness, live
+            DISKS, self.catalog, self.checker, None, self.parts, None, None, self.own, lambda: is_witness, live
         )
 
     async def state(self, name: str) -> CopyState:
@@ -296,7 +297,7 @@ async def test_only_the_part_that_can_be_continued_stays(head):
         "current": head.parts.add("f", checksum(b"new")),
         "former content": head.parts.add("f", checksum(b"old")),
         "no record": head.parts.add("g", checksum(b"new")),
-        "another head": Parts(head.root, "b" * 32).add("g", checksum(b"new")),
+        "another head": Parts(DISKS, head.root, "b" * 32).add("g", checksum(b"new")),
     }
     for name in names.values():
         (head.root / name).write_bytes(b"n")

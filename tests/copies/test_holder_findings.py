@@ -14,6 +14,7 @@ from agent.doctor.ignored import IgnoredFindings
 from agent.peers.head_status import HeadState
 from agent.records.record import Kind
 from agent.records.record_store import Put
+from tests.support.disks import DISKS
 from tests.support.file_holders import ONE, THREE, TWO, ThreeStores
 from tests.support.memory_state import MemoryState
 from tests.support.memory_store import MemoryStore
@@ -38,7 +39,7 @@ async def doctor(heads: ThreeStores, uid: str, chksum: str | None = CHECKSUM) ->
         heads.copy_inventory[uid], setup.service.missing, catalog, lambda: heads.records[uid].witness, heads.clock
     )
     about = {"uid": uid, "description": "", "version": ""}
-    return Doctor(checks, lambda: about, heads.clock, IgnoredFindings(MemoryState()), check_timeout=60)
+    return Doctor(DISKS, checks, lambda: about, heads.clock, IgnoredFindings(MemoryState()), check_timeout=60)
 
 
 async def status(heads: ThreeStores, uid: str, chksum: str | None = CHECKSUM) -> list[Finding]:
@@ -116,8 +117,8 @@ async def test_a_file_is_not_lost_while_its_holder_is_silent(heads: ThreeStores,
     (finding,) = [one for one in await status(heads, ONE) if one.subject != TWO]
     assert (finding.level, finding.cause) == (Level.WARNING, "head-lacks-files")
     assert finding.todo.startswith("run `cw-headctl status` again when all heads answer")
-    missing = heads.files[ONE].service.missing
-    assert (missing.on_all_heads, missing.on_other_heads) == (set(), set())
+    view = heads.copy_inventory[ONE].last
+    assert (view.is_lost("a"), view.is_elsewhere("a")) == (False, False)
 
 
 @pytest.mark.parametrize("others", [HeadState.UP, HeadState.SUSPECT, HeadState.DOWN])

@@ -179,9 +179,9 @@ async def test_a_head_of_0_3_can_read_an_inventory_with_doubts(heads: ThreeStore
 async def test_an_old_survey_counts_no_longer(heads: ThreeStores) -> None:
     heads.add("a", TWO)
     await heads.copy_inventory[ONE].survey()
-    assert heads.copy_inventory[ONE].is_elsewhere("a")
+    assert heads.copy_inventory[ONE].last.is_elsewhere("a")
     heads.clock.move(MAX_AGE + 1)
-    assert not heads.copy_inventory[ONE].is_elsewhere("a")
+    assert not heads.copy_inventory[ONE].last.is_elsewhere("a")
 
 
 async def test_inventories_are_exchanged_with_0_3(heads: ThreeStores) -> None:

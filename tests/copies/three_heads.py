@@ -32,7 +32,7 @@ from agent.database.build import build_maintenance
 from agent.doctor import routes as doctor_routes
 from agent.doctor.build import build_doctor
 from agent.feature import Feature, Runtime
-from agent.files.build import build_files
+from agent.files.build import build_file_store, build_files
 from agent.heads.build import build_heads
 from agent.heads.findings import describe_head
 from agent.heads.own_certificate import CertificateService
@@ -46,6 +46,7 @@ from agent.tls.identity_files import HeadAddresses
 from agent.web.application import ClusterAccess
 from agent.web.server import run_server
 from tests.support.ctl import Done, ctl
+from tests.support.disks import DISKS
 from tests.support.http import unix_listener
 from tests.support.ssh import pair
 
@@ -106,27 +107,30 @@ class StoreHead:
         async with AsyncExitStack() as stack:
             listener = stack.enter_context(socket.create_server(self._address))
             host, port = self._address = listener.getsockname()
-            runtime = Runtime(live, clock, Loops(), stack, lambda: None)
+            runtime = Runtime(live, clock, DISKS, Loops(DISKS), stack, lambda: None)
             place = HeadAddresses(("localhost",), (host,), (), f"https://{host}:{port}")
             certificate = CertificateService(runtime, self._key, lambda: place)
             self.registry = registry = HeadRegistry(store, self.uid, clock)
             await registry.load()
-            await certificate.enable_tls(registry)
+            tls = await certificate.enable_tls(registry)
             peers = HttpPeerClient(live, members, certificate.identity, clock)
             beats = build_heartbeats(runtime, store, registry, peers, connect_to_old_head, accept_old_head)
             self.heads = heads = build_heads(
                 runtime, store, registry, certificate, peers, beats, etcd_members=None, has_etcd_member=None
             )
-            records = build_copy_records(runtime, store)
-            self.files = files = build_files(runtime, store, registry, heads, [records.kept], _yes)
+            file_store = build_file_store(runtime)
+            records = build_copy_records(runtime, store, file_store)
+            self.files = files = build_files(
+                runtime, store, registry, heads, file_store, [records.kept], records.spares.select_needed, _yes
+            )
             self.copies = copies = build_copies(runtime, store, registry, peers, heads, files, records)
             images = build_images(runtime, store, registry, peers, heads, files, copies)
             database = build_maintenance(runtime, store, registry, heads.lock, files.service, images.schemas)
             about = partial(describe_head, self.uid, members)
-            doctor = build_doctor(copies.checks, about, list, compute_former_id, live, clock)
+            doctor = build_doctor(DISKS, copies.checks, about, list, compute_former_id, live, clock)
             others = [
                 *doctor_routes.routes(doctor, self.root / "no.ini"),
-                show_cluster_info.bind(None, store, certificate.identity, members, runtime.run_id, live),
+                show_cluster_info.bind(DISKS, None, store, certificate.identity, members, runtime.run_id, live),
                 make_backup.bind(database.backups, None, store),
                 list_sole_files.bind(heads.service, copies.inventory.sole_files),
             ]
@@ -137,7 +141,7 @@ class StoreHead:
             self.socket.unlink(missing_ok=True)
             try:
                 with unix_listener(self.socket) as unix:
-                    async with run_server(api, [listener, unix], certificate.tls.listener_context, lambda: 0.0):
+                    async with run_server(api, [listener, unix], tls.listener_context, lambda: 0.0):
                         yield
             finally:
                 jobs.cancel()
@@ -150,7 +154,7 @@ def three_heads(directory: Path) -> Iterator[list[StoreHead]]:
     """Start the heads. Their event loop runs only while the test waits for one of them."""
     database = AsyncExitStack()
     with asyncio.Runner(loop_factory=EventLoop) as runner, ExitStack() as stack:
-        store = runner.run(database.enter_async_context(SqliteStore.open(directory / "records.db")))
+        store = runner.run(database.enter_async_context(SqliteStore.open(DISKS, directory / "records.db")))
         stack.callback(lambda: runner.run(database.aclose()))
         heads = [StoreHead(directory / f"head{number}", number, store, runner) for number in (1, 2, 3)]
         for head in heads:

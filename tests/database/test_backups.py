@@ -16,6 +16,7 @@ from agent.records.record import Kind
 from agent.records.record_store import Delete, Put
 from agent.records.wire import Backup
 from tests.support.database_services import DAY, DatabaseServices, uid
+from tests.support.disks import DISKS
 from tests.support.memory_store import MemoryStore
 
 
@@ -150,7 +151,9 @@ async def test_a_backup_succeeds_if_an_old_one_cannot_be_removed(services: Datab
     services.keep(backups=1)
     old = await services.backups.write(keep=False)
     services.clock.move(1)
-    made = await Stuck(services.store, services.directory, services.live, services.clock, nobody_remembers).create()
+    made = await Stuck(
+        DISKS, services.store, services.directory, services.live, services.clock, nobody_remembers
+    ).create()
     assert await services.backups.list_backups() == [made, old]
 
 

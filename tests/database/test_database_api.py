@@ -13,6 +13,7 @@ from agent.files.file_store import Leftover
 from agent.records.record import Kind
 from agent.records.record_store import Put
 from tests.support.database_services import DatabaseServices, uid
+from tests.support.disks import DISKS
 from tests.support.http import client, served
 from tests.support.routes import agent_routes
 
@@ -28,7 +29,7 @@ async def services(tmp_path: Path) -> DatabaseServices:
 @pytest.fixture
 async def http(services: DatabaseServices, tmp_path: Path) -> AsyncIterator[aiohttp.ClientSession]:
     routes = agent_routes(
-        loops=Loops(), dependencies=(), cleaner=services.cleaner, backups=services.backups, store=services.store
+        loops=Loops(DISKS), dependencies=(), cleaner=services.cleaner, backups=services.backups, store=services.store
     )
     async with served(tmp_path / "s", routes), client(tmp_path / "s") as session:
         yield session

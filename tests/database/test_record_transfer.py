@@ -20,6 +20,7 @@ from agent.records.record import Kind
 from agent.records.record_store import ABSENT, Put
 from agent.records.sqlite.store import SqliteStore
 from tests.support.database_services import DatabaseServices, uid
+from tests.support.disks import DISKS
 
 SCHEMAS = {schema.kind: schema for schema in (IMAGES, BOOTCONFIGS, REPOS)}
 
@@ -34,7 +35,7 @@ def document(*records):
 
 @pytest.fixture
 async def store(tmp_path):
-    async with SqliteStore.open(tmp_path / "records.db") as opened:
+    async with SqliteStore.open(DISKS, tmp_path / "records.db") as opened:
         yield opened
 
 
@@ -43,7 +44,7 @@ def backups(store, tmp_path):
     async def nothing():
         pass
 
-    return BackupManager(store, tmp_path / "backups", LiveConfig(Config()), SystemClock(), nothing)
+    return BackupManager(DISKS, store, tmp_path / "backups", LiveConfig(Config()), SystemClock(), nothing)
 
 
 @pytest.fixture

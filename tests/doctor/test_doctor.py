@@ -13,6 +13,7 @@ from agent.doctor.finding import Level, failed, ok
 from agent.doctor.ignored import IgnoredFindings
 from agent.doctor.wire import ServicesLine
 from tests.support.clock import StillClock
+from tests.support.disks import DISKS
 from tests.support.memory_state import MemoryState
 
 TIMEOUT = 0.2
@@ -44,7 +45,7 @@ async def hanging() -> DoctorCheckResult:
 
 def made(*checks: DoctorCheck, timeout: float = TIMEOUT) -> Doctor:
     about = {"uid": "u", "description": "d", "version": "1"}
-    return Doctor(checks, lambda: about, StillClock(), IgnoredFindings(MemoryState()), timeout)
+    return Doctor(DISKS, checks, lambda: about, StillClock(), IgnoredFindings(MemoryState()), timeout)
 
 
 async def test_the_report_has_the_worst_finding_first() -> None:
@@ -141,6 +142,7 @@ async def test_a_recent_report_is_reused() -> None:
     visited, clock = Visited(), StillClock()
     visited.may_end.set()
     doctor = Doctor(
+        DISKS,
         [check("a", visited.look)],
         lambda: {"uid": "u", "description": "", "version": "1"},
         clock,

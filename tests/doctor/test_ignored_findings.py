@@ -13,6 +13,7 @@ from agent.doctor.finding import Finding, Level, failed, ok, warning
 from agent.doctor.ignored import IgnoredFinding, IgnoredFindings, compute_id, filter_ignored
 from agent.files.findings import check_disk
 from tests.support.clock import StillClock
+from tests.support.disks import DISKS
 from tests.support.logs import log_lines
 from tests.support.memory_state import MemoryState
 
@@ -100,7 +101,9 @@ class Examined:
         self.certain = True
         self.silent: list[str] = []
         about = {"uid": "u", "description": "d", "version": "1"}
-        self.doctor = Doctor([DoctorCheck("a", self._look)], lambda: about, StillClock(), IgnoredFindings(state_file))
+        self.doctor = Doctor(
+            DISKS, [DoctorCheck("a", self._look)], lambda: about, StillClock(), IgnoredFindings(state_file)
+        )
 
     async def _look(self) -> DoctorCheckResult:
         return DoctorCheckResult(self.findings, is_complete=self.certain, unknown_subjects=self.silent)

@@ -14,6 +14,7 @@ from agent.doctor.ignored import IgnoredFindings
 from agent.doctor.routes import show_report
 from agent.web.request_context import Caller
 from tests.support.clock import StillClock
+from tests.support.disks import DISKS
 
 
 @pytest.mark.parametrize(
@@ -30,8 +31,8 @@ async def test_an_address_alone_gets_no_lines(tmp_path, caller, lines):
         return DoctorCheckResult([replace(finding, journal=("cannot read /etc/x.conf",))])
 
     about = {"uid": "a", "description": "", "version": ""}
-    ignored = IgnoredFindings(JsonStateFile(tmp_path / "ignored.json"))
-    doctor = Doctor([DoctorCheck("services", examine)], lambda: about, StillClock(), ignored, check_timeout=60)
+    ignored = IgnoredFindings(JsonStateFile(DISKS, tmp_path / "ignored.json"))
+    doctor = Doctor(DISKS, [DoctorCheck("services", examine)], lambda: about, StillClock(), ignored, check_timeout=60)
 
     result = await show_report.bind(doctor).handler(SimpleNamespace(caller=caller))
 

@@ -51,6 +51,7 @@ from agent.services.service_state import assess
 from agent.systemd.units import Trigger, Unit
 from agent.tokens.findings import check_signing_key
 from tests.support.clock import StillClock
+from tests.support.disks import DISKS
 
 NOW = datetime(2027, 1, 1, tzinfo=UTC)
 DOWN = Unit("dhcpd.service", active_state="failed", result="exit-code", file_state="enabled")
@@ -119,11 +120,11 @@ RELEASED = [
             Unit("dhcpd.service", active_state="active"), health=Health(target="localhost:67", error="no answer")
         ),
     ),
-    ("0e1c0b", "db7733", check_loops([Loop("backup", 1, 3, 0)], 9)[0]),
+    ("0e1c0b", "db7733", check_loops([Loop("backup", 1, 3, 0)], 9, ["backup"])[0]),
     (
         "e357cd",
         "243eaf",
-        check_loops([Loop("backup", 1, 3, 0, failure="the disk is full", failure_code="unavailable")], 1)[0],
+        check_loops([Loop("backup", 1, 3, 0, failure="the disk is full", failure_code="unavailable")], 1, [])[0],
     ),
     ("33bdb5", "7e8488", invalid_configuration("this head", "line 3 is wrong", is_running=True)),
     ("433f68", "9d37c2", check_database(DatabaseFacts("etcd", 0, None, copy_age=600.0))[1]),
@@ -197,8 +198,8 @@ def make_doctor(tmp_path, findings, stored=None):
         }
         path.write_text(json.dumps(entries))
     about = {"uid": "a", "description": "", "version": ""}
-    checks, ignored = [DoctorCheck("all", examine)], IgnoredFindings(JsonStateFile(path))
-    return Doctor(checks, lambda: about, StillClock(), ignored, check_timeout=60, former_id=compute_former_id)
+    checks, ignored = [DoctorCheck("all", examine)], IgnoredFindings(JsonStateFile(DISKS, path))
+    return Doctor(DISKS, checks, lambda: about, StillClock(), ignored, check_timeout=60, former_id=compute_former_id)
 
 
 async def level(doctor):
@@ -228,7 +229,7 @@ async def test_an_adopted_entry_has_the_items_of_that_moment(tmp_path):
 
 
 async def test_a_stored_id_ignores_no_other_finding_with_the_same_new_id(tmp_path):
-    findings = check_loops([Loop("backup", 1, 3, 0), Loop("scan", 1, 3, 0)], 9)
+    findings = check_loops([Loop("backup", 1, 3, 0), Loop("scan", 1, 3, 0)], 9, ["backup", "scan"])
     report = await make_doctor(tmp_path, findings, {compute_former_id(findings[0]): findings[0]}).examine(local=True)
     assert [(found.items, found.ignored) for found in report.findings] == [(("scan",), False), (("backup",), True)]
 

@@ -18,6 +18,7 @@ from agent.database.cleaner import DatabaseCleaner
 from agent.records.record import Kind
 from agent.records.record_store import Put
 from agent.records.sqlite.store import SqliteStore
+from tests.support.disks import DISKS
 from tests.support.logs import log_lines
 from tests.support.maintenance_lock import make_lock
 from tests.support.memory_file_cleaner import MemoryFileCleaner
@@ -38,9 +39,9 @@ async def opened(state: Path) -> AsyncIterator[tuple[SqliteStore, BackupManager,
     async def nobody() -> None:
         """Nobody keeps anything of the database in memory."""
 
-    async with SqliteStore.open(state / "agent.db") as store:
+    async with SqliteStore.open(DISKS, state / "agent.db") as store:
         live, clock = LiveConfig(Config()), SystemClock()
-        backups = BackupManager(store, state / "backups", live, clock, nobody)
+        backups = BackupManager(DISKS, store, state / "backups", live, clock, nobody)
         turns = make_lock(store)
         yield store, backups, DatabaseCleaner(store, MemoryFileCleaner(), backups, turns, live, clock)
 
@@ -130,7 +131,7 @@ async def test_an_upgrade_works_on_a_disk_that_five_backups_have_filled(state: S
     for day in range(1, 6):
         shutil.copy(path, backups / f"2030010{day}T000000.000000Z.db")
     state.fill()
-    async with SqliteStore.open(path) as store:
+    async with SqliteStore.open(DISKS, path) as store:
         assert store.problem is None
         assert len(await store.list_records(Kind.IMAGE)) == 1
     left = sorted(kept.name for kept in backups.iterdir())

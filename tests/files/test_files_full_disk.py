@@ -11,6 +11,7 @@ import pytest
 
 from agent.base.errors import Unavailable
 from agent.files.disk.local_store import LocalFileStore
+from tests.support.disks import DISKS
 from tests.support.file_trees import fill, present, write
 from tests.support.full_store import remove_and_restore
 from tests.support.loop_disk import TYPES, loop_disk
@@ -38,7 +39,7 @@ async def test_files_are_removed_and_restored(root: Path) -> None:
 async def test_without_a_trash_no_file_is_lost(root: Path) -> None:
     write(root, ["unused"])
     fill(root)
-    files = LocalFileStore(root)
+    files = LocalFileStore(DISKS, root)
     try:
         with suppress(Unavailable):
             await files.move_to_trash(await files.stat_files(["unused"]))

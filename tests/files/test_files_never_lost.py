@@ -18,6 +18,7 @@ from typing_extensions import override
 
 from agent.base.errors import AgentError
 from tests.support.cut_files import Cut, CutStore
+from tests.support.disks import DISKS
 from tests.support.file_trees import present
 from tests.support.files import FilesSetup, SetReferences
 
@@ -54,7 +55,7 @@ class FileLives(RuleBasedStateMachine):
 
     @initialize()
     def start(self) -> None:
-        self.store = CutStore(self.root)
+        self.store = CutStore(DISKS, self.root)
         self.references = CutReferences()
         self.references.filenames = {"always"}
         self.setup = FilesSetup(self.store, self.references)

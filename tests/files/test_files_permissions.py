@@ -18,6 +18,7 @@ from agent.base.errors import Unavailable
 from agent.files.disk.local_store import LocalFileStore
 from agent.files.text_files import MAX_FILE_SIZE
 from agent.files.wire import KeptFile
+from tests.support.disks import DISKS
 from tests.support.file_trees import present, write
 from tests.support.files import FilesSetup, SetReferences
 from tests.support.loop_disk import loop_disk
@@ -57,7 +58,7 @@ def root() -> Iterator[Path]:
 @pytest.fixture
 def files(root: Path) -> Iterator[LocalFileStore]:
     """The store."""
-    files = LocalFileStore(root)
+    files = LocalFileStore(DISKS, root)
     yield files
     files.close()
 
@@ -206,7 +207,7 @@ async def test_a_read_only_mount_is_reported_as_such(tmp_path: Path) -> None:
     with loop_disk(tmp_path / "store", "tmpfs") as root:
         write(root, ["a"])
         subprocess.run(["mount", "-o", "remount,ro", root], check=True)
-        files = LocalFileStore(root)
+        files = LocalFileStore(DISKS, root)
         try:
             reason = f"{root} is read-only for the agent. Run: cw-headctl config apply. "
             assert [facts.obstacle.reason[: len(reason)] for facts in await files.stat_files(["a"])] == [reason]

@@ -13,6 +13,7 @@ import pytest
 from agent.files.disk.leases import FileNotMovable, Lease, ignore_lease_breaks
 from agent.files.disk.local_store import LocalFileStore
 from agent.files.file_entries import Obstacle
+from tests.support.disks import DISKS
 from tests.support.file_trees import present, write
 
 
@@ -27,7 +28,7 @@ def root(tmp_path: Path) -> Path:
 @pytest.fixture
 def files(root: Path) -> Iterator[LocalFileStore]:
     """The store."""
-    files = LocalFileStore(root)
+    files = LocalFileStore(DISKS, root)
     yield files
     files.close()
 

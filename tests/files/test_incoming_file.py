@@ -11,27 +11,28 @@ from agent.base.errors import Conflict, NoSpace, NotFound
 from agent.config.values import DiskShare
 from agent.files.disk.incoming_file import receive_file
 from agent.files.disk.stored_file import open_stored_file
+from tests.support.disks import DISKS
 
 DATA = os.urandom(2 * BLOCK_BYTES + 5)
 NONE = DiskShare()
 
 
 async def test_a_file_gets_its_name_when_it_is_whole(tmp_path):
-    async with receive_file(tmp_path, ".a.part", len(DATA), NONE) as file:
+    async with receive_file(DISKS, tmp_path, ".a.part", len(DATA), NONE) as file:
         for start in range(0, len(DATA), 300_000):
             await file.write(DATA[start : start + 300_000])
         assert str(await file.finish()) == f"sha256:{hashlib.sha256(DATA).hexdigest()}"
         status = await file.rename("new/folder/a")
     assert (status.st_size, status.st_mode & 0o777) == (len(DATA), 0o644)
     assert os.listdir(tmp_path) == ["new"]
-    async with open_stored_file(tmp_path, "new/folder/a") as stored:
+    async with open_stored_file(DISKS, tmp_path, "new/folder/a") as stored:
         assert b"".join([block async for block in stored.blocks(3, stored.size)]) == DATA[3:]
         assert await stored.checksum("sha1") == parse_checksum(f"SHA1:{hashlib.sha1(DATA).hexdigest().upper()}")
 
 
 async def test_a_file_never_replaces_another(tmp_path):
     (tmp_path / "a").write_bytes(b"old")
-    async with receive_file(tmp_path, ".a.part", None, NONE) as file:
+    async with receive_file(DISKS, tmp_path, ".a.part", None, NONE) as file:
         await file.finish()
         with pytest.raises(Conflict, match="exists"):
             await file.rename("a")
@@ -39,13 +40,13 @@ async def test_a_file_never_replaces_another(tmp_path):
 
 
 async def test_a_resumable_file_is_continued_by_one_transfer_at_a_time(tmp_path):
-    async with receive_file(tmp_path, ".a.part", len(DATA), NONE, resumable=True) as file:
+    async with receive_file(DISKS, tmp_path, ".a.part", len(DATA), NONE, resumable=True) as file:
         await file.write(DATA[: BLOCK_BYTES + 1])
         await file.write(DATA[BLOCK_BYTES + 1 : BLOCK_BYTES + 9])
         with pytest.raises(Conflict, match="another transfer"):
-            async with receive_file(tmp_path, ".a.part", len(DATA), NONE, resumable=True):
+            async with receive_file(DISKS, tmp_path, ".a.part", len(DATA), NONE, resumable=True):
                 pass
-    async with receive_file(tmp_path, ".a.part", len(DATA), NONE, resumable=True) as file:
+    async with receive_file(DISKS, tmp_path, ".a.part", len(DATA), NONE, resumable=True) as file:
         assert file.size == BLOCK_BYTES + 9
         await file.write(DATA[file.size :])
         assert (await file.finish()).digits == hashlib.sha256(DATA).hexdigest()
@@ -56,7 +57,10 @@ async def test_a_resumable_file_is_continued_by_one_transfer_at_a_time(tmp_path)
 
 async def test_a_time_limit_that_ends_a_wait_for_the_disk_is_a_timeout_and_loses_nothing(tmp_path):
     async def receive():
-        async with receive_file(tmp_path, ".a.part", 2 * len(DATA), NONE, resumable=True) as file, asyncio.timeout(0):
+        async with (
+            receive_file(DISKS, tmp_path, ".a.part", 2 * len(DATA), NONE, resumable=True) as file,
+            asyncio.timeout(0),
+        ):
             await file.write(DATA)
             await file.write(DATA)
             await asyncio.Event().wait()
@@ -69,7 +73,7 @@ async def test_a_time_limit_that_ends_a_wait_for_the_disk_is_a_timeout_and_loses
 @pytest.mark.parametrize("size", [1, None])
 async def test_the_reserve_stays_free(tmp_path, size):
     async def receive():
-        async with receive_file(tmp_path, ".a.part", size, DiskShare(percent=100)) as file:
+        async with receive_file(DISKS, tmp_path, ".a.part", size, DiskShare(percent=100)) as file:
             await file.write(b"x")
             await file.finish()
 
@@ -91,7 +95,7 @@ async def test_only_regular_files_inside_the_store_are_opened(tmp_path, filename
     for link, target in {"out": "../secret", "up": "..", "loop": "loop", "trashed": ".trash/a", "in": "a"}.items():
         (root / link).symlink_to(target)
     with pytest.raises(NotFound):
-        async with open_stored_file(root, filename):
+        async with open_stored_file(DISKS, root, filename):
             pass
-    async with open_stored_file(root, "in") as file:
+    async with open_stored_file(DISKS, root, "in") as file:
         assert file.size == 1

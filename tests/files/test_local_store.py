@@ -18,6 +18,7 @@ from typing_extensions import override
 from agent.base.errors import Unavailable
 from agent.files.disk.local_store import LocalFileStore
 from tests.contracts.file_store import FileStoreContract, Link, Put
+from tests.support.disks import DISKS
 from tests.support.file_trees import present, write
 
 
@@ -32,7 +33,7 @@ def root(tmp_path: Path) -> Path:
 @contextmanager
 def opened(root: Path) -> Iterator[LocalFileStore]:
     """The store on a directory."""
-    files = LocalFileStore(root)
+    files = LocalFileStore(DISKS, root)
     try:
         yield files
     finally:

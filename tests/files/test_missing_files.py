@@ -55,8 +55,9 @@ async def test_a_file_on_another_head_is_not_missing_everywhere() -> None:
     heads.copies[TWO].differing.add("nowhere")
     missing = heads.files[ONE].service.missing
     await missing.refresh()
-    await missing.compare_with_other_heads()
-    assert (missing.referenced_count, missing.on_this_head, missing.on_all_heads) == (
+    await heads.copy_inventory[ONE].refresh()
+    lost = set(filter(heads.copy_inventory[ONE].last.is_lost, missing.on_this_head))
+    assert (missing.referenced_count, missing.on_this_head, lost) == (
         3,
         {"here only", "nowhere"},
         {"nowhere"},

@@ -19,6 +19,7 @@ from agent.files.platform_client import PARALLEL_REQUESTS, PlatformClient
 from agent.files.platform_objects import STATE_FILE, PlatformObjects
 from agent.records.record import Kind
 from tests.support.clock import StillClock
+from tests.support.disks import DISKS
 from tests.support.etcd import server_certificate
 from tests.support.memory_files import MemoryFiles
 from tests.support.pki import authority
@@ -79,9 +80,9 @@ class Platform:
             platform_ca=self.directory / ca,
         )
         live = LiveConfig(Config(files=files, state=StateConfig(directory=self.directory)))
-        state_file = JsonStateFile(self.directory / STATE_FILE)
+        state_file = JsonStateFile(DISKS, self.directory / STATE_FILE)
         return PlatformObjects(
-            PlatformClient(live, self.clock, time_limit).fetch_objects,
+            PlatformClient(DISKS, live, self.clock, time_limit).fetch_objects,
             MemoryFiles().stat_files,
             state_file,
             live,

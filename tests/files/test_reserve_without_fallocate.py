@@ -11,6 +11,7 @@ from agent.base.disk_usage import read_disk_usage
 from agent.base.errors import NoSpace
 from agent.config.values import DiskShare
 from agent.files.disk.incoming_file import receive_file
+from tests.support.disks import DISKS
 from tests.support.loop_disk import loop_disk
 
 MIB = 2**20
@@ -29,14 +30,14 @@ def room(root: Path) -> int:
 
 
 async def receive(root: Path, size: int) -> None:
-    async with receive_file(root, ".b.part", size, RESERVE) as file:
+    async with receive_file(DISKS, root, ".b.part", size, RESERVE) as file:
         await file.write(bytes(size))
         await file.finish()
 
 
 async def test_two_files_do_not_count_on_the_same_space(root: Path) -> None:
     size = room(root) - 2 * MIB
-    async with receive_file(root, ".a.part", size, RESERVE) as first:
+    async with receive_file(DISKS, root, ".a.part", size, RESERVE) as first:
         with pytest.raises(NoSpace, match="reserve"):
             await receive(root, size)
         await first.write(bytes(size))
@@ -47,7 +48,7 @@ async def test_two_files_do_not_count_on_the_same_space(root: Path) -> None:
 
 async def test_a_file_ends_when_another_program_has_taken_its_space(root: Path) -> None:
     size = room(root) - MIB
-    async with receive_file(root, ".a.part", size, RESERVE) as file:
+    async with receive_file(DISKS, root, ".a.part", size, RESERVE) as file:
         (root / "other").write_bytes(bytes(2 * MIB))
         await file.write(bytes(size))
         with pytest.raises(NoSpace, match="reserve"):

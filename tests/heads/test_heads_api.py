@@ -18,6 +18,7 @@ from agent.peers.head_status import ClusterView, HeadState, HeadStatus, QuorumSt
 from agent.records.sqlite.store import SqliteStore
 from agent.tls.cluster_members import ClusterMembers, Head
 from tests.support.cluster_members import ME, OTHER, PEER
+from tests.support.disks import DISKS
 from tests.support.head_records import body
 from tests.support.http import client, served
 from tests.support.logs import log_lines
@@ -46,7 +47,7 @@ async def http(tmp_path: Path, dead: set[str]) -> AsyncIterator[aiohttp.ClientSe
             else outlook
         )
 
-    async with SqliteStore.open(tmp_path / "agent.db") as store:
+    async with SqliteStore.open(DISKS, tmp_path / "agent.db") as store:
         registry = HeadRegistry(store, ME, clock)
         await registry.publish_own_head(Head(ssh_public=pair("ed25519").public, addresses=("10.0.0.1",)))
         heads = HeadService(store, registry, clock, watch, LiveConfig(Config()))

@@ -27,6 +27,7 @@ from agent.records.record_store import Delete, Put
 from agent.tls.cluster_members import Head
 from tests.support.clock import StillClock
 from tests.support.cluster_members import ME, OTHER, PEER, SOME_KEY
+from tests.support.disks import DISKS
 from tests.support.logs import log_lines
 from tests.support.memory_store import MemoryStore
 from tests.support.peers import MemoryConnection, MemoryPeers, answers
@@ -60,7 +61,7 @@ class Room:
 
     def __init__(self) -> None:
         self.live = live = LiveConfig(Config(heartbeat=HeartbeatSection(interval=0.01)))
-        self.loops = Loops()
+        self.loops = Loops(DISKS)
         self.store, self.peers, self.clock = MemoryStore(), CountingPeers(), StillClock()
         clock = self.clock
         self.registry = HeadRegistry(self.store, ME, clock)

@@ -30,6 +30,7 @@ from agent.images.object_types import object_records
 from agent.images.uploads import Uploads
 from agent.records.sqlite.store import SqliteStore
 from agent.web.transfers import MAX_TRANSFERS
+from tests.support.disks import DISKS
 from tests.support.etcd import etcd, open_store
 from tests.support.http import AllowAll, client, served
 from tests.support.memory_state import MemoryState
@@ -56,11 +57,11 @@ async def serving(directory, database=None, authorizer=None):
 
     async with AsyncExitStack() as stack:
         head.stack = stack
-        head.store = await stack.enter_async_context(database or SqliteStore.open(directory / "agent.db"))
-        head.dead = DeadUploads(root, head.store, list_released)
-        checker = Checker(root, MemoryState(), SystemClock())
-        copies = OwnCopies(Catalog(head.store, root), checker, None, None, live)
-        uploads = Uploads(head.store, head.dead, copies, lambda: head.is_witness, live)
+        head.store = await stack.enter_async_context(database or SqliteStore.open(DISKS, directory / "agent.db"))
+        head.dead = DeadUploads(DISKS, root, head.store, list_released)
+        checker = Checker(DISKS, root, MemoryState(), SystemClock())
+        copies = OwnCopies(DISKS, Catalog(head.store, root), checker, None, None, live)
+        uploads = Uploads(DISKS, head.store, head.dead, copies, lambda: head.is_witness, live)
         dates = ModificationDates(MemoryState(), SystemClock())
         routes = agent_routes(
             dates=dates, objects=object_records(head.store), uploads=uploads, copies=copies, live=live
@@ -512,4 +513,6 @@ async def test_the_dates_outlast_a_restart_and_need_no_disk():
     assert await ModificationDates(state, clock).look_up("path", "new", 2000) == 2000
     after_restart = await ModificationDates(state, clock).look_up("path", "older", 1000)
     assert await ModificationDates(state, clock).look_up("path", "older", 1000) == after_restart > 2000
-    assert await ModificationDates(JsonStateFile(Path("/dev/null/x")), clock).look_up("path", "new", 2000) == 2000
+    assert (
+        await ModificationDates(JsonStateFile(DISKS, Path("/dev/null/x")), clock).look_up("path", "new", 2000) == 2000
+    )

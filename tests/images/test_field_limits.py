@@ -14,6 +14,7 @@ from agent.records.record import Kind
 from agent.records.record_schema import MAX_ERRORS
 from agent.records.record_store import Put
 from agent.records.sqlite.store import SqliteStore
+from tests.support.disks import DISKS
 from tests.support.http import served
 from tests.support.routes import agent_routes
 
@@ -23,7 +24,7 @@ UID = "u" * 32
 
 @pytest.fixture
 async def store(tmp_path):
-    async with SqliteStore.open(tmp_path / "agent.db") as opened:
+    async with SqliteStore.open(DISKS, tmp_path / "agent.db") as opened:
         yield opened
 
 

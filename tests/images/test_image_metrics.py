@@ -20,7 +20,7 @@ async def scrape(heads: ThreeStores, uid: str, counts=None, usage=None) -> dict[
     )
     sources = (
         image_metrics(SimpleNamespace(counts=counts), SimpleNamespace(last_usage=usage)),
-        copy_metrics(fetcher, reader, heads.copy_inventory[uid]),
+        copy_metrics(fetcher, reader, heads.copy_inventory[uid], heads.files[uid].service.missing),
     )
     return {
         " ".join((sample.name.removeprefix("clusterware_head_"), *sample.labels.values())): sample.value

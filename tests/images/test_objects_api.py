@@ -14,6 +14,7 @@ from yarl import URL
 from agent.images.object_types import object_records
 from agent.records.sqlite.store import SqliteStore
 from agent.web.router import RouteAccess
+from tests.support.disks import DISKS
 from tests.support.http import client, served
 from tests.support.routes import ROUTES, agent_routes
 from tests.support.sqlite_files import overwrite
@@ -25,7 +26,7 @@ ROWS = [row for row in ROUTES if row.path.startswith(("/image", "/bootconfig", "
 @pytest.fixture
 async def http(tmp_path: Path) -> AsyncIterator[aiohttp.ClientSession]:
     async with (
-        SqliteStore.open(tmp_path / "agent.db") as store,
+        SqliteStore.open(DISKS, tmp_path / "agent.db") as store,
         served(tmp_path / "socket", agent_routes(objects=object_records(store))),
         client(tmp_path / "socket") as session,
     ):
@@ -107,11 +108,11 @@ async def test_a_name_can_be_anything_printable(http: aiohttp.ClientSession, nam
 
 async def test_a_damaged_database_is_503_without_its_path(tmp_path: Path) -> None:
     path = tmp_path / "agent.db"
-    async with SqliteStore.open(path):
+    async with SqliteStore.open(DISKS, path):
         pass
     overwrite(path, 0, b"garbage " * 20)
     async with (
-        SqliteStore.open(path) as store,
+        SqliteStore.open(DISKS, path) as store,
         served(tmp_path / "socket", agent_routes(objects=object_records(store))),
         client(tmp_path / "socket") as http,
     ):

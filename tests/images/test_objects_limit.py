@@ -14,6 +14,7 @@ from agent.records.etcd.transaction import build_transaction
 from agent.records.record import Kind
 from agent.records.record_store import Delete, Put
 from agent.records.sqlite.store import SqliteStore
+from tests.support.disks import DISKS
 
 MIB = 2**20
 UIDS = [f"{number:032d}" for number in range(MAX_OBJECTS_SIZE // MIB)]
@@ -28,14 +29,14 @@ def _body(size: int) -> dict[str, list[str]]:
 @pytest.mark.room
 async def test_sqlite_limits_the_size_of_all_objects(tmp_path: Path) -> None:
     path = tmp_path / "agent.db"
-    async with SqliteStore.open(path) as store:
+    async with SqliteStore.open(DISKS, path) as store:
         for uid in UIDS:
             await store.commit(Put(Kind.REPO, uid, _body(MIB)))
         with pytest.raises(ContentTooLarge, match="Delete objects"):
             await store.commit(Put(Kind.IMAGE, NEW, _body(MIB)))
         assert await store.get(Kind.IMAGE, NEW) is None
         await store.commit(Put(Kind.HEAD, NEW, _body(MIB)))  # a cluster's own records are not held up
-    async with SqliteStore.open(path) as store:
+    async with SqliteStore.open(DISKS, path) as store:
         with pytest.raises(ContentTooLarge):
             await store.commit(Put(Kind.REPO, UIDS[0], _body(2 * MIB)))
         await store.commit(Put(Kind.REPO, UIDS[0], _body(MIB // 2)))

@@ -14,6 +14,7 @@ from agent.images.pruned_records import MAX_PRUNES, PrunedRecords
 from agent.records.record import Kind
 from agent.records.record_store import Change, Delete, Put
 from agent.records.sqlite.store import SqliteStore
+from tests.support.disks import DISKS
 from tests.support.image_site import BLOCK, DAY, ImageSite, image_site
 from tests.support.memory_store import MemoryStore
 
@@ -23,7 +24,7 @@ MONTH = {"older_than": "30d"}
 @pytest.fixture
 async def site(tmp_path: Path) -> AsyncIterator[ImageSite]:
     """The images `a` and `b` have been unused for 31 days, and `young` for 29."""
-    async with SqliteStore.open(tmp_path / "agent.db") as records, image_site(tmp_path, records) as site:
+    async with SqliteStore.open(DISKS, tmp_path / "agent.db") as records, image_site(tmp_path, records) as site:
         for name in ("a", "b", "booted"):
             await site.add_image(name, description=f"the {name}")
         await site.add_bootconfig("boot", image="booted")

@@ -11,6 +11,7 @@ from agent.base.clock import SystemClock
 from agent.records.etcd.store import EtcdStore
 from agent.records.record import Kind
 from agent.tls.cluster_members import Head
+from tests.support.disks import DISKS
 from tests.support.etcd import Etcd, one_etcd
 from tests.support.image_site import DAY, ImageSite, image_site
 from tests.support.memory_store import MemoryStore
@@ -25,7 +26,9 @@ async def head(etcd: Etcd, directory: Path) -> AsyncIterator[ImageSite]:
     async with AsyncExitStack() as stack:
         client = etcd.client()
         stack.push_async_callback(client.close)
-        opening = EtcdStore.open(client, directory.name * 32, SystemClock(), directory / "copy.db", root="/prune/")
+        opening = EtcdStore.open(
+            DISKS, client, directory.name * 32, SystemClock(), directory / "copy.db", root="/prune/"
+        )
         yield await stack.enter_async_context(image_site(directory, await stack.enter_async_context(opening)))
 
 

@@ -10,11 +10,12 @@ from agent.config.values import DiskShare
 from agent.files.disk import upload_traces
 from agent.files.disk.incoming_file import receive_file
 from agent.images.dead_uploads import DeadUploads
+from tests.support.disks import DISKS
 from tests.support.memory_store import MemoryStore
 
 
 async def sweep(root: Path, head_uid: str) -> None:
-    await DeadUploads(root, MemoryStore(), lambda: asyncio.sleep(0, result=()), head_uid).sweep()
+    await DeadUploads(DISKS, root, MemoryStore(), lambda: asyncio.sleep(0, result=()), head_uid).sweep()
 
 
 async def test_a_head_removes_only_its_own_traces(tmp_path: Path) -> None:
@@ -29,7 +30,7 @@ async def test_a_head_removes_only_its_own_traces(tmp_path: Path) -> None:
 
 
 async def test_the_running_upload_of_a_head_of_the_last_release_stays(tmp_path: Path) -> None:
-    async with receive_file(tmp_path, f".upload-{'0' * 32}.part", None, DiskShare()) as file:
+    async with receive_file(DISKS, tmp_path, f".upload-{'0' * 32}.part", None, DiskShare()) as file:
         await sweep(tmp_path, "b")
         await file.finish()
         await file.rename("whole")

@@ -20,6 +20,7 @@ from agent.records.record import Kind, Record
 from agent.records.record_store import Delete
 from agent.records.sqlite.store import SqliteStore
 from agent.tls.cluster_members import Head
+from tests.support.disks import DISKS
 from tests.support.image_site import DAY, ImageSite, image_site
 from tests.support.memory_store import MemoryStore
 
@@ -141,10 +142,10 @@ async def test_a_restored_backup_starts_the_age_again_once(site: ImageSite) -> N
 
 
 async def test_a_restore_counts_although_it_removed_no_name(tmp_path: Path) -> None:
-    async with SqliteStore.open(tmp_path / "agent.db") as records, image_site(tmp_path, records) as site:
+    async with SqliteStore.open(DISKS, tmp_path / "agent.db") as records, image_site(tmp_path, records) as site:
         await site.add_image("old")
         await site.wait(DAY)
-        backups = BackupManager(records, tmp_path / "backups", site.live, site.clock, site.watch.observe)
+        backups = BackupManager(DISKS, records, tmp_path / "backups", site.live, site.clock, site.watch.observe)
         await backups.restore((await backups.create()).name)
         assert await days(site) == 0
         site.clock.move(DAY)

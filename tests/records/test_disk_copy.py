@@ -22,6 +22,7 @@ from agent.records.etcd.store import EtcdStore
 from agent.records.record import Kind, Record
 from agent.records.sqlite import archive
 from agent.records.sqlite.archive import ArchivedRecord
+from tests.support.disks import DISKS
 from tests.support.etcd import etcd
 from tests.support.waiting import wait_for
 
@@ -85,7 +86,7 @@ async def test_a_member_that_is_behind_does_not_replace_the_copy(tmp_path: Path)
     with etcd(2) as cluster:
         cluster.members[1].kill()
         client = cluster.client(cluster.urls[:1])
-        async with EtcdStore.open(client, UID, SystemClock(), copy, wait=CALL_TIMEOUT + 3) as store:
+        async with EtcdStore.open(DISKS, client, UID, SystemClock(), copy, wait=CALL_TIMEOUT + 3) as store:
             found = await store.get(Kind.IMAGE, UID)
         await client.close()
     assert found is not None
@@ -97,4 +98,4 @@ def _disk_copy(directory: Path) -> tuple[SlowCache, QuorumCheck, DiskCopy]:
     client = EtcdClient(("http://127.0.0.1:1",), lambda _url: {}, clock)
     watcher = CacheWatcher(client, KeyLayout(), cache, lambda _kinds: None)
     check = QuorumCheck(client, KeyLayout(), cache, watcher, clock, lambda _kinds: None)
-    return cache, check, DiskCopy(directory / "copy.db", cache, check, clock)
+    return cache, check, DiskCopy(DISKS, directory / "copy.db", cache, check, clock)

@@ -15,6 +15,7 @@ from agent.database.cleaner import DatabaseCleaner
 from agent.records.etcd.store import EtcdStore
 from agent.records.record import Kind
 from agent.records.record_store import Put
+from tests.support.disks import DISKS
 from tests.support.etcd import Etcd, etcd
 from tests.support.maintenance_lock import make_lock
 from tests.support.memory_file_cleaner import MemoryFileCleaner
@@ -35,7 +36,7 @@ async def full(small: Etcd) -> AsyncIterator[EtcdStore]:
     """Its store, filled by the many revisions of one record until no more is taken."""
     client = small.client()
     try:
-        async with EtcdStore.open(client, "a" * 32, SystemClock()) as store:
+        async with EtcdStore.open(DISKS, client, "a" * 32, SystemClock()) as store:
             with pytest.raises(Unavailable, match="quota") as refused:
                 await _fill(store)
             assert refused.value.code == "no-space"
@@ -70,7 +71,7 @@ async def test_clean_frees_a_full_etcd_although_a_member_is_lost(tmp_path: Path)
     """Without space nobody can evict the lost head."""
     with etcd(3, heartbeat=20, election=200, options=[f"--quota-backend-bytes={4 * 2**20}"]) as cluster:
         client = cluster.client(cluster.urls[:2])
-        async with EtcdStore.open(client, "a" * 32, SystemClock()) as store:
+        async with EtcdStore.open(DISKS, client, "a" * 32, SystemClock()) as store:
             with pytest.raises(Unavailable, match="quota"):
                 await _fill(store)
             cluster.members[2].kill()
@@ -85,7 +86,7 @@ async def test_clean_frees_a_full_etcd_although_a_member_is_lost(tmp_path: Path)
 
 def _cleaner(store: EtcdStore, directory: Path) -> DatabaseCleaner:
     live, clock = LiveConfig(Config()), SystemClock()
-    backups = BackupManager(store, directory / "backups", live, clock, _nothing)
+    backups = BackupManager(DISKS, store, directory / "backups", live, clock, _nothing)
     return DatabaseCleaner(store, MemoryFileCleaner(), backups, make_lock(store), live, clock)
 
 

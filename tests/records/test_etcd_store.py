@@ -11,6 +11,7 @@ import pytest
 from agent.base.clock import SystemClock
 from agent.records.etcd.store import EtcdStore
 from tests.contracts.store import StoreContract, StoreEngineContract
+from tests.support.disks import DISKS
 from tests.support.etcd import Etcd, one_etcd
 
 __all__ = ["one_etcd"]
@@ -23,7 +24,7 @@ async def store(one_etcd: Etcd, tmp_path: Path) -> AsyncIterator[EtcdStore]:
     client = one_etcd.client()
     try:
         root = f"/{next(_roots)}/"
-        async with EtcdStore.open(client, "a" * 32, SystemClock(), tmp_path / "copy.db", root=root) as opened:
+        async with EtcdStore.open(DISKS, client, "a" * 32, SystemClock(), tmp_path / "copy.db", root=root) as opened:
             yield opened
     finally:
         await client.close()

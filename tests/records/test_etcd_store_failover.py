@@ -16,6 +16,7 @@ from agent.base.errors import Unavailable
 from agent.records.etcd.store import EtcdStore
 from agent.records.record import Kind
 from agent.records.record_store import Put
+from tests.support.disks import DISKS
 from tests.support.etcd import Etcd, EtcdMember, etcd
 from tests.support.waiting import wait_for
 
@@ -51,7 +52,7 @@ async def opened(
     """A head's store, whose own member is `preferred`."""
     client = cluster.client(sorted(cluster.urls, key=lambda url: url != preferred.url))
     try:
-        async with EtcdStore.open(client, owner, SystemClock(), copy, root=root, wait=wait) as store:
+        async with EtcdStore.open(DISKS, client, owner, SystemClock(), copy, root=root, wait=wait) as store:
             yield store
     finally:
         await client.close()

@@ -25,6 +25,7 @@ from agent.records.record import Kind
 from agent.records.record_store import Delete, Put
 from agent.records.sqlite import archive
 from tests.support.clock import StillClock
+from tests.support.disks import DISKS
 from tests.support.etcd import Etcd, client, etcd, one_etcd, open_store, root
 from tests.support.etcd_relay import relaying
 from tests.support.logs import log_lines
@@ -43,7 +44,7 @@ async def open_head(
     client = cluster.client([url] if url else None)
     copy, backups = state / "records.db", state / "backups"
     try:
-        async with EtcdStore.open(client, A, clock or SystemClock(), copy, root=root, backups=backups) as store:
+        async with EtcdStore.open(DISKS, client, A, clock or SystemClock(), copy, root=root, backups=backups) as store:
             yield store
     finally:
         await client.close()

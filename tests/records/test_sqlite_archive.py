@@ -12,6 +12,7 @@ from agent.records.record_store import Put
 from agent.records.sqlite import archive
 from agent.records.sqlite.archive import Archive, ArchivedRecord
 from agent.records.sqlite.store import SqliteStore
+from tests.support.disks import DISKS
 from tests.support.sqlite_files import execute
 
 A, B = "a" * 32, "b" * 32
@@ -36,14 +37,14 @@ def test_an_archive_replaces_an_older_one(tmp_path: Path) -> None:
 
 async def test_sqlite_restores_an_archive(tmp_path: Path) -> None:
     archive.write(tmp_path / "a.db", ROWS, 12)
-    async with SqliteStore.open(tmp_path / "agent.db") as store:
+    async with SqliteStore.open(DISKS, tmp_path / "agent.db") as store:
         await store.restore(tmp_path / "a.db")
         assert await store.get_by_name(Kind.IMAGE, "x") == ROWS[1].record
         assert await store.list_references() == {"a/b", "a b"}
 
 
 async def test_backups_and_the_open_database_can_be_read_as_archives(tmp_path: Path) -> None:
-    async with SqliteStore.open(tmp_path / "agent.db") as store:
+    async with SqliteStore.open(DISKS, tmp_path / "agent.db") as store:
         revision = await store.commit(Put(Kind.IMAGE, A, {"v": 1}, "x", references=["a/b", "a b"]))
         await store.backup(tmp_path / "backup.db")
         expected = Archive(revision, [ArchivedRecord(Record(Kind.IMAGE, A, revision, {"v": 1}, "x"), ("a/b", "a b"))])

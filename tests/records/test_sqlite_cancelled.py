@@ -9,6 +9,7 @@ from pathlib import Path
 from agent.records.record import Kind
 from agent.records.record_store import Put
 from agent.records.sqlite.store import SqliteStore
+from tests.support.disks import DISKS
 from tests.support.sqlite_files import UID
 
 
@@ -17,7 +18,7 @@ def pair(number: int) -> tuple[Put, Put]:
 
 
 async def test_a_cancelled_commit_is_applied_completely_or_not_at_all(tmp_path: Path) -> None:
-    async with SqliteStore.open(tmp_path / "agent.db") as store:
+    async with SqliteStore.open(DISKS, tmp_path / "agent.db") as store:
         output: list[int] = []
         store.on_change(lambda kinds: output.append(len(kinds)))
         await store.commit(*pair(0))
@@ -43,24 +44,24 @@ async def test_a_cancelled_commit_is_applied_completely_or_not_at_all(tmp_path: 
 
 async def test_a_commit_after_a_cancelled_restore_is_not_lost(tmp_path: Path) -> None:
     path = tmp_path / "agent.db"
-    async with SqliteStore.open(path) as store:
+    async with SqliteStore.open(DISKS, path) as store:
         await store.commit(*pair(0))
         await store.backup(tmp_path / "backup")
     for number in range(1, 13):
-        async with SqliteStore.open(path) as store:
+        async with SqliteStore.open(DISKS, path) as store:
             restore = asyncio.ensure_future(store.restore(tmp_path / "backup"))
             await asyncio.sleep(number * 0.005)
             restore.cancel()
             with contextlib.suppress(asyncio.CancelledError):
                 await restore
             await store.commit(*pair(number))
-        async with SqliteStore.open(path) as store:
+        async with SqliteStore.open(DISKS, path) as store:
             assert store.problem is None
             assert [record.body for record in await store.list_records(Kind.IMAGE)] == [{"n": number}]
 
 
 async def test_readers_see_only_complete_commits(tmp_path: Path) -> None:
-    async with SqliteStore.open(tmp_path / "agent.db") as store:
+    async with SqliteStore.open(DISKS, tmp_path / "agent.db") as store:
         await store.commit(*pair(0))
         ended = asyncio.Event()
 

@@ -13,6 +13,7 @@ from agent.base.errors import Unavailable
 from agent.records.record import OBJECT_KINDS, Kind
 from agent.records.record_store import Delete, Put
 from agent.records.sqlite.store import SqliteStore
+from tests.support.disks import DISKS
 from tests.support.logs import log_lines
 from tests.support.sqlite_files import UID, contents, execute, fill, overwrite
 
@@ -104,7 +105,7 @@ async def test_a_damaged_file_is_reported_and_not_changed(tmp_path: Path, damage
     await fill(path, 100)
     damage(path)
     before = contents(tmp_path)
-    async with SqliteStore.open(path) as store:
+    async with SqliteStore.open(DISKS, path) as store:
         assert store.problem is not None
         assert str(tmp_path) not in str(store.problem)
         for operation in (
@@ -134,10 +135,10 @@ async def test_a_restore_replaces_a_damaged_database(
 ) -> None:
     path = tmp_path / "agent.db"
     await fill(path, 100)
-    async with SqliteStore.open(path) as store:
+    async with SqliteStore.open(DISKS, path) as store:
         await store.backup(tmp_path / "backup")
     damage(path)
-    async with SqliteStore.open(path) as store:
+    async with SqliteStore.open(DISKS, path) as store:
         aside = await store.restore(tmp_path / "backup", kinds)
         assert store.problem is None
         assert len(await store.list_records(Kind.IMAGE)) == 100
@@ -147,7 +148,7 @@ async def test_a_restore_replaces_a_damaged_database(
 
 async def test_a_restore_replaces_a_damaged_record_that_was_not_read(tmp_path: Path) -> None:
     path = tmp_path / "agent.db"
-    async with SqliteStore.open(path) as store:
+    async with SqliteStore.open(DISKS, path) as store:
         await store.commit(Put(Kind.HEAD, UID, {"v": 1}))
         await store.backup(tmp_path / "backup")
         execute(path, "UPDATE record SET body = '{'")
@@ -158,7 +159,7 @@ async def test_a_restore_replaces_a_damaged_record_that_was_not_read(tmp_path: P
 
 
 async def test_the_database_opens_once_its_directory_exists(tmp_path: Path) -> None:
-    async with SqliteStore.open(tmp_path / "later" / "agent.db") as store:
+    async with SqliteStore.open(DISKS, tmp_path / "later" / "agent.db") as store:
         assert store.problem is not None
         assert "No such file or directory" in str(store.problem)
         with pytest.raises(Unavailable):
@@ -171,7 +172,7 @@ async def test_the_database_opens_once_its_directory_exists(tmp_path: Path) -> N
 
 async def test_a_continuing_problem_is_logged_once(tmp_path: Path) -> None:
     with log_lines() as lines:
-        async with SqliteStore.open(tmp_path / "later" / "agent.db") as store:
+        async with SqliteStore.open(DISKS, tmp_path / "later" / "agent.db") as store:
             for _ in range(3):
                 with pytest.raises(Unavailable):
                     await store.reopen_if_needed()
@@ -180,13 +181,13 @@ async def test_a_continuing_problem_is_logged_once(tmp_path: Path) -> None:
 
 async def test_a_directory_that_is_a_file_is_reported(tmp_path: Path) -> None:
     (tmp_path / "file").touch()
-    async with SqliteStore.open(tmp_path / "file" / "agent.db") as store:
+    async with SqliteStore.open(DISKS, tmp_path / "file" / "agent.db") as store:
         assert store.problem is not None
         assert await store.size() == 0
 
 
 async def test_callback_runs_when_the_database_opens_again(tmp_path: Path) -> None:
-    async with SqliteStore.open(tmp_path / "later" / "agent.db") as store:
+    async with SqliteStore.open(DISKS, tmp_path / "later" / "agent.db") as store:
         output: list[frozenset[Kind]] = []
         store.on_change(output.append)
         with pytest.raises(Unavailable):
@@ -202,7 +203,7 @@ async def test_data_that_cannot_be_decoded_is_damage(tmp_path: Path, damage: Cal
     path = tmp_path / "agent.db"
     await fill(path)
     damage(path)
-    async with SqliteStore.open(path) as store:
+    async with SqliteStore.open(DISKS, path) as store:
         read: list[Awaitable[object]] = [store.list_records(Kind.IMAGE), store.list_references()]
         outcomes = await asyncio.gather(*read, return_exceptions=True)
         assert any(isinstance(outcome, Unavailable) for outcome in outcomes)
@@ -212,7 +213,7 @@ async def test_data_that_cannot_be_decoded_is_damage(tmp_path: Path, damage: Cal
 async def test_a_check_finds_new_damage(tmp_path: Path) -> None:
     path = tmp_path / "agent.db"
     await fill(path, 1000)
-    async with SqliteStore.open(path) as store:
+    async with SqliteStore.open(DISKS, path) as store:
         output: set[Kind] = set()
         store.on_change(output.update)
         overwrite(path, 20 * 4096, os.urandom(40 * 4096))
@@ -226,7 +227,7 @@ async def test_a_check_finds_new_damage(tmp_path: Path) -> None:
 async def test_a_database_is_not_used_after_a_read_finds_damage(tmp_path: Path) -> None:
     path = tmp_path / "agent.db"
     await fill(path, 100, 40_000)
-    async with SqliteStore.open(path) as store:
+    async with SqliteStore.open(DISKS, path) as store:
         overwrite(path, 2 * 4096, b"\xff" * (path.stat().st_size - 2 * 4096))
         with pytest.raises(Unavailable):
             await store.list_records(Kind.IMAGE)
@@ -237,7 +238,7 @@ async def test_a_database_is_not_used_after_a_read_finds_damage(tmp_path: Path) 
 async def test_no_write_goes_to_a_file_that_was_moved(tmp_path: Path, act: Callable[[Path], None]) -> None:
     path = tmp_path / "agent.db"
     await fill(path)
-    async with SqliteStore.open(path) as store:
+    async with SqliteStore.open(DISKS, path) as store:
         act(path)
         with pytest.raises(Unavailable, match="moved or replaced"):
             await store.commit(Delete(Kind.IMAGE, f"{0:032d}"))

@@ -13,6 +13,7 @@ from agent.base.errors import Unavailable
 from agent.records.record import Kind
 from agent.records.record_store import Put
 from agent.records.sqlite.store import SqliteStore
+from tests.support.disks import DISKS
 from tests.support.small_disk import SmallDisk, small_disk
 from tests.support.sqlite_files import UID, fill
 
@@ -28,7 +29,7 @@ def big(number: int) -> Put:
 
 
 async def test_a_commit_on_a_full_disk_changes_nothing(disk: SmallDisk) -> None:
-    async with SqliteStore.open(disk.path / "agent.db") as store:
+    async with SqliteStore.open(DISKS, disk.path / "agent.db") as store:
         done = await store.commit(big(0))
         disk.fill()
         with pytest.raises(Unavailable, match="disk is full"):
@@ -44,7 +45,7 @@ async def test_a_commit_on_a_full_disk_changes_nothing(disk: SmallDisk) -> None:
 
 
 async def test_the_problem_ends_when_the_disk_has_space_again(disk: SmallDisk) -> None:
-    async with SqliteStore.open(disk.path / "agent.db") as store:
+    async with SqliteStore.open(DISKS, disk.path / "agent.db") as store:
         done = await store.commit(big(0))
         disk.fill()
         with pytest.raises(Unavailable, match="disk is full"):
@@ -64,7 +65,7 @@ async def test_records_can_be_read_after_a_start_on_a_full_disk(disk: SmallDisk)
     path = disk.path / "agent.db"
     await fill(path, 3)
     disk.fill()
-    async with SqliteStore.open(path) as store:
+    async with SqliteStore.open(DISKS, path) as store:
         assert store.problem is None
         assert await store.list_references() == {"files/0", "files/1", "files/2"}
         with pytest.raises(Unavailable, match="disk is full"):
@@ -83,7 +84,7 @@ async def test_records_can_be_read_after_a_start_on_a_full_disk(disk: SmallDisk)
 
 async def test_the_database_is_created_once_the_disk_has_space(disk: SmallDisk) -> None:
     disk.fill()
-    async with SqliteStore.open(disk.path / "agent.db") as store:
+    async with SqliteStore.open(DISKS, disk.path / "agent.db") as store:
         assert str(store.problem) == "cannot create the database: the disk is full"
         with pytest.raises(Unavailable):
             await store.reopen_if_needed()
@@ -96,7 +97,7 @@ async def test_a_backup_on_a_full_disk_fails(disk: SmallDisk, tmp_path: Path) ->
     path = tmp_path / "agent.db"
     await fill(path, 100)
     disk.fill()
-    async with SqliteStore.open(path) as store:
+    async with SqliteStore.open(DISKS, path) as store:
         with pytest.raises(Unavailable, match="disk is full"):
             await store.backup(disk.path / "backup")
         assert store.problem is None
@@ -105,7 +106,7 @@ async def test_a_backup_on_a_full_disk_fails(disk: SmallDisk, tmp_path: Path) ->
 async def test_a_restore_on_a_full_disk_changes_nothing(disk: SmallDisk, tmp_path: Path) -> None:
     path = disk.path / "agent.db"
     await fill(path, 3)
-    async with SqliteStore.open(path) as store:
+    async with SqliteStore.open(DISKS, path) as store:
         await store.backup(tmp_path / "backup")
         disk.fill()
         with pytest.raises(Unavailable, match="disk is full"):
@@ -118,10 +119,10 @@ async def test_a_database_that_cannot_be_written_is_reported(disk: SmallDisk) ->
     path = disk.path / "agent.db"
     await fill(path)
     disk.read_only()
-    async with SqliteStore.open(path) as store:
+    async with SqliteStore.open(DISKS, path) as store:
         assert store.problem is not None
         assert "check the" in str(store.problem)
-    async with SqliteStore.open(disk.path / "other.db") as store:
+    async with SqliteStore.open(DISKS, disk.path / "other.db") as store:
         assert store.problem is not None
         with pytest.raises(Unavailable):
             await store.get(Kind.IMAGE, UID)
@@ -140,7 +141,7 @@ async def test_the_database_opens_when_another_program_releases_its_lock(tmp_pat
     ) as process:
         assert process.stdout is not None
         assert process.stdout.readline() == b"held\n"
-        async with SqliteStore.open(path) as store:
+        async with SqliteStore.open(DISKS, path) as store:
             assert store.problem is not None
             assert "another program holds its lock" in str(store.problem)
             process.communicate()

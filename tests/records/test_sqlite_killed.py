@@ -10,6 +10,7 @@ from pathlib import Path
 from agent.records.record import Kind
 from agent.records.sqlite.store import SqliteStore
 from tests.support import killed_commits
+from tests.support.disks import DISKS
 
 ROOT = Path(__file__).parents[2]
 
@@ -40,7 +41,7 @@ async def test_a_killed_process_loses_no_commit(tmp_path: Path) -> None:
     answered: set[int] = set()
     for lines in (1, 40, 7, 120):
         answered |= commits_until_killed(path, lines)
-        async with SqliteStore.open(path) as store:
+        async with SqliteStore.open(DISKS, path) as store:
             assert store.problem is None
             assert await store.check_integrity() == []
             images = {int(r.uid): r.body for r in await store.list_records(Kind.IMAGE)}

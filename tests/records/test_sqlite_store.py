@@ -9,11 +9,12 @@ import pytest
 
 from agent.records.sqlite.store import SqliteStore
 from tests.contracts.store import StoreContract, StoreEngineContract
+from tests.support.disks import DISKS
 
 
 @pytest.fixture
 async def store(tmp_path: Path) -> AsyncIterator[SqliteStore]:
-    async with SqliteStore.open(tmp_path / "agent.db") as opened:
+    async with SqliteStore.open(DISKS, tmp_path / "agent.db") as opened:
         yield opened
 
 

@@ -17,6 +17,7 @@ from agent.records.record import Kind
 from agent.records.record_store import Put
 from agent.records.sqlite import archive
 from agent.records.sqlite.store import SqliteStore
+from tests.support.disks import DISKS
 from tests.support.sqlite_files import UID, create_first_version, execute, fill, make_strict, overwrite, value
 
 RELEASED_BACKUPS = sorted((Path(__file__).parents[1] / "releases").glob("*/state/backup.db"))
@@ -30,7 +31,7 @@ async def test_a_new_database_has_no_strict_table(tmp_path: Path) -> None:
 async def test_a_strict_database_is_read_written_and_backed_up(tmp_path: Path) -> None:
     await fill(tmp_path / "agent.db", 3)
     make_strict(tmp_path / "agent.db")
-    async with SqliteStore.open(tmp_path / "agent.db") as store:
+    async with SqliteStore.open(DISKS, tmp_path / "agent.db") as store:
         assert store.problem is None
         await store.commit(Put(Kind.IMAGE, UID, {}, references=["new"]))
         assert await store.list_references() == {"files/0", "files/1", "files/2", "new"}
@@ -48,7 +49,7 @@ async def test_a_strict_database_keeps_the_commits_in_its_log(tmp_path: Path) ->
         for suffix in ("", "-wal"):
             shutil.copyfile(tmp_path / f"running.db{suffix}", tmp_path / f"agent.db{suffix}")
     assert archive.read(tmp_path / "agent.db").rows[0].references == ("in the log",)
-    async with SqliteStore.open(tmp_path / "agent.db") as store:
+    async with SqliteStore.open(DISKS, tmp_path / "agent.db") as store:
         assert await store.list_references() == {"in the log"}
 
 
@@ -59,7 +60,7 @@ async def test_a_strict_database_of_the_first_schema_is_migrated(tmp_path: Path)
     execute(path, record, "INSERT INTO reference VALUES (CAST('a.img' AS BLOB), 1)")
     make_strict(path)
     assert "a.img" in archive.read(path).rows[0].references
-    async with SqliteStore.open(path) as store:
+    async with SqliteStore.open(DISKS, path) as store:
         assert "a.img" in await store.list_references()
 
 
@@ -67,7 +68,7 @@ async def test_a_strict_backup_is_restored_and_not_changed(tmp_path: Path) -> No
     await fill(tmp_path / "backup", 3)
     make_strict(tmp_path / "backup")
     before = (tmp_path / "backup").read_bytes()
-    async with SqliteStore.open(tmp_path / "agent.db") as store:
+    async with SqliteStore.open(DISKS, tmp_path / "agent.db") as store:
         await store.restore(tmp_path / "backup")
         assert len(await store.list_records(Kind.IMAGE)) == 3
     assert (tmp_path / "backup").read_bytes() == before
@@ -77,7 +78,7 @@ async def test_a_strict_backup_is_restored_and_not_changed(tmp_path: Path) -> No
 async def test_the_backup_of_a_release_opens_as_a_database(tmp_path: Path, backup: Path) -> None:
     path = Path(shutil.copyfile(backup, tmp_path / "agent.db"))
     images = [record for record in archive.read_records(path) if record.kind is Kind.IMAGE]
-    async with SqliteStore.open(path) as store:
+    async with SqliteStore.open(DISKS, path) as store:
         assert await store.list_records(Kind.IMAGE) == images != []
 
 
@@ -93,7 +94,7 @@ async def test_a_strict_file_that_is_not_intact_is_refused_and_not_changed(tmp_p
     elif damage == "truncated":
         path.write_bytes(path.read_bytes()[:-4096])
     before = path.read_bytes()
-    async with SqliteStore.open(path) as store:
+    async with SqliteStore.open(DISKS, path) as store:
         assert ("another program" if damage == "foreign" else "damaged") in str(store.problem)
     with pytest.raises(InvalidValue):
         archive.read(path)
@@ -107,5 +108,5 @@ async def test_a_strict_file_that_is_not_intact_is_refused_and_not_changed(tmp_p
 async def test_a_value_of_another_type_is_damage(tmp_path: Path, change: str) -> None:
     await fill(tmp_path / "agent.db")
     execute(tmp_path / "agent.db", f"UPDATE {change}")
-    async with SqliteStore.open(tmp_path / "agent.db") as store:
+    async with SqliteStore.open(DISKS, tmp_path / "agent.db") as store:
         assert "damaged" in str(store.problem)

@@ -17,6 +17,7 @@ from agent.services.health_checker import HealthChecker
 from agent.services.supervisor import Supervisor
 from agent.systemd.unit_manager import SystemdUnitManager
 from tests.support.clock import StillClock
+from tests.support.disks import DISKS
 from tests.support.fake_systemd import FakeSystemd
 from tests.support.logs import log_lines
 from tests.support.private_bus import PrivateBus
@@ -89,9 +90,10 @@ async def setting(tmp_path: Path) -> AsyncIterator[Setting]:
     live = LiveConfig(Config(services=ServicesConfig(patterns=("clusterware*",), heal_backoff=10.0, heal_per_hour=2)))
     clock = StillClock()
     supervisor = Supervisor(
-        SystemdUnitManager(bus.address),
+        DISKS,
+        SystemdUnitManager(DISKS, bus.address),
         live,
-        Loops(),
+        Loops(DISKS),
         clock,
         restart_wanted=lambda unit: made.checker.needs_restart(unit),
         health=lambda unit: made.checker.health(unit),

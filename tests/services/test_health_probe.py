@@ -13,11 +13,11 @@ from pathlib import Path
 
 import pytest
 
-from agent.base.disks import SYSTEM_DISK
 from agent.config import CheckConfig
 from agent.services.check_state import ProbeResult
 from agent.services.health_probe import HealthProbe
 from tests.support.daemon import free_port
+from tests.support.disks import DISKS
 from tests.support.pki import Holder, around_now, authority, certificate
 from tests.support.waiting import eventually
 
@@ -67,25 +67,27 @@ def http(status: str) -> bytes:
 async def test_an_answer_over_http(answer: bytes | None, attempt: ProbeResult) -> None:
     async with served(answer) as port:
         assert (
-            await HealthProbe().connect(CheckConfig(http=f"http://localhost:{port}/health?x=1", timeout=SHORT))
+            await HealthProbe(DISKS).connect(CheckConfig(http=f"http://localhost:{port}/health?x=1", timeout=SHORT))
             == attempt
         )
 
 
 async def test_a_service_that_accepts_connections_passes_a_tcp_check() -> None:
     async with served(None) as port:
-        assert await HealthProbe().connect(CheckConfig(tcp=f"localhost:{port}")) == ProbeResult()
+        assert await HealthProbe(DISKS).connect(CheckConfig(tcp=f"localhost:{port}")) == ProbeResult()
 
 
 @pytest.mark.parametrize("check", [{"tcp": "localhost:{}"}, {"http": "http://127.0.0.1:{}/"}])
 async def test_a_port_without_a_service(check: dict[str, str]) -> None:
     target = {name: value.format(free_port()) for name, value in check.items()}
     refused = ProbeResult("the connection is refused: no process listens there")
-    assert await HealthProbe().connect(CheckConfig(tcp=target.get("tcp", ""), http=target.get("http", ""))) == refused
+    assert (
+        await HealthProbe(DISKS).connect(CheckConfig(tcp=target.get("tcp", ""), http=target.get("http", ""))) == refused
+    )
 
 
 async def test_an_unresolved_name_is_no_reason_for_a_restart() -> None:
-    attempt = await HealthProbe().connect(CheckConfig(tcp="nowhere.invalid:1"))
+    attempt = await HealthProbe(DISKS).connect(CheckConfig(tcp="nowhere.invalid:1"))
     assert attempt.error is not None
     assert attempt.error.startswith("cannot resolve nowhere.invalid: ")
     assert not attempt.restart_may_help
@@ -93,10 +95,10 @@ async def test_an_unresolved_name_is_no_reason_for_a_restart() -> None:
 
 async def test_a_ca_on_a_disk_that_hangs_is_an_error_and_holds_one_thread(tmp_path: Path) -> None:
     os.mkfifo(ca := tmp_path / "ca.pem")
-    probe, check = HealthProbe(0.01), CheckConfig(http="https://127.0.0.1:1/", ca=ca)
+    probe, check = HealthProbe(DISKS, 0.01), CheckConfig(http="https://127.0.0.1:1/", ca=ca)
     try:
         attempts = {await probe.connect(check) for _ in range(8)}
-        await asyncio.wait_for(SYSTEM_DISK.run(int), 30)
+        await asyncio.wait_for(DISKS.system.run(int), 30)
     finally:
         writer = os.open(ca, os.O_RDWR)
         ca.unlink()
@@ -131,7 +133,9 @@ async def test_a_certificate(tmp_path: Path, expired: object, name: str, trusted
     ca, other = authority("a CA"), authority("another CA")
     (tmp_path / "ca.pem").write_text((ca if trusted else other).pem)
     async with served(http("200 OK"), tls_of(ca, tmp_path, expired=bool(expired), name=name)) as port:
-        attempt = await HealthProbe().connect(CheckConfig(http=f"https://localhost:{port}/", ca=tmp_path / "ca.pem"))
+        attempt = await HealthProbe(DISKS).connect(
+            CheckConfig(http=f"https://localhost:{port}/", ca=tmp_path / "ca.pem")
+        )
     if error is None:
         assert attempt == ProbeResult()
     else:
@@ -141,13 +145,13 @@ async def test_a_certificate(tmp_path: Path, expired: object, name: str, trusted
 
 async def test_without_a_ca_the_systems_cas_are_trusted(tmp_path: Path) -> None:
     async with served(http("200 OK"), tls_of(authority(), tmp_path)) as port:
-        attempt = await HealthProbe().connect(CheckConfig(http=f"https://localhost:{port}/"))
+        attempt = await HealthProbe(DISKS).connect(CheckConfig(http=f"https://localhost:{port}/"))
     assert "its certificate is not valid here" in (attempt.error or "")
 
 
 async def test_a_port_without_tls() -> None:
     async with served(http("200 OK")) as port:
-        attempt = await HealthProbe().connect(CheckConfig(http=f"https://localhost:{port}/"))
+        attempt = await HealthProbe(DISKS).connect(CheckConfig(http=f"https://localhost:{port}/"))
     assert "does not speak TLS" in (attempt.error or "")
     assert not attempt.restart_may_help
 
@@ -156,7 +160,7 @@ async def test_a_renewed_ca_is_read_after_a_failure(tmp_path: Path) -> None:
     old, new = authority("old"), authority("new")
     path = tmp_path / "ca.pem"
     path.write_text(old.pem)
-    probe = HealthProbe()
+    probe = HealthProbe(DISKS)
     async with served(http("200 OK"), tls_of(new, tmp_path)) as port:
         check = CheckConfig(http=f"https://localhost:{port}/", ca=path)
         assert (await probe.connect(check)).error is not None
@@ -169,7 +173,7 @@ async def test_a_ca_that_cannot_be_read(tmp_path: Path, content: str | None, why
     path = tmp_path / "ca.pem"
     if content is not None:
         path.write_text(content)
-    attempt = await HealthProbe().connect(CheckConfig(http="https://localhost:1/", ca=path))
+    attempt = await HealthProbe(DISKS).connect(CheckConfig(http="https://localhost:1/", ca=path))
     assert attempt.error is not None
     assert attempt.error.startswith(f"cannot read {path}: ")
     assert why in attempt.error
@@ -183,4 +187,4 @@ async def test_a_ca_that_cannot_be_read(tmp_path: Path, content: str | None, why
 async def test_the_good_statuses_can_be_set(status: str, attempt: ProbeResult) -> None:
     async with served(http(status)) as port:
         check = CheckConfig(http=f"http://127.0.0.1:{port}", status=(range(200, 300), range(401, 402)))
-        assert await HealthProbe().connect(check) == attempt
+        assert await HealthProbe(DISKS).connect(check) == attempt

@@ -15,6 +15,7 @@ from agent.services.supervisor import Supervisor
 from agent.services.wire import ActionStatus, ServiceAction
 from agent.systemd.unit_manager import SystemdUnitManager
 from tests.support.clock import StillClock
+from tests.support.disks import DISKS
 from tests.support.fake_systemd import FakeSystemd
 from tests.support.logs import log_lines
 from tests.support.private_bus import PrivateBus
@@ -32,8 +33,6 @@ class Setting:
     supervisor: Supervisor
     clock: StillClock
     loop: Loop
-    pause_reason: list[str]
-    """Why the head restarts no service."""
 
     async def fail(self, name: str = ONE) -> None:
         """Start the unit, then kill it."""
@@ -66,13 +65,10 @@ async def setting(tmp_path: Path) -> AsyncIterator[Setting]:
     systemd.install(ONE, Spec(), "enabled")
     live = LiveConfig(Config(services=ServicesConfig(patterns=("clusterware*",), heal_backoff=10.0, heal_per_hour=2)))
     clock = StillClock()
-    reason = [""]
-    supervisor = Supervisor(
-        SystemdUnitManager(bus.address), live, loops := Loops(), clock, head_pause_reason=lambda: reason[0]
-    )
+    supervisor = Supervisor(DISKS, SystemdUnitManager(DISKS, bus.address), live, loops := Loops(DISKS), clock)
     running = asyncio.create_task(supervisor.run())
     await supervisor.wait_until_ready()
-    yield Setting(systemd, supervisor, clock, loops.all[0], reason)
+    yield Setting(systemd, supervisor, clock, loops.all[0])
     running.cancel()
     await asyncio.wait([running])
     await systemd.close()
@@ -179,12 +175,12 @@ async def test_restarts_are_counted_until_the_unit_disappears(setting: Setting) 
 
 
 async def test_during_maintenance_nothing_is_restarted(setting: Setting) -> None:
-    setting.pause_reason[0] = "the head is in maintenance until 2030-05-01T16:00:00.000Z"
+    setting.supervisor.restarter.pause_head("the head is in maintenance until 2030-05-01T16:00:00.000Z")
     await setting.fail()
     await setting.pass_time(1000)
     await wait_for(lambda: ONE in setting.supervisor.restarter.decisions)
     assert (setting.starts(), setting.state()) == (0, "failed")
     assert "maintenance until 2030-05-01T16" in setting.supervisor.restarter.decisions[ONE].reason
-    setting.pause_reason[0] = ""
+    setting.supervisor.restarter.pause_head("")
     await setting.pass_time(1)
     await wait_for(lambda: setting.state() == "active")

@@ -21,6 +21,7 @@ from agent.services.supervisor import Supervisor
 from agent.services.wire import ServiceAction
 from agent.systemd.unit_manager import SystemdUnitManager
 from tests.support.clock import StillClock
+from tests.support.disks import DISKS
 from tests.support.fake_systemd import FakeSystemd
 from tests.support.logs import log_lines
 from tests.support.private_bus import PrivateBus
@@ -45,8 +46,10 @@ class Machine:
         live = LiveConfig(
             Config(services=ServicesConfig(patterns=("clusterware*",), heal_backoff=10.0, heal_per_hour=1))
         )
-        state_file = JsonStateFile(self.path)
-        supervisor = Supervisor(SystemdUnitManager(self.bus.address), live, Loops(), self.clock, state_file=state_file)
+        state_file = JsonStateFile(DISKS, self.path)
+        supervisor = Supervisor(
+            DISKS, SystemdUnitManager(DISKS, self.bus.address), live, Loops(DISKS), self.clock, state_file=state_file
+        )
         running = asyncio.create_task(supervisor.run())
         await supervisor.wait_until_ready()
         try:

@@ -20,6 +20,7 @@ from agent.services.unit_table import DISCONNECT_GRACE
 from agent.services.wire import Service
 from agent.systemd.unit_manager import SystemdUnitManager
 from tests.support.clock import StillClock
+from tests.support.disks import DISKS
 from tests.support.fake_systemd import FakeSystemd
 from tests.support.http import client, served
 from tests.support.logs import log_lines
@@ -94,7 +95,7 @@ async def setting(tmp_path: Path) -> AsyncIterator[Setting]:
         if faults:
             raise ConfigError(faults[0])
 
-    supervisor = Supervisor(SystemdUnitManager(bus.address), live, Loops(), clock, check_config)
+    supervisor = Supervisor(DISKS, SystemdUnitManager(DISKS, bus.address), live, Loops(DISKS), clock, check_config)
     running = asyncio.create_task(supervisor.run())
     await supervisor.wait_until_ready()
     async with (

@@ -13,6 +13,7 @@ from agent.config import CheckConfig
 from agent.services.check_state import ProbeResult
 from agent.services.health_probe import HealthProbe
 from agent.services.udp_probes import MAX_TFTP_BYTES
+from tests.support.disks import DISKS
 from tests.support.private_network import private_network
 from tests.support.udp_servers import chronyd, dnsmasq
 
@@ -20,7 +21,7 @@ REFUSED = ProbeResult("the connection is refused: no process listens there")
 
 
 async def probe(url, timeout=60):
-    return await HealthProbe().connect(CheckConfig(**{url.partition(":")[0]: url}, timeout=timeout))
+    return await HealthProbe(DISKS).connect(CheckConfig(**{url.partition(":")[0]: url}, timeout=timeout))
 
 
 def lasting(error):

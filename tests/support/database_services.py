@@ -17,6 +17,7 @@ from agent.records.record_store import Put, RecordStore
 from agent.tls.cluster_members import Head
 from agent.tokens.wire import TokenRecord
 from tests.support.clock import StillClock
+from tests.support.disks import DISKS
 from tests.support.maintenance_lock import make_lock
 from tests.support.memory_file_cleaner import MemoryFileCleaner
 from tests.support.memory_store import MemoryStore
@@ -52,7 +53,7 @@ class DatabaseServices:
 
     def make_backups(self, engine: RecordStore) -> BackupManager:
         """Return the backups of another database in the same directory."""
-        return BackupManager(engine, self.directory, self.live, self.clock, self._note_restore)
+        return BackupManager(DISKS, engine, self.directory, self.live, self.clock, self._note_restore)
 
     def keep(self, backups: int) -> None:
         """Set `database.backups`."""

@@ -28,6 +28,7 @@ from agent.base.clock import SystemClock
 from agent.records.etcd.client import EtcdClient
 from agent.records.etcd.store import EtcdStore
 from agent.records.etcd.tls import TlsOptions
+from tests.support.disks import DISKS
 from tests.support.pki import Holder, around_now, authority, client_context
 
 ETCD = "/usr/bin/etcd"
@@ -256,7 +257,7 @@ async def open_store(
     """Open the store of a head. `url`: the only member that it may ask."""
     client = cluster.client([url] if url else None)
     try:
-        async with EtcdStore.open(client, owner, SystemClock(), root=root) as store:
+        async with EtcdStore.open(DISKS, client, owner, SystemClock(), root=root) as store:
             yield store
     finally:
         await client.close()

@@ -83,8 +83,6 @@ class ThreeStores:
         self.disks = {uid: MemoryState() for uid in UIDS}
         self.peers = MemoryPeers(dict.fromkeys(UIDS, self._respond))
         self.copy_inventory = {uid: self.start(uid) for uid in UIDS}
-        for uid in UIDS:
-            self.files[uid].service.missing.copies = self.copy_inventory[uid]
 
     def start(self, uid: str) -> CopyInventory:
         """Return the holders of a head whose agent has just started."""

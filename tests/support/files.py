@@ -19,6 +19,7 @@ from agent.records.file_references import extract_names
 from agent.records.maintenance_lock import MaintenanceLock
 from agent.records.record import Kind, Record
 from tests.support.clock import StillClock
+from tests.support.disks import DISKS
 from tests.support.memory_files import MemoryFiles
 from tests.support.memory_state import MemoryState
 from tests.support.memory_store import MemoryStore
@@ -71,6 +72,11 @@ class FailLater(SetReferences):
         return await super().list_references()
 
 
+async def no_spares(filenames: object) -> set[str]:
+    """For a trash without the copies."""
+    return set()
+
+
 @dataclass
 class FilesSetup:
     """A file service over a store. `references` means all objects."""
@@ -81,7 +87,7 @@ class FilesSetup:
     live: LiveConfig = field(
         default_factory=lambda: LiveConfig(Config(files=FilesConfig(root=Path("/store"), min_age=0.0)))
     )
-    loops: Loops = field(default_factory=Loops)
+    loops: Loops = field(default_factory=lambda: Loops(DISKS))
     records: MemoryStore = field(default_factory=MemoryStore)
     """Where the lock is, if the heads share a store."""
     text_state: MemoryState = field(default_factory=MemoryState)
@@ -93,7 +99,7 @@ class FilesSetup:
     def __post_init__(self) -> None:
         self.lock = MaintenanceLock(self.records, self.uid, self.clock, self.gone.__contains__)
         self.all_references = References(
-            [self.references], lambda: self.refusal, self.store, self.text_state, self.live, self.clock
+            DISKS, [self.references], lambda: self.refusal, self.store, self.text_state, self.live, self.clock
         )
         self.service = FileService(
             self.store,
@@ -103,6 +109,7 @@ class FilesSetup:
             self.loops,
             self.clock,
             self._is_synchronized,
+            no_spares,
         )
         self.leftovers = LeftoverCleaner(self.service)
 

@@ -13,6 +13,7 @@ from agent.base.errors import NoSpace
 from agent.config.values import DiskShare
 from agent.files.disk.incoming_file import receive_file
 from agent.files.disk.local_store import LocalFileStore
+from tests.support.disks import DISKS
 from tests.support.file_trees import fill, present, write
 
 NAMES = {f"{n:03d}-{'n' * 200}" for n in range(300)} | {f"{'d' * 200}/{'f' * 200}"}
@@ -21,7 +22,7 @@ NAMES = {f"{n:03d}-{'n' * 200}" for n in range(300)} | {f"{'d' * 200}/{'f' * 200
 
 async def remove_and_restore(root: Path) -> None:
     """Fill the disk or the quota, remove all files, and restore some. Raises AssertionError."""
-    files = LocalFileStore(root)
+    files = LocalFileStore(DISKS, root)
     try:
         write(root, NAMES)
         await files.prepare_removal()
@@ -53,7 +54,7 @@ async def remove_and_restore(root: Path) -> None:
 async def keep_the_reserve(root: Path) -> None:
     """Announce a file that fits into the disk or the quota, but not beside the reserve."""
     with pytest.raises(NoSpace, match="reserve"):
-        async with receive_file(root, ".a.part", shutil.disk_usage(root).free * 3 // 4, DiskShare(percent=50)):
+        async with receive_file(DISKS, root, ".a.part", shutil.disk_usage(root).free * 3 // 4, DiskShare(percent=50)):
             pass
 
 

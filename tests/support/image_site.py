@@ -29,6 +29,8 @@ from agent.records.record import Kind
 from agent.records.record_store import RecordStore
 from agent.tls.cluster_members import ClusterMembers
 from tests.support.clock import StillClock
+from tests.support.disks import DISKS
+from tests.support.files import no_spares
 from tests.support.http import client, served
 from tests.support.memory_state import MemoryState
 from tests.support.routes import agent_routes
@@ -39,6 +41,15 @@ BLOCK = 4096
 
 async def _yes() -> bool:
     return True
+
+
+class _WholeCopies:
+    """An inventory in which no copy is damaged or outside of the store."""
+
+    async def list_damaged(self) -> set[str]:
+        return set()
+
+    list_outside = list_damaged
 
 
 @dataclass
@@ -60,23 +71,33 @@ class ImageSite:
         self.root, self.socket = self.directory / "store", self.directory / "socket"
         self.root.mkdir(parents=True)
         files = FilesConfig(root=self.root, min_age=0.0, platform_url="https://platform.invalid/api/v1")
-        self.live, self.store = LiveConfig(Config(files=files)), TrustingFileStore(self.root)
+        self.live, self.store = LiveConfig(Config(files=files)), TrustingFileStore(DISKS, self.root)
         live, clock, self.objects = self.live, self.clock, object_records(self.records)
         platform = PlatformObjects(self._fetch, self.store.stat_files, MemoryState(), live, clock)
         sources = [RecordObjects(self.records, live, clock, _yes), platform]
-        self.references = References(sources, lambda: None, self.store, MemoryState(), live, clock)
+        self.references = References(DISKS, sources, lambda: None, self.store, MemoryState(), live, clock)
         lock = MaintenanceLock(self.records, self.members.self_uid, clock, lambda _: False)
-        self.files = FileService(self.store, self.references, lock, live, Loops(), clock, _yes)
+        self.files = FileService(self.store, self.references, lock, live, Loops(DISKS), clock, _yes, no_spares)
         self.watch = self.start_watch()
         self.usage = UsageService(self.watch, self.files, self.references, clock)
         pruned, images = PrunedRecords(self.directory / "pruned"), self.objects[Kind.IMAGE]
         self.pruner = Pruner(
-            self.usage, images, self.records, self.references, self.files, lock, pruned, live, self._ask
+            DISKS,
+            self.usage,
+            images,
+            self.records,
+            self.references,
+            self.files,
+            _WholeCopies(),
+            lock,
+            pruned,
+            live,
+            self._ask,
         )
 
     def start_watch(self) -> ImageWatch:
         """Return the memory as a new run of the agent has it."""
-        state, totals = JsonStateFile(self.directory / STATE_FILE), self.files.totals
+        state, totals = JsonStateFile(DISKS, self.directory / STATE_FILE), self.files.totals
         return ImageWatch(self.records, self.references, totals, state, lambda: self.members, self.live, self.clock)
 
     async def _ask(self) -> dict[str, str]:

@@ -10,6 +10,7 @@ from pathlib import Path
 from agent.records.record import Kind
 from agent.records.record_store import Put
 from agent.records.sqlite.store import SqliteStore
+from tests.support.disks import DISKS
 
 WRITERS = 4
 
@@ -23,7 +24,7 @@ def pair(number: int) -> tuple[Put, Put]:
 
 async def commit_for_ever(path: Path) -> None:
     """Print the number of each pair once its commit was answered."""
-    async with SqliteStore.open(path) as store:
+    async with SqliteStore.open(DISKS, path) as store:
         start = len(await store.list_records(Kind.IMAGE))
 
         async def write(first: int) -> None:

@@ -52,6 +52,7 @@ from agent.web.request_context import RequestContext, Result
 from agent.web.router import Route, RouteAccess
 from agent.web.server import run_server
 from tests.support.cluster_members import CLUSTER
+from tests.support.disks import DISKS
 from tests.support.etcd_unit import EtcdProcess
 from tests.support.http import application, client, unix_listener
 from tests.support.routes import agent_routes, no_sole_files
@@ -125,9 +126,11 @@ class LocalHead:
             self.listener = socket.create_server((self.address, self.port))
         async with AsyncExitStack() as stack:
             stack.enter_context(self.listener)
-            runtime = self._runtime = Runtime(live, clock, Loops(), stack, self.end.set)
+            runtime = self._runtime = Runtime(live, clock, DISKS, Loops(DISKS), stack, self.end.set)
             certificate = self.certificate = CertificateService(runtime, self.key, lambda: self._place)
-            self.database, self.registry = database, registry = await open_membership(runtime, self.etcd, certificate)
+            self.database, self.registry = database, registry = (
+                await open_membership(runtime, self.etcd, certificate)
+            )[:2]
             self.store, store, etcd = database.store, database.store, database.etcd
             self.peers = HttpPeerClient(live, lambda: registry.members, certificate.identity, clock)
             self.heartbeats = build_heartbeats(
@@ -144,10 +147,10 @@ class LocalHead:
                 has_etcd_member=etcd and etcd.cluster.has_member,
             )
             self.heads = heads.service
-            backups = BackupManager(store, self.state / "backups", live, clock, registry.load)
-            disk = StateDirectory(self.state)
+            backups = BackupManager(DISKS, store, self.state / "backups", live, clock, registry.load)
+            disk = StateDirectory(DISKS, self.state)
             self.cluster = build_cluster(runtime, database, registry, certificate, heads, backups, disk, no_sole_files)
-            self.token_maker = JwtMaker(self.key, self.members, clock)
+            self.token_maker = JwtMaker(DISKS, self.key, self.members, clock)
             self.token_store = TokenStore(store, registry, clock)
             self.links = HeartbeatConnections(live, self._hear, accept_old_head)
             self.streams = EventStreams()

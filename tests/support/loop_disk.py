@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 
 from agent.files.disk.local_store import LocalFileStore
+from tests.support.disks import DISKS
 
 _MAKE = {
     "ext4": ("mkfs.ext4", "-q", "-m", "0"),  # no blocks that only root can use
@@ -68,6 +69,6 @@ def root(disk: Path) -> Iterator[Path]:
 @pytest.fixture
 def files(root: Path) -> Iterator[LocalFileStore]:
     """The store."""
-    files = LocalFileStore(root)
+    files = LocalFileStore(DISKS, root)
     yield files
     files.close()

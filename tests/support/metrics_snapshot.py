@@ -48,6 +48,7 @@ from agent.web.connection_limits import ConnectionLimits
 from agent.web.exposition import MetricSource
 from agent.web.http_metrics import HttpMetrics
 from agent.web.metrics import request_metrics
+from tests.support.disks import DISKS
 from tests.support.routes import ROUTES
 
 HEADS, UNITS = 15, 60
@@ -76,7 +77,7 @@ def metric_sources(*, readable=True) -> dict[str, list[MetricSource]]:
     async def fetch(value):
         return read(value)
 
-    loops, clock = Loops(), SimpleNamespace(monotonic=lambda: 1.0)
+    loops, clock = Loops(DISKS), SimpleNamespace(monotonic=lambda: 1.0)
     for number in range(12):
         loops.add(f"loop {number}", 5.0).record_run(0.0)
     units = [Unit(f"clusterware-{n}.service", active_state="active", file_state="enabled") for n in range(UNITS)]
@@ -94,7 +95,6 @@ def metric_sources(*, readable=True) -> dict[str, list[MetricSource]]:
     files = SimpleNamespace(
         totals=SearchTotals(succeeded=1, last_success=0.0),
         removed=FileTotals(),
-        missing=SimpleNamespace(on_this_head=("a",), on_all_heads=(), is_known=True),
         trash=SimpleNamespace(disk_usage=50.0, content=FileTotals(), restored=FileTotals(), purged=FileTotals()),
     )
     watch = SimpleNamespace(counts=count_objects((), 0))
@@ -129,12 +129,14 @@ def metric_sources(*, readable=True) -> dict[str, list[MetricSource]]:
         "Files": [partial(file_metrics, files, LiveConfig(Config()), clock)],
         "Images": [
             partial(image_metrics, watch, usage),
-            partial(copy_metrics, fetcher, reader, copy_inventory),
+            partial(copy_metrics, fetcher, reader, copy_inventory, SimpleNamespace(on_this_head=("a",), is_known=True)),
             partial(boot_metrics, keeper, clock),
         ],
         "Database": [partial(database_metrics, store, CommitGate(), backups), partial(member_metrics, etcd)],
         "HTTP": [partial(request_metrics, http_metrics(), ConnectionLimits(), ())],
-        "The agent": [partial(agent_metrics, UIDS[0], members, partial(read, own), dependencies, loops, int, clock)],
+        "The agent": [
+            partial(agent_metrics, DISKS, UIDS[0], members, partial(read, own), dependencies, loops, int, clock)
+        ],
     }
 
 

@@ -15,6 +15,7 @@ from agent.files.disk.local_store import LocalFileStore
 from agent.files.disk.stored_file import open_stored_file
 from tests.support.ctl import ctl
 from tests.support.daemon import Daemon, configure, ready
+from tests.support.disks import DISKS
 from tests.support.file_trees import present, write
 from tests.support.files import FilesSetup
 from tests.support.http import client
@@ -61,21 +62,21 @@ async def list_remove_and_restore(agent: Daemon) -> None:
 
 async def copy(filename: str) -> None:
     """Receive a file in two attempts, as from another head."""
-    async with receive_file(STORE, ".fetch.part", len(DATA), DiskShare(), resumable=True) as part:
+    async with receive_file(DISKS, STORE, ".fetch.part", len(DATA), DiskShare(), resumable=True) as part:
         await part.write(DATA[:1000])
-    async with receive_file(STORE, ".fetch.part", len(DATA), DiskShare(), resumable=True) as part:
+    async with receive_file(DISKS, STORE, ".fetch.part", len(DATA), DiskShare(), resumable=True) as part:
         assert part.size == 1000
         await part.write(DATA[1000:])
         checksum = await part.finish()
         status = await part.rename(filename)
-    async with open_stored_file(OTHER_CLIENT, filename) as file:
+    async with open_stored_file(DISKS, OTHER_CLIENT, filename) as file:
         assert await file.checksum() == checksum
         assert file.status.st_ctime_ns == status.st_ctime_ns, "the copy would count as changed"
 
 
 async def expire(filename: str) -> None:
     """Remove two files of one name, and let them expire while one is open."""
-    with closing(LocalFileStore(STORE)) as files:
+    with closing(LocalFileStore(DISKS, STORE)) as files:
         setup = FilesSetup(files)
         assert await files.move_to_trash(await files.stat_files([filename])) == [None]
         (STORE / filename).write_text("second")
@@ -92,7 +93,7 @@ async def expire(filename: str) -> None:
 
 async def remove_and_restore(root: Path, filename: str) -> None:
     """Do so in a store that cannot tell whether the file is open."""
-    with closing(LocalFileStore(root)) as files:
+    with closing(LocalFileStore(DISKS, root)) as files:
         assert await files.move_to_trash(await files.stat_files([filename])) == [None]
         assert not files.has_reliable_leases
         assert await files.restore(await files.list_trash()) == [None]

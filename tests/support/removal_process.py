@@ -19,6 +19,7 @@ import msgspec
 
 from agent.base.errors import AgentError
 from agent.files.disk.local_store import LocalFileStore
+from tests.support.disks import DISKS
 from tests.support.files import FilesSetup, SetReferences
 
 ROOT = Path(__file__).parents[2]
@@ -44,7 +45,7 @@ async def main(store: Path, references: Path, what: str, uid: int) -> dict[str, 
     os.setgroups([])
     os.setresgid(uid, uid, uid)
     os.setresuid(uid, uid, uid)
-    files = LocalFileStore(store)
+    files = LocalFileStore(DISKS, store)
     setup = FilesSetup(files, SetReferences(set(names)))
     try:
         await files.prepare_removal()

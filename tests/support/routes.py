@@ -11,6 +11,7 @@ from agent.config import Config, LiveConfig
 from agent.heads.sole_files import SoleFiles
 from agent.web.openapi import with_document
 from agent.web.router import Route
+from tests.support.disks import DISKS
 
 _MODULES = (
     "heads.routes",
@@ -44,6 +45,7 @@ async def no_sole_files(uids: Collection[str]) -> dict[str, SoleFiles]:
 
 def agent_routes(**objects: object) -> list[Route]:
     """Return all routes. Each feature's `routes` gets the objects that its parameters name, and None for others."""
+    objects.setdefault("disks", DISKS)
     objects.setdefault("live", LiveConfig(Config()))
     objects.setdefault("find_sole_files", no_sole_files)
     routes = []

@@ -10,13 +10,14 @@ from agent.records.record import Kind
 from agent.records.record_store import Put
 from agent.records.sqlite.schema import APPLICATION_ID, MIGRATIONS
 from agent.records.sqlite.store import SqliteStore
+from tests.support.disks import DISKS
 
 UID = "a" * 32
 
 
 async def fill(path: Path, records: int = 1, size: int = 500) -> None:
     """Create a database at `path` with some images, each with a text of `size` bytes."""
-    async with SqliteStore.open(path) as store:
+    async with SqliteStore.open(DISKS, path) as store:
         await store.commit(
             *(
                 Put(Kind.IMAGE, f"{n:032d}", {"text": "x" * size}, f"image{n}", references=[f"files/{n}"])

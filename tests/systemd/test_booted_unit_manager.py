@@ -10,6 +10,7 @@ import pytest
 from agent.systemd.unit_manager import SystemdUnitManager
 from tests.contracts.unit_details import UnitDetailsContract
 from tests.contracts.unit_manager import UnitActionsContract, UnitTableContract
+from tests.support.disks import DISKS
 from tests.support.heads import Head, Heads
 from tests.support.unit_specs import Spec
 
@@ -24,7 +25,7 @@ class RealWorld:
         self._installed: set[str] = set()
 
     def manager(self) -> SystemdUnitManager:
-        return SystemdUnitManager(self._head.bus_address)
+        return SystemdUnitManager(DISKS, self._head.bus_address)
 
     async def install(self, unit: str, spec: Spec) -> None:
         self._installed.add(unit)

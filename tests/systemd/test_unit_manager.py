@@ -21,6 +21,7 @@ from tests.contracts.unit_manager import (
     UnitTableContract,
     wait_snapshot,
 )
+from tests.support.disks import DISKS
 from tests.support.fake_systemd import FakeSystemd
 from tests.support.logs import log_lines
 from tests.support.private_bus import PrivateBus
@@ -35,7 +36,7 @@ class FakeWorld:
         self.systemd = FakeSystemd(self.bus)
 
     def manager(self) -> SystemdUnitManager:
-        return SystemdUnitManager(self.bus.address)
+        return SystemdUnitManager(DISKS, self.bus.address)
 
     async def install(self, unit: str, spec: Spec) -> None:
         self.systemd.install(unit, spec)

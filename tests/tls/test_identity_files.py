@@ -18,6 +18,7 @@ from agent.tls.identity import HeadIdentity
 from agent.tls.identity_files import HeadAddresses, IdentityFiles
 from tests.support.clock import StillClock
 from tests.support.cluster_members import ME, PEER
+from tests.support.disks import DISKS
 from tests.support.pki import authority, certificate
 
 NOW = datetime.now(UTC).replace(microsecond=0)
@@ -197,7 +198,7 @@ async def test_renewer_repeats_a_failed_notification(tmp_path: Path) -> None:
         if len(heard) == 1:
             raise DependencyFailed("the database is busy")
 
-    keeper = CertificateRenewer(files, first, clock, Loops(), hear)
+    keeper = CertificateRenewer(DISKS, files, first, clock, Loops(DISKS), hear)
     await keeper.check()
     assert (heard, keeper.identity) == ([], first)
     moving.place = HeadAddresses(HERE.dns_names, ("192.0.2.8",), HERE.listen_addresses)
@@ -210,12 +211,12 @@ async def test_renewer_repeats_a_failed_notification(tmp_path: Path) -> None:
 
 
 async def test_renewer_checks_every_minute(tmp_path: Path) -> None:
-    files, clock, loops = IdentityFiles(tmp_path, ME, lambda: HERE), StillClock(), Loops()
+    files, clock, loops = IdentityFiles(tmp_path, ME, lambda: HERE), StillClock(), Loops(DISKS)
 
     async def hear(_identity: HeadIdentity) -> None:
         """Nobody changes anything."""
 
-    CertificateRenewer(files, files.load_or_issue(clock.now()), clock, loops, hear)
+    CertificateRenewer(DISKS, files, files.load_or_issue(clock.now()), clock, loops, hear)
 
     assert [loop.name for loop in loops.all if loop.interval <= 60] == ["certificate"]
 

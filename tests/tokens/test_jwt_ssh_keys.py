@@ -16,6 +16,7 @@ from agent.tokens.jwt import JwtMaker, JwtVerifier
 from agent.tokens.ssh_keys import has_ssh_key_changed, load_signing_key, signing_key_path
 from tests.support.clock import StillClock
 from tests.support.cluster_members import ME, Roster, head, members
+from tests.support.disks import DISKS
 from tests.support.ssh import pair
 
 DAY = timedelta(days=1)
@@ -23,7 +24,7 @@ DAY = timedelta(days=1)
 
 def maker(path: Path, who: ClusterMembers) -> JwtMaker:
     """A maker with the key in that file."""
-    return JwtMaker(path, Roster(who), StillClock())
+    return JwtMaker(DISKS, path, Roster(who), StillClock())
 
 
 @pytest.mark.parametrize("arguments", ["-t ed25519", "-t rsa -b 2048", "-t rsa -b 2048 -m PEM", "-t ecdsa -b 384"])
@@ -32,7 +33,7 @@ async def test_token_is_valid_for_each_type_of_ssh_key(tmp_path: Path, arguments
     process = await asyncio.create_subprocess_exec("ssh-keygen", *arguments.split(), "-q", "-N", "", "-f", str(path))
     assert await process.wait() == 0
     clock, who = StillClock(), members(me=head(ssh_public=Path(f"{path}.pub").read_text()))
-    issued = await JwtMaker(path, Roster(who), clock).make("alice", ["HeadsRead"], DAY)
+    issued = await JwtMaker(DISKS, path, Roster(who), clock).make("alice", ["HeadsRead"], DAY)
     assert JwtVerifier().verify(issued.token, who, clock.now()) == issued.claims
     assert (issued.claims.issuer, issued.claims.subject) == (ME, "alice")
     assert issued.claims.expires == clock.now() + DAY

@@ -7,7 +7,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import TypeVar
 
-from agent.base.disks import STORE_DISK, DiskHangs
+from agent.base.disks import DiskHangs, Disks
 from agent.base.threads import Threads
 
 T = TypeVar("T")
@@ -16,16 +16,17 @@ T = TypeVar("T")
 class FileThread:
     """Does the work on one file in order. So the file is never closed during a read or a write."""
 
-    def __init__(self) -> None:
+    def __init__(self, disks: Disks) -> None:
+        self._disks = disks
         self._thread = Threads("transfer")
         self._is_used = False
 
     def run(self, work: Callable[[], T]) -> asyncio.Future[T]:
         """Start `work` after all earlier work. This call, or its result, raises DiskHangs."""
-        STORE_DISK.require_answering()
+        self._disks.store.require_answering()
         self._is_used = True
         work_result = self._thread.run(work)
-        result = asyncio.ensure_future(STORE_DISK.wait_for(work_result))
+        result = asyncio.ensure_future(self._disks.store.wait_for(work_result))
         result.add_done_callback(lambda _: work_result.cancel())
         result.add_done_callback(lambda done: done.cancelled() or done.exception())  # A cancelled caller never looks.
         return result
@@ -36,4 +37,4 @@ class FileThread:
             done = self._thread.run(last_work)
             self._thread.shutdown()
             with suppress(DiskHangs):
-                await STORE_DISK.wait_for(done)
+                await self._disks.store.wait_for(done)

@@ -15,6 +15,7 @@ from pathlib import Path
 from agent.base.advice import Message, ctl
 from agent.base.checksums import BLOCK_BYTES, DEFAULT_ALGORITHM, Checksum, Hasher
 from agent.base.disk_usage import read_disk_usage
+from agent.base.disks import Disks
 from agent.base.errors import Conflict, NoSpace, Unavailable
 from agent.base.formatting import format_bytes
 from agent.base.mounts import NotMountedError, require_mounted
@@ -43,7 +44,9 @@ class IncomingFile:
     All methods raise NoSpace and Unavailable.
     """
 
-    def __init__(self, root: Path, temporary: str, reserve: DiskShare, algorithm: str, *, resumable: bool) -> None:
+    def __init__(
+        self, disks: Disks, root: Path, temporary: str, reserve: DiskShare, algorithm: str, *, resumable: bool
+    ) -> None:
         self.size = 0
         """The bytes so far, with those of an earlier attempt."""
         self._root = root
@@ -51,7 +54,7 @@ class IncomingFile:
         self._reserve = reserve
         self._keeps_part = resumable
         self._hasher = Hasher(algorithm)
-        self._thread = FileThread()
+        self._thread = FileThread(disks)
         self._pieces: list[bytes] = []
         self._submitted = 0
         self._writing: asyncio.Future[None] | None = None
@@ -225,6 +228,7 @@ class IncomingFile:
 
 @asynccontextmanager
 async def receive_file(
+    disks: Disks,
     root: Path,
     temporary: str,
     size: int | None,
@@ -241,7 +245,7 @@ async def receive_file(
 
     Raises NoSpace, Unavailable, and Conflict (`busy`) if another transfer has this name.
     """
-    file = IncomingFile(root, temporary, reserve, algorithm, resumable=resumable)
+    file = IncomingFile(disks, root, temporary, reserve, algorithm, resumable=resumable)
     try:
         await file._begin(size)
         yield file

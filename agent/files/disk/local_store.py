@@ -14,7 +14,7 @@ from msgspec.structs import replace
 
 from agent.base.advice import Message, Text, command, ctl
 from agent.base.disk_usage import DiskUsage, read_disk_usage
-from agent.base.disks import STORE_DISK
+from agent.base.disks import Disks
 from agent.base.errors import Unavailable
 from agent.base.mounts import NotMountedError, require_mounted
 from agent.base.threads import Threads
@@ -55,8 +55,9 @@ class LocalFileStore:
     Create it in the main thread, and call `close` at the end.
     """
 
-    def __init__(self, root: Path) -> None:
+    def __init__(self, disks: Disks, root: Path) -> None:
         ignore_lease_breaks()
+        self._disks = disks
         self._root = root
         self._has_reliable_leases = False
         self._symlinks: list[str] = []
@@ -237,7 +238,7 @@ class LocalFileStore:
                 except ForeignTrashError as err:
                     raise Unavailable(Message("cannot use the file store {}: {}", self._root, err)) from err
 
-        return await STORE_DISK.attempt(
+        return await self._disks.store.attempt(
             f"use the file store {self._root}", open_and_work, threads=thread or self._thread
         )
 

@@ -12,6 +12,7 @@ from pathlib import Path
 
 from agent.base.advice import Message
 from agent.base.checksums import BLOCK_BYTES, DEFAULT_ALGORITHM, Checksum, Hasher
+from agent.base.disks import Disks
 from agent.base.errors import NotFound, Unavailable
 from agent.files.disk.file_thread import FileThread
 from agent.files.disk.permission_problems import read_problem
@@ -86,12 +87,14 @@ class OpenFile:
 
 
 @asynccontextmanager
-async def open_stored_file(root: Path, filename: str, trash_slot: str | None = None) -> AsyncIterator[OpenFile]:
+async def open_stored_file(
+    disks: Disks, root: Path, filename: str, trash_slot: str | None = None
+) -> AsyncIterator[OpenFile]:
     """Open a regular file in the store, also through links that stay in it. Hidden files and the trash do not count.
 
     With `trash_slot`, it opens a removed file. Raises NotFound (`no-file`) for anything else, and Unavailable.
     """
-    thread = FileThread()
+    thread = FileThread(disks)
     opened: list[int] = []
     try:
         try:

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import structlog
 
-from agent.base.disks import STATE_DISK, DiskHangs
+from agent.base.disks import DiskHangs, Disks
 from agent.base.durable_files import fsync_path
 from agent.base.environment import Clock
 from agent.base.errors import AgentError
@@ -38,9 +38,16 @@ class DiskCopy:
     """Writes the cache to one file. The file's modification time is when it was last up to date."""
 
     def __init__(
-        self, path: Path | None, cache: Cache, quorum_check: QuorumCheck, clock: Clock, backups: Path | None = None
+        self,
+        disks: Disks,
+        path: Path | None,
+        cache: Cache,
+        quorum_check: QuorumCheck,
+        clock: Clock,
+        backups: Path | None = None,
     ) -> None:
         """Without a path there is no copy. `backups` is the directory for the records that the cache has discarded."""
+        self._disks = disks
         self._path = path
         self._backups = backups
         self._cache = cache
@@ -54,11 +61,11 @@ class DiskCopy:
 
     async def load(self) -> None:
         """Load the copy into the cache if it is valid."""
-        if self._path is None or not await STATE_DISK.run(self._path.exists):
+        if self._path is None or not await self._disks.state.run(self._path.exists):
             return
         try:
-            copy = await STATE_DISK.run(archive.read, self._path)
-            written_at = (await STATE_DISK.run(self._path.stat)).st_mtime
+            copy = await self._disks.state.run(archive.read, self._path)
+            written_at = (await self._disks.state.run(self._path.stat)).st_mtime
         except (AgentError, OSError) as err:
             log.warning("Copy of the database not used", file=str(self._path), reason=str(err))
             return
@@ -139,12 +146,12 @@ class DiskCopy:
             await self.write()
         finally:
             with contextlib.suppress(DiskHangs):
-                await STATE_DISK.wait_for(self._thread.run(lambda: None))
+                await self._disks.state.wait_for(self._thread.run(lambda: None))
             self._thread.shutdown()
 
 
-async def write_records(path: Path, records: Sequence[Record]) -> None:
+async def write_records(disks: Disks, path: Path, records: Sequence[Record]) -> None:
     """Write these records as a new database. Raises Unavailable."""
     newest = max((record.revision for record in records), default=0)
     rows = [ArchivedRecord(record, tuple(find_record_references(record.kind, record.body))) for record in records]
-    await STATE_DISK.run(archive.write, path, rows, newest)
+    await disks.state.run(archive.write, path, rows, newest)

@@ -12,7 +12,7 @@ from pathlib import Path
 import structlog
 
 from agent.base.advice import Text
-from agent.base.disks import BACKUP_DISK, STATE_DISK
+from agent.base.disks import Disks
 from agent.base.environment import Clock
 from agent.base.errors import AgentError, Conflict, Unavailable
 from agent.base.loops import Loops, run_forever
@@ -51,6 +51,7 @@ class EtcdStore:
 
     def __init__(
         self,
+        disks: Disks,
         client: EtcdClient,
         owner: str,
         clock: Clock,
@@ -60,6 +61,7 @@ class EtcdStore:
         must_flush: Callable[[], bool],
     ) -> None:
         layout = KeyLayout(root)
+        self._disks = disks
         self._client = client
         self._layout = layout
         self._copy_path = copy
@@ -72,7 +74,7 @@ class EtcdStore:
         self._watcher = CacheWatcher(client, layout, self._cache, self._notify)
         self._quorum_check = QuorumCheck(client, layout, self._cache, self._watcher, clock, self._notify)
         self._committer = Committer(client, layout, self._cache, self._quorum_check, clock, owner)
-        self._disk_copy = DiskCopy(copy, self._cache, self._quorum_check, clock, backups)
+        self._disk_copy = DiskCopy(disks, copy, self._cache, self._quorum_check, clock, backups)
         self.on_change(self._disk_copy.on_change)
         self._maintenance = EtcdMaintenance(client, layout)
 
@@ -80,6 +82,7 @@ class EtcdStore:
     @contextlib.asynccontextmanager
     async def open(
         cls,
+        disks: Disks,
         client: EtcdClient,
         owner: str,
         clock: Clock,
@@ -97,9 +100,9 @@ class EtcdStore:
         this head's records before another history of etcd replaces them. `must_flush` returns whether one member
         alone must be able to recover each change that this store has acknowledged.
         """
-        store = cls(client, owner, clock, copy, root, backups, must_flush)
+        store = cls(disks, client, owner, clock, copy, root, backups, must_flush)
         await store._disk_copy.load()
-        loops = loops or Loops()
+        loops = loops or Loops(disks)
         try:
             async with asyncio.TaskGroup() as group:
                 loops_to_run = (store._watcher.run, partial(store._quorum_check.run, loops), store._disk_copy.run)
@@ -216,7 +219,7 @@ class EtcdStore:
         with contextlib.suppress(Unavailable):
             return await self._maintenance.size()
         with contextlib.suppress(OSError):
-            return (await STATE_DISK.run(self._copy_path.stat)).st_size if self._copy_path else 0
+            return (await self._disks.state.run(self._copy_path.stat)).st_size if self._copy_path else 0
         return 0
 
     async def backup_size(self) -> int:
@@ -249,7 +252,7 @@ class EtcdStore:
         if not self._quorum_check.lacks_quorum:
             with contextlib.suppress(AgentError):  # The quorum was just lost.
                 await self._quorum_check.confirm()
-        await BACKUP_DISK.run(archive.write, target, self._cache.rows(), self._cache.store_revision)
+        await self._disks.backup.run(archive.write, target, self._cache.rows(), self._cache.store_revision)
 
     def read_backup(self, backup: Path) -> list[Record]:
         """Return the records of a backup. Blocks."""
@@ -266,24 +269,24 @@ class EtcdStore:
             return await self._restore(source, kinds, releasing)
 
     async def _restore(self, source: Path, kinds: Collection[Kind], releasing: ReleaseBuilder | None) -> Path:
-        wanted = await BACKUP_DISK.run(archive.read, source)
+        wanted = await self._disks.backup.run(archive.read, source)
         self._require_quorum()
         aside = sqlite_file.replaced_path(self._copy_path or source, datetime.now(UTC))
-        if await STATE_DISK.run(sqlite_file.free_space, aside) < await self.backup_size():
-            await STATE_DISK.run(sqlite_file.remove_replaced, aside.parent)
+        if await self._disks.state.run(sqlite_file.free_space, aside) < await self.backup_size():
+            await self._disks.state.run(sqlite_file.remove_replaced, aside.parent)
         await self._quorum_check.confirm()
-        await STATE_DISK.run(archive.write, aside, self._cache.rows(), self._cache.store_revision)
+        await self._disks.state.run(archive.write, aside, self._cache.rows(), self._cache.store_revision)
         present, since = self._cache.present_records(), self._cache.revision
         rows = await asyncio.to_thread(archive.merge, wanted.rows, present, kinds, releasing)
         unless = [compare_range_unchanged(*self._layout.commits_range, since)]  # A deletion also writes there.
         try:
             revision = await replace_all_records(self._client, self._layout, rows, unless=unless)
         except Conflict:  # Nothing has changed.
-            await STATE_DISK.run(aside.unlink)
+            await self._disks.state.run(aside.unlink)
             raise
         await self._quorum_check.wait_for_commit(revision)
         await self._flush()
-        await STATE_DISK.run(sqlite_file.remove_replaced, aside.parent, aside)
+        await self._disks.state.run(sqlite_file.remove_replaced, aside.parent, aside)
         log.warning("Database restored", backup=str(source), old=str(aside))
         return aside
 

@@ -10,7 +10,7 @@ from pathlib import Path
 import aiosqlite
 import structlog
 
-from agent.base.disks import STATE_DISK
+from agent.base.disks import Disks
 from agent.base.errors import Unavailable
 from agent.records.sqlite import database_file as sqlite_file
 from agent.records.sqlite.migration import prepare_database
@@ -30,7 +30,8 @@ class SqliteConnections:
     On a full disk, one connection does both: so the references can be read, and unused files can be removed.
     """
 
-    def __init__(self, path: Path, backups: Path, on_state_change: Callable[[], None]) -> None:
+    def __init__(self, disks: Disks, path: Path, backups: Path, on_state_change: Callable[[], None]) -> None:
+        self._disks = disks
         self.path = path
         self.failure: Unavailable | None = Unavailable("the database is not open yet")
         """Why the database cannot be used."""
@@ -90,7 +91,7 @@ class SqliteConnections:
     async def reopen(self) -> None:
         """Try to end a failure. A damaged database stays closed."""
         if self.failure is None and self.has_single_connection:
-            if await STATE_DISK.run(sqlite_file.free_space, self.path) < MIN_FREE_SPACE:
+            if await self._disks.state.run(sqlite_file.free_space, self.path) < MIN_FREE_SPACE:
                 return
             await self.close(Unavailable("the database is being reopened: try again in a moment"))
         if self.failure is not None and not isinstance(self.failure, DatabaseDamaged):
@@ -100,7 +101,7 @@ class SqliteConnections:
 
     async def _retry_write(self) -> None:
         """Test whether the database can be written, with a write that changes nothing."""
-        if await STATE_DISK.run(sqlite_file.free_space, self.path) < MIN_FREE_SPACE:
+        if await self._disks.state.run(sqlite_file.free_space, self.path) < MIN_FREE_SPACE:
             return
         with contextlib.suppress(Unavailable), self.translate_errors(WRITE_ACTION):
             await self.writer.execute_fetchall("UPDATE store SET revision = revision")
@@ -155,7 +156,7 @@ class SqliteConnections:
 
     async def check_file_unchanged(self) -> None:
         """Raise DatabaseDamaged if another file has taken the database's place. Writes would be lost."""
-        if await STATE_DISK.run(_device_and_inode, self.path) != self._opened_inode:
+        if await self._disks.state.run(_device_and_inode, self.path) != self._opened_inode:
             failure = DatabaseDamaged.because("its file was moved or replaced while it was in use")
             self.mark_failed(failure)
             raise failure
@@ -173,7 +174,7 @@ class SqliteConnections:
         return connection
 
     async def _open(self, *, exclusive: bool) -> None:
-        await STATE_DISK.run(prepare_database, self.path, self._backups, exclusive=exclusive)
+        await self._disks.state.run(prepare_database, self.path, self._backups, exclusive=exclusive)
         with self.translate_errors("open"):
             self._writer = self._reader = await self._connect(exclusive=exclusive)
             if not exclusive:
@@ -181,7 +182,7 @@ class SqliteConnections:
                 self._reader = await self._connect(exclusive=False)
                 await self._reader.execute_fetchall("PRAGMA query_only = ON")
             rows = await self._reader.execute_fetchall("SELECT revision FROM store")
-            self._opened_inode = await STATE_DISK.run(_device_and_inode, self.path)
+            self._opened_inode = await self._disks.state.run(_device_and_inode, self.path)
         self.revision = max(self.revision, *(row[0] for row in rows))
         self.has_single_connection = exclusive
 

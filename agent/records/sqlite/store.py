@@ -13,7 +13,7 @@ import msgspec
 import structlog
 
 from agent.base.advice import Text
-from agent.base.disks import BACKUP_DISK, STATE_DISK, DiskHangs
+from agent.base.disks import DiskHangs, Disks
 from agent.base.errors import InvalidValue, NotFound, Unavailable
 from agent.records.change_checks import OBJECT_OVERHEAD, check_objects_size, check_revision, name_conflict, object_size
 from agent.records.commit_gate import CommitGate
@@ -60,9 +60,10 @@ class SqliteStore:
     A damaged file stays as it is until `restore`. After other failures, `reopen_if_needed` tries again.
     """
 
-    def __init__(self, path: Path, backups: Path) -> None:
+    def __init__(self, disks: Disks, path: Path, backups: Path) -> None:
+        self._disks = disks
         self._path = path
-        self._connections = SqliteConnections(path, backups, lambda: self._notify(frozenset(Kind)))
+        self._connections = SqliteConnections(disks, path, backups, lambda: self._notify(frozenset(Kind)))
         self._write_lock = asyncio.Lock()
         self._is_reader_blocked = False
         self.gate = CommitGate()
@@ -72,12 +73,12 @@ class SqliteStore:
 
     @classmethod
     @contextlib.asynccontextmanager
-    async def open(cls, path: Path, backups: Path | None = None) -> AsyncIterator[SqliteStore]:
+    async def open(cls, disks: Disks, path: Path, backups: Path | None = None) -> AsyncIterator[SqliteStore]:
         """Open the database at `path`, and create it if there is none. If this fails, `problem` says why.
 
         `backups` is the directory for the backup before a migration, by default beside the database.
         """
-        store = cls(path, backups or path.parent / "backups")
+        store = cls(disks, path, backups or path.parent / "backups")
         try:
             async with store._write_lock:
                 await store._connections.open()
@@ -95,7 +96,7 @@ class SqliteStore:
     def problem(self) -> Text | None:
         """Why the database cannot be read or written, or None."""
         failure = self._connections.failure or self._connections.write_failure
-        return failure.message if failure else STATE_DISK.problem
+        return failure.message if failure else self._disks.state.problem
 
     @property
     def has_quorum(self) -> bool:
@@ -184,7 +185,7 @@ class SqliteStore:
             return [self._connections.failure.message]
         self._connections.require_free_space("check")
         try:
-            faults = await STATE_DISK.attempt("check the database", lambda: _find_damage(self._path))
+            faults = await self._disks.state.attempt("check the database", lambda: _find_damage(self._path))
         except DatabaseDamaged as err:
             faults = [err.reason]
         if faults:
@@ -193,7 +194,7 @@ class SqliteStore:
 
     async def size(self) -> int:
         """Return the bytes of the file and its write-ahead log."""
-        return await STATE_DISK.run(sqlite_file.database_size, self._path)
+        return await self._disks.state.run(sqlite_file.database_size, self._path)
 
     async def reclaimable(self) -> dict[str, int]:
         """Return nothing: SQLite returns free space to the disk by itself (`auto_vacuum`)."""
@@ -212,7 +213,7 @@ class SqliteStore:
         if self._connections.has_single_connection:
             await self.reopen_if_needed()  # The disk may have free space again.
         self._connections.require_free_space("back up")
-        await BACKUP_DISK.run(sqlite_file.copy_database, self._path, target)
+        await self._disks.backup.run(sqlite_file.copy_database, self._path, target)
 
     def read_backup(self, backup: Path) -> list[Record]:
         """Return the records of a backup. Blocks."""
@@ -231,15 +232,15 @@ class SqliteStore:
         async with self.gate.write(), self._write_lock:
             if self._connections.has_single_connection:
                 await self._connections.reopen()  # The disk may have free space again.
-            backup = await BACKUP_DISK.run(archive.read, source)
+            backup = await self._disks.backup.run(archive.read, source)
             present = await self._read_all()
             revision = max(backup.revision + _REVISION_JUMP, self._connections.revision + 1)
             rows = await asyncio.to_thread(archive.merge, backup.rows, present, kinds, releasing, revision)
-            await STATE_DISK.run(self._prepare_restore, source, rows, revision)
+            await self._disks.state.run(self._prepare_restore, source, rows, revision)
             await self._connections.close(Unavailable("the database is being restored: try again in a moment"))
             try:
                 with self._connections.translate_errors("restore"):
-                    replaced = await STATE_DISK.run(sqlite_file.finish_restore, self._path)
+                    replaced = await self._disks.state.run(sqlite_file.finish_restore, self._path)
             finally:
                 self._objects_size = None
                 await self._connections.open()
@@ -252,7 +253,7 @@ class SqliteStore:
             return archive.UNREADABLE
         self._connections.require_free_space("restore")
         try:
-            return archive.PresentRecords((await STATE_DISK.run(archive.read, self._path)).rows)
+            return archive.PresentRecords((await self._disks.state.run(archive.read, self._path)).rows)
         except InvalidValue:
             return archive.UNREADABLE
 
@@ -281,10 +282,10 @@ class SqliteStore:
     async def _query(self, sql: str, *parameters: Any) -> list[Any]:
         """Read, also while the disk hangs: the kernel may have the pages in memory."""
         if self._is_reader_blocked:
-            STATE_DISK.require_answering()  # The connection would keep the queries of all callers that give up.
+            self._disks.state.require_answering()  # The connection would keep the queries of all callers that give up.
             self._is_reader_blocked = False
         try:
-            async with STATE_DISK.unless_hanging():
+            async with self._disks.state.unless_hanging():
                 with self._connections.translate_errors("read"):
                     return list(await self._connections.reader.execute_fetchall(sql, parameters))
         except DiskHangs:
@@ -294,8 +295,8 @@ class SqliteStore:
     @contextlib.asynccontextmanager
     async def _turn_to_write(self) -> AsyncIterator[None]:
         """Hold the lock. Raises DiskHangs before the block. A write that has begun waits: its outcome must be known."""
-        STATE_DISK.require_answering()
-        async with STATE_DISK.unless_hanging():
+        self._disks.state.require_answering()
+        async with self._disks.state.unless_hanging():
             await self._write_lock.acquire()
         try:
             yield

@@ -1,0 +1,10 @@
+"""Disks for tests of single parts. An agent has its own."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from agent.base.disks import Disks
+
+DISKS = Disks(state=Path("/proc"), store=Path("/proc"))
+"""They never hang, and a probe writes nothing."""
