@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Coroutine, Sequence
-from contextlib import AsyncExitStack
+from contextlib import AbstractAsyncContextManager, AsyncExitStack
+from pathlib import Path
 from typing import Any
 from uuid import uuid4
 
@@ -15,6 +16,8 @@ from agent.base.disks import Disks
 from agent.base.loops import BackgroundTasks, Loops
 from agent.config import LiveConfig
 from agent.doctor.doctor import DoctorCheck
+from agent.records.sqlite.store import SqliteStore
+from agent.systemd.unit_manager import SystemdUnitManager
 from agent.web.exposition import MetricSource
 from agent.web.router import Route
 
@@ -25,6 +28,9 @@ class Runtime(Struct, frozen=True):
     live: LiveConfig
     clock: SystemClock
     disks: Disks
+    units: SystemdUnitManager
+    open_sqlite: Callable[[Path, Path], AbstractAsyncContextManager[SqliteStore]]
+    """Opens the database of a single head. Its arguments are the file, and the directory of the backups."""
     loops: Loops
     stack: AsyncExitStack
     """Closes resources when the agent stops."""

@@ -24,32 +24,35 @@ from agent.base.environment import Dependency
 from agent.base.errors import Unavailable
 from agent.base.loops import BackgroundTasks, Loops
 from agent.boot.build import build_boot, build_boot_disk
-from agent.cluster.build import build_cluster
+from agent.cluster.build import Cluster, build_cluster
+from agent.cluster.database_manager import DatabaseManager
 from agent.cluster.lost_quorum import merge_quorum_findings
 from agent.cluster.startup import open_membership
-from agent.cluster.vote_keeper import VoteKeeper
 from agent.compat.build import build_upgrade
 from agent.compat.finding_ids import compute_former_id
 from agent.compat.heartbeats import accept_old_head, connect_to_old_head
 from agent.compat.state_import import import_old_state
 from agent.config import LiveConfig
-from agent.copies.build import build_copies, build_copy_records
+from agent.copies.build import Copies, build_copies, build_copy_records
 from agent.database.build import build_maintenance
 from agent.doctor import routes as doctor_routes
 from agent.doctor.build import build_doctor
+from agent.doctor.doctor import Doctor
 from agent.feature import Feature, Runtime
-from agent.files.build import build_file_store, build_files
+from agent.files.build import Files, build_file_store, build_files
 from agent.files.file_store import ObjectSource
-from agent.heads.build import build_heads
+from agent.heads.build import Heads, build_heads
 from agent.heads.findings import describe_head, name_checks
 from agent.heads.own_certificate import CertificateService, find_addresses
-from agent.heartbeat.build import build_heartbeats
-from agent.heartbeat.service import HeartbeatService
-from agent.images.build import build_images
+from agent.heartbeat.build import Heartbeats, build_heartbeats
+from agent.images.build import Images, build_images
 from agent.log.setup import Logging
 from agent.peers.client import HttpPeerClient
+from agent.peers.head_registry import HeadRegistry
+from agent.records.sqlite.store import SqliteStore
 from agent.services.build import Services, build_services
 from agent.services.restarter import Restarter
+from agent.systemd.dev_managers import UNIT_MANAGERS
 from agent.tls.cluster_members import ClusterMembers
 from agent.tls.server_tls import ServerTls
 from agent.tokens.build import build_tokens
@@ -59,14 +62,23 @@ from agent.web.application import ApiApplication, ClusterAccess
 
 
 class AgentComponents(Struct, frozen=True):
-    """The objects that the daemon serves, reloads, and stops."""
+    """The API of an agent, and the parts behind it."""
 
     api: ApiApplication
     tls: ServerTls | None
     """None if this head has no certificate. Then only the Unix socket is served."""
+    certificate: CertificateService
+    database: DatabaseManager
+    registry: HeadRegistry
+    peers: HttpPeerClient
     services: Services
-    heartbeat: HeartbeatService
-    vote: VoteKeeper | None
+    heartbeats: Heartbeats
+    heads: Heads
+    files: Files
+    copies: Copies
+    images: Images
+    cluster: Cluster
+    doctor: Doctor
 
 
 def build_runtime(live: LiveConfig, stack: AsyncExitStack, restart: Callable[[], None]) -> Runtime:
@@ -77,7 +89,8 @@ def build_runtime(live: LiveConfig, stack: AsyncExitStack, restart: Callable[[],
         disks = Disks(state, live.config.files.root, live.config.boot_directory)
     except OSError as err:
         raise Unavailable(f"cannot create the state directory {state}: {err.strerror}") from err
-    return Runtime(live, SystemClock(), disks, Loops(disks), stack, restart)
+    units = UNIT_MANAGERS[live.mode.systemd](disks, live.mode.bus_address)
+    return Runtime(live, SystemClock(), disks, units, partial(SqliteStore.open, disks), Loops(disks), stack, restart)
 
 
 async def build_agent(
@@ -93,10 +106,10 @@ async def build_agent(
     services = build_services(runtime, config_path)
     services.start(background, loops)
 
-    await import_old_state(disks, config, services.units)
+    await import_old_state(disks, config, runtime.units)
     ssh_key_path = signing_key_path(config.auth, os.environ)
     certificate = CertificateService(runtime, ssh_key_path, partial(find_addresses, config, live.mode.addresses))
-    database, registry, tls = await open_membership(runtime, services.units, certificate)
+    database, registry, tls = await open_membership(runtime, runtime.units, certificate)
     store, etcd, members = database.store, database.etcd, lambda: registry.members
     peers = HttpPeerClient(live, members, certificate.identity, clock)
     heartbeats = build_heartbeats(runtime, store, registry, peers, connect_to_old_head, accept_old_head)
@@ -120,7 +133,7 @@ async def build_agent(
         file_store,
         other_sources,
         copy_records.spares.select_needed,
-        services.units.clock_is_synchronized,
+        runtime.units.clock_is_synchronized,
     )
     copies = build_copies(runtime, store, registry, peers, heads, files, copy_records)
     boot = build_boot(runtime, store, registry, peers, heads, copies, boot_disk)
@@ -131,7 +144,7 @@ async def build_agent(
         copies.inventory.sole_files,
     )  # fmt: skip
 
-    dependencies = list_dependencies(live.mode, services, database, registry, certificate, files.service)
+    dependencies = list_dependencies(runtime, services, database, registry, certificate, files.service)
     checks = [  # In the order of the report.
         *name_checks(members),
         *dependency_checks(disks, dependencies, store),
@@ -190,7 +203,22 @@ async def build_agent(
         feature.start(background, loops)
     await cluster.membership.pause_writes_if_joining()
     background.run_once(cluster.membership.resume)
-    return AgentComponents(api, tls, services, heartbeats.service, cluster.vote)
+    return AgentComponents(
+        api,
+        tls,
+        certificate,
+        database,
+        registry,
+        peers,
+        services,
+        heartbeats,
+        heads,
+        files,
+        copies,
+        images,
+        cluster,
+        doctor,
+    )
 
 
 def _pause_restarts(restarter: Restarter, members: ClusterMembers) -> None:

@@ -94,7 +94,7 @@ async def run(config_path: Path, live: LiveConfig, on_ready: Callable[[], None])
             background.run_forever(partial(_handle_reloads, config_path, runtime, signals, logging, agent))
             background.run_once(partial(_run_watchdog, runtime.loops))
             background.run_forever(_trim_heap)
-            await _serve(agent, live, signals, on_ready)
+            await _serve(agent, runtime, signals, on_ready)
             background.stop()
             if signals.restart_requested:
                 status = os.EX_TEMPFAIL
@@ -115,8 +115,10 @@ async def run(config_path: Path, live: LiveConfig, on_ready: Callable[[], None])
     return status
 
 
-async def _serve(agent: AgentComponents, live: LiveConfig, signals: Signals, on_ready: Callable[[], None]) -> None:
+async def _serve(agent: AgentComponents, runtime: Runtime, signals: Signals, on_ready: Callable[[], None]) -> None:
     """Answer requests until a signal stops the agent."""
+    live = runtime.live
+    vote = agent.cluster.vote
     listeners = open_sockets(live.config)
     if agent.tls is None:
         listeners = [sock for sock in listeners if sock.family == socket.AF_UNIX]
@@ -132,10 +134,10 @@ async def _serve(agent: AgentComponents, live: LiveConfig, signals: Signals, on_
         sd_daemon.notify("STOPPING=1")
         log.info("Agent is stopping")
         agent.services.supervisor.begin_stop()
-        if agent.vote is not None and await agent.services.units.is_shutting_down():
-            await agent.vote.prepare_shutdown()
-        is_restarting = signals.restart_requested or await agent.services.units.is_restarting(system_files.SERVICE_UNIT)
-        agent.heartbeat.announce_stop(restarting=is_restarting)
+        if vote is not None and await runtime.units.is_shutting_down():
+            await vote.prepare_shutdown()
+        is_restarting = signals.restart_requested or await runtime.units.is_restarting(system_files.SERVICE_UNIT)
+        agent.heartbeats.service.announce_stop(restarting=is_restarting)
 
 
 async def _handle_reloads(

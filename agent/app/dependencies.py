@@ -7,7 +7,7 @@ from collections.abc import Awaitable, Callable
 from agent.base.advice import Message, Text, ctl
 from agent.base.environment import Dependency
 from agent.cluster.database_manager import DatabaseManager
-from agent.config.mode import Mode
+from agent.feature import Runtime
 from agent.files.file_service import FileService
 from agent.heads.own_certificate import CertificateService
 from agent.peers.head_registry import HeadRegistry
@@ -17,20 +17,20 @@ from agent.services.build import Services
 
 
 def list_dependencies(
-    mode: Mode,
+    runtime: Runtime,
     services: Services,
     database: DatabaseManager,
     registry: HeadRegistry,
     certificate: CertificateService,
     files: FileService,
 ) -> list[Dependency]:
-    """Return the dependencies that the agent has in this mode."""
+    """Return the dependencies that the agent has in its mode."""
 
     async def files_problem() -> Text | None:
         return None if registry.is_witness else await files.problem()  # A witness has no file store.
 
     def systemd_todo() -> Text | None:
-        return services.units.todo or services.supervisor.table.todo
+        return runtime.units.todo or services.supervisor.table.todo
 
     def database_todo() -> Text | None:
         if isinstance(database.store, EtcdStore) and database.store.is_full:
@@ -45,7 +45,7 @@ def list_dependencies(
         Dependency("certificate", _as_async(lambda: certificate.problem)),
         Dependency("cluster", _as_async(lambda: registry.problem)),
     )
-    return [one for one in dependencies if one.name not in mode.absent_parts]
+    return [one for one in dependencies if one.name not in runtime.live.mode.absent_parts]
 
 
 def _as_async(problem: Callable[[], Text | None]) -> Callable[[], Awaitable[Text | None]]:

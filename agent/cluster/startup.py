@@ -72,9 +72,7 @@ async def open_membership(
         store = await runtime.stack.enter_async_context(opening)
     else:
         await unit.stop()  # An interrupted change of the membership may have started etcd.
-        store = await runtime.stack.enter_async_context(
-            SqliteStore.open(runtime.disks, directory.records_path, backups=state / "backups")
-        )
+        store = await runtime.stack.enter_async_context(runtime.open_sqlite(directory.records_path, state / "backups"))
     await runtime.disks.state.run(memberships.remove_unused)
 
     clone_guard = CloneGuard(runtime, identity, members)

@@ -31,6 +31,7 @@ class Images(Feature, frozen=True, kw_only=True):
     """The objects that refer to files."""
 
     schemas: Mapping[Kind, RecordSchema]
+    watch: image_watch.ImageWatch
 
 
 def build_images(
@@ -78,6 +79,7 @@ def build_images(
     )
     return Images(
         schemas={kind: records.schema for kind, records in objects.items()},
+        watch=watch,
         routes=[
             *routes(runtime.disks, objects, files.service, registrations, live),
             *content_routes.routes(

@@ -17,14 +17,11 @@ from agent.services.journal_stream import JournalStreams
 from agent.services.metrics import service_metrics
 from agent.services.routes import routes
 from agent.services.supervisor import Supervisor
-from agent.systemd.dev_managers import UNIT_MANAGERS
-from agent.systemd.unit_manager import SystemdUnitManager
 
 
 class Services(Feature, frozen=True, kw_only=True):
     """The services of this head."""
 
-    units: SystemdUnitManager
     supervisor: Supervisor
     health_checker: HealthChecker
 
@@ -32,10 +29,9 @@ class Services(Feature, frozen=True, kw_only=True):
 def build_services(runtime: Runtime, config_path: Path) -> Services:
     """The services need no other feature, so that they are supervised while the database opens."""
     live, clock, mode = runtime.live, runtime.clock, runtime.live.mode
-    units = UNIT_MANAGERS[mode.systemd](runtime.disks, mode.bus_address)
     supervisor = Supervisor(
         runtime.disks,
-        units,
+        runtime.units,
         live,
         runtime.loops,
         clock,
@@ -54,7 +50,6 @@ def build_services(runtime: Runtime, config_path: Path) -> Services:
     )
     journals = JournalStreams(user_units=mode.systemd is SystemdAccess.USER)
     return Services(
-        units=units,
         supervisor=supervisor,
         health_checker=health_checker,
         routes=[*routes(supervisor), *inspection_routes.routes(supervisor, health_checker, journals)],

@@ -9,7 +9,6 @@ import tempfile
 import time
 from pathlib import Path
 
-from tests.support.agent_with_store import AgentWithStore
 from tests.support.daemon import configure, ready
 from tests.support.http import client
 from tests.support.waiting import wait_for
@@ -26,15 +25,14 @@ def _stamps(boot: Path) -> dict[Path, int]:
 async def measure(count: int, place: Path) -> None:
     """Upload new kernels to one of `count` boot configurations. An upload is verified when its answer comes."""
     boot, link = place / "boot", place / "boot/b0"
-    with ready(configure(place / "head", f"[boot]\ndirectory = {boot}\n")) as agent:
-        async with client(agent.unix) as http:
-            head = AgentWithStore(agent, http)
+    with ready(configure(place / "head", f"[boot]\ndirectory = {boot}\n")) as head:
+        async with client(head.unix) as http:
             for n in range(count):
                 (head.store / f"k{n}").write_bytes(b"\0")
             bodies = [{"name": f"b{n}", "kernel": {"filename": f"k{n}"}} for n in range(count)]
             for start in range(0, count, AT_ONCE):
                 await asyncio.gather(
-                    *(head.ask("POST", "/bootconfigs", one) for one in bodies[start : start + AT_ONCE])
+                    *(head.answer("POST", "/bootconfigs", one) for one in bodies[start : start + AT_ONCE])
                 )
             await wait_for(lambda: boot.exists() and len(os.listdir(boot)) == count + 1, seconds=120)
             before, times = _stamps(boot), []

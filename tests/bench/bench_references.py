@@ -11,7 +11,7 @@ import tempfile
 from pathlib import Path
 from typing import Any
 
-from tests.support.agent_with_store import agent_with_store
+from tests.support.daemon import configure, ready
 
 Case = tuple[list[tuple[str, dict[str, Any]]], list[str]]
 """The path and the body of each object, and the files."""
@@ -47,13 +47,13 @@ def _usage(pid: int) -> tuple[float, float]:
 async def measure(title: str, case: Case, directory: Path) -> None:
     """Print the cost of one search."""
     objects, files = case
-    async with agent_with_store(directory) as head:
+    with ready(configure(directory, "[files]\nmin_age = 1s\n")) as head:
         for path, body in objects:
-            await head.ask("POST", path, body)
+            await head.answer("POST", path, body)
         for name in files:
             (head.store / name).parent.mkdir(parents=True, exist_ok=True)
             (head.store / name).write_bytes(b"\0")
-        pid = head.agent.process.pid
+        pid = head.process.pid
         await asyncio.to_thread(Path(f"/proc/{pid}/clear_refs").write_text, "5")
         before = _usage(pid)
         await head.unused()

@@ -6,63 +6,61 @@ import os
 import pytest
 
 from agent.config import ConfigError, load, system_files
-from tests.support.ctl import ctl
-from tests.support.daemon import configure, ready
-from tests.support.http import client
+from tests.support.daemon import configure
+from tests.support.local_head import LocalHead
 
 
-def test_from_an_upload_to_a_set_and_its_findings(tmp_path):
+async def test_from_an_upload_to_a_set_and_its_findings(tmp_path):
     boot = tmp_path / "boot"
     for name in ("kernel", "image", "image2"):
         (tmp_path / name).write_bytes(os.urandom(100))
-    with ready(configure(tmp_path / "head", f"[boot]\ndirectory = {boot}\n")) as agent:
+    async with LocalHead(tmp_path, settings=f"[boot]\ndirectory = {boot}\n").running() as agent:
 
-        def run(*words, status=0):
-            done = ctl(agent.unix, *map(str, words))
+        async def run(*words, status=0):
+            done = await agent.ctl(*map(str, words))
             assert status in (None, done.returncode), done
             return done.stdout + done.stderr
 
-        def causes():
-            findings = json.loads(run("--json", "status", status=None))["findings"]
+        async def causes():
+            findings = json.loads(await run("--json", "status", status=None))["findings"]
             return {one.get("cause") for one in findings if one["check"] == "boot directory"} - {None, "boot-closed"}
 
-        run("images", "add", "a", tmp_path / "image")
-        run("bootconfigs", "add", "bare")
-        added = run("bootconfigs", "add", "compute", "--image", "a", "--kernel", tmp_path / "kernel", "--wait")
+        await run("images", "add", "a", tmp_path / "image")
+        await run("bootconfigs", "add", "bare")
+        added = await run("bootconfigs", "add", "compute", "--image", "a", "--kernel", tmp_path / "kernel", "--wait")
         assert "The current set of compute is in force on 1 head." in added
         assert sorted(os.listdir(boot)) == [".sets", "compute"]
-        assert "http://${next-server}/boot/compute/boot.ipxe" in run("bootconfigs", "show", "compute")
-        assert run("bootconfigs").splitlines()[2].endswith("1 of 1")
+        assert "http://${next-server}/boot/compute/boot.ipxe" in await run("bootconfigs", "show", "compute")
+        assert (await run("bootconfigs")).splitlines()[2].endswith("1 of 1")
 
         former = (boot / "compute/image").readlink().name
-        assert "in force on 1 head" in run("images", "set", "a", "--content", tmp_path / "image2", "--wait")
-        assert "a set in the boot directory has it" in run("files", "rm", former, "--yes", status=3)
+        assert "in force on 1 head" in await run("images", "set", "a", "--content", tmp_path / "image2", "--wait")
+        assert "a set in the boot directory has it" in await run("files", "rm", former, "--yes", status=3)
         assert (boot / "compute/image").read_bytes() == (tmp_path / "image2").read_bytes()
-        assert causes() == set()
+        assert await causes() == set()
 
-        assert "the word &&" in run("bootconfigs", "set", "compute", "--cmdline", "a && b", "--wait", status=1)
-        assert run("bootconfigs").splitlines()[2].endswith("0 of 1")
-        assert causes() == {"boot-cmdline"}
+        assert "the word &&" in await run("bootconfigs", "set", "compute", "--cmdline", "a && b", "--wait", status=1)
+        assert (await run("bootconfigs")).splitlines()[2].endswith("0 of 1")
+        assert await causes() == {"boot-cmdline"}
 
-        run("bootconfigs", "set", "compute", "--cmdline", "a", "--wait")
+        await run("bootconfigs", "set", "compute", "--cmdline", "a", "--wait")
         (boot / "compute/kernel").write_bytes(b"short")
-        assert causes() == {"boot-file"}
+        assert await causes() == {"boot-file"}
 
 
 async def test_a_kernel_behind_a_link_is_a_warning_whose_advice_puts_the_set_in_force(tmp_path):
     boot = tmp_path / "boot"
     (kernel := tmp_path / "kernel").write_bytes(os.urandom(100))
-    with ready(configure(tmp_path / "head", f"[boot]\ndirectory = {boot}\n")) as agent:
+    async with LocalHead(tmp_path, settings=f"[boot]\ndirectory = {boot}\n").running() as agent:
         (agent.directory / "store/vmlinuz").symlink_to(kernel)
-        async with client(agent.unix) as http:
-            assert (await http.post("/bootconfigs", json={"name": "node", "kernel": {"filename": "vmlinuz"}})).ok
-        findings = json.loads(ctl(agent.unix, "--json", "status").stdout)["findings"]
+        await agent.data("POST", "/bootconfigs", {"name": "node", "kernel": {"filename": "vmlinuz"}})
+        findings = json.loads((await agent.ctl("--json", "status")).stdout)["findings"]
         (finding,) = [one for one in findings if one["cause"] == "boot-file"]
         assert (finding["level"], os.listdir(boot)) == ("warning", [".sets"])
 
         assert "Upload" in finding["todo"]
         assert "files sync" not in finding["todo"]
-        assert ctl(agent.unix, "bootconfigs", "set", "node", "--kernel", str(kernel), "--wait").returncode == 0
+        assert (await agent.ctl("bootconfigs", "set", "node", "--kernel", str(kernel), "--wait")).returncode == 0
         assert (boot / "node/kernel").read_bytes() == kernel.read_bytes()
 
 

@@ -1,4 +1,4 @@
-"""The rotation of a single head's CA, by the real daemon, also after a crash between its steps."""
+"""The rotation of a single head's CA, by a whole agent, also after a crash between its steps."""
 
 from __future__ import annotations
 
@@ -11,8 +11,8 @@ import pytest
 
 from agent.cluster.ca_files import CaFiles
 from agent.tls.certificate_authority import make_ca
-from tests.support.daemon import configure, ready
-from tests.support.waiting import eventually
+from tests.support.local_head import LocalHead
+from tests.support.waiting import eventually, wait_for
 
 
 def sha256(pem):
@@ -21,19 +21,19 @@ def sha256(pem):
 
 @pytest.mark.parametrize("is_interrupted", [False, True])
 async def test_the_new_ca_replaces_the_old_one_and_that_of_the_site_stays(tmp_path, is_interrupted):
-    config = configure(tmp_path, number=1)
+    one = LocalHead(tmp_path)
     site = make_ca("site").certificate_pem
-    with ready(config) as one:
+    async with one.running():
         old = (await one.data("GET", "/head/peerurl"))["ca_pem"]
         if is_interrupted:  # The record has the new CA, and the files are not switched yet.
-            following = CaFiles(one.directory / "state", one.uid).make_next()
+            following = CaFiles(one.state, one.uid).make_next()
             await one.data("PATCH", f"/head/{one.uid}", {"ca_pem": following + old + site})
             new = sha256(following)
         else:
             await one.data("PATCH", f"/head/{one.uid}", {"ca_pem": old + site})
             new = (await one.data("POST", "/heads/ca/rotate"))["ca_sha256"]
-        assert one.ended()[0] == 75
-    with ready(config) as one:
+        await wait_for(one.end.is_set)
+    async with one.running():
         state = await eventually(partial(one.data, "GET", "/head/ca"), lambda state: state["former"] is None)
         assert (state["issuing"], state["next"], state["records"]) == (new, None, {one.uid: [new, sha256(site)]})
         assert await one.data("GET", "/heads/ca/rotate") is None

@@ -69,7 +69,9 @@ async def test_a_restart_for_new_settings_waits_until_the_other_voters_suffice(h
     first.restart()
     await first.restarted(starts)
     await first.write(Put(Kind.IMAGE, "j" * 32, {"name": "alma"}, "alma"))
-    await first.database.etcd.reconcile(first.heads.observed_view, first.cluster.interruptions)
+    await first.agent.database.etcd.reconcile(
+        first.agent.heads.service.observed_view, first.agent.cluster.interruptions
+    )
     assert first.etcd.process is process
 
     third.etcd.has_power = True
@@ -92,7 +94,7 @@ async def test_learner_that_etcd_lists_as_a_voter_is_replaced(tmp_path: Path) ->
         data = next(head.state for head in made if head.uid == learner.head_uid) / "etcd.data"
         before = data.resolve()
 
-        client = first.database.etcd._client
+        client = first.agent.database.etcd._client
         await client.change_members("update", ID=str(learner.id), peerURLs=[learner.peer_url])
 
         await wait_for(lambda: data.exists() and data.resolve() != before, seconds=LONG)
@@ -109,7 +111,7 @@ async def test_certificates_of_an_evicted_head_are_refused(heads: list[ClusterHe
     assert await ask_for_records(rest[0], None, (await rest[1].invitation()).token) == 403
 
     gone.stop()  # Its etcd still leads.
-    await rest[0].heads.remove(gone.uid)
+    await rest[0].agent.heads.service.remove(gone.uid)
     await rest[0].wait_for_voters(*rest)
 
     assert {await ask_for_records(one, gone) for one in rest} == {None}

@@ -37,7 +37,7 @@ async def heads(tmp_path: Path) -> AsyncIterator[list[ClusterHead]]:
 
 async def names(head: ClusterHead) -> list[str]:
     """The names of the images that a head knows."""
-    return [str(record.body["name"]) for record in await head.database.store.list_records(Kind.IMAGE)]
+    return [str(record.body["name"]) for record in await head.records.list_records(Kind.IMAGE)]
 
 
 async def test_a_refused_join_changes_nothing(heads: list[ClusterHead]) -> None:
@@ -45,23 +45,23 @@ async def test_a_refused_join_changes_nothing(heads: list[ClusterHead]) -> None:
     before = (second.state / "current").readlink()
     invitation = await first.invitation()
     with pytest.raises(Conflict) as alone:
-        await second.cluster.membership.join(invitation)
+        await second.agent.cluster.membership.join(invitation)
     assert alone.value.code == "not-a-cluster"
     await first.form()
     with pytest.raises(Forbidden):
-        await second.cluster.membership.join(replace(invitation, token=f"{invitation.token}x"))
+        await second.agent.cluster.membership.join(replace(invitation, token=f"{invitation.token}x"))
     with pytest.raises(Conflict) as other:
-        await second.cluster.membership.join(replace(invitation, ca_sha256="0" * 64))
+        await second.agent.cluster.membership.join(replace(invitation, ca_sha256="0" * 64))
     assert other.value.code == "wrong-ca"
     assert ((second.state / "current").readlink(), (second.state / "next").is_symlink()) == (before, False)
-    await second.database.store.commit(IMAGE)
-    assert list(first.registry.members.heads) == [first.uid]
+    await second.records.commit(IMAGE)
+    assert list(first.agent.registry.members.heads) == [first.uid]
 
 
 async def test_a_head_refuses_changes_until_the_join_is_aborted(heads: list[ClusterHead]) -> None:
     """As after a crash: the request was sent, and the cluster does not answer any more."""
     _, second, third = heads
-    memberships, own = MembershipDirectories(second.state), second.registry.own_head
+    memberships, own = MembershipDirectories(second.state), second.agent.registry.own_head
     assert own is not None
     request = msgspec.to_builtins(make_join_request(own, second.uid, SystemClock().now(), witness=False))
     invitation = await second.invitation()
@@ -74,23 +74,23 @@ async def test_a_head_refuses_changes_until_the_join_is_aborted(heads: list[Clus
     await second.restarted(starts)
 
     with pytest.raises(Unavailable) as refused:
-        await second.database.store.commit(IMAGE)
+        await second.records.commit(IMAGE)
     assert refused.value.code == "changing"
-    await wait_for(lambda: second.cluster.membership.steps)
+    await wait_for(lambda: second.agent.cluster.membership.steps)
     with pytest.raises(Conflict, match=r"join that cluster, at https://127\.0\.0\.1:1") as busy:
-        await third.cluster.membership.join(invitation)
+        await third.agent.cluster.membership.join(invitation)
     assert busy.value.code == "busy"
-    assert await second.cluster.membership.abort_join()
+    assert await second.agent.cluster.membership.abort_join()
 
-    await second.database.store.commit(IMAGE)
+    await second.records.commit(IMAGE)
     assert memberships.pending() is None
 
 
 async def test_a_repeated_join_request_gets_the_same_answer(heads: list[ClusterHead]) -> None:
     first, second, third = heads
-    await first.database.store.commit(IMAGE)
+    await first.records.commit(IMAGE)
     await first.form()
-    invitation, own = await first.invitation(), second.registry.own_head
+    invitation, own = await first.invitation(), second.agent.registry.own_head
     assert own is not None
     client, clock = JoinClient(PinnedCaClient(SystemClock()), SystemClock()), SystemClock()
     _, host = await client.fetch_cluster_info(invitation)
@@ -98,8 +98,8 @@ async def test_a_repeated_join_request_gets_the_same_answer(heads: list[ClusterH
         request = msgspec.to_builtins(make_join_request(own, second.uid, clock.now(), witness=False))
         answers = [await client.join(host, invitation.token, request) for _ in range(2)]
         with pytest.raises(Forbidden) as used:
-            await third.cluster.membership.join(invitation)
-        joined = await second.cluster.membership.join(invitation)
+            await third.agent.cluster.membership.join(invitation)
+        joined = await second.agent.cluster.membership.join(invitation)
 
     assert answers[0].heads.keys() == answers[1].heads.keys() == {first.uid, second.uid}
     assert (used.value.code, joined.already) == ("token-used", False)
@@ -111,39 +111,39 @@ async def test_a_repeated_join_request_gets_the_same_answer(heads: list[ClusterH
 
 async def test_a_head_leaves_with_a_copy_of_the_records(heads: list[ClusterHead]) -> None:
     first, second, _ = heads
-    await first.database.store.commit(IMAGE)
+    await first.records.commit(IMAGE)
     await first.form()
     await second.join(first)
-    assert (await names(second), second.database.membership.engine) == (["rocky"], ETCD)
+    assert (await names(second), second.agent.database.membership.engine) == (["rocky"], ETCD)
 
     starts = second.starts
-    left = await second.cluster.membership.leave()
+    left = await second.agent.cluster.membership.leave()
     await second.restarted(starts)
 
     assert left.remaining == (first.uid,)
     assert (left.steps[-1].step, left.steps[-1].result) == ("leave the list of heads", "done")
-    assert (await names(second), second.database.membership.engine) == (["rocky"], SQLITE)
-    await first.registry.load()
-    assert list(first.registry.members.heads) == [first.uid]
+    assert (await names(second), second.agent.database.membership.engine) == (["rocky"], SQLITE)
+    await first.agent.registry.load()
+    assert list(first.agent.registry.members.heads) == [first.uid]
 
 
 async def test_a_head_brings_the_ca_of_its_site_and_leaves_no_valid_tokens(heads: list[ClusterHead]) -> None:
     """The tokens would be valid again after another join."""
     first, second, _ = heads
     site_ca = authority("company").pem
-    await second.heads.patch("self", {"ca_pem": second.certificate.identity().ca_pem + site_ca})
+    await second.agent.heads.service.patch("self", {"ca_pem": second.agent.certificate.identity().ca_pem + site_ca})
     await first.form()
     await second.join(first)
     await first.wait_for_voters(first, second)
-    assert site_ca in (first.registry.members.heads[second.uid].ca_pem or "")
+    assert site_ca in (first.agent.registry.members.heads[second.uid].ca_pem or "")
 
     await second.invitation()
-    leaving = asyncio.create_task(second.cluster.membership.leave())
-    await wait_for(lambda: second.cluster.membership.steps)
-    with pytest.raises(Unavailable, match="is leaving"):
-        await second.invitation()
+    leaving = asyncio.create_task(second.agent.cluster.membership.leave())
+    await wait_for(lambda: second.agent.cluster.membership.steps)
+    refusal = await second.answer("POST", "/head/token", {"permissions": ["HeadsRead"]}, 503)
+    assert "is leaving" in refusal["reason"]
     await leaving
-    await wait_for(lambda: len(first.registry.members.revoked) == 1)
+    await wait_for(lambda: len(first.agent.registry.members.revoked) == 1)
 
 
 async def test_a_head_leaves_before_it_knows_of_its_eviction(heads: list[ClusterHead]) -> None:
@@ -153,10 +153,10 @@ async def test_a_head_leaves_before_it_knows_of_its_eviction(heads: list[Cluster
     for head in (second, third):
         await head.join(first)
     await first.wait_for_voters(*heads)
-    database, registry = third.database, third.registry
+    database, registry = third.agent.database, third.agent.registry
     checks = MembershipChecks(database.membership, database.store, database, registry, site_etcd=False)
 
-    await first.heads.remove(third.uid)
+    await first.agent.heads.service.remove(third.uid)
 
     await checks.check_leave()
 
@@ -167,7 +167,7 @@ async def test_a_head_cannot_leave_while_etcd_is_at_its_quota(heads: list[Cluste
     await first.form()
     await second.join(first)
     await first.wait_for_voters(first, second)
-    database = second.database
+    database = second.agent.database
     assert database.etcd_client is not None
     alarm = {"action": "ACTIVATE", "alarm": "NOSPACE", "memberID": str((await first.etcd_members())[0].id)}
     await database.etcd_client.call("maintenance/alarm", alarm, EtcdResponse)
@@ -175,7 +175,7 @@ async def test_a_head_cannot_leave_while_etcd_is_at_its_quota(heads: list[Cluste
         await database.store.commit(IMAGE)
     await wait_for(lambda: database.store.problem)
     with pytest.raises(Unavailable, match="cannot leave"):
-        await second.cluster.membership.leave()
+        await second.agent.cluster.membership.leave()
     assert MembershipDirectories(second.state).pending() is None
 
 
@@ -191,12 +191,12 @@ async def test_a_leave_that_loses_the_quorum_ends_with_a_recovery(heads: list[Cl
     await first.etcd.end(signal.SIGKILL)
     second.restart()
     await second.restarted(starts)
-    await wait_for(lambda: second.cluster.membership.steps)
+    await wait_for(lambda: second.agent.cluster.membership.steps)
 
-    await second.cluster.membership.recover()
+    await second.agent.cluster.membership.recover()
 
     await second.restarted(starts + 1)
-    assert (await names(second), second.database.membership.engine) == (["rocky"], SQLITE)
+    assert (await names(second), second.agent.database.membership.engine) == (["rocky"], SQLITE)
     assert memberships.pending() is None
 
 
@@ -216,12 +216,12 @@ async def test_healthy_head_is_not_told_to_follow_a_reinstalled_first_head(heads
         first.state.mkdir(mode=0o700)
     await first.restarted(starts)
     await first.form()
-    await wait_for(lambda: (second.database.store.has_quorum) == (survivors == 2))
+    await wait_for(lambda: (second.records.has_quorum) == (survivors == 2))
 
     for force in (False, True):
         await wait_for(lambda: first.database.store.has_quorum)
         with pytest.raises(Conflict, match="has lost its state") as refusal:
-            await second.cluster.membership.join(replace(await first.invitation(), force=force))
+            await second.agent.cluster.membership.join(replace(await first.invitation(), force=force))
         assert refusal.value.code == "joined-elsewhere"
         assert f"cw-headctl heads evict {first.uid}" in refusal.value.reason
         assert "leave" not in refusal.value.reason

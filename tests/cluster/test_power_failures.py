@@ -33,13 +33,13 @@ async def power_off(*heads: ClusterHead) -> None:
 
 
 async def count_images(head: ClusterHead) -> int:
-    return len(await head.database.store.list_records(Kind.IMAGE))
+    return len(await head.records.list_records(Kind.IMAGE))
 
 
 async def lag_behind_the_member(lost: ClusterHead, left: ClusterHead) -> None:
     """Leave a head without a quorum, with 20 images in its member and one in the agent's copy."""
     await lost.write(image(0))
-    await wait_for(lambda: left.database.store.revision == lost.database.store.revision)
+    await wait_for(lambda: left.records.revision == lost.records.revision)
     starts = left.starts
     async with left.agent_stopped():
         for number in range(1, 20):
@@ -67,11 +67,11 @@ async def test_recovery_has_the_writes_that_only_the_member_got(pair: list[Clust
     calls = []
     peer = await asyncio.start_server(lambda _reader, writer: calls.append(writer.close()), lost.address, 52392)
     async with peer:
-        plan = await left.cluster.membership.plan_recovery()
+        plan = await left.agent.cluster.membership.plan_recovery()
     assert (plan.source, plan.images, calls) == ("member", 20, [])
 
     starts = left.starts
-    result = await left.cluster.membership.recover()
+    result = await left.agent.cluster.membership.recover()
     await left.restarted(starts)
 
     assert (result.source, await count_images(left)) == ("member", 20)
@@ -83,14 +83,14 @@ async def test_recovery_takes_the_copy_if_the_member_is_not_better(pair: list[Cl
     await left.write(image(0))
     await power_off(lost, left)
     lost.stop()
-    await wait_for(lambda: not left.database.store.has_quorum, seconds=30)
+    await wait_for(lambda: not left.records.has_quorum, seconds=30)
 
-    plan = await left.cluster.membership.plan_recovery()
+    plan = await left.agent.cluster.membership.plan_recovery()
     assert (plan.source, plan.reason) == ("copy", "this head's member of the database has no newer records")
 
     (left.state / "etcd.data" / DATABASE_FILE).write_bytes(b"damaged" * 4096)
     starts = left.starts
-    result = await left.cluster.membership.recover()
+    result = await left.agent.cluster.membership.recover()
     await left.restarted(starts)
 
     assert (result.source, await count_images(left)) == ("copy", 1)
@@ -118,29 +118,29 @@ async def test_only_voter_hands_over_and_its_successor_survives_a_power_failure(
     async with cluster_heads(tmp_path, 2) as (first, second):
         await first.form()
         await second.join(first)
-        assert first.database.etcd is not None
-        assert second.database.etcd is not None
-        await wait_for(lambda: first.registry.members.heads[second.uid].peer_url, seconds=30)
-        assert "waits for its vote" in str(await second.cluster.vote.problem())
-        assert not (await first.heads.check_stop("self")).ok
+        assert first.agent.database.etcd is not None
+        assert second.agent.database.etcd is not None
+        await wait_for(lambda: first.agent.registry.members.heads[second.uid].peer_url, seconds=30)
+        assert "waits for its vote" in str(await second.agent.cluster.vote.problem())
+        assert not (await first.agent.heads.service.check_stop("self")).ok
 
-        await first.cluster.vote.prepare_shutdown()
+        await first.agent.cluster.vote.prepare_shutdown()
         await power_off(first, second)
         first.stop()
         second.etcd.has_power = True
 
         await second.write(image(0))
-        assert await second.cluster.vote.problem() is None
+        assert await second.agent.cluster.vote.problem() is None
 
 
 async def test_forced_join_to_its_own_cluster_keeps_the_member(pair: list[ClusterHead]) -> None:
     first, second = pair
     invitation = replace(await first.invitation(), force=True)
     await power_off(first, second)
-    await wait_for(lambda: not second.database.store.has_quorum, seconds=30)
+    await wait_for(lambda: not second.records.has_quorum, seconds=30)
 
     with pytest.raises(Conflict, match="already belongs to that cluster"):
-        await second.cluster.membership.join(invitation)
+        await second.agent.cluster.membership.join(invitation)
 
     first.etcd.has_power = second.etcd.has_power = True
     await second.write(image(0))
@@ -154,7 +154,7 @@ async def test_forced_join_backs_up_the_writes_that_only_the_member_got(tmp_path
         await lost.wait_for_voters(lost, left)
         await lag_behind_the_member(lost, left)
 
-        await left.cluster.membership.join(replace(await other.invitation(), force=True))
+        await left.agent.cluster.membership.join(replace(await other.invitation(), force=True))
 
         records = archive.read_records(max(left.state.glob("backups/*.db")))
         assert sum(record.kind is Kind.IMAGE for record in records) == 20
@@ -166,12 +166,12 @@ async def test_evicted_head_leaves_with_the_writes_that_only_its_member_got(pair
     async with evicted.agent_stopped():
         for number in range(20):
             await staying.write(image(number))
-        await staying.heads.remove(evicted.uid, None)
+        await staying.agent.heads.service.remove(evicted.uid, None)
         await staying.wait_for_voters(staying)
     await evicted.restarted(starts)
-    await wait_for(lambda: evicted.registry.problem, seconds=30)
+    await wait_for(lambda: evicted.agent.registry.problem, seconds=30)
 
-    await evicted.cluster.membership.leave()
+    await evicted.agent.cluster.membership.leave()
 
     await evicted.restarted(starts + 1)
     assert await count_images(evicted) == 20

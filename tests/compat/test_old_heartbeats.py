@@ -58,7 +58,7 @@ async def test_an_old_head_is_heard_and_gets_no_data(pair):
             count = len(new.beats)
             writer.write(cipher.encrypt(encode(HeartbeatMessage(old.uid, "boot", count))))
             await wait_for(lambda count=count: len(new.beats) > count)
-        new.links.close()
+        new.agent.heartbeats.connections.close()
         assert await reader.read() == b""
 
 

@@ -32,9 +32,9 @@ from agent.tls.identity_files import HeadAddresses, IdentityFiles
 from agent.tokens.store import TokenStore
 from tests.releases.state import KINDS, RELEASES, expected, unpack_state
 from tests.support.crashes import Crasher
-from tests.support.daemon import configure, ready
 from tests.support.disks import DISKS
 from tests.support.etcd_unit import EtcdProcess
+from tests.support.local_head import LocalHead
 
 
 class OldHead:
@@ -270,9 +270,8 @@ async def test_a_head_that_was_imported_can_still_restore_a_backup_after_it_lost
 
 
 async def test_no_file_of_this_version_counts_as_unknown_state(tmp_path):
-    with ready(configure(tmp_path)) as head:
+    async with LocalHead(tmp_path).running() as head:
         await head.data("POST", "/database/backups")
-        head.stop()
     shutil.rmtree(head.directory / "state/memberships")
     (head.directory / "state/current").unlink()
     assert MembershipDirectories(head.directory / "state").current().read() == Membership()

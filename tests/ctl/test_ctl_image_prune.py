@@ -1,4 +1,4 @@
-"""cw-headctl images ls, prune and restore, and files usage and restore, against the real daemon and a platform."""
+"""cw-headctl images ls, prune and restore, and files usage and restore, against a whole agent and a platform."""
 
 from __future__ import annotations
 
@@ -10,12 +10,15 @@ from typing import Any
 
 from aiohttp import web
 
-from tests.support.agent_with_store import AgentWithStore, agent_with_store
 from tests.support.ctl import ctl
+from tests.support.local_head import LocalHead
+from tests.support.local_platform import local_platform
+from tests.support.logs import log_lines
 from tests.support.platform_server import from_objects
 from tests.support.scripted_agent import ok, refused, scripted
 from tests.support.waiting import eventually
 
+FILES = "[files]\nmin_age = 1s\n"
 THEIRS = "p" * 32
 PLATFORM = {
     "images": {THEIRS: {"name": "theirs", "content": {"filename": "theirs.img"}}},
@@ -29,13 +32,13 @@ async def platform(request: web.Request) -> web.StreamResponse:
     return from_objects(request, PLATFORM)
 
 
-async def run(head: AgentWithStore, *words: str, status: int = 0) -> str:
+async def run(head: LocalHead, *words: str, status: int = 0) -> str:
     done = await head.ctl(*words)
     assert done.returncode == status, done
     return done.stdout
 
 
-async def data(head: AgentWithStore, *words: str) -> Any:
+async def data(head: LocalHead, *words: str) -> Any:
     return json.loads(await run(head, "--json", *words))
 
 
@@ -49,20 +52,20 @@ def rows(text: str) -> dict[str, list[str]]:
     return {cells[0]: cells[1:] for line in text.splitlines() if len(cells := re.split(" {2,}", line)) > 1}
 
 
-async def remove(head: AgentWithStore, filename: str) -> None:
+async def remove(head: LocalHead, filename: str) -> None:
     await eventually(head.unused, lambda files: filename in files)
     await run(head, "files", "rm", "--yes", "--force", filename)
 
 
 async def test_from_the_list_to_the_prune_and_back(tmp_path: Path) -> None:
-    async with agent_with_store(tmp_path, platform) as head:
+    async with local_platform(tmp_path, platform) as keys, LocalHead(tmp_path, settings=FILES + keys).running() as head:
         for name in ("theirs.img", "vmlinuz", "dvd.iso", "new.img", "old.img", "a.tar", "b.tar"):
             (head.store / name).write_bytes(bytes(4096))
-        await head.ask("POST", "/images", {"name": OLD, "content": {"filename": "old.img"}})
+        await head.answer("POST", "/images", {"name": OLD, "content": {"filename": "old.img"}})
         new = {"name": "new", "content": {"filename": "new.img"}, "description": "from a.tar and b.tar"}
-        await head.ask("POST", "/images", new)
-        await head.ask("POST", "/images", {"name": "ours"})
-        await head.ask("POST", "/bootconfigs", {"name": "compute", "image": "new"})
+        await head.answer("POST", "/images", new)
+        await head.answer("POST", "/images", {"name": "ours"})
+        await head.answer("POST", "/bootconfigs", {"name": "compute", "image": "new"})
 
         listed = rows(await run(head, "images"))
         assert listed["NAME"] == ["SIZE", "AGE", "USED BY", "COPIES"]
@@ -82,10 +85,11 @@ async def test_from_the_list_to_the_prune_and_back(tmp_path: Path) -> None:
         await run(head, "images", "prune", "--older-than", "0", status=2)  # No terminal, and no --yes.
         plan = await data(head, "images", "prune", "--older-than", "0", "--dry-run")
         assert ([image["name"] for image in plan["images"]], plan["changed"]) == ([OLD], False)
-        text = await run(head, "images", "prune", "--older-than", "0", "--yes")
+        with log_lines() as lines:
+            text = await run(head, "images", "prune", "--older-than", "0", "--yes")
         assert "cannot be removed for 1 s" in text
         assert (await data(head, "images", "prune", "--older-than", "0", "--yes"))["changed"] is False
-        assert "Image pruned" in head.agent.log
+        assert "Image pruned" in [line["event"] for line in lines]
 
         await remove(head, "old.img")
         for typed in ("old.img", str(head.store / "old.img")):
@@ -104,7 +108,7 @@ async def test_from_the_list_to_the_prune_and_back(tmp_path: Path) -> None:
         for content in ("first", "second"):
             (head.store / name).write_text(content)
             await eventually(head.unused, lambda files: name in files)
-            await head.ask("POST", "/head/files/remove", {"filenames": [name]})
+            await head.answer("POST", "/head/files/remove", {"filenames": [name]})
         assert "is in slot 0001, 0002" in (await head.ctl("files", "restore", "--slot", "9", "--", name)).stderr
         text = await run(head, *printed(await run(head, "files", "trash"), "files restore"))
         assert (head.store / name).read_text() == "first"

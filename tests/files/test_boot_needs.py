@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator
-from dataclasses import replace
 from pathlib import Path
 from uuid import UUID
 
@@ -11,16 +10,17 @@ import pytest
 
 from agent.files.boot_needs import BootNeeds
 from agent.records.record import Kind
-from agent.tls.cluster_members import Head
+from agent.tls.cluster_members import ClusterMembers, Head
 from tests.support.image_site import ImageSite, image_site
 from tests.support.memory_store import MemoryStore
+
+HEADS = {"a" * 32: Head("", url="https://head1.example.org"), "b" * 32: Head("", host_name="head2")}
+MEMBERS = ClusterMembers("cluster", "a" * 32, HEADS, {}, 1)
 
 
 @pytest.fixture
 async def site(tmp_path: Path) -> AsyncIterator[ImageSite]:
     async with image_site(tmp_path, MemoryStore()) as site:
-        heads = {"a" * 32: Head("", url="https://head1.example.org"), "b" * 32: Head("", host_name="head2")}
-        site.members = replace(site.members, heads=heads)
         await site.add_image("whole")
         await site.add_image("empty", content=None)
         await site.add_image("absent", content={"filename": "absent.img"})
@@ -30,7 +30,7 @@ async def site(tmp_path: Path) -> AsyncIterator[ImageSite]:
 
 
 async def details(site: ImageSite) -> list[str]:
-    result = await BootNeeds(site.store, site.references, site.root, lambda: site.members).examine()
+    result = await BootNeeds(site.agent.files.store, site.references, site.store, lambda: MEMBERS).examine()
     assert result.is_complete
     return [str(finding.detail) for finding in result.findings]
 
@@ -61,12 +61,12 @@ async def test_a_repository_needs_a_file_or_a_url_that_leads_somewhere(site: Ima
 async def test_a_file_in_the_command_line_is_needed(site: ImageSite) -> None:
     await site.add_bootconfig("boot", cmdline="root=live:http://10.0.0.1/store/el%209/root.img ro")
     assert await details(site) == []
-    (site.root / "el 9/root.img").unlink()
+    (site.store / "el 9/root.img").unlink()
     assert await details(site) == ["boot names el 9/root.img, which is not in this head's store"]
 
 
 async def test_the_urls_in_a_chain_of_text_files_are_needed(site: ImageSite) -> None:
-    (site.root / "el 9/menu.ipxe").write_text("chain next.ipxe")
+    (site.store / "el 9/menu.ipxe").write_text("chain next.ipxe")
     await site.add_bootconfig("boot", cmdline="http://head1/pxe/el%209/menu.ipxe", description="http://head1/store/x")
     site.write("bu\u0308ro.img")
     await site.objects[Kind.REPO].create({"name": "os", "iso": {"filename": "whole.img"}})
@@ -74,8 +74,8 @@ async def test_the_urls_in_a_chain_of_text_files_are_needed(site: ImageSite) -> 
     for text, lack in {
         "http://head1/store/gone.img": absent,
         'curl "https://head1.cluster:8443/store/gone.img?v=1"': absent,
-        f"file://{site.root}/gone.img": absent,
-        f"inst.ks=nfs:nfsvers=4:head1:{site.root}/gone.img": absent,
+        f"file://{site.store}/gone.img": absent,
+        f"inst.ks=nfs:nfsvers=4:head1:{site.store}/gone.img": absent,
         "http://head1/pxe/gone.img": absent,
         "x=$(curl http://head1/store/gone.img)": absent,
         "curl http://head1/store/gone.img|sh": absent,
@@ -99,5 +99,5 @@ async def test_the_urls_in_a_chain_of_text_files_are_needed(site: ImageSite) -> 
         "https://mirror.example.org/store/gone.img\n  # http://head1/store/gone.img": None,
         'http://head1/store/${a}.img "http://head1/store/a"$b "http://head1/store/a-" + b http://head1/store/a?': None,
     }.items():
-        (site.root / "el 9/next.ipxe").write_text(text)
+        (site.store / "el 9/next.ipxe").write_text(text)
         assert await details(site) == ([f"boot names {lack}"] if lack else []), text

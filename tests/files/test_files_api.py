@@ -11,6 +11,7 @@ import pytest
 
 from tests.support.files import FilesSetup, SetReferences
 from tests.support.http import client, served
+from tests.support.local_head import LocalHead
 from tests.support.memory_files import MemoryFiles
 from tests.support.routes import agent_routes
 
@@ -169,9 +170,14 @@ async def test_references_through_a_link_have_the_path_of_the_link(
         assert [row["filename"] for row in answer["data"]] == ["install.iso"]
 
 
-async def test_missing_files_are_listed_with_their_objects(http: aiohttp.ClientSession, setup: FilesSetup) -> None:
-    status, answer = await _ask(http, "GET", "missing")
-    assert (status, [row["filename"] for row in answer["data"]]) == (200, ["not-here"])
+async def test_missing_files_are_listed_with_their_objects(tmp_path: Path) -> None:
+    async with LocalHead(tmp_path).running() as head:
+        for name in ("compute.squashfs", "install.iso"):
+            (head.store / name).write_bytes(b"hsqs")
+        for name in ("compute.squashfs", "install.iso", "not-here"):
+            await head.data("POST", "/images", {"name": name, "content": {"filename": name}})
+        answer = await head.answer("GET", "/head/files/missing")
+    assert [(row["filename"], row["name"]) for row in answer["data"]] == [("not-here", "not-here")]
     assert answer["meta"] == {
         "referenced": 3,
         "missing": 1,

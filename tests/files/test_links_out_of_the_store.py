@@ -3,7 +3,7 @@
 import json
 import re
 
-from tests.support.agent_with_store import agent_with_store
+from tests.support.local_head import LocalHead
 
 SIZE = 7717
 PATHS = ("images/usage", "images/unused", "images/holders", "head/files/missing", "head/files/references")
@@ -12,7 +12,7 @@ PATHS = ("images/usage", "images/unused", "images/holders", "head/files/missing"
 async def test_a_file_outside_the_store_is_not_described(tmp_path):
     (outside := tmp_path / "outside").mkdir()
     (outside / "file").write_bytes(b"\0" * SIZE)
-    async with agent_with_store(tmp_path) as head:
+    async with LocalHead(tmp_path).running() as head:
         (head.store / "real").mkdir()
         (head.store / "real/file").write_bytes(b"\0" * 5)
         links = {"out": outside, "direct": outside / "file", "chain": "out", "real/up": "../out", "in": head.store}
@@ -22,18 +22,19 @@ async def test_a_file_outside_the_store_is_not_described(tmp_path):
         told = []
         for number, name in enumerate(names):
             content = {"filename": name, "size": 9000, "chksum": "sha256:" + "1" * 64}
-            created = await head.ask("POST", "/images", {"name": f"i{number}", "content": content})
+            created = await head.answer("POST", "/images", {"name": f"i{number}", "content": content})
             assert ("is not in this head's file store" in str(created)) == (name == "out/none")
-            told += [await head.ask("GET", f"/image/i{number}/content{end}", status=404) for end in ("", "/stat")]
-        await head.ask("POST", "/images", {"name": "z", "content": {"filename": "in/real/file"}})
+            told += [await head.answer("GET", f"/image/i{number}/content{end}", status=404) for end in ("", "/stat")]
+        await head.answer("POST", "/images", {"name": "z", "content": {"filename": "in/real/file"}})
 
-        sizes = [image["size"] for image in (await head.ask("GET", "/images/usage"))["data"]]
+        sizes = [image["size"] for image in (await head.answer("GET", "/images/usage"))["data"]]
         assert sizes == [None] * len(names) + [5]
-        missing = (await head.ask("GET", "/head/files/missing"))["data"]
+        missing = (await head.answer("GET", "/head/files/missing"))["data"]
         assert {file["filename"]: file["found"] for file in missing} == {"out/none": None}, "nodes may get the others"
-        told += [await head.ask("GET", f"/{path}") for path in PATHS]
+        told += [await head.answer("GET", f"/{path}") for path in PATHS]
         verified = (await head.ctl("files", "verify", "--json")).stdout
         assert [file["filename"] for file in json.loads(verified)["files"] if file["state"] != "unchecked"] == [
             "out/none"
         ]
-        assert not re.search(rf"\b{SIZE}\b(?<!\.{SIZE})", f"{told} {verified} {await head.failures()}")
+        findings = (await head.data("GET", "/head/doctor"))["findings"]
+        assert not re.search(rf"\b{SIZE}\b(?<!\.{SIZE})", f"{told} {verified} {findings}")

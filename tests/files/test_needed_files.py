@@ -11,14 +11,18 @@ import pytest
 from aiohttp import web
 
 from agent.ctl.result import ExitStatus
-from tests.support.agent_with_store import AgentWithStore, agent_with_store
+from tests.support.local_head import LocalHead
+from tests.support.local_platform import local_platform
 from tests.support.platform_server import from_objects
+
+FILES = "[files]\nmin_age = 1s\n"
+FILE_CHECKS = ("missing files", "incomplete files", "missing objects")
 
 
 @pytest.fixture
-async def head(tmp_path: Path) -> AsyncIterator[AgentWithStore]:
+async def head(tmp_path: Path) -> AsyncIterator[LocalHead]:
     """The boot configuration `boot` boots the image `compute`."""
-    async with agent_with_store(tmp_path) as made:
+    async with LocalHead(tmp_path, settings=FILES).running() as made:
         for name in ("root.img", "vmlinuz"):
             (made.store / name).write_bytes(b"12345\0")
         await made.ask("POST", "/images", {"name": "compute", "content": {"filename": "root.img", "size": 6}})
@@ -26,7 +30,7 @@ async def head(tmp_path: Path) -> AsyncIterator[AgentWithStore]:
         yield made
 
 
-async def unused_after_min_age(head: AgentWithStore) -> set[str]:
+async def unused_after_min_age(head: LocalHead) -> set[str]:
     """Return the unused files once a file that is written now is among them."""
     await head.unused()
     (head.store / "clock").write_text("tick")
@@ -36,48 +40,54 @@ async def unused_after_min_age(head: AgentWithStore) -> set[str]:
     return unused - {"clock"}
 
 
-async def warnings(head: AgentWithStore, method: str, path: str, body: Any = None) -> str:
-    return " ".join((await head.ask(method, path, body)).get("meta", {}).get("warnings", ()))
+async def failures(head: LocalHead) -> dict[str, str]:
+    """Return what `status` says about needed files, by check."""
+    findings = (await head.data("GET", "/head/doctor"))["findings"]
+    return {one["check"]: one["detail"] for one in findings if one["check"] in FILE_CHECKS and one["level"] != "ok"}
 
 
-async def test_a_removal_is_refused_if_its_body_asks_for_less(head: AgentWithStore) -> None:
+async def warnings(head: LocalHead, method: str, path: str, body: Any = None) -> str:
+    return " ".join((await head.answer(method, path, body)).get("meta", {}).get("warnings", ()))
+
+
+async def test_a_removal_is_refused_if_its_body_asks_for_less(head: LocalHead) -> None:
     (head.store / "old.iso").write_bytes(b"\0")
     assert await unused_after_min_age(head) == {"old.iso"}
     for path in ("/head/files/unused?force=1", "/head/files/unused?force=1&scope=cluster", "/head/files/trash"):
         for body in ({"dry_run": True}, "dry-run=1", {"filenames": ["clock"]}):
-            assert "reads no body" in (await head.ask("DELETE", path, body, status=422))["reason"]
+            assert "reads no body" in (await head.answer("DELETE", path, body, status=422))["reason"]
     assert "old.iso" in await head.unused()
-    await head.ask("DELETE", "/head/files/unused?force=1", {"dry_run": False, "why": "cleanup"})
+    await head.answer("DELETE", "/head/files/unused?force=1", {"dry_run": False, "why": "cleanup"})
     assert not (head.store / "old.iso").exists()
 
 
-async def test_a_deleted_image_that_is_booted_keeps_its_file_and_fails_the_status(head: AgentWithStore) -> None:
-    assert await head.failures() == {}
+async def test_a_deleted_image_that_is_booted_keeps_its_file_and_fails_the_status(head: LocalHead) -> None:
+    assert await failures(head) == {}
     assert "boot configuration boot still boots it" in await warnings(head, "DELETE", "/image/compute")
-    assert (await head.failures())["missing objects"].startswith("boot names image ")
+    assert (await failures(head))["missing objects"].startswith("boot names image ")
     assert (await head.ctl("files", "missing")).returncode == ExitStatus.DEGRADED
     assert await unused_after_min_age(head) == set()
     assert "which boot configuration boot still names" in (await head.ctl("files", "unused")).stdout
-    plan = (await head.ask("POST", "/database/clean"))["data"]
+    plan = (await head.answer("POST", "/database/clean"))["data"]
     assert [finding["reason"] for finding in plan["findings"]] == ["there is no such image"]
     assert await head.unused() == {"clock"}
 
 
-async def test_the_status_tells_when_a_kickstart_file_downloads_a_deleted_image(head: AgentWithStore) -> None:
+async def test_the_status_tells_when_a_kickstart_file_downloads_a_deleted_image(head: LocalHead) -> None:
     (head.store / "node.ks").write_text("liveimg --url=http://h/image/gone/content")
-    await head.ask("PATCH", "/bootconfig/boot", {"cmdline": "inst.ks=http://h/pxe/node.ks"})
+    await head.answer("PATCH", "/bootconfig/boot", {"cmdline": "inst.ks=http://h/pxe/node.ks"})
     assert "boot names image gone in node.ks" in " ".join((await head.ctl("status")).stdout.split())
 
 
-async def test_a_change_that_breaks_something_says_so(head: AgentWithStore) -> None:
+async def test_a_change_that_breaks_something_says_so(head: LocalHead) -> None:
     assert await warnings(head, "PATCH", "/image/compute", {"name": "node", "description": "renamed"}) == ""
-    await head.ask("POST", "/repos", {"name": "rocky"})
+    await head.answer("POST", "/repos", {"name": "rocky"})
     cmdline = "inst.repo=http://h/api/v1/repo/{}/content/ root=live:http://h/api/v1/image/node"
     assert "repository alma" in await warnings(head, "PATCH", "/bootconfig/boot", {"cmdline": cmdline.format("alma")})
     assert await warnings(head, "PATCH", "/bootconfig/boot", {"cmdline": cmdline.format("rocky")}) == ""
     assert "boots it by the old name" in await warnings(head, "PATCH", "/image/node", {"name": "compute"})
     assert "boot configuration boot" in await warnings(head, "DELETE", "/repo/rocky")
-    assert (await head.failures())["missing objects"] == (
+    assert (await failures(head))["missing objects"] == (
         "boot names image node, which does not exist, boot names repository rocky, which does not exist"
     )
 
@@ -89,33 +99,31 @@ async def test_a_change_that_breaks_something_says_so(head: AgentWithStore) -> N
     assert "has no kernel any more" in await warnings(head, "PUT", "/bootconfig/boot", {"name": "boot"})
 
 
-async def test_the_status_sees_a_damaged_store_without_a_scan(head: AgentWithStore) -> None:
-    assert await head.failures() == {}
+async def test_the_status_sees_a_damaged_store_without_a_scan(head: LocalHead) -> None:
+    assert await failures(head) == {}
     (head.store / "root.img").write_bytes(b"12")
     (head.store / "vmlinuz").write_bytes(b"")
-    assert (await head.failures())["incomplete files"].startswith(
-        "root.img has only 2 of its 6 bytes, vmlinuz is empty"
-    )
+    assert (await failures(head))["incomplete files"].startswith("root.img has only 2 of its 6 bytes, vmlinuz is empty")
     done = await head.ctl("files", "missing")
     assert (done.returncode, "Every file" in done.stdout) == (ExitStatus.DEGRADED, False)
     assert "Incomplete: root.img has only 2 of its 6 bytes." in done.stdout
-    assert len((await head.ask("GET", "/database/clean"))["data"]["findings"]) == 2
+    assert len((await head.answer("GET", "/database/clean"))["data"]["findings"]) == 2
 
     (head.store / "root.img").unlink()
-    assert (await head.failures())["missing files"].startswith("root.img is missing")
+    assert (await failures(head))["missing files"].startswith("root.img is missing")
     (head.store / "vmlinuz").unlink()
-    assert "Is the store's file system mounted?" in (await head.failures())["missing files"]
+    assert "Is the store's file system mounted?" in (await failures(head))["missing files"]
     for name in ("root.img", "vmlinuz"):
         (head.store / name).write_bytes(b"12345\0")
-    assert await head.failures() == {}
+    assert await failures(head) == {}
 
 
-async def test_the_references_show_the_chain_of_text_files(head: AgentWithStore, tmp_path: Path) -> None:
+async def test_the_references_show_the_chain_of_text_files(head: LocalHead, tmp_path: Path) -> None:
     (head.store / "menu.ipxe").write_text("#!ipxe\nkernel vmlinuz inst.ks=http://head1/storage/ks/node.ks\n")
     (tmp_path / "node.ks").write_text("liveimg --url=http://head1/storage/live.img\n", "utf-16")
     (head.store / "ks").symlink_to(tmp_path)
     (head.store / "live.img").write_bytes(b"hsqs\0")
-    await head.ask("PATCH", "/bootconfig/boot", {"cmdline": "script=http://head1/storage/menu.ipxe"})
+    await head.answer("PATCH", "/bootconfig/boot", {"cmdline": "script=http://head1/storage/menu.ipxe"})
     assert await unused_after_min_age(head) == set()
     for named in (["live.img"], []):
         rows = [" ".join(line.split()) for line in (await head.ctl("files", "references", *named)).stdout.splitlines()]
@@ -142,7 +150,7 @@ async def test_the_platforms_objects_are_checked_without_a_request_for_each_stat
         requests.append(request.path)
         return from_objects(request, objects)
 
-    async with agent_with_store(tmp_path, respond) as head:
+    async with local_platform(tmp_path, respond) as keys, LocalHead(tmp_path, settings=FILES + keys).running() as head:
         for name in ("compute", "login", "boot", "rocky", "archive"):
             (head.store / name).write_bytes(b"12345\0")
         assert await unused_after_min_age(head) == set()
@@ -150,7 +158,7 @@ async def test_the_platforms_objects_are_checked_without_a_request_for_each_stat
         assert await unused_after_min_age(head) == set()
         (head.store / "archive").write_bytes(b"1")
         requests.clear()
-        assert await head.failures() == {
+        assert await failures(head) == {
             "missing objects": "boot names image compute, which does not exist",
             "incomplete files": "archive has only 1 of its 6 bytes: nodes that need it cannot boot",
         }

@@ -14,13 +14,13 @@ import pytest
 
 from agent.base.errors import Unavailable
 from agent.compat.heartbeats import connect_to_old_head
-from agent.config.sections import HeartbeatConfig
 from agent.heartbeat.message import HeartbeatMessage, encode
 from agent.heartbeat.sender import open_heartbeat
 from agent.records.record import Kind
 from agent.records.record_store import Delete
+from agent.tls.identity_files import HeadAddresses, IdentityFiles
 from agent.web.connections import MAX_BYTES_AHEAD
-from tests.support.local_head import INTERVAL, SUSPECT, LocalHead, built_heads, connected_heads, uid
+from tests.support.local_head import INTERVAL, QUICK, SUSPECT, TIMEOUT, LocalHead, built_heads, connected_heads, uid
 from tests.support.logs import log_lines
 from tests.support.waiting import wait_for
 
@@ -69,10 +69,17 @@ def beats_of(here: LocalHead, other: LocalHead) -> int:
     return sum(beat.head == other.uid for beat in here.beats)
 
 
+async def reissue(head: LocalHead) -> None:
+    """Let its agent issue another certificate for the same key: it finds one with the wrong names."""
+    wrong = HeadAddresses(("former-name",), (head.address,), ())
+    IdentityFiles(head.state, head.uid, lambda: wrong).load_or_issue(head.clock.now())
+    await head.agent.certificate.renewer.check()
+
+
 async def remove(here: LocalHead, gone: LocalHead) -> None:
     """Remove the record of a head."""
-    await here.store.commit(Delete(Kind.HEAD, gone.uid))
-    await here.registry.load()
+    await here.records.commit(Delete(Kind.HEAD, gone.uid))
+    await here.agent.registry.load()
 
 
 @contextlib.asynccontextmanager
@@ -95,13 +102,13 @@ async def ended(link: aiohttp.ClientWebSocketResponse) -> None:
 
 def connect(sender: LocalHead, to: LocalHead):
     """Open a connection as the agent of a head does."""
-    return open_heartbeat(sender.peers, connect_to_old_head, to.uid)
+    return open_heartbeat(sender.agent.peers, connect_to_old_head, to.uid)
 
 
 async def test_a_head_that_announces_its_stop_is_down_at_once(heads: list[LocalHead]) -> None:
     first, second, third = heads
     async with within_beats(SUSPECT / INTERVAL, first, second):
-        third.heartbeats.service.announce_stop(restarting=False)
+        third.agent.heartbeats.service.announce_stop(restarting=False)
         await wait_for(lambda: first.state_of(third) == second.state_of(third) == "down")
     count = beats_of(first, third)
     await wait_for(lambda: beats_of(first, second) > count + 2)
@@ -193,7 +200,7 @@ async def test_a_bug_in_the_receiver_closes_the_connection(visited: tuple[LocalH
         async with by_hand(first, other) as link:
             await link.send_bytes(encode(HeartbeatMessage(other.uid, "boot", 1, stopping=True)))
             await wait_for(lambda: "Connection raised an exception" in warnings(lines))
-            assert not first.links
+            assert not first.agent.heartbeats.connections
             await ended(link)
 
 
@@ -208,12 +215,12 @@ async def test_heartbeats_do_not_count_as_bytes_ahead_of_a_request(visited) -> N
 async def test_the_last_heartbeat_arrives_although_the_sender_ends_at_once(visited) -> None:
     first, other = visited
     await other.know(first)
-    sending = asyncio.create_task(other.heartbeats.service.run())
+    sending = asyncio.create_task(other.agent.heartbeats.service.run())
     await wait_for(lambda: first.beats)
-    other.heartbeats.service.announce_stop(restarting=True)
+    other.agent.heartbeats.service.announce_stop(restarting=True)
     sending.cancel()
     await asyncio.wait([sending])
-    await wait_for(lambda: not first.links)
+    await wait_for(lambda: not first.agent.heartbeats.connections)
     assert first.beats[-1].restarting
 
 
@@ -266,16 +273,16 @@ async def test_an_idle_connection_is_closed(visited: tuple[LocalHead, LocalHead]
 
 async def test_a_request_without_an_upgrade_is_refused(heads: list[LocalHead]) -> None:
     first, second, _ = heads
-    answer = await first.peers.request(second.uid, "GET", "/head/heartbeat")
+    answer = await first.agent.peers.request(second.uid, "GET", "/head/heartbeat")
     assert (answer.status, answer.envelope["code"]) == (400, "no-upgrade")
-    status, envelope = await first.over_socket("GET", "/head/heartbeat")
+    status, envelope = await first.ask("GET", "/head/heartbeat")
     assert (status, envelope["code"]) == (403, "heads-only")
 
 
 async def test_a_stopping_agent_accepts_no_connections(heads: list[LocalHead]) -> None:
     first, second, third = heads
     async with by_hand(first, third) as link:
-        first.links.close()
+        first.agent.heartbeats.connections.close()
         await ended(link)
     with pytest.raises(Unavailable, match="is stopping"):
         async with connect(second, first):
@@ -285,13 +292,13 @@ async def test_a_stopping_agent_accepts_no_connections(heads: list[LocalHead]) -
 async def test_a_new_certificate_does_not_interrupt_heartbeats(heads: list[LocalHead]) -> None:
     first, second, third = heads
     before = second.identity.fingerprint
-    await second.reissue()
+    await reissue(second)
     assert second.identity.fingerprint != before
     count = beats_of(first, second)
     await wait_for(lambda: beats_of(first, second) > count + 5)
     assert first.state_of(second) == third.state_of(second) == "up"
-    assert (await second.peers.request(first.uid, "GET", "/test/known-head")).data["head"] == second.uid
-    assert (await first.peers.request(second.uid, "GET", "/test/known-head")).data["head"] == first.uid
+    assert (await second.agent.peers.request(first.uid, "GET", "/test/known-head")).data["head"] == second.uid
+    assert (await first.agent.peers.request(second.uid, "GET", "/test/known-head")).data["head"] == first.uid
 
 
 async def test_a_hung_head_does_not_delay_the_others(tmp_path: Path) -> None:
@@ -307,7 +314,7 @@ async def test_a_hung_head_does_not_delay_the_others(tmp_path: Path) -> None:
 async def test_a_closed_connection_is_opened_again(heads: list[LocalHead]) -> None:
     first, _, third = heads
     async with connect(third, first) as connection, asyncio.timeout(5):
-        first.links._connections[third.uid].close()
+        first.agent.heartbeats.connections._connections[third.uid].close()
         assert "the connection was interrupted" in (await connection.run()).reason
         connection.send(b"late")
     count = beats_of(first, third)
@@ -316,13 +323,14 @@ async def test_a_closed_connection_is_opened_again(heads: list[LocalHead]) -> No
 
 async def test_reconnections_cause_no_warnings(tmp_path: Path) -> None:
     """Certificates that are exchanged, records that change, connections that are cut at either end or by both."""
-    patient = HeartbeatConfig(INTERVAL, SUSPECT, 60)  # A failed connection is logged after the timeout.
+    # A failed connection is logged after the timeout.
+    patient = QUICK.replace(f"timeout = {TIMEOUT}s", "timeout = 60s")
     async with connected_heads(tmp_path, TRIO, patient) as (first, second, third):
         with log_lines() as lines:
             for turn in range(12):
-                await second.reissue()
+                await reissue(second)
                 await first.know(third, description=f"turn {turn}")
-                for link in list(first.links._connections.values()):
+                for link in list(first.agent.heartbeats.connections._connections.values()):
                     link._socket.shutdown(socket.SHUT_RDWR) if turn % 2 else link.close()
                     link.close()
                 await asyncio.sleep(0.02)

@@ -13,8 +13,6 @@ from agent.base.errors import NotFound, Unavailable
 from agent.images.pruned_records import MAX_PRUNES, PrunedRecords
 from agent.records.record import Kind
 from agent.records.record_store import Change, Delete, Put
-from agent.records.sqlite.store import SqliteStore
-from tests.support.disks import DISKS
 from tests.support.image_site import BLOCK, DAY, ImageSite, image_site
 from tests.support.memory_store import MemoryStore
 
@@ -24,7 +22,7 @@ MONTH = {"older_than": "30d"}
 @pytest.fixture
 async def site(tmp_path: Path) -> AsyncIterator[ImageSite]:
     """The images `a` and `b` have been unused for 31 days, and `young` for 29."""
-    async with SqliteStore.open(DISKS, tmp_path / "agent.db") as records, image_site(tmp_path, records) as site:
+    async with image_site(tmp_path) as site:
         for name in ("a", "b", "booted"):
             await site.add_image(name, description=f"the {name}")
         await site.add_bootconfig("boot", image="booted")
@@ -35,7 +33,7 @@ async def site(tmp_path: Path) -> AsyncIterator[ImageSite]:
 
 
 async def prune(site: ImageSite, body: dict[str, Any] = MONTH, query: str = "") -> Any:
-    return (await site.ask("POST", f"/images/prune{query}", body))["data"]
+    return (await site.answer("POST", f"/images/prune{query}", body))["data"]
 
 
 async def show_plan(site: ImageSite) -> dict[str, Any]:
@@ -56,7 +54,7 @@ async def test_a_plan_changes_nothing_and_a_prune_deletes_only_records(site: Ima
     assert (names(plan["images"]), plan["bytes"], plan["younger"], plan["prune"]) == (["a", "b"], 2 * BLOCK, 1, None)
     assert names((await prune(site))["images"]) == ["a", "b"]
     assert await site.image_names() == ["booted", "young"]
-    assert (site.root / "a.img").exists()
+    assert (site.store / "a.img").exists()
     again = await prune(site)
     assert (again["images"], again["prune"]) == ([], None)
 
@@ -89,7 +87,7 @@ async def test_a_prune_deletes_no_image_that_was_not_shown(site: ImageSite) -> N
 async def test_a_change_after_the_plan_keeps_the_image(site: ImageSite, requests: list[Any], reason: str) -> None:
     shown = await show_plan(site)
     for method, path, body in requests:
-        await site.ask(method, path, body, 201 if method == "POST" else 200)
+        await site.answer(method, path, body, 201 if method == "POST" else 200)
     result = await prune(site, shown)
     assert (names(result["images"]), list(reasons(result).values())) == (["b"], [reason])
 
@@ -101,24 +99,24 @@ async def test_a_boot_configuration_that_is_made_during_the_prune_keeps_its_imag
     image = await site.objects[Kind.IMAGE].get("a")
 
     async def make_bootconfig() -> None:
-        has_begun = (site.directory / "pruned").exists()
+        has_begun = (site.state / "pruned").exists()
         if has_begun and is_deleted != await site.objects[Kind.IMAGE].has("a"):
             await site.records.commit(Put(Kind.BOOTCONFIG, "c" * 32, {"name": "n", "image": image.uid}, "n"))
 
-    site.before_answer = make_bootconfig
+    await site.use_platform(make_bootconfig)
     result = await prune(site)
     assert (names(result["images"]), reasons(result)) == (["b"], {"a": "is booted by boot configuration n"})
     assert (await site.objects[Kind.IMAGE].get(image.uid)).body == image.body
     await site.objects[Kind.IMAGE].delete("a")
-    assert names((await site.ask("POST", "/images/restore", {"prune": result["prune"]}))["data"]["images"]) == ["b"]
+    assert names((await site.answer("POST", "/images/restore", {"prune": result["prune"]}))["data"]["images"]) == ["b"]
 
 
 async def test_an_image_that_changes_just_before_its_deletion_stays(site: ImageSite) -> None:
     async def freeze() -> None:
-        if (site.directory / "pruned").exists():
+        if (site.state / "pruned").exists():
             await site.objects[Kind.IMAGE].patch("a", {"frozen": True})
 
-    site.before_answer = freeze
+    await site.use_platform(freeze)
     assert reasons(await prune(site)) == {"a": "has changed since the plan was made"}
 
 
@@ -145,33 +143,35 @@ async def test_a_restored_child_keeps_its_parent_after_a_rename(
     undo = {"prune": (await prune(site))["prune"]}
     for old, new in renames:
         await images.patch(old, {"name": new})
-    await site.ask("POST", "/images/restore", undo)
+    await site.answer("POST", "/images/restore", undo)
     assert (await images.get("a")).body["parent"] == (parent.uid if is_pinned else "b")
 
 
 async def test_an_image_of_the_platform_stays_with_its_command(site: ImageSite) -> None:
-    site.platform = {"image": {"p" * 32: {"name": "theirs", "content": {"filename": "theirs.img"}}}}
+    await site.use_platform(images={"p" * 32: {"name": "theirs", "content": {"filename": "theirs.img"}}})
     (kept,) = (await prune(site, {"older_than": 0}))["kept"]
     assert (kept["name"], kept["source"], kept["command"]) == ("theirs", "platform", f"cw-imgctl -i {'p' * 32} delete")
 
 
 async def test_nothing_is_pruned_without_the_platform_or_without_an_undo(site: ImageSite) -> None:
-    site.platform_failure = "away"
-    await site.ask("POST", "/images/prune", MONTH, 503)
-    site.platform_failure = None
-    (site.directory / "pruned").write_text("")
-    assert "cannot save the records" in (await site.ask("POST", "/images/prune", MONTH, 503))["reason"]
+    await site.use_platform()
+    site.is_platform_away = True
+    await site.answer("POST", "/images/prune", MONTH, 503)
+    site.is_platform_away = False
+    (site.state / "pruned").write_text("")
+    assert "cannot save the records" in (await site.answer("POST", "/images/prune", MONTH, 503))["reason"]
     assert len(await site.image_names()) == 4
 
 
 async def test_a_failure_after_a_deletion_names_the_undo(site: ImageSite) -> None:
     async def fail() -> None:
-        site.platform_failure = None if await site.objects[Kind.IMAGE].has("a") else "away"
+        site.is_platform_away = not await site.objects[Kind.IMAGE].has("a")
 
-    site.before_answer = fail
-    reason = (await site.ask("POST", "/images/prune", MONTH, 503))["reason"]
-    assert reason.startswith("away. At least 2 of 2 images are pruned. To undo that: cw-headctl images restore ")
-    await site.ask("POST", "/images/restore", {"prune": reason.split()[-1]})
+    await site.use_platform(fail)
+    reason = (await site.answer("POST", "/images/prune", MONTH, 503))["reason"]
+    assert reason.startswith("cannot read the platform's images")
+    assert ". At least 2 of 2 images are pruned. To undo that: cw-headctl images restore " in reason
+    await site.answer("POST", "/images/restore", {"prune": reason.split()[-1]})
     assert len(await site.image_names()) == 4
 
 
@@ -188,15 +188,15 @@ class LosingStore(MemoryStore):
 async def test_a_deletion_with_an_unknown_outcome_names_the_undo(tmp_path: Path) -> None:
     async with image_site(tmp_path, LosingStore()) as site:
         await site.add_image("a")
-        failure = await site.ask("POST", "/images/prune", {"older_than": 0}, 503)
+        failure = await site.answer("POST", "/images/prune", {"older_than": 0}, 503)
         assert (failure["code"], await site.image_names()) == ("partly-pruned", [])
-        await site.ask("POST", "/images/restore", {"prune": failure["reason"].split()[-1]})
+        await site.answer("POST", "/images/restore", {"prune": failure["reason"].split()[-1]})
         assert await site.image_names() == ["a"]
 
 
 @pytest.mark.parametrize("older_than", [None, "", "soon", "3M", "-1d", -1, "nan", "inf", True, "1,5d"])
 async def test_a_wrong_age_is_refused(site: ImageSite, older_than: Any) -> None:
-    assert "older_than" in (await site.ask("POST", "/images/prune", {"older_than": older_than}, 422))["reason"]
+    assert "older_than" in (await site.answer("POST", "/images/prune", {"older_than": older_than}, 422))["reason"]
 
 
 async def test_the_undo_brings_back_only_the_pruned_images_and_their_files_from_the_trash(site: ImageSite) -> None:
@@ -204,9 +204,9 @@ async def test_the_undo_brings_back_only_the_pruned_images_and_their_files_from_
     undo = {"prune": (await prune(site))["prune"]}
     await site.objects[Kind.IMAGE].delete("young")
     await site.objects[Kind.IMAGE].patch("booted", {"description": "newer"})
-    (site.root / "b.img").unlink()
+    (site.store / "b.img").unlink()
     assert len((await site.files.remove(force=True)).removed) == 2
-    result = (await site.ask("POST", "/images/restore", undo))["data"]
+    result = (await site.answer("POST", "/images/restore", undo))["data"]
     assert (sorted(names(result["images"])), result["files"], result["missing"]) == (["a", "b"], ["a.img"], ["b.img"])
     assert await site.image_names() == ["a", "b", "booted"]
     assert (await site.objects[Kind.IMAGE].get(before.uid)).body == before.body
@@ -214,14 +214,14 @@ async def test_the_undo_brings_back_only_the_pruned_images_and_their_files_from_
     assert [file.filename for file in await site.files.trash.list_files()] == ["young.img"]
     assert (await prune(site))["images"] == [], "the age starts again"
     await site.objects[Kind.IMAGE].patch("a", {"description": "newer"})
-    assert (await site.ask("POST", "/images/restore", undo))["data"]["images"] == []
+    assert (await site.answer("POST", "/images/restore", undo))["data"]["images"] == []
     assert (await site.objects[Kind.IMAGE].get("a")).body["description"] == "newer"
 
 
 async def test_the_undo_leaves_a_new_image_with_the_same_name(site: ImageSite) -> None:
     undo = {"prune": (await prune(site))["prune"]}
     uid = await site.add_image("a")
-    result = (await site.ask("POST", "/images/restore", undo))["data"]
+    result = (await site.answer("POST", "/images/restore", undo))["data"]
     assert (names(result["images"]), names(result["kept"])) == (["b"], ["a"])
     assert (await site.objects[Kind.IMAGE].get("a")).uid == uid
 
@@ -229,7 +229,7 @@ async def test_the_undo_leaves_a_new_image_with_the_same_name(site: ImageSite) -
 async def test_an_unknown_prune_is_refused_with_the_last_one(site: ImageSite) -> None:
     last = (await prune(site))["prune"]
     for wrong in ("1", "../unused-images", "\0"):
-        assert last in (await site.ask("POST", "/images/restore", {"prune": wrong}, 404))["reason"]
+        assert last in (await site.answer("POST", "/images/restore", {"prune": wrong}, 404))["reason"]
 
 
 def test_only_the_newest_prunes_are_kept(tmp_path: Path) -> None:
@@ -253,7 +253,7 @@ def test_only_the_newest_prunes_are_kept(tmp_path: Path) -> None:
 async def test_an_image_is_used_through_text_files(site: ImageSite, texts: dict[str, str]) -> None:
     shown = await show_plan(site)
     for path, text in texts.items():
-        (site.root / path).write_text(text)
+        (site.store / path).write_text(text)
     await site.add_bootconfig("n", cmdline="inst.ks=http://head/storage/node.ks")
     result = await prune(site, shown)
     assert (names(result["images"]), reasons(result)) == (["b"], {"a": "is booted by boot configuration n"})
@@ -261,10 +261,10 @@ async def test_an_image_is_used_through_text_files(site: ImageSite, texts: dict[
 
 @pytest.mark.parametrize("text", ["wget /image/a/content", "wget /store/a.img", 'wget /store/a"$x".img'])
 async def test_the_age_counts_from_when_a_text_file_drops_the_image(site: ImageSite, text: str) -> None:
-    (site.root / "node.ks").write_text(text)
+    (site.store / "node.ks").write_text(text)
     await site.add_bootconfig("n", cmdline="inst.ks=http://head/storage/node.ks")
     assert names((await prune(site))["images"]) == ["b"]
-    (site.root / "node.ks").write_text("reboot")
+    (site.store / "node.ks").write_text("reboot")
     assert names((await prune(site))["images"]) == []
     site.clock.move(30 * DAY)
     assert names((await prune(site))["images"]) == ["a", "young"]
@@ -277,20 +277,20 @@ async def test_a_larger_prune_reads_all_objects_no_more_often(site: ImageSite) -
     async def count() -> None:
         readings[-1] += 1
 
-    site.before_answer = count
+    await site.use_platform(count)
     for images in (160, 210):
         readings.append(0)
         for number in range(images):
             await site.add_image(f"i{number}", content=None)
-        await site.pruner.prune(0, None, dry_run=False)
+        await prune(site, {"older_than": 0})
         assert await site.image_names() == ["booted"]
     assert readings[0] == readings[1]
 
 
 async def test_a_text_file_that_was_referenced_between_two_searches_counts(site: ImageSite) -> None:
-    site.set(min_age=3600.0)
+    site.set("files", min_age=3600.0)
     site.clock.set_back((site.clock.now() - datetime.now(UTC)).total_seconds())  # A change has the machine's time.
-    (site.root / "node.ks").write_text("wget /image/a/content")
+    (site.store / "node.ks").write_text("wget /image/a/content")
     await site.add_bootconfig("n", cmdline="inst.ks=http://head/storage/node.ks")
     await site.objects[Kind.BOOTCONFIG].delete("n")
     assert names((await prune(site, {"older_than": "1d"}))["images"]) == ["b"]

@@ -7,7 +7,8 @@ from agent.doctor.support_data import redact_secrets
 from agent.images.object_types import object_records
 from agent.records.record import Kind
 from agent.records.record_store import ABSENT, Put
-from tests.support.agent_with_store import agent_with_store
+from tests.support.local_head import LocalHead
+from tests.support.logs import log_lines
 from tests.support.memory_store import MemoryStore
 
 KEY = "k3y.of-the-site"
@@ -47,15 +48,21 @@ def test_a_report_masks_the_key(line):
     assert KEY not in redact_secrets(line % KEY)
 
 
-async def test_only_the_repository_shows_its_key(tmp_path):
-    async with agent_with_store(tmp_path) as head:
+@pytest.fixture
+def log():
+    with log_lines() as lines:
+        yield lines
+
+
+async def test_only_the_repository_shows_its_key(tmp_path, log):
+    async with LocalHead(tmp_path).running() as head:
         repo = {"name": "r", "rhel_entitlement": KEY, "urls": ["http://a", "http://b"], "iso": {"filename": "lost.iso"}}
-        await head.ask("POST", "/repos", {**repo, "disable": [True, False]})
-        assert KEY in str(await head.ask("GET", "/repo/r"))
+        await head.answer("POST", "/repos", {**repo, "disable": [True, False]})
+        assert KEY in str(await head.answer("GET", "/repo/r"))
         assert (await head.ctl("repos")).stdout.splitlines()[-1].split()[:2] == ["r", "yes"]
-        told = [await head.ask("POST", "/repos", repo, status=409)]
-        told += [(await head.ask("PATCH", "/repo/r", {"rhel_entitlement": f"{KEY}.2"})).get("meta")]
+        told = [await head.answer("POST", "/repos", repo, status=409)]
+        told += [(await head.answer("PATCH", "/repo/r", {"rhel_entitlement": f"{KEY}.2"})).get("meta")]
         for path in ("head/doctor", "head/files/references", "head/files/missing", "database/check", "database/clean"):
-            told.append(await head.ask("GET", f"/{path}"))
-        told += [await head.ask("DELETE", "/repo/r"), await head.ask("GET", "/database/clean"), head.agent.log]
+            told.append(await head.answer("GET", f"/{path}"))
+        told += [await head.answer("DELETE", "/repo/r"), await head.answer("GET", "/database/clean"), log]
         assert KEY not in str(told)

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+import json
 import os
 from collections.abc import AsyncIterator
-from dataclasses import replace
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
@@ -12,15 +12,12 @@ from typing import Any
 import msgspec
 import pytest
 
-from agent.database.backups import BackupManager
 from agent.files.released_names import build_change_releases, build_restore_releases, list_releases
 from agent.images.image_watch import STATE_FILE
 from agent.images.unused_ages import Observation, UnusedAge, UnusedAges, advance
 from agent.records.record import Kind, Record
-from agent.records.record_store import Delete
-from agent.records.sqlite.store import SqliteStore
+from agent.records.record_store import Delete, Put
 from agent.tls.cluster_members import Head
-from tests.support.disks import DISKS
 from tests.support.image_site import DAY, ImageSite, image_site
 from tests.support.memory_store import MemoryStore
 
@@ -41,13 +38,13 @@ async def days(site: ImageSite, name: str = "old") -> float:
     return snapshot.seconds[key] / DAY
 
 
-def add_old_head(site: ImageSite) -> None:
-    site.members = replace(site.members, heads={"b" * 32: Head(ssh_public="", version="0.2.0")})
-    site.set(min_age=3600.0)
+async def add_old_head(site: ImageSite) -> None:
+    await site.put_head("b" * 32, Head(ssh_public="", version="0.2.0"))
+    site.set("files", min_age=3600.0)
 
 
 async def test_the_age_survives_a_restart_and_a_new_description(site: ImageSite) -> None:
-    site.watch = site.start_watch()
+    await site.restart()
     site.clock.move(DAY)
     await site.objects[Kind.IMAGE].patch("old", {"description": "for the old nodes"})
     assert await days(site) == 41
@@ -70,14 +67,14 @@ async def test_a_use_counts_although_this_head_was_off(site: ImageSite, kind: Ki
         site.clock.move(20 * DAY)
         await site.references.recently_released()
         assert await list_releases(site.records) == []
-        site.watch = site.start_watch()
+        await site.restart()
         assert await days(site) == 0
         site.clock.move(DAY)
         assert await days(site) == 1
 
 
 async def test_the_age_starts_again_when_a_boot_configuration_drops_the_file(site: ImageSite) -> None:
-    site.set(min_age=3600.0)
+    site.set("files", min_age=3600.0)
     await site.add_image("other")
     await site.add_bootconfig("by-url", cmdline="root=http://head/store/old.img")
     await site.wait(DAY)
@@ -96,27 +93,27 @@ async def test_a_freeze_and_new_content_start_the_age_again(site: ImageSite, cha
 async def test_new_content_under_the_same_name_starts_the_age_again(site: ImageSite, how: str) -> None:
     images = site.objects[Kind.IMAGE]
     if how == "behind a link":
-        (site.root / "old.img").rename(site.root / "v1.img")
-        (site.root / "old.img").symlink_to("v1.img")
-        await site.usage.survey()
+        (site.store / "old.img").rename(site.store / "v1.img")
+        (site.store / "old.img").symlink_to("v1.img")
+        await site.data("GET", "/images/usage")
         await site.wait(DAY)
-    site.watch = site.start_watch()
+    await site.restart()
     if how == "registered":
         await images.patch("old", {"content": {"filename": "old.img", "chksum": "sha256:" + "1" * 64}})
     elif how == "same time":  # A reproducible build has a fixed one.
         site.write("rebuilt")
-        os.utime(site.root / "rebuilt", ns=((site.root / "old.img").stat().st_mtime_ns,) * 2)
-        (site.root / "rebuilt").replace(site.root / "old.img")
+        os.utime(site.store / "rebuilt", ns=((site.store / "old.img").stat().st_mtime_ns,) * 2)
+        (site.store / "rebuilt").replace(site.store / "old.img")
     elif how == "there and back":
         for filename in ("new.img", "old.img"):
             await images.patch("old", {"content": {"filename": filename}})
     else:
         site.write("old.img")
-        os.utime(site.root / "old.img", (1e9, 1e9))
+        os.utime(site.store / "old.img", (1e9, 1e9))
     assert await days(site) == 0
     site.clock.move(DAY)
-    (site.root / "old.img").chmod(0o640)
-    os.link(site.root / "old.img", site.directory / "second name")
+    (site.store / "old.img").chmod(0o640)
+    os.link(site.store / "old.img", site.directory / "second name")
     assert await days(site) == 1
 
 
@@ -142,33 +139,34 @@ async def test_a_restored_backup_starts_the_age_again_once(site: ImageSite) -> N
 
 
 async def test_a_restore_counts_although_it_removed_no_name(tmp_path: Path) -> None:
-    async with SqliteStore.open(DISKS, tmp_path / "agent.db") as records, image_site(tmp_path, records) as site:
+    async with image_site(tmp_path) as site:
         await site.add_image("old")
         await site.wait(DAY)
-        backups = BackupManager(DISKS, records, tmp_path / "backups", site.live, site.clock, site.watch.observe)
-        await backups.restore((await backups.create()).name)
+        backup = json.loads((await site.ctl("database", "backup", "--json")).stdout)["name"]
+        await site.data("POST", "/database/restore", {"name": backup})
         assert await days(site) == 0
         site.clock.move(DAY)
         assert await days(site) == 1
 
 
 async def test_a_join_starts_the_age_again(site: ImageSite) -> None:
-    site.members = replace(site.members, cluster="another")
+    await site.records.commit(Put(Kind.CLUSTER, "cluster", {"id": "another"}))
+    await site.agent.registry.load()
     assert await days(site) == 0
 
 
 @pytest.mark.parametrize("content", ["", "[]", '{"images": {"x": 1}}'])
 async def test_a_damaged_memory_starts_the_age_again(site: ImageSite, content: str) -> None:
-    (site.directory / STATE_FILE).write_text(content)
-    site.watch = site.start_watch()
+    (site.state / STATE_FILE).write_text(content)
+    await site.restart()
     assert await days(site) == 0
-    site.watch = site.start_watch()
+    await site.restart()
     site.clock.move(DAY)
     assert await days(site) == 1
 
 
 async def test_a_brief_use_on_a_head_of_the_last_release_counts(site: ImageSite) -> None:
-    add_old_head(site)
+    await add_old_head(site)
     assert await days(site) == 40
     bootconfig = Record(Kind.BOOTCONFIG, "c" * 32, 1, {"image": (await site.objects[Kind.IMAGE].get("old")).uid})
     (release,) = build_change_releases(bootconfig, None, datetime.now(UTC))
@@ -183,20 +181,20 @@ async def test_a_brief_use_on_a_head_of_the_last_release_counts(site: ImageSite)
 async def test_beside_such_a_head_a_long_time_off_starts_the_age_again(
     site: ImageSite, off: float, expected: float
 ) -> None:
-    add_old_head(site)
-    site.watch = site.start_watch()
+    await add_old_head(site)
+    await site.restart()
     site.clock.move(off)
     assert await days(site) == pytest.approx(expected)
 
 
 async def test_a_long_silence_of_the_platform_starts_the_age_of_its_images_again(site: ImageSite) -> None:
-    site.platform = {"image": {"p" * 32: {"name": "theirs", "content": {"filename": "theirs.img"}}}}
+    await site.use_platform(images={"p" * 32: {"name": "theirs", "content": {"filename": "theirs.img"}}})
     await site.wait(DAY)
     assert await days(site, "theirs") == 1
-    site.platform_failure = "away"
+    site.is_platform_away = True
     await site.watch.keep_watching()
     site.clock.move(DAY)
-    site.platform_failure = None
+    site.is_platform_away = False
     assert (await days(site, "theirs"), await days(site)) == (0, 42)
 
 

@@ -29,7 +29,7 @@ async def site(tmp_path: Path) -> AsyncIterator[ImageSite]:
 
 async def frees(site: ImageSite) -> tuple[dict[str, int], int]:
     """The blocks that each unused image frees, and all together."""
-    answer = await site.ask("GET", "/images/unused")
+    answer = await site.answer("GET", "/images/unused")
     return {one["name"]: one["frees"] // BLOCK for one in answer["data"]}, answer["meta"]["bytes"] // BLOCK
 
 
@@ -66,10 +66,10 @@ def test_the_rule(images: dict[str, Any], bootconfig: dict[str, Any], unused: st
 
 async def test_an_image_called_unused_is_one_like_others(site: ImageSite) -> None:
     uid = await site.add_image("unused", 2)
-    (image,) = (await site.ask("GET", "/api/v1/images/unused"))["data"]
+    (image,) = (await site.answer("GET", "/api/v1/images/unused"))["data"]
     assert (image["uid"], image["source"], image["size"], image["unused_for"]) == (uid, "agent", 2 * BLOCK, 0)
-    assert list((await site.ask("GET", "/image/unused"))["data"]) == [uid]
-    assert (await site.ask("GET", "/head/files/unused"))["data"] == []
+    assert list((await site.answer("GET", "/image/unused"))["data"]) == [uid]
+    assert (await site.answer("GET", "/head/files/unused"))["data"] == []
 
 
 async def test_an_image_frees_only_what_nothing_else_keeps(site: ImageSite) -> None:
@@ -80,17 +80,17 @@ async def test_an_image_frees_only_what_nothing_else_keeps(site: ImageSite) -> N
     await site.add_image("copy", content={"filename": "booted.img"})
     await site.add_image("absent", content={"filename": "absent.img"})
     await site.add_image("linked2", content={"filename": "linked2.img"})
-    os.link(site.root / "linked.img", site.root / "linked2.img")
-    os.link(site.root / "outside.img", site.directory / "elsewhere")
-    (site.root / "latest").symlink_to("aliased.img")
-    (site.root / "node.ks").write_text("liveimg --url=http://head/store/named.img\n")
+    os.link(site.store / "linked.img", site.store / "linked2.img")
+    os.link(site.store / "outside.img", site.directory / "elsewhere")
+    (site.store / "latest").symlink_to("aliased.img")
+    (site.store / "node.ks").write_text("liveimg --url=http://head/store/named.img\n")
     cmdline = "inst.ks=http://head/node.ks root=live:http://head/latest"
     await site.add_bootconfig("boot", image="booted", description="was told.img", cmdline=cmdline)
-    site.set(keep=("rescue*",))
+    site.set("files", keep=("rescue*",))
     each, together = await frees(site)
     assert {name: blocks for name, blocks in each.items() if blocks} == {"alone": 3}
     assert (len(each), together) == (12, 3 + 2 + 2)
-    images = (await site.ask("GET", "/images/usage"))["data"]
+    images = (await site.answer("GET", "/images/usage"))["data"]
     assert [one["name"] for one in images if one["file_booted_by"] == "boot"] == ["aliased", "named"]
 
 
@@ -105,25 +105,26 @@ async def test_an_image_frees_a_directory_and_what_its_texts_name(site: ImageSit
 async def test_the_images_of_the_platform_are_listed_with_its_command(site: ImageSite) -> None:
     for name in ("one", "two", "kernel"):
         site.write(name * 2, 2)
-    site.platform = {
-        "image": {
+    await site.use_platform(
+        images={
             A: {"name": "a", "content": {"filename": "oneone"}},
             B: {"name": "b", "content": {"filename": "twotwo"}},
         },
-        "bootconfig": {C: {"name": "c", "image": "b", "kernel": {"filename": "kernelkernel"}}},
-    }
-    (image,) = (await site.ask("GET", "/images/unused"))["data"]
+        bootconfigs={C: {"name": "c", "image": "b", "kernel": {"filename": "kernelkernel"}}},
+    )
+    (image,) = (await site.answer("GET", "/images/unused"))["data"]
     assert (image["source"], image["frees"], image["command"]) == ("platform", 2 * BLOCK, f"cw-imgctl -i {A} delete")
-    used = (await site.ask("GET", "/images/usage"))["data"][1]
+    used = (await site.answer("GET", "/images/usage"))["data"][1]
     assert used["used_by"] == [{"kind": "bootconfig", "uid": C, "name": "c", "field": "image"}]
 
 
 @pytest.mark.parametrize("path", ["/images/unused", "/images/usage", "/head/files/usage"])
 async def test_without_an_answer_of_the_platform_nothing_is_listed(site: ImageSite, path: str) -> None:
     await site.add_image("a")
-    await site.ask("GET", path)
-    site.platform_failure = "the platform is away"
-    assert (await site.ask("GET", path, status=503))["reason"] == "the platform is away"
+    await site.use_platform()
+    await site.answer("GET", path)
+    site.is_platform_away = True
+    assert (await site.answer("GET", path, status=503))["reason"].startswith("cannot read the platform's images")
 
 
 async def test_the_usage_counts_each_byte_once(site: ImageSite) -> None:
@@ -135,10 +136,10 @@ async def test_the_usage_counts_each_byte_once(site: ImageSite) -> None:
     for name, blocks in {"vmlinuz": 2, "told.iso": 16, "stray": 32, "removed": 64}.items():
         site.write(name, blocks)
     for name in ("booted.img", "frozen.img", "stray"):
-        os.link(site.root / name, site.root / f"second-{name}")
+        os.link(site.store / name, site.store / f"second-{name}")
     await site.add_bootconfig("boot", image="booted", kernel={"filename": "vmlinuz"}, description="see told.iso")
     await site.files.remove({"removed"}, force=True)
-    usage = (await site.ask("GET", "/head/files/usage"))["data"]
+    usage = (await site.answer("GET", "/head/files/usage"))["data"]
     shares = {name: (one["files"], one["bytes"] / BLOCK) for name, one in usage.items() if isinstance(one, dict)}
     assert shares == {
         "booted": (2, 1 + 2),
@@ -155,11 +156,11 @@ async def test_files_that_only_free_text_keeps_are_listed_with_the_field(site: I
         site.write(name)
     site.write("new.img.sha256")
     uid = await site.add_image("new", description="Rebuilt from lab.squashfs and both.tar.")
-    (site.root / "node.ks").write_text("liveimg --url=http://head/live.img\n")
+    (site.store / "node.ks").write_text("liveimg --url=http://head/live.img\n")
     await site.add_bootconfig("boot", description="the vendor *.iso", cmdline="ks=http://head/node.ks x=both.tar")
     repo = {"name": "epel", "urls": ["https://example.org/epel/9/x86_64"], "iso": {"filename": "dvd"}}
     await site.objects[Kind.REPO].create(repo)
-    answer = await site.ask("GET", "/head/files/unused")
+    answer = await site.answer("GET", "/head/files/unused")
     assert [file["filename"] for file in answer["data"]] == ["stray"]
     kept = {file["filename"]: file for file in answer["meta"]["kept"]}
     assert {name: (file["kind"], file["name"], file["field"]) for name, file in kept.items()} == {
@@ -170,7 +171,7 @@ async def test_files_that_only_free_text_keeps_are_listed_with_the_field(site: I
     lab = kept["lab.squashfs"]
     assert (lab["uid"], lab["size"], answer["meta"]["kept_total"]) == (uid, BLOCK, 3)
     assert lab["reason"] == "only text keeps it: the field description of image new"
-    assert [file["filename"] for file in (await site.ask("DELETE", "/head/files/unused"))["data"]] == ["stray"]
+    assert [file["filename"] for file in (await site.answer("DELETE", "/head/files/unused"))["data"]] == ["stray"]
 
 
 @pytest.mark.parametrize(("key", "found"), [("a*", ["a1"]), ("*", ["a1", "b"]), ("abababab*", ["b"])])

@@ -26,7 +26,7 @@ UNIT = Unit("clusterware-a.service", active_state="active", main_pid=7)
 async def heads(tmp_path: Path) -> AsyncIterator[list[LocalHead]]:
     async with connected_heads(tmp_path, 2) as made:
         for head in made:
-            head.service_events.on_event(UnitSnapshot((UNIT,)))
+            head.units.report(UnitSnapshot((UNIT,)))
         yield made
 
 
@@ -46,32 +46,32 @@ async def test_the_stream_of_a_removed_head_ends_at_once(heads: list[LocalHead])
             (end,) = await rest_of(stream)
         assert end.name == "end"
         assert "has no record here" in end.data["reason"]
-        assert not len(first.streams)
+        assert not len(first.agent.api._streams)
 
 
 async def test_events_of_another_head_are_forwarded(heads: list[LocalHead]) -> None:
     first, second = heads
-    async with client(first.socket) as http, http.get(PATH, headers={"X-Head": second.uid}) as response:
+    async with client(first.unix) as http, http.get(PATH, headers={"X-Head": second.uid}) as response:
         stream = events(response)
         assert (await next_of(stream)).names == ["clusterware-a"]
-        first.service_events.on_event(UnitChanged(replace(UNIT, main_pid=1)))
-        second.service_events.on_event(UnitChanged(replace(UNIT, main_pid=2)))
+        first.units.report(UnitChanged(replace(UNIT, main_pid=1)))
+        second.units.report(UnitChanged(replace(UNIT, main_pid=2)))
         assert (await next_of(stream)).data["pid"] == 2
-        assert (len(first.streams), len(second.streams)) == (1, 1)
-        second.streams.close()
+        assert (len(first.agent.api._streams), len(second.agent.api._streams)) == (1, 1)
+        second.agent.api._streams.close()
         assert [end.data for end in await rest_of(stream)] == [{"reason": "this agent is stopping"}]
-    async with client(first.socket) as http, http.get(PATH, headers={"X-Head": second.uid}) as refused:
+    async with client(first.unix) as http, http.get(PATH, headers={"X-Head": second.uid}) as refused:
         assert (refused.status, (await refused.json())["code"]) == (503, "stopping")
 
 
 async def test_a_forwarded_stream_ends_on_both_heads(heads: list[LocalHead]) -> None:
     first, second = heads
-    async with client(first.socket) as http, http.get(PATH, headers={"X-Head": second.uid}) as response:
+    async with client(first.unix) as http, http.get(PATH, headers={"X-Head": second.uid}) as response:
         await next_of(events(response))
-    await wait_for(lambda: not len(first.streams) and not len(second.streams))
+    await wait_for(lambda: not len(first.agent.api._streams) and not len(second.agent.api._streams))
 
 
 async def test_an_unknown_head_is_an_error(heads: list[LocalHead]) -> None:
     first, _ = heads
-    async with client(first.socket) as http, http.get(PATH, headers={"X-Head": "x" * 32}) as refused:
+    async with client(first.unix) as http, http.get(PATH, headers={"X-Head": "x" * 32}) as refused:
         assert (refused.status, (await refused.json())["code"]) == (404, "not-found")

@@ -10,17 +10,16 @@ import contextlib
 import signal
 import socket
 from collections.abc import AsyncIterator, Sequence
-from datetime import timedelta
 from pathlib import Path
 
 from cryptography import x509
 
 from agent.base.errors import Unavailable
 from agent.cluster.join_client import JoinParameters
-from agent.config.sections import HeartbeatConfig
 from agent.heads.etcd_member import EtcdMemberStatus
 from agent.records.record_store import Change
 from agent.tls.peer_certificate import fingerprint
+from tests.support.etcd_unit import EtcdProcess
 from tests.support.local_head import LocalHead
 from tests.support.private_network import private_network
 from tests.support.waiting import wait_for
@@ -38,8 +37,9 @@ class ClusterHead(LocalHead):
         # On one machine a connection comes from the address that it goes to, and etcd looks for that in certificates.
         named = (own, *(address for address in addresses if address != own))
         listener = socket.create_server((own, PORT))
-        super().__init__(directory, number, HeartbeatConfig(), addresses=named, listener=listener)
+        super().__init__(directory, number, addresses=named, listener=listener)
         listener.close()  # Each run of the agent has its own.
+        self.etcd = EtcdProcess(self.state / "etcd.yaml")
         self.starts = 0
         """How often the agent was ready."""
         self._stopped = False
@@ -50,7 +50,7 @@ class ClusterHead(LocalHead):
         while not self._stopped:
             async with self._running:
                 self.end.clear()
-                async with self.built(), self.serving():
+                async with self.running():
                     self.starts += 1
                     await self.end.wait()
 
@@ -77,28 +77,27 @@ class ClusterHead(LocalHead):
     async def form(self) -> None:
         """Form a cluster of this head alone."""
         starts = self.starts
-        await self.cluster.membership.form_cluster()
+        await self.agent.cluster.membership.form_cluster()
         await self.restarted(starts)
 
     async def invitation(self) -> JoinParameters:
         """Return the parameters with which one head can join this head's cluster."""
-        issued = await self.token_maker.make("alice", ["HeadsJoin"], timedelta(hours=1))
-        await self.token_store.add(issued.claims)
+        token = await self.make_token("HeadsJoin")
         ca = x509.load_pem_x509_certificate(self.identity.ca_pem.encode())
-        return JoinParameters(self.url, issued.token, fingerprint(ca))
+        return JoinParameters(self.url, token, fingerprint(ca))
 
     async def join(self, other: ClusterHead) -> None:
         """Join the cluster of another head."""
         starts = self.starts
         # All heads share one event loop. If the start of one has held it up, the other must confirm its quorum again.
-        await wait_for(lambda: other.database.store.has_quorum, seconds=LONG)
-        await self.cluster.membership.join(await other.invitation())
+        await wait_for(lambda: other.records.has_quorum, seconds=LONG)
+        await self.agent.cluster.membership.join(await other.invitation())
         await self.restarted(starts)
 
     async def etcd_members(self) -> list[EtcdMemberStatus]:
         """The members of etcd. None while it has no quorum, as for a moment after an eviction."""
         with contextlib.suppress(Unavailable):
-            return list(await self.database.members())
+            return list(await self.agent.database.members())
         return []
 
     async def wait_for_voters(self, *heads: ClusterHead) -> None:
@@ -113,7 +112,7 @@ class ClusterHead(LocalHead):
         async with asyncio.timeout(LONG):
             while True:
                 with contextlib.suppress(Unavailable):
-                    await self.database.store.commit(change)
+                    await self.records.commit(change)
                     return
                 await asyncio.sleep(0.1)
 

@@ -4,19 +4,15 @@ from __future__ import annotations
 
 import contextlib
 import os
-import re
+import resource
 import signal
 import socket
 import subprocess
 import sys
 from collections.abc import Iterator
-from dataclasses import dataclass
 from pathlib import Path
-from typing import Any
 
-import aiohttp
-
-from tests.support.http import client
+from tests.support.agent_client import AgentClient
 from tests.support.ssh import pair
 
 ROOT = Path(__file__).parents[2]
@@ -31,46 +27,18 @@ _PROGRAM = ("-c", _OWNED) if os.geteuid() else ("-m", "agent")
 """Whoever runs the tests may send the requests of root."""
 
 
-@dataclass
-class Daemon:
-    """A running daemon, on a configuration that `configure` has written."""
+class Daemon(AgentClient):
+    """A running daemon."""
 
-    process: subprocess.Popen[bytes]
-    notify: socket.socket
-    config: Path
-
-    @property
-    def directory(self) -> Path:
-        """The directory of its configuration, its state and its file store."""
-        return self.config.parent
-
-    @property
-    def unix(self) -> Path:
-        """Its Unix socket."""
-        return self.directory / "sock"
-
-    @property
-    def uid(self) -> str:
-        """The uid of its head."""
-        return self._setting("uid")
-
-    @property
-    def url(self) -> str:
-        """The URL of its TCP port."""
-        return f"https://{self._setting('listen')}"
-
-    @property
-    def port(self) -> int:
-        """Its TCP port."""
-        return int(self.url.rpartition(":")[2])
+    def __init__(self, process: subprocess.Popen[bytes], notify: socket.socket, config: Path) -> None:
+        super().__init__(config)
+        self.process = process
+        self.notify = notify
 
     @property
     def log(self) -> str:
         """All that it has logged."""
         return (self.directory / "stderr").read_text()
-
-    def _setting(self, key: str) -> str:
-        return re.findall(f"(?m)^{key} = (.*)", self.config.read_text())[0]
 
     def heard(self) -> dict[str, str]:
         """The next message to the service manager that is not a sign of life, as a mapping."""
@@ -105,27 +73,10 @@ class Daemon:
         """Its resident memory in bytes."""
         return int(Path(f"/proc/{self.process.pid}/statm").read_text().split()[1]) * os.sysconf("SC_PAGE_SIZE")
 
-    async def ask(self, method: str, path: str, body: Any = None) -> tuple[int, dict[str, Any]]:
-        """Send a request to the Unix socket. Returns the status and the envelope."""
-        timeout = aiohttp.ClientTimeout(total=2 * TIMEOUT)
-        async with client(self.unix) as session, session.request(method, path, json=body, timeout=timeout) as answer:
-            return answer.status, await answer.json()
-
-    async def data(self, method: str, path: str, body: Any = None) -> Any:
-        """Send a request that must succeed. Returns its data."""
-        status, envelope = await self.ask(method, path, body)
-        assert status < 400, envelope
-        return envelope["data"]
-
-    async def heads(self) -> dict[str, Any]:
-        """The heads that it knows, by uid."""
-        return dict(await self.data("GET", "/heads"))
-
-    async def know(self, other: Daemon) -> None:
-        """Register another head by hand."""
-        shown = (await other.heads())[other.uid]
-        fields = ("uid", "ssh_public", "ca_pem", "key_sha256", "url")
-        await self.data("POST", "/heads", {name: shown[name] for name in fields})
+    def cap_memory(self, more: int) -> None:
+        """Let allocations fail once it has grown by so many bytes."""
+        size = int(Path(f"/proc/{self.process.pid}/status").read_text().split("VmData:")[1].split()[0]) * 1024
+        resource.prlimit(self.process.pid, resource.RLIMIT_DATA, (size + more, size + more))
 
 
 def free_port() -> int:
@@ -136,7 +87,7 @@ def free_port() -> int:
         return port
 
 
-def configure(directory: Path, extra: str = "", *, number: int = 0) -> Path:
+def configure(directory: Path, extra: str = "", *, number: int = 0, listen: str = "") -> Path:
     """Fill a head's directory with everything a daemon needs. Returns the path of the configuration.
 
     Heads that talk to each other have a `number`. Each then has its own uid and key, and the URL 127.0.0.<number>.
@@ -145,7 +96,7 @@ def configure(directory: Path, extra: str = "", *, number: int = 0) -> Path:
     key = directory / "ssh_key"
     if not key.exists():
         pair("ed25519", number).write(key)
-    listen = f"127.0.0.{number or 1}:{free_port()}"
+    listen = listen or f"127.0.0.{number or 1}:{free_port()}"
     uid, url = (f"{number:032d}", f"url = https://{listen}\n") if number else (UID, "")
     path = directory / "head-agent.ini"
     path.write_text(

@@ -11,6 +11,7 @@ import msgspec
 
 from agent.base.errors import InvalidValue, NotFound, Unavailable
 from agent.records.change_checks import check_objects_size, check_revision, name_conflict, object_size
+from agent.records.commit_gate import CommitGate
 from agent.records.record import Kind, Record
 from agent.records.record_store import Change, Delete, ReleaseBuilder
 
@@ -37,6 +38,7 @@ class MemoryStore:
     full: bool = False
     work: dict[str, int] = field(default_factory=dict)
     revision: int = 0
+    gate: CommitGate = field(default_factory=CommitGate)
     _rows: dict[Key, _Row] = field(default_factory=dict)
     _callbacks: list[Callable[[frozenset[Kind]], None]] = field(default_factory=list)
 

@@ -15,11 +15,15 @@ from pathlib import Path
 
 import aiohttp
 import pytest
+from msgspec import structs
 
 from agent.base.errors import Unavailable
+from agent.records.record import Kind
+from agent.records.record_store import Delete
 from agent.tls.server_tls import ServerTls
 from tests.support.cluster_members import OTHER, PEER, head
 from tests.support.local_head import LocalHead
+from tests.support.memory_store import MemoryStore
 from tests.support.pki import Holder, around_now, authority, certificate, client_context
 from tests.support.tls_sessions import TlsSessions, ask, tls_sessions
 
@@ -30,11 +34,10 @@ ROUTE = "/test/known-head"
 async def here(tmp_path: Path) -> AsyncIterator[LocalHead]:
     """A head that knows nobody."""
     listener = socket.create_server(("::", 0), family=socket.AF_INET6, dualstack_ipv6=True)
-    async with (
-        LocalHead(tmp_path, 1, addresses=("127.0.0.1", "::1"), listener=listener).built() as head,
-        head.serving(),
-    ):
-        yield head
+    made = LocalHead(tmp_path, addresses=("127.0.0.1", "::1"), listener=listener, records=MemoryStore())
+    made.set("api", names=("localhost",))
+    async with made.built(), made.serving(tasks=()):
+        yield made
 
 
 @pytest.fixture
@@ -43,22 +46,18 @@ async def tls(here: LocalHead) -> AsyncIterator[TlsSessions]:
         yield sessions
 
 
-def among(here: LocalHead, **changes: object) -> None:
-    """Change the members."""
-    mine = here.members()
-    here.assumed_members = replace(mine, revision=mine.revision + 1, **changes)  # type: ignore[arg-type]
-
-
-def know(here: LocalHead, uid: str, ca: Holder, *, key_sha256: str | None = None) -> None:
+async def know(here: LocalHead, uid: str, ca: Holder) -> None:
     """Write a record with this CA."""
-    among(here, heads={**here.members().heads, uid: head(ca.pem, key_sha256=key_sha256)})
+    await here.put_head(uid, head(ca.pem))
 
 
-def forget(here: LocalHead, uid: str, *, evicted: bool = False) -> None:
+async def forget(here: LocalHead, uid: str, *, evicted: bool = False) -> None:
     """Remove the record of a head. `evicted`: its etcd member is still being removed."""
-    heads = dict(here.members().heads)
-    gone = heads.pop(uid)
-    among(here, heads=heads, evicted={uid: gone} if evicted else {})
+    if evicted:
+        await here.put_head(uid, structs.replace(here.members().heads[uid], evicted=True))
+    else:
+        await here.records.commit(Delete(Kind.HEAD, uid))
+        await here.agent.registry.load()
 
 
 async def refusal(client: aiohttp.ClientSession) -> str:
@@ -70,7 +69,7 @@ async def refusal(client: aiohttp.ClientSession) -> str:
 
 async def test_head_with_a_ca_in_its_record_is_accepted(here: LocalHead, tls: TlsSessions) -> None:
     ca = authority("the peer's own CA")
-    know(here, PEER, ca)
+    await know(here, PEER, ca)
     data = {"local": False, "subject": None, "head": PEER, "uid": None}
     assert await ask(await tls.open(certificate(ca, PEER)), ROUTE) == (200, {"success": True, "data": data})
 
@@ -82,13 +81,13 @@ async def test_removed_head_is_refused_on_an_open_connection(
     here: LocalHead, tls: TlsSessions, *, evicted: bool, reason: str
 ) -> None:
     ca = authority()
-    know(here, PEER, ca)
+    await know(here, PEER, ca)
     client = await tls.open(certificate(ca, PEER))
     assert (await ask(client, ROUTE))[0] == 200
-    forget(here, PEER, evicted=evicted)
+    await forget(here, PEER, evicted=evicted)
     assert reason in await refusal(client)
     assert tls.connections == 1
-    know(here, PEER, ca)
+    await know(here, PEER, ca)
     assert (await ask(client, ROUTE))[0] == 200
 
 
@@ -96,9 +95,9 @@ async def test_removed_head_is_refused_on_an_open_connection(
 async def test_server_follows_changes_of_the_cas(here: LocalHead, tls: TlsSessions, host: str) -> None:
     """With a server name in the handshake and without one: clients send none for an address."""
     ca, later = authority("one"), authority("two")
-    know(here, PEER, ca)
+    await know(here, PEER, ca)
     assert (await ask(await tls.open(certificate(ca, PEER), host=host.strip("[]")), ROUTE))[0] == 200
-    know(here, PEER, later)
+    await know(here, PEER, later)
     assert (await ask(await tls.open(certificate(later, PEER), host=host.strip("[]")), ROUTE))[0] == 200
     with pytest.raises((aiohttp.ClientError, ConnectionError)):
         await ask(await tls.open(certificate(ca, PEER), host=host.strip("[]")), ROUTE)
@@ -106,18 +105,18 @@ async def test_server_follows_changes_of_the_cas(here: LocalHead, tls: TlsSessio
 
 async def test_open_connection_survives_a_change_of_another_head(here: LocalHead, tls: TlsSessions) -> None:
     ca = authority()
-    know(here, PEER, ca)
+    await know(here, PEER, ca)
     client = await tls.open(certificate(ca, PEER))
     for _ in range(3):
         assert (await ask(client, ROUTE))[1]["data"]["head"] == PEER
-        know(here, OTHER, authority())
+        await know(here, OTHER, authority())
     assert tls.connections == 1
 
 
 async def test_two_cas_may_have_the_same_name(here: LocalHead, tls: TlsSessions) -> None:
     one, two = authority("the same name"), authority("the same name")
-    know(here, PEER, one)
-    know(here, OTHER, two)
+    await know(here, PEER, one)
+    await know(here, OTHER, two)
     for ca, uid, wrong in ((one, PEER, OTHER), (two, OTHER, PEER)):
         assert (await ask(await tls.open(certificate(ca, uid)), ROUTE))[1]["data"]["head"] == uid
         assert "not issued directly" in await refusal(await tls.open(certificate(ca, wrong)))
@@ -129,9 +128,9 @@ async def test_a_ca_with_the_name_of_another_heads_ca_does_not_hide_it(
 ) -> None:
     """OpenSSL tries only the first CA with the right name and key identifier."""
     ca = authority(f"clusterware head {PEER} 01")
-    know(here, OTHER, authority(name, key_id_of=ca))
+    await know(here, OTHER, authority(name, key_id_of=ca))
     await ask(await tls.open(), "/test/public")
-    know(here, PEER, ca)
+    await know(here, PEER, ca)
     assert (await ask(await tls.open(certificate(ca, PEER)), ROUTE))[1]["data"]["head"] == PEER
 
 
@@ -140,7 +139,7 @@ async def test_refusal_of_an_expired_certificate_says_so(
     here: LocalHead, tls: TlsSessions, days: tuple[int, int]
 ) -> None:
     ca = authority(valid=around_now(timedelta(days=-9), timedelta(days=9)))
-    know(here, PEER, ca)
+    await know(here, PEER, ca)
     shown = certificate(ca, PEER, valid=around_now(timedelta(days=days[0]), timedelta(days=days[1])))
     client = await tls.open(shown)
     assert "has expired or is not valid yet (compare the clocks)" in await refusal(client)
@@ -167,24 +166,25 @@ async def test_connection_without_tls_is_closed(here: LocalHead) -> None:
 async def test_invalid_cas_in_a_record_do_not_affect_other_heads(here: LocalHead, tls: TlsSessions) -> None:
     ca = authority()
     junk = "-----BEGIN CERTIFICATE-----\n" + "A" * 400 + "\n-----END CERTIFICATE-----\n"
-    among(
-        here,
-        heads={**here.members().heads, PEER: head(ca.pem), OTHER: head(junk + ca.pem + ca.pem), "9" * 32: head("junk")},
-    )
+    for uid, pem in {PEER: ca.pem, OTHER: junk + ca.pem + ca.pem, "9" * 32: "junk"}.items():
+        await here.put_head(uid, head(pem))
     for uid in (PEER, OTHER):
         assert (await ask(await tls.open(certificate(ca, uid)), ROUTE))[0] == 200
 
 
 async def test_heads_get_a_503_while_the_database_is_unavailable(here: LocalHead, tls: TlsSessions) -> None:
     ca = authority()
-    know(here, PEER, ca)
-    client, before = await tls.open(certificate(ca, PEER)), here.assumed_members
+    await know(here, PEER, ca)
+    client = await tls.open(certificate(ca, PEER))
     assert (await ask(client, ROUTE))[0] == 200
-    here.assumed_members = Unavailable("the database is damaged")
+    here.records.problem = "it is damaged"
+    with pytest.raises(Unavailable):
+        await here.agent.registry.load()
     assert (await ask(client, ROUTE))[0] == 503
     assert (await ask(await tls.open(certificate(ca, PEER)), ROUTE))[0] == 503
     assert (await ask(client, "/test/public"))[0] == 200
-    here.assumed_members = before
+    here.records.problem = None
+    await here.agent.registry.load()
     assert (await ask(client, ROUTE))[0] == 200
 
 
@@ -192,13 +192,13 @@ async def test_renewed_certificate_is_used_without_a_restart(here: LocalHead) ->
     context = client_context(here.identity.ca_pem)
     first = await asyncio.to_thread(_exchange, here.port, context)
     (here.state / "head.pem").unlink()
-    await here.certificate.renewer.check()
+    await here.agent.certificate.renewer.check()
     second = await asyncio.to_thread(_exchange, here.port, context)
     assert first.shown != second.shown == here.identity.fingerprint
 
 
 async def test_former_certificate_stays_if_the_new_one_is_invalid(here: LocalHead, tls: TlsSessions) -> None:
-    here.certificate.renewer.identity = replace(here.identity, certificate_path=Path("/nowhere/head.pem"))
+    here.agent.certificate.renewer.identity = replace(here.identity, certificate_path=Path("/nowhere/head.pem"))
     assert (await ask(await tls.open(), "/test/public"))[0] == 200
     with pytest.raises(Unavailable, match="cannot load /nowhere"):
         ServerTls(here.members, lambda: here.identity)
@@ -207,11 +207,11 @@ async def test_former_certificate_stays_if_the_new_one_is_invalid(here: LocalHea
 async def test_removed_head_cannot_resume_a_session(here: LocalHead) -> None:
     """TLS 1.3 resumes none. In TLS 1.2 the client keeps the tickets, and the certificate is not checked again."""
     ca = authority()
-    know(here, PEER, ca)
+    await know(here, PEER, ca)
     context = client_context(here.identity.ca_pem, certificate(ca, PEER).write(here.directory / "resuming.pem"))
     context.minimum_version = context.maximum_version = ssl.TLSVersion.TLSv1_2
     first = await asyncio.to_thread(_exchange, here.port, context)
-    forget(here, PEER)
+    await forget(here, PEER)
     last = await asyncio.to_thread(_exchange, here.port, context, first.session)
     assert (first.status, last.status, last.resumed) == (200, 403, True)
 

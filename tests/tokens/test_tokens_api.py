@@ -13,12 +13,12 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from msgspec import structs
 
 from agent.base.errors import Unavailable
-from agent.config.mode import Mode
-from tests.support.cluster_members import head
 from tests.support.local_head import LocalHead
 from tests.support.logs import log_lines
+from tests.support.memory_store import MemoryStore
 from tests.support.ssh import pair
 from tests.support.tls_sessions import TlsSessions, ask, tls_sessions
 
@@ -26,8 +26,7 @@ from tests.support.tls_sessions import TlsSessions, ask, tls_sessions
 @pytest.fixture
 async def here(tmp_path: Path) -> AsyncIterator[LocalHead]:
     """A head that knows nobody. Whoever runs the tests may send the requests of root."""
-    async with LocalHead(tmp_path, 1).built() as head, head.serving():
-        head.live.mode = Mode(owner=os.geteuid())
+    async with LocalHead(tmp_path, records=MemoryStore()).built() as head, head.serving(tasks=()):
         yield head
 
 
@@ -39,7 +38,7 @@ async def tls(here: LocalHead) -> AsyncIterator[TlsSessions]:
 
 async def make(here: LocalHead, **body: Any) -> tuple[int, dict[str, Any]]:
     """POST /head/token over the socket."""
-    return await here.over_socket("POST", "/api/v1/head/token", body)
+    return await here.ask("POST", "/api/v1/head/token", body)
 
 
 async def test_a_token_is_valid_until_the_heads_key_changes(here: LocalHead, tls: TlsSessions) -> None:
@@ -54,7 +53,7 @@ async def test_a_token_is_valid_until_the_heads_key_changes(here: LocalHead, tls
     client = await tls.open()
     status, body = await ask(client, "/test/token", token=data["token"])
     assert (status, body["data"]["subject"]) == (200, "alice")
-    here.assumed_members = replace(here.members(), heads={here.uid: head(ssh_public=pair("ed25519", 2).public)})
+    await here.put_head(here.uid, structs.replace(here.members().heads[here.uid], ssh_public=pair("ed25519", 2).public))
     assert (await ask(client, "/test/token", token=data["token"]))[0] == 401
 
 
@@ -134,20 +133,23 @@ async def test_a_token_needs_the_socket_a_database_and_a_key(here: LocalHead, tl
     client = await tls.open()
     async with client.post("/head/token", json={"permissions": ["HeadsRead"]}) as response:
         assert response.status == 403
-    here.key.unlink()
+    (here.directory / "ssh_key").unlink()
     status, body = await make(here, permissions=["HeadsRead"])
     assert (status, body["code"]) == (503, "ssh-key")
-    here.assumed_members = Unavailable("the database is damaged")
-    assert (await make(here, permissions=["HeadsRead"]))[0] == 503
+    here.records.problem = "it is damaged"
+    with pytest.raises(Unavailable):
+        await here.agent.registry.load()
+    status, body = await make(here, permissions=["HeadsRead"])
+    assert (status, "it is damaged" in body["reason"]) == (503, True)
 
 
 @pytest.mark.root
 async def test_the_caller_on_the_socket_has_its_uid(here: LocalHead) -> None:
     here.directory.chmod(0o711)
-    here.socket.chmod(0o666)
+    here.unix.chmod(0o666)
     answers = {}
     for uid, route in ((65534, "root"), (65534, "local"), (0, "root")):
-        command = ["curl", "-sS", "--unix-socket", here.socket.name, f"http://head/test/{route}"]
+        command = ["curl", "-sS", "--unix-socket", here.unix.name, f"http://head/test/{route}"]
         process = await asyncio.create_subprocess_exec(*command, stdout=PIPE, cwd=here.directory, user=uid)
         output, _ = await process.communicate()
         answers[uid, route] = json.loads(output)

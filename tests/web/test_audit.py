@@ -8,7 +8,6 @@ import pwd
 import socket
 import threading
 from collections.abc import AsyncIterator, MutableMapping
-from datetime import timedelta
 from pathlib import Path
 from typing import Any
 
@@ -139,10 +138,6 @@ async def heads(tmp_path: Path) -> AsyncIterator[list[LocalHead]]:
         yield made
 
 
-async def token(head: LocalHead, *permissions: str) -> str:
-    return (await head.token_maker.make("alice", permissions, timedelta(minutes=1))).token
-
-
 async def over_tls(head: LocalHead, method: str, path: str, bearer: str, body: Any = None) -> int:
     headers = {"Authorization": f"Bearer {bearer}"}
     async with (
@@ -154,7 +149,7 @@ async def over_tls(head: LocalHead, method: str, path: str, bearer: str, body: A
 
 async def test_a_change_is_audited_with_the_id_of_the_token(heads: list[LocalHead]) -> None:
     first, second = heads
-    bearer = await token(first, "HeadsWrite")
+    bearer = await first.make_token("HeadsWrite")
     with log_lines() as lines:
         status = await over_tls(
             first, "PATCH", f"/head/{second.uid}", bearer, {"ssh_public": pair("ed25519", 9).public}
@@ -172,7 +167,7 @@ async def test_a_change_is_audited_with_the_id_of_the_token(heads: list[LocalHea
 
 async def test_denied_reads_are_audited(heads: list[LocalHead]) -> None:
     first, _ = heads
-    reader = await token(first, "HeadsRead")
+    reader = await first.make_token("HeadsRead")
     with log_lines() as lines:
         assert await over_tls(first, "GET", "/heads", "no-token") == 401
         assert await over_tls(first, "DELETE", f"/head/{OTHER}", reader) == 403
@@ -187,8 +182,8 @@ async def test_denied_reads_are_audited(heads: list[LocalHead]) -> None:
 async def test_a_denied_local_user_is_named(heads: list[LocalHead]) -> None:
     first, second = heads
     with log_lines() as lines:
-        denied, _ = await first.over_socket("GET", "/test/other-head")
-        nobody, _ = await first.over_socket("GET", "/heads", headers={"X-Head": second.uid})
+        denied, _ = await first.ask("GET", "/test/other-head")
+        nobody, _ = await first.ask("GET", "/heads", headers={"X-Head": second.uid})
     assert (denied, nobody) == (403, 401)
     own = [line for line in audit(lines) if line["peer"] == "local"]
     assert [line["status"] for line in own] == [403, 401]
@@ -198,8 +193,8 @@ async def test_a_denied_local_user_is_named(heads: list[LocalHead]) -> None:
 
 async def test_an_ipv4_address_is_logged_in_its_normal_form(tmp_path: Path) -> None:
     listener = socket.create_server(("::", 0), family=socket.AF_INET6, dualstack_ipv6=True)
-    async with LocalHead(tmp_path, 1, listener=listener).built() as head, head.serving():
-        reader = await token(head, "HeadsRead")
+    async with LocalHead(tmp_path, 1, listener=listener).running() as head:
+        reader = await head.make_token("HeadsRead")
         with log_lines() as lines:
             assert await over_tls(head, "GET", "/heads", "no-token") == 401
             assert await over_tls(head, "GET", "/test/local", reader) == 403
@@ -208,9 +203,9 @@ async def test_an_ipv4_address_is_logged_in_its_normal_form(tmp_path: Path) -> N
 
 async def test_a_forwarded_request_has_one_id_on_both_heads(heads: list[LocalHead]) -> None:
     first, second = heads
-    bearer = {"X-Head": second.uid, "Authorization": f"Bearer {await token(first, 'HeadsWrite')}"}
+    bearer = {"X-Head": second.uid, "Authorization": f"Bearer {await first.make_token('HeadsWrite')}"}
     with log_lines() as lines:
-        status, _ = await first.over_socket("PATCH", f"/head/{first.uid}", {"description": "x"}, bearer)
+        status, _ = await first.ask("PATCH", f"/head/{first.uid}", {"description": "x"}, bearer)
     assert status == 200
     there, here = audit(lines)
     assert there["request_id"] == here["request_id"]
@@ -230,7 +225,7 @@ async def test_the_agents_own_work_is_not_audited(heads: list[LocalHead]) -> Non
 async def test_an_answer_to_another_agent_is_no_warning_but_a_denial_is(heads: list[LocalHead]) -> None:
     first, second = heads
     with log_lines() as lines:
-        assert (await first.peers.request(second.uid, "GET", "/test/other-head?unknown=1")).status == 422
+        assert (await first.agent.peers.request(second.uid, "GET", "/test/other-head?unknown=1")).status == 422
         assert await over_tls(second, "GET", "/test/other-head", "") == 403
     assert [line["log_level"] for line in lines if line["event"] == "Request refused"] == ["debug", "warning"]
 

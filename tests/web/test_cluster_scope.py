@@ -1,4 +1,4 @@
-"""`?scope=cluster` on real daemons, each with its own file store."""
+"""`?scope=cluster` on whole agents, each with its own file store."""
 
 from __future__ import annotations
 
@@ -8,8 +8,8 @@ import pytest
 
 from agent.web.request_context import Caller, Result
 from agent.web.router import SCOPE, Route, RouteAccess
-from tests.support.daemon import configure, ready
 from tests.support.http import AllowAll, client, served
+from tests.support.local_head import LocalHead
 from tests.support.ssh import pair
 from tests.support.waiting import eventually
 
@@ -20,12 +20,12 @@ ABSENT = "9" * 32
 @pytest.fixture
 async def heads(tmp_path):
     """Two heads that know each other. Each has one unused file."""
-    configs = [configure(tmp_path / str(number), "[files]\nmin_age = 1s\n", number=number) for number in (1, 2)]
-    for number, config in enumerate(configs, 1):
-        file = config.parent / "store" / f"old{number}"
+    one, two = (LocalHead(tmp_path, number, "[files]\nmin_age = 1s\n") for number in (1, 2))
+    for number, head in enumerate((one, two), 1):
+        file = head.store / f"old{number}"
         file.write_text("old")
         os.utime(file, (0, 0))
-    with ready(configs[0]) as one, ready(configs[1]) as two:
+    async with one.running(), two.running():
         await one.know(two)
         await two.know(one)
         await eventually(lambda: ask(one, "GET", f"{UNUSED}?scope=cluster"), lambda got: all(names(got).values()))

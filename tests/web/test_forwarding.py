@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import os
 from collections.abc import AsyncIterator
-from datetime import timedelta
 from pathlib import Path
 
 import aiohttp
@@ -15,6 +14,7 @@ from tests.support.fake_server import fake_server, http_answer
 from tests.support.http import raw
 from tests.support.local_head import LocalHead, connected_heads
 from tests.support.logs import log_lines
+from tests.support.memory_store import MemoryStore
 from tests.support.pki import authority, certificate
 
 
@@ -26,9 +26,9 @@ async def heads(tmp_path: Path) -> AsyncIterator[list[LocalHead]]:
 
 async def test_a_request_is_forwarded_with_the_heads_certificate(heads: list[LocalHead]) -> None:
     first, second = heads
-    status, envelope = await first.over_socket("GET", "/test/known-head", headers={"X-Head": second.uid})
+    status, envelope = await first.ask("GET", "/test/known-head", headers={"X-Head": second.uid})
     assert (status, envelope["data"]["head"]) == (200, first.uid)
-    status, envelope = await first.over_socket("GET", "/api/v1/head/peerurl", headers={"X-Head": second.uid})
+    status, envelope = await first.ask("GET", "/api/v1/head/peerurl", headers={"X-Head": second.uid})
     assert (status, envelope["data"]["uid"]) == (200, second.uid)
 
 
@@ -36,17 +36,17 @@ async def test_a_request_is_forwarded_with_the_heads_certificate(heads: list[Loc
 async def test_x_head_with_this_head_is_not_forwarded(heads: list[LocalHead], this: str) -> None:
     first, _ = heads
     named = first.uid if this == "uid" else this
-    status, envelope = await first.over_socket("GET", "/test/known-head", headers={"X-Head": named})
+    status, envelope = await first.ask("GET", "/test/known-head", headers={"X-Head": named})
     assert (status, envelope["data"]["local"]) == (200, True)
 
 
 async def test_a_forwarded_token_route_needs_the_callers_token(heads: list[LocalHead]) -> None:
     first, second = heads
-    status, envelope = await first.over_socket("GET", "/heads", headers={"X-Head": second.uid})
+    status, envelope = await first.ask("GET", "/heads", headers={"X-Head": second.uid})
     assert (status, envelope["code"]) == (401, "unauthenticated")
-    made = await first.token_maker.make("operator", ("HeadsRead",), timedelta(minutes=1))
-    headers = {"X-Head": second.uid, "Authorization": f"Bearer {made.token}"}
-    status, envelope = await first.over_socket("GET", f"/head/{first.uid}", headers=headers)
+    token = await first.make_token("HeadsRead")
+    headers = {"X-Head": second.uid, "Authorization": f"Bearer {token}"}
+    status, envelope = await first.ask("GET", f"/head/{first.uid}", headers=headers)
     assert (status, envelope["self"]) == (200, second.uid)
 
 
@@ -54,7 +54,7 @@ async def test_a_forwarded_token_route_needs_the_callers_token(heads: list[Local
 @pytest.mark.root
 async def test_local_routes_are_not_forwarded(heads: list[LocalHead], path: str) -> None:
     first, second = heads
-    status, envelope = await first.over_socket("GET", path, headers={"X-Head": second.uid})
+    status, envelope = await first.ask("GET", path, headers={"X-Head": second.uid})
     assert (status, envelope["code"]) == (403, "local-only")
     assert second.uid in envelope["reason"]
 
@@ -62,31 +62,31 @@ async def test_local_routes_are_not_forwarded(heads: list[LocalHead], path: str)
 async def test_a_heartbeat_cannot_be_forwarded(heads: list[LocalHead]) -> None:
     first, second = heads
     upgrade = {"X-Head": second.uid, "Upgrade": "websocket", "Connection": "upgrade"}
-    status, envelope = await first.over_socket("GET", "/test/known-head", headers=upgrade)
+    status, envelope = await first.ask("GET", "/test/known-head", headers=upgrade)
     assert (status, envelope["code"]) == (422, "another-head")
 
 
 async def test_routes_for_other_heads_are_not_forwarded(heads: list[LocalHead]) -> None:
     first, second = heads
     for there in ({}, {"X-Head": second.uid}):
-        status, envelope = await first.over_socket("GET", "/test/other-head", headers=there)
+        status, envelope = await first.ask("GET", "/test/other-head", headers=there)
         assert (status, envelope["code"]) == (403, "heads-only")
 
 
 async def test_x_head_is_refused_over_tls(heads: list[LocalHead]) -> None:
     first, second = heads
-    answer = await second.peers.request(first.uid, "GET", "/test/known-head", headers={"X-Head": second.uid})
+    answer = await second.agent.peers.request(first.uid, "GET", "/test/known-head", headers={"X-Head": second.uid})
     assert (answer.status, answer.envelope["code"]) == (422, "another-head")
 
 
 async def test_an_unknown_or_unreachable_head_is_an_error(heads: list[LocalHead]) -> None:
     first, second = heads
-    status, envelope = await first.over_socket("GET", "/test/known-head", headers={"X-Head": UNKNOWN_UID})
+    status, envelope = await first.ask("GET", "/test/known-head", headers={"X-Head": UNKNOWN_UID})
     assert (status, envelope["code"]) == (404, "not-found")
-    status, envelope = await first.over_socket("GET", "/test/known-head", headers={"X-Head": "../x"})
+    status, envelope = await first.ask("GET", "/test/known-head", headers={"X-Head": "../x"})
     assert status == 404
     await first.know(second, url="https://127.0.0.99:9")
-    status, envelope = await first.over_socket("GET", "/test/known-head", headers={"X-Head": second.uid})
+    status, envelope = await first.ask("GET", "/test/known-head", headers={"X-Head": second.uid})
     assert (status, envelope["code"]) == (503, "unreachable")
     assert "nothing listens there" in envelope["reason"]
 
@@ -101,7 +101,7 @@ async def test_the_response_is_returned_unchanged(heads: list[LocalHead], tmp_pa
     ca = authority()
     async with fake_server(certificate(ca, second.uid), tmp_path, answer) as there:
         await first.know(second, url=there.url, ca_pem=ca.pem, key_sha256=None)
-        connector = aiohttp.UnixConnector(str(first.socket))
+        connector = aiohttp.UnixConnector(str(first.unix))
         async with aiohttp.ClientSession("http://head", connector=connector) as client:
             given = {"X-Head": second.uid, "If-Match": '"6"', "X-Request-Id": "mine"}
             async with client.get("/test/known-head?a=b%2Fc", headers=given) as response:
@@ -122,14 +122,14 @@ async def test_an_invalid_response_header_is_left_out(heads: list[LocalHead], tm
     answer = http_answer(b'{"success":true,"data":1}', "200 OK", "Location: a\x1bb", 'ETag: "7"')
     async with fake_server(certificate(ca, second.uid), tmp_path, answer) as there:
         await first.know(second, url=there.url, ca_pem=ca.pem, key_sha256=None)
-        status, envelope = await first.over_socket("GET", "/test/known-head", headers={"X-Head": second.uid})
+        status, envelope = await first.ask("GET", "/test/known-head", headers={"X-Head": second.uid})
     assert (status, envelope["data"]) == (200, 1)
 
 
 async def test_both_heads_log_the_operator(heads: list[LocalHead]) -> None:
     first, second = heads
     with log_lines() as lines:
-        await first.over_socket("GET", "/test/known-head", headers={"X-Head": second.uid})
+        await first.ask("GET", "/test/known-head", headers={"X-Head": second.uid})
     passed = [line for line in lines if line["event"] == "Request forwarded between heads"]
     there, here = passed
     assert (here["local_uid"], here["head_uid"]) == (os.getuid(), second.uid)
@@ -139,7 +139,9 @@ async def test_both_heads_log_the_operator(heads: list[LocalHead]) -> None:
 async def test_an_invalid_operator_header_is_not_logged(heads: list[LocalHead]) -> None:
     first, second = heads
     with log_lines() as lines:
-        await first.peers.request(second.uid, "GET", "/test/known-head", headers={"X-Operator": 'root" peer="nobody'})
+        await first.agent.peers.request(
+            second.uid, "GET", "/test/known-head", headers={"X-Operator": 'root" peer="nobody'}
+        )
     assert not [line for line in lines if "on_behalf_of" in line]
 
 
@@ -147,24 +149,27 @@ async def test_only_other_heads_can_name_an_operator(heads: list[LocalHead]) -> 
     first, second = heads
     pretended = {"X-Operator": f"uid 0 on head {second.uid}"}
     with log_lines() as lines:
-        await first.over_socket("GET", "/no/such/path", headers=pretended)
-        await first.over_socket("GET", "/test/other-head", headers=pretended)
+        await first.ask("GET", "/no/such/path", headers=pretended)
+        await first.ask("GET", "/test/other-head", headers=pretended)
     assert len([line for line in lines if line["event"] == "Request refused"]) == 2
     assert not [line for line in lines if "on_behalf_of" in line]
 
 
-async def test_a_stale_response_has_its_age(heads: list[LocalHead]) -> None:
-    first, second = heads
-    second.assumed_staleness = 12.7
-    answer = await first.peers.request(second.uid, "GET", "/test/known-head")
-    assert answer.headers["X-Stale"] == "12"
-    output = await raw(
-        first.socket,
-        f"GET /test/known-head HTTP/1.1\r\nHost: h\r\nX-Head: {second.uid}\r\nConnection: close\r\n\r\n".encode(),
-    )
-    assert b"X-Stale: 12\r\n" in output
-    output = await raw(second.socket, b"HEAD /test/known-head HTTP/1.1\r\nHost: h\r\nConnection: close\r\n\r\n")
-    assert b"X-Stale: 12\r\n" in output
-    second.assumed_staleness = None
-    answer = await first.peers.request(second.uid, "GET", "/test/known-head")
-    assert "X-Stale" not in answer.headers
+async def test_a_stale_response_has_its_age(tmp_path: Path) -> None:
+    records = MemoryStore()
+    async with LocalHead(tmp_path, 1).running() as first, LocalHead(tmp_path, 2, records=records).running() as second:
+        await first.know(second)
+        await second.know(first)
+        records.staleness = 12.7
+        answer = await first.agent.peers.request(second.uid, "GET", "/test/known-head")
+        assert answer.headers["X-Stale"] == "12"
+        output = await raw(
+            first.unix,
+            f"GET /test/known-head HTTP/1.1\r\nHost: h\r\nX-Head: {second.uid}\r\nConnection: close\r\n\r\n".encode(),
+        )
+        assert b"X-Stale: 12\r\n" in output
+        output = await raw(second.unix, b"HEAD /test/known-head HTTP/1.1\r\nHost: h\r\nConnection: close\r\n\r\n")
+        assert b"X-Stale: 12\r\n" in output
+        records.staleness = None
+        answer = await first.agent.peers.request(second.uid, "GET", "/test/known-head")
+        assert "X-Stale" not in answer.headers
