@@ -15,6 +15,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
+from agent.app.build import AgentComponents
 from agent.config.mode import DEV_MARKER
 from agent.config.values import DiskShare
 from agent.copies.build import Copies
@@ -42,8 +43,12 @@ class StoreHead:
         self._running = AsyncExitStack()
 
     @property
+    def agent(self) -> AgentComponents:
+        return self.head.agent
+
+    @property
     def copies(self) -> Copies:
-        return self.head.agent.copies
+        return self.agent.copies
 
     def start(self) -> None:
         self.run(self._running.enter_async_context(self._agent()))
@@ -71,14 +76,14 @@ class StoreHead:
 
     def work(self) -> None:
         """Do what the agent does without a command."""
-        self.run(self.head.agent.files.service.trash.maintain())
+        self.run(self.agent.files.service.trash.maintain())
         self.run(self.copies.reader.read_new())
         self.run(self.copies.transfers.fetch_missing())
 
     @asynccontextmanager
     async def _agent(self) -> AsyncIterator[None]:
         async with self.head.built():
-            agent = self.head.agent
+            agent = self.agent
             agent.doctor._checks = agent.copies.checks  # The others would wait for loops that do not run.
             async with self.head.serving([*agent.services.tasks, agent.copies.jobs.run]):
                 yield
@@ -97,5 +102,5 @@ def three_heads(directory: Path) -> Iterator[list[StoreHead]]:
             head.start()
             stack.callback(head.stop)
         for head in heads:
-            runner.run(head.head.agent.registry.load())
+            runner.run(head.agent.registry.load())
         yield heads

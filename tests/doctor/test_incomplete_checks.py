@@ -38,9 +38,9 @@ def test_a_head_that_does_not_answer_or_is_not_asked_is_unknown(heads: list[Stor
     if state != "up":
         two.stop()
     if state == "maintenance":
-        one.run(one.heads.service.set_maintenance(two.uid, 600))
-        one.run(one.registry.load())
-    unknown = one.run(run(one.heads.checks, "heads")).unknown_subjects
+        one.run(one.agent.heads.service.set_maintenance(two.uid, 600))
+        one.run(one.agent.registry.load())
+    unknown = one.run(run(one.agent.heads.checks, "heads")).unknown_subjects
     assert set(unknown) == (set() if state == "up" else {two.uid, THIS_HEAD})
 
 
@@ -51,11 +51,11 @@ def test_a_scan_that_fails_is_incomplete(heads: list[StoreHead], *, has_store: b
         head.root.rmdir()
 
     async def examine() -> DoctorCheckResult:
-        scans = asyncio.create_task(head.files.service.run_scans())
-        await head.files.service.first_scan.wait()
+        scans = asyncio.create_task(head.agent.files.service.run_scans())
+        await head.agent.files.service.first_scan.wait()
         scans.cancel()
         await asyncio.wait([scans])
-        return await run(head.files.checks, "file store")
+        return await run(head.agent.files.checks, "file store")
 
     assert head.run(examine()).is_complete == has_store
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import os
 from collections.abc import AsyncIterator
 from datetime import UTC, datetime
@@ -142,7 +141,7 @@ async def test_a_restore_counts_although_it_removed_no_name(tmp_path: Path) -> N
     async with image_site(tmp_path) as site:
         await site.add_image("old")
         await site.wait(DAY)
-        backup = json.loads((await site.ctl("database", "backup", "--json")).stdout)["name"]
+        backup = (await site.data("POST", "/database/backups"))["name"]
         await site.data("POST", "/database/restore", {"name": backup})
         assert await days(site) == 0
         site.clock.move(DAY)
