@@ -35,6 +35,8 @@ log = structlog.get_logger()
 
 PROMOTION_TIMEOUT, LEARNER_TIMEOUT = 8.0, 60.0
 """Seconds after which other changes no longer wait for a learner, and after which another head gets its place."""
+REFUSAL_TIMEOUT = 20.0
+"""Seconds after which a refused change is a fault. etcd refuses all for five seconds after a member has connected."""
 _CHANGES_OF_VOTES = (MemberAction.PROMOTE, MemberAction.MOVE_LEADER)
 
 
@@ -65,6 +67,7 @@ class MemberChanger:
         self._clock = clock
         self._awaited: EtcdMemberStatus | None = None
         self._awaited_since = 0.0
+        self._refused_since: float | None = None
         self._stalled: EtcdMemberStatus | None = None
 
     @property
@@ -167,28 +170,57 @@ class MemberChanger:
         """Make a change. A later pass repeats it if etcd refuses it, as it does for some seconds after a change."""
         if change != self.last_change:
             log.info("Database members change", change=change.action, head_uid=change.head or None)
+            self._refused_since = None
         self.last_change = change
+        own_url = self._client_url() or ""
         head, member = self._all_heads().get(change.head), str(change.member)
         peer_urls = [change.temporary_url or head.peer_url] if head else []
         try:
             match change.action:
                 case MemberAction.ADD:
-                    await self._client.change_members("add", peerURLs=peer_urls, isLearner=True)
+                    await self._client.change_members(own_url, "add", peerURLs=peer_urls, isLearner=True)
                 case MemberAction.PROMOTE:
-                    await self._client.change_members("promote", ID=member)
+                    await self._client.change_members(own_url, "promote", ID=member)
                 case MemberAction.MOVE_LEADER:
-                    await self._client.move_leader(self._client_url() or "", change.member)
+                    await self._client.move_leader(own_url, change.member)
                 case MemberAction.CHANGE_URL:
-                    await self._client.change_members("update", ID=member, peerURLs=peer_urls)
+                    await self._client.change_members(own_url, "update", ID=member, peerURLs=peer_urls)
                 case MemberAction.REMOVE:
-                    await self._client.change_members("remove", ID=member)
+                    await self._client.change_members(own_url, "remove", ID=member)
                 case MemberAction.DELETE_RECORD:
                     record = await self._store.get(Kind.HEAD, change.head)
                     if record is not None and record.body.get("evicted"):
                         await self._store.commit(Delete(Kind.HEAD, change.head, record.revision))
+            self._refused_since = None
             await flush_log(self._client)
         except AgentError as err:
             log.debug("Database members do not change yet", reason=err.reason)
+            await self._handle_refusal(change, err)
+
+    async def _handle_refusal(self, change: MemberChange, refusal: AgentError) -> None:
+        """Report a refusal that lasts although all voters work, and end it if another leader would.
+
+        After a short network fault, a leader can go on counting a working peer as inactive (etcd-io/etcd#14523).
+        """
+        now = self._clock.monotonic()
+        if self._refused_since is None:
+            self._refused_since = now
+        if now - self._refused_since < REFUSAL_TIMEOUT:
+            return
+        self._refused_since = None
+        with contextlib.suppress(AgentError):
+            members = await self.members(probe=True)
+            # A learner that has not caught up gets no vote, and loses its place after LEARNER_TIMEOUT.
+            if change.action == MemberAction.PROMOTE or not all(one.healthy for one in members if one.is_voter):
+                return
+            log.warning(
+                "Database refuses a change of its members",
+                change=change.action,
+                head_uid=change.head or None,
+                reason=refusal.reason,
+            )
+            if refusal.code == "unhealthy":
+                await self.give_up_lead(members)
 
     def _time_learner(self, learner: EtcdMemberStatus | None) -> float:
         """Return for how many seconds the cluster has waited for this learner to start, or to catch up."""

@@ -51,6 +51,7 @@ MESSAGE_IDS = {
     "Database members change": "256a2c09363a5723a2d08b4a2a3b01e5",
     "Database opened": "cb2ff164fb225ee090a42f1e3aecb383",
     "Database recovered: this head continues alone, in a new cluster": "5a325365712a56b7a1a3d6294696d5ff",
+    "Database refuses a change of its members": "c1db2aec934e464ca514d2fa5d1edc65",
     "Database restored": "c0568f767cb2593e8f37fef90a3542f6",
     "Database schema migrated": "ec563a281b8959fbbe1eef30c318d612",
     "Database unusable": "c5b52a9085ff5e9482c901e8c9c3c675",

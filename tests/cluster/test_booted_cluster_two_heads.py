@@ -15,10 +15,24 @@ from tests.support.heads.watching import watching
 
 pytestmark = pytest.mark.release
 
+BREAK_PEER_CONNECTIONS = """
+requests="INPUT -p tcp --dport 52392 --tcp-flags PSH PSH"
+iptables -A $requests -j DROP
+iptables -A OUTPUT -p tcp --dport 52392 --syn -j REJECT --reject-with tcp-reset
+ss --kill dport = 52392
+sleep 0.4
+iptables -F OUTPUT
+sleep 2
+iptables -I $requests -j REJECT --reject-with tcp-reset
+sleep 8
+iptables -F INPUT
+"""
+"""The streams from the leader break and come back, while its single requests fail for ten seconds."""
+
 
 @pytest.fixture(scope="module")
 def two(heads: Heads) -> Iterator[Cluster]:
-    """The tests share the cluster, and leave both heads running."""
+    """The tests share the cluster, and leave both heads running. The last one adds a third."""
     cluster = Cluster(heads, config=CONFIG)
     machines = heads.boot_all("two1", "two2")
     cluster.start(machines)
@@ -60,3 +74,18 @@ def test_after_a_shutdown_the_other_head_accepts_changes(two: Cluster) -> None:
     stopped.power_on()
     two.settled(seconds=3 * SLACK)
     assert "meanwhile" in [image["name"] for image in stopped.api("GET", "/images").data.values()]
+
+
+def test_a_third_head_gets_its_vote_after_a_short_network_fault(two: Cluster) -> None:
+    """etcd-io/etcd#14523: the leader goes on counting the follower as inactive, and refuses every new member."""
+    leader = two.etcd_leader()
+    (follower,) = two.others(leader)
+    follower.run("sh", "-ec", BREAK_PEER_CONNECTIONS)
+    two.settled()
+    (third,) = two.run.boot_all("two3")
+
+    two.add([third])
+
+    two.settled(seconds=60)
+    assert "cluster/member/add" not in follower.journal() + third.journal()
+    two.run.shut_down(third)

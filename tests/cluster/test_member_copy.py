@@ -36,7 +36,7 @@ async def test_a_member_that_has_applied_its_own_removal_is_read(tmp_path: Path,
             leader = await cluster.leader(client)  # A follower may never learn that its removal was committed.
             (member,) = (one for one in await client.members() if one.name == leader.name)
             with contextlib.suppress(Unavailable):  # It may end before it answers.
-                await client.change_members("remove", ID=member.id)
+                await client.change_members(leader.url, "remove", ID=member.id)
         finally:
             await client.close()
         await asyncio.to_thread(leader.process.wait, 60)

@@ -95,7 +95,7 @@ async def test_learner_that_etcd_lists_as_a_voter_is_replaced(tmp_path: Path) ->
         before = data.resolve()
 
         client = first.agent.database.etcd._client
-        await client.change_members("update", ID=str(learner.id), peerURLs=[learner.peer_url])
+        await client.change_members(client.endpoints.best, "update", ID=str(learner.id), peerURLs=[learner.peer_url])
 
         await wait_for(lambda: data.exists() and data.resolve() != before, seconds=LONG)
         members = await first.etcd_members()

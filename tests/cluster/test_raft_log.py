@@ -35,13 +35,13 @@ async def test_only_a_promotion_gives_a_learner_its_vote(cluster, change):
     client, (first,) = cluster.client(), cluster.members
     second = replace(first, name="m2", address=first.address[:-1] + "2", process=None)
     cluster.members.append(second)
-    await client.change_members("add", peerURLs=[second.peer_url], isLearner=True)
+    await client.change_members(first.url, "add", peerURLs=[second.peer_url], isLearner=True)
     second.start(f"m1={first.peer_url},m2={second.peer_url}", "existing")
     member = (await eventually(lambda: client.status(second.url))).header.member_id
     body = {"peerURLs": [second.peer_url]} if change == "update" else {}
 
     async def make_change():
-        await client.change_members(change, ID=str(member), **body)
+        await client.change_members(first.url, change, ID=str(member), **body)
         return True
 
     await eventually(make_change)

@@ -81,4 +81,4 @@ async def test_errors_of_a_real_etcd(one_etcd: Etcd) -> None:
         with pytest.raises(ContentTooLarge):
             await client.txn([], [put_op(b"a", b"x" * 2**21)])
         with pytest.raises(DependencyFailed):
-            await client.change_members("promote", ID="7")
+            await client.change_members(one_etcd.urls[0], "promote", ID="7")

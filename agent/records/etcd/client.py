@@ -45,8 +45,8 @@ RETRY_DELAY = 0.1
 """Seconds until the next attempt after every member has failed."""
 DENIAL_TTL = 1.0
 """Seconds until the client asks a member again that denied access, as all do after this head has left the cluster."""
-MEMBER_CHANGE_ATTEMPT_TIMEOUT, MEMBER_CHANGE_TIMEOUT = 5.0, 15.0
-"""Seconds for one attempt to change the members, and for all attempts."""
+MEMBER_CHANGE_TIMEOUT = 5.0
+"""Seconds for an attempt to change the members or the leader."""
 KEEPALIVE_TIMEOUT = 3.0
 """Seconds that an idle connection stays open. aiohttp uses its connections in turn, so with more time the periodic
 quorum check would keep spare ones open for ever."""
@@ -151,16 +151,6 @@ class EtcdClient:
         """Return all members. A member answers this without a quorum too."""
         return (await self.call("cluster/member/list", {}, MembersResponse)).members
 
-    async def change_members(self, action: str, **body: object) -> None:
-        """Add, promote, update or remove a member. etcd refuses this for some seconds after another change."""
-        await self.call(
-            f"cluster/member/{action}",
-            body,
-            EtcdResponse,
-            deadline=MEMBER_CHANGE_TIMEOUT,
-            attempt=MEMBER_CHANGE_ATTEMPT_TIMEOUT,
-        )
-
     async def alarms(self) -> tuple[Alarm, ...]:
         """Return the active alarms."""
         return (await self.call("maintenance/alarm", {"action": "GET"}, AlarmsResponse)).alarms
@@ -196,11 +186,18 @@ class EtcdClient:
                     found[member.id] = await self.status(url)
         return found
 
+    async def change_members(self, url: str, action: str, **body: object) -> None:
+        """Add, promote, update or remove a member. `url` is that of a member: no agent forwards this request.
+
+        etcd refuses it for some seconds after another change.
+        """
+        await self.call_member(url, f"cluster/member/{action}", body, EtcdResponse, seconds=MEMBER_CHANGE_TIMEOUT)
+
     async def move_leader(self, leader_url: str, member: int) -> None:
         """Make another member the leader. Only the present leader accepts this."""
         body = {"targetID": str(member)}
         path = "maintenance/transfer-leadership"
-        await self.call_member(leader_url, path, body, EtcdResponse, seconds=MEMBER_CHANGE_ATTEMPT_TIMEOUT)
+        await self.call_member(leader_url, path, body, EtcdResponse, seconds=MEMBER_CHANGE_TIMEOUT)
 
     async def cluster_version(self, url: str) -> str:
         """Return the version that all members support, such as 3.5.0. Raises Unavailable."""
