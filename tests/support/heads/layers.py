@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import fcntl
 import os
+import shutil
 import stat
 import subprocess
 from collections.abc import Sequence
@@ -10,6 +12,10 @@ from pathlib import Path
 from uuid import uuid4
 
 CHECKOUT = Path(__file__).parents[3]
+
+_CACHE = CHECKOUT / "build/installed-for-heads"
+_SOURCES = ("Makefile", "SECURITY.md", "agent", "build/lib/installed", "docs", "etc", "packaging", "systemd")
+"""The files and directories that `make install` reads."""
 
 _HIDDEN = (
     "etc/clusterware-head-agent",
@@ -37,13 +43,31 @@ _REMOVED = (
 )
 """The files of the system that a head does not have."""
 
-_MASKED = (
+_NOT_STARTED = (
+    "*setup.target",
+    "*.automount",
+    "dev-*.mount",
+    "sys-*.mount",
     "getty.target",
-    "console-getty.service",
+    "kmod-static-nodes.service",
+    "systemd-ask-password-*",
+    "systemd-binfmt.service",
+    "systemd-firstboot.service",
+    "systemd-initctl.socket",
     "systemd-logind.service",
-    "systemd-timesyncd.service",
-    "systemd-update-utmp.service",
+    "systemd-machine-id-commit.service",
+    "systemd-modules-load.service",
+    "systemd-pcr*",
+    "systemd-random-seed.service",
+    "systemd-repart.service",
+    "systemd-update-utmp*",
 )
+"""The units that no target of a head wants. Each daemon-reload would parse them again."""
+
+_GENERATORS = ("systemd-fstab-generator", "systemd-sysv-generator")
+"""The only generators of a head. Each daemon-reload runs all of them."""
+
+_MASKED = ("systemd-logind.service", "systemd-timesyncd.service")
 _FILES = {
     "etc/fstab": "",
     "etc/systemd/journald.conf.d/heads.conf": "[Journal]\nStorage=volatile\nRateLimitIntervalSec=0\n",
@@ -69,8 +93,8 @@ def host_layer(layer: Path, system: Path) -> None:
     for name, text in _FILES.items():
         (layer / name).parent.mkdir(parents=True, exist_ok=True)
         (layer / name).write_text(text)
-    for name in _REMOVED:
-        if (system / name).exists():
+    for name in (*_REMOVED, *_unneeded_parts_of_systemd(system)):
+        if os.path.lexists(system / name):
             (layer / name).parent.mkdir(parents=True, exist_ok=True)
             os.mknod(layer / name, stat.S_IFCHR, os.makedev(0, 0))  # A deleted file in overlayfs.
     (layer / "etc/systemd/system").mkdir(parents=True, exist_ok=True)
@@ -80,8 +104,19 @@ def host_layer(layer: Path, system: Path) -> None:
 
 
 def agent_layer(layer: Path) -> None:
-    """Install the agent with `make install`."""
-    _command(["make", "--no-print-directory", "-C", str(CHECKOUT), "install", f"DESTDIR={layer}"])
+    """Install the agent with `make install`. That takes seconds, so all runs copy one installation of the sources."""
+    _CACHE.mkdir(parents=True, exist_ok=True)
+    installed = _CACHE / "root"
+    with open(_CACHE / "sources", "a+") as stamp:
+        fcntl.flock(stamp, fcntl.LOCK_EX)
+        sources = _list_sources()
+        stamp.seek(0)
+        if stamp.read() != sources:
+            stamp.truncate(0)
+            shutil.rmtree(installed, ignore_errors=True)
+            _command(["make", "--no-print-directory", "-C", str(CHECKOUT), "install", f"DESTDIR={installed}"])
+            stamp.write(sources)
+        _command(["cp", "--archive", str(installed), str(layer)])
 
 
 def coverage_layer(layer: Path) -> None:
@@ -117,6 +152,20 @@ def furnish(root: Path, name: str, hosts: dict[str, str]) -> None:
     key = root / "etc/ssh/ssh_host_ed25519_key"
     key.parent.mkdir(exist_ok=True)
     _command(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-C", f"root@{name}", "-f", str(key)])
+
+
+def _list_sources() -> str:
+    """Return a text that changes with each file that `make install` reads, and with the Python that compiles them."""
+    paths = [path for name in _SOURCES for path in (CHECKOUT / name, *(CHECKOUT / name).rglob("*"))]
+    files = [path for path in (Path("/usr/bin/python3"), *paths) if path.is_file() and path.suffix != ".pyc"]
+    return "".join(f"{path.stat().st_ctime_ns} {path}\n" for path in sorted(files))
+
+
+def _unneeded_parts_of_systemd(system: Path) -> set[str]:
+    directory = system / "usr/lib/systemd"
+    links = [link for pattern in _NOT_STARTED for link in directory.glob(f"system/*.target.wants/{pattern}")]
+    generators = [path for path in directory.glob("system-generators/*") if path.name not in _GENERATORS]
+    return {str(path.relative_to(system)) for path in (*links, *generators)}
 
 
 def _like_the_system(layer: Path, system: Path, name: str) -> None:
