@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import gc
 import importlib.util
 import os
 import signal
@@ -12,7 +13,7 @@ import tempfile
 import threading
 import time
 import traceback
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import AsyncIterator, Generator, Iterator
 from pathlib import Path
 
 import pytest
@@ -38,6 +39,17 @@ def pytest_configure() -> None:
     """The agent does not trust leases on overlayfs, so do without it. tests/with-tmp has more room to offer."""
     if subprocess.check_output(["stat", "-f", "-c", "%T", tempfile.gettempdir()]).startswith(b"overlay"):
         tempfile.tempdir = os.environ["TMPDIR"] = "/dev/shm"
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_collection() -> Generator[None, object, object]:
+    """The modules and the tests stay until the end. So the garbage collector need not search them, now or later."""
+    gc.disable()
+    try:
+        return (yield)
+    finally:
+        gc.freeze()
+        gc.enable()
 
 
 def pytest_asyncio_loop_factories() -> dict[str, type[EventLoop]]:
