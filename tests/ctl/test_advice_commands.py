@@ -17,16 +17,18 @@ from tests.support.ctl import ROOT
 
 PARSER = build_parser()
 SUBCOMMANDS = sorted({parser.prog.split()[-1] for parser in walk(PARSER)})
-TREES = {path.relative_to(ROOT): ast.parse(path.read_text()) for path in sorted((ROOT / "agent").rglob("*.py"))}
+Calls = dict[str, dict[str, ast.Call]]
+"""By the name of the function, and then by the place."""
 
 
-def calls(name: str) -> dict[str, ast.Call]:
-    return {
-        f"{path}:{node.lineno}:{node.col_offset}": node
-        for path, tree in TREES.items()
-        for node in ast.walk(tree)
-        if isinstance(node, ast.Call) and ast.unparse(node.func) == name
-    }
+@pytest.fixture(scope="module")
+def calls() -> Calls:
+    found: Calls = {"ctl": {}, "Message": {}}
+    for path in sorted((ROOT / "agent").rglob("*.py")):
+        for node in ast.walk(ast.parse(path.read_text())):
+            if isinstance(node, ast.Call) and isinstance(node.func, ast.Name) and node.func.id in found:
+                found[node.func.id][f"{path.relative_to(ROOT)}:{node.lineno}:{node.col_offset}"] = node
+    return found
 
 
 def choices(word: ast.expr) -> list[list[str]]:
@@ -52,8 +54,8 @@ def parse(call: ast.Call) -> Namespace | None:
     return None
 
 
-def test_every_command_in_advice_is_accepted_and_says_if_it_needs_root() -> None:
-    found = calls("ctl")
+def test_every_command_in_advice_is_accepted_and_says_if_it_needs_root(calls: Calls) -> None:
+    found = calls["ctl"]
     assert len(found) > 100
     parsed = {place: parse(call) for place, call in found.items()}
     assert [place for place, arguments in parsed.items() if arguments is None] == []
@@ -67,16 +69,16 @@ def test_a_wrong_command_is_noticed(words: str) -> None:
     assert parse(ast.parse(f"ctl({words})", mode="eval").body) is None
 
 
-def test_a_template_is_a_literal_with_a_place_for_each_value() -> None:
+def test_a_template_is_a_literal_with_a_place_for_each_value(calls: Calls) -> None:
     def is_right(call: ast.Call) -> bool:
         template, *values = call.args or [ast.Constant("")]
         has_any_number = any(isinstance(value, ast.Starred) for value in values)
         return isinstance(template, ast.Constant) and (has_any_number or template.value.count("{}") == len(values))
 
-    assert [place for place, call in calls("Message").items() if not is_right(call)] == []
+    assert [place for place, call in calls["Message"].items() if not is_right(call)] == []
 
 
-def test_no_template_has_a_command_in_its_words() -> None:
+def test_no_template_has_a_command_in_its_words(calls: Calls) -> None:
     pattern = re.compile(r"(?:`|: )(?:cw-headctl|systemctl|journalctl) ")
-    templates = {place: call.args[0].value for place, call in calls("Message").items() if call.args}
+    templates = {place: call.args[0].value for place, call in calls["Message"].items() if call.args}
     assert [place for place, template in templates.items() if pattern.search(template)] == []

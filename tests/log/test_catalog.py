@@ -8,11 +8,12 @@ from itertools import pairwise
 from pathlib import Path
 from typing import NamedTuple
 
+import pytest
+
 from agent.log.message_ids import MESSAGE_IDS
-from tests.support.log_calls import AGENT, lent_loggers, log_calls
+from tests.support.log_calls import AGENT, LogCall, lent_loggers, log_calls
 
 CATALOGS = sorted((AGENT.parent / "systemd").glob("*.catalog"))
-CALLS = [call for call in log_calls() if call.level != "debug"]
 ALWAYS = frozenset({"head_uid"})
 """Fields that every line in the journal has."""
 BY_COMMAND = frozenset({"local_uid", "local_user"})
@@ -47,29 +48,38 @@ def entries(catalog: Path) -> list[Entry]:
 
 
 ENTRIES = [entry for catalog in CATALOGS for entry in entries(catalog)]
-EVENTS = {event for call in CALLS for event in call.events}
 
 
-def fields_of(event: str) -> frozenset[str]:
+@pytest.fixture(scope="module")
+def calls() -> list[LogCall]:
+    return [call for call in log_calls() if call.level != "debug"]
+
+
+@pytest.fixture
+def events(calls: list[LogCall]) -> set[str]:
+    return {event for call in calls for event in call.events}
+
+
+def fields_of(event: str, calls: list[LogCall]) -> frozenset[str]:
     """Return the fields that every line of an event has."""
-    lines = [call for call in CALLS if event in call.events]
+    lines = [call for call in calls if event in call.events]
     return frozenset.intersection(
         *(call.fields | (BY_COMMAND if call.where.startswith("agent/ctl/") else ALWAYS) for call in lines)
     )
 
 
-def test_events_are_constants_in_the_source() -> None:
+def test_events_are_constants_in_the_source(calls: list[LogCall], events: set[str]) -> None:
     assert lent_loggers() == []
-    assert [call.where for call in CALLS if not call.events] == []
-    assert len(EVENTS) > 100
+    assert [call.where for call in calls if not call.events] == []
+    assert len(events) > 100
 
 
-def test_every_event_has_an_entry() -> None:
-    assert EVENTS - {entry.subject for entry in ENTRIES} == set()
+def test_every_event_has_an_entry(events: set[str]) -> None:
+    assert events - {entry.subject for entry in ENTRIES} == set()
 
 
-def test_every_entry_has_an_event() -> None:
-    assert {entry.subject for entry in ENTRIES} - EVENTS == set()
+def test_every_entry_has_an_event(events: set[str]) -> None:
+    assert {entry.subject for entry in ENTRIES} - events == set()
 
 
 def test_no_event_has_two_entries() -> None:
@@ -95,7 +105,7 @@ def test_every_entry_has_a_cause_and_an_action() -> None:
         assert max(map(len, entry.text.splitlines())) <= WIDEST, entry.subject
 
 
-def test_fields_in_an_entry_exist_in_the_event() -> None:
+def test_fields_in_an_entry_exist_in_the_event(calls: list[LogCall]) -> None:
     for entry in ENTRIES:
         shown = set(re.findall(r"@([^@\s]+)@", entry.text))
-        assert shown <= {name.upper() for name in fields_of(entry.subject)}, entry.subject
+        assert shown <= {name.upper() for name in fields_of(entry.subject, calls)}, entry.subject

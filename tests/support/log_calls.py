@@ -31,11 +31,9 @@ def lent_loggers() -> list[str]:
     """Return all places where the method of a logger is used without a call."""
     found = []
     for path in sorted(AGENT.rglob("*.py")):
-        tree = ast.parse(path.read_text())
-        called = {id(node.func) for node in ast.walk(tree) if isinstance(node, ast.Call)}
-        found += [
-            f"{path}:{node.lineno}" for node in ast.walk(tree) if _is_logger_method(node) and id(node) not in called
-        ]
+        nodes = list(ast.walk(ast.parse(path.read_text())))
+        called = {id(node.func) for node in nodes if isinstance(node, ast.Call)}
+        found += [f"{path}:{node.lineno}" for node in nodes if _is_logger_method(node) and id(node) not in called]
     return found
 
 
@@ -48,9 +46,8 @@ def _of_file(path: Path) -> Iterator[LogCall]:
         for target in node.targets
         if isinstance(target, ast.Name)
     }
-    keys = _keys(tree)
     for node in ast.walk(tree):
-        if not isinstance(node, ast.Call):
+        if not (isinstance(node, ast.Call) and getattr(node.func, "attr", "") in (*LEVELS, "build_fields", "log")):
             continue
         where = f"{path.relative_to(AGENT.parent)}:{node.lineno}"
         if _is_logger_method(node.func):
@@ -65,7 +62,7 @@ def _of_file(path: Path) -> Iterator[LogCall]:
             continue
         fields = {keyword.arg for keyword in node.keywords if keyword.arg is not None}
         if len(fields) < len(node.keywords) or ast.unparse(node.func) == "journald.build_fields":
-            fields |= keys  # Facts from a dictionary in this file.
+            fields |= _keys(tree)  # Facts from a dictionary in this file.
         yield LogCall(where, level, frozenset(_texts(events[0], named)), frozenset(fields))
 
 
