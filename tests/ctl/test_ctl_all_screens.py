@@ -19,7 +19,7 @@ from tests.support.daemon import UID, Daemon, configure, started
 from tests.support.fake_systemd import FakeSystemd
 from tests.support.private_bus import PrivateBus
 from tests.support.ssh import pair
-from tests.support.terminal import at_terminal, on_screen
+from tests.support.terminal import on_screen
 from tests.support.unit_specs import Behaviour, Spec
 from tests.support.waiting import eventually
 
@@ -27,7 +27,7 @@ SERVICE = "clusterware-provisioning-dnsmasq"
 NAME = "rocky-9.4-compute-gpu-a100-mofed-24.04"
 FILE = f"images/{NAME}-2026-11-24.squashfs"
 OTHER = "b" * 32
-SHOW_UIDS = ("config", "config check", "config show", "heads show")
+SHOW_UIDS = ("config", "config check", "config show", "heads down", "heads show")
 _TIME = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d")
 
 
@@ -81,6 +81,7 @@ async def add_problems(daemon: Daemon, systemd: FakeSystemd) -> None:
     systemd.install(f"{SERVICE}.service", Spec(Behaviour.CRASHING, description), "enabled")
     systemd.reload()
     await daemon.ask("POST", "/head/services", {"status": "restart", "services": [SERVICE]})
+    await eventually(daemon.heads, lambda heads: heads[OTHER]["state"] == "down")
 
 
 @pytest.fixture
@@ -117,14 +118,14 @@ def find_tricks(daemon: Daemon) -> list[str]:
     """Return the lines on which the trick stands as a command. A command is bold, and has a line of its own."""
     found = []
     for name, arguments in listings():
-        with at_terminal(daemon.unix, *name.split(), *arguments, columns=400) as session:
-            session.wait()
-        assert "Traceback" not in session.output, name
-        for line in re.findall(r"^ *\x1b\[1m([^\x1b]*)\x1b\[0m\r$", session.output, re.MULTILINE):
+        output = "\n".join(on_screen(daemon.unix, *name.split(), *arguments, columns=400, term="xterm"))
+        commands = re.findall(r"^ *\x1b\[1m([^\x1b]*)\x1b\[0m$", output, re.MULTILINE)
+        assert commands or name != "doctor", output
+        for line in commands:
             if "evil" in re.sub(r"\$'[^']*'", "", line):  # Quoted, it is one word of a command of the agent.
                 found.append(f"{name}: {line}")
         if name in ("status", "doctor", "files missing", "files unused", "images show", "services"):
-            assert TRICK in session.output, (name, session.output)
+            assert TRICK in output, (name, output)
     return found
 
 

@@ -97,8 +97,8 @@ def at_terminal(
         os.close(screen)
 
 
-def on_screen(socket: Path, *words: str, columns: int = 80, encoding: str = "utf-8") -> list[str]:
-    """Run a command in this process, with its output on a terminal. Return the lines, without colours."""
+def on_screen(socket: Path, *words: str, columns: int = 80, encoding: str = "utf-8", term: str = "dumb") -> list[str]:
+    """Run a command in this process, with its output on a terminal. Return the lines. A dumb one has no colours."""
     screen, side = pty.openpty()
     fcntl.ioctl(side, termios.TIOCSWINSZ, struct.pack("HHHH", 24, columns, 0, 0))
 
@@ -110,7 +110,7 @@ def on_screen(socket: Path, *words: str, columns: int = 80, encoding: str = "utf
         os.close(screen)
         return output
 
-    with ThreadPoolExecutor(1) as pool, mock.patch.dict(os.environ, TERM="dumb", COLUMNS=""):
+    with ThreadPoolExecutor(1) as pool, mock.patch.dict(os.environ, TERM=term, COLUMNS="", NO_COLOR=""):
         reading = pool.submit(read)
         with (
             open(side, "w", encoding=encoding) as stream,
