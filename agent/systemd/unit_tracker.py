@@ -205,6 +205,8 @@ class UnitTracker:
             self._on_event(TriggersChanged(triggers))
 
     async def _read_all_units(self, systemd: SystemdProxy) -> None:
+        if self._reloading:
+            await systemd.version()  # It answers after the reload, whose end would otherwise cause a second read.
         self._full_read_due, self._triggers_due, self._changes_during_read = False, False, []
         self._newly_loaded.clear()
         try:
