@@ -52,6 +52,10 @@ class World(Protocol):
         """SIGKILL a unit's main process."""
         ...
 
+    async def finish_start(self) -> None:
+        """Let a slow service become ready."""
+        ...
+
     async def systemctl(self, word: str, unit: str) -> None:
         """Start, stop, enable or disable a unit by hand."""
         ...
@@ -313,6 +317,7 @@ class UnitActionsContract(ManagerFixture):
         starting = asyncio.create_task(running.manager.run_job(JobType.START, "clusterware-t-slow.service", TIMEOUT))
         unit = await running.recorder.state("clusterware-t-slow.service", "activating")
         assert unit.main_pid > 0
+        await world.finish_start()
         assert await starting == "done"
 
     async def test_a_reload_needs_a_unit_that_supports_it(self, running: RunningManager, world: World) -> None:

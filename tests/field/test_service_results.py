@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import signal
 from collections.abc import Iterator
 
 import pytest
@@ -280,24 +279,3 @@ def test_the_agent_runs_all_the_while(head: Head) -> None:
     """None of it was a bug of the agent."""
     assert head.show(UNIT, "NRestarts") == "0"
     assert "Traceback" not in head.journal()
-
-
-@pytest.mark.parametrize("view", ["details", "events"])
-def test_a_script_started_a_new_service_and_the_agent_did_not_show_it(units: UnitFiles, view: str) -> None:
-    """After a daemon-reload the agent reads all units again. A request in that time waits for the result."""
-    for number in range(30):  # They make the read slow.
-        units.add(f"clusterware-other{number}", load=False)
-    name = units.add("clusterware-new", load=False)
-    units.head.signal(signal.SIGSTOP)
-    try:
-        units.head.systemctl("daemon-reload")
-        units.head.systemctl("start", *units.names)
-    finally:
-        units.head.signal(signal.SIGCONT)
-
-    if view == "events":
-        with units.head.events("/head/services/events") as events:
-            rows = next(events)
-    else:
-        rows = [units.head.api("GET", f"/head/service/{name}").data["service"]]
-    assert [row["status"] for row in rows if row["name"] == name] == ["up"]

@@ -9,6 +9,7 @@ import pytest
 
 from tests.support.heads import Head
 from tests.support.heads.head import UNIT, wait_for
+from tests.support.unit_files import unit_files
 
 NAME = "clusterware-subject"
 PATH = f"/etc/systemd/system/{NAME}.service"
@@ -43,8 +44,8 @@ def subject(head: Head) -> Iterator[Head]:
     head.systemctl("start", NAME)
     wait_for(lambda: status(head) == "up", "the table to show it up")
     yield head
-    head.systemctl("unmask", NAME, check=False)
-    head.systemctl("disable", "--now", NAME, check=False)
+    head.systemctl("disable", "--no-reload", NAME, check=False)
+    head.systemctl("stop", NAME, check=False)
     head.path(PATH).unlink(missing_ok=True)
     head.systemctl("daemon-reload")
     head.systemctl("reset-failed", check=False)
@@ -61,7 +62,7 @@ def test_the_list_has_all_services_without_the_helpers(head: Head) -> None:
     assert not [n for n in names if n.startswith("clusterware-worker@.") or n.endswith("@")]
 
 
-def test_the_list_matches_systemd(subject: Head) -> None:
+def test_the_list_matches_systemd_before_and_after_a_kill(subject: Head) -> None:
     found = row(subject)
 
     assert found is not None
@@ -71,8 +72,6 @@ def test_the_list_matches_systemd(subject: Head) -> None:
     assert found["enabled"] == "disabled"
     assert str(found["pid"]) == subject.show(NAME, "MainPID")
 
-
-def test_a_killed_service_is_down(subject: Head) -> None:
     subject.systemctl("kill", "--signal=KILL", NAME)
 
     wait_for(lambda: status(subject) == "down", "the table to show it down")
@@ -90,26 +89,19 @@ def test_a_masked_service_stays_in_the_list(subject: Head) -> None:
     assert act(subject, "start", NAME).status == 502
 
 
-def test_a_removed_service_leaves_the_list(subject: Head) -> None:
-    subject.systemctl("stop", NAME)
-    subject.path(PATH).unlink()
-    subject.systemctl("daemon-reload")
-
-    wait_for(lambda: row(subject) is None, "the table to forget it")
-
-
-def test_an_edited_unit_shows_after_the_reload(subject: Head) -> None:
+def test_the_list_follows_changes_of_the_unit_file_by_hand(subject: Head) -> None:
     subject.write(PATH, TEXT.format(description="Edited"))
     subject.systemctl("daemon-reload")
-
     wait_for(lambda: (row(subject) or {}).get("description") == "Edited", "the table to show the edit")
     assert status(subject) == "up"
 
-
-def test_enabling_by_hand_shows(subject: Head) -> None:
     subject.systemctl("enable", NAME)
-
     wait_for(lambda: (row(subject) or {}).get("enabled") == "enabled", "the table to show it enabled")
+
+    subject.systemctl("disable", "--now", "--no-reload", NAME)
+    subject.path(PATH).unlink()
+    subject.systemctl("daemon-reload")
+    wait_for(lambda: row(subject) is None, "the table to forget it")
 
 
 def test_all_six_actions_work(subject: Head) -> None:
@@ -210,14 +202,11 @@ def test_a_failed_service_is_restarted(fresh: Callable[[], Head]) -> None:
     assert one.systemctl("is-active", NAME, check=False) == "inactive", "what an operator stopped stays stopped"
 
 
-def test_one_request_acts_on_many_services(fresh: Callable[[], Head]) -> None:
-    one = fresh()
-    names = [f"clusterware-m{number}" for number in range(40)]
-    for name in names:
-        one.write(f"/etc/systemd/system/{name}.service", TEXT.format(description="One of many"))
-    one.systemctl("daemon-reload")
-    one.start_agent()
+def test_one_request_acts_on_many_services(head: Head) -> None:
+    with unit_files(head) as units:
+        names = [units.add(f"clusterware-m{number}", load=False) for number in range(40)]
+        head.systemctl("daemon-reload")
 
-    assert act(one, "start,restart", *names).status == 200
-    rows = {r["name"]: r for r in one.api("GET", "/head/services").data}
+        assert act(head, "start,restart", *names).status == 200
+        rows = {r["name"]: r for r in head.api("GET", "/head/services").data}
     assert all(rows[name]["status"] == "up" and rows[name]["pid"] for name in names)

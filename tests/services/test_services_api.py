@@ -20,6 +20,7 @@ from agent.services.unit_table import DISCONNECT_GRACE
 from agent.services.wire import Service
 from agent.systemd.unit_manager import SystemdUnitManager
 from tests.support.clock import StillClock
+from tests.support.events import events, next_of
 from tests.support.fake_systemd import FakeSystemd
 from tests.support.http import client, served
 from tests.support.logs import log_lines
@@ -152,14 +153,27 @@ async def test_the_list_needs_no_call_to_systemd(setting: Setting) -> None:
     assert len(setting.systemd.calls) < asked + 20  # it may still look at a unit that was just loaded
 
 
-async def test_the_list_waits_while_the_units_are_read_after_a_reload(setting: Setting) -> None:
-    for number in range(50):
-        setting.systemd.install(f"clusterware-new{number}.service", Spec())
+@pytest.mark.parametrize("view", ["list", "details", "events"])
+async def test_a_script_started_a_new_service_and_the_agent_did_not_show_it(setting: Setting, view: str) -> None:
+    """After a daemon-reload the agent reads all units again. A request in that time waits for the result."""
     reading = asyncio.Event()
     setting.systemd.next["ListUnitFilesByPatterns"] = reading.set
+    setting.systemd.delay = 0.02  # The read makes more calls in a row than a request, so it ends later.
+    setting.systemd.install("clusterware-new.service", Spec())
     setting.systemd.reload()
+    await setting.systemd.ended(setting.systemd.start("clusterware-new.service"))
     await reading.wait()
-    assert "clusterware-new49" in await setting.table()
+
+    if view == "list":
+        shown = list((await setting.table()).values())
+    elif view == "details":
+        async with setting.session.get("/head/service/clusterware-new") as answer:
+            shown = [(await answer.json())["data"]["service"]]
+    else:
+        async with setting.session.get(f"{PATH}/events") as answer:
+            shown = (await next_of(events(answer))).data
+
+    assert [row["status"] for row in shown if row["name"] == "clusterware-new"] == ["up"]
 
 
 async def test_actions_run_in_order_with_one_result_each(setting: Setting) -> None:
@@ -288,13 +302,12 @@ async def test_requests_for_the_same_service_run_one_by_one(setting: Setting) ->
     setting.systemd.install("clusterware-slow.service", Spec(Behaviour.SLOW))
     setting.systemd.reload()
     await setting.shows("clusterware-slow")
-    answers = await asyncio.gather(
-        *(
-            setting.act("restart", *names)
-            for names in [("clusterware-slow", "httpd"), ("httpd", "clusterware-slow")] * 3
-        )
-    )
-    assert [status for status, _ in answers] == [200] * 6
+    orders = [("clusterware-slow", "httpd"), ("httpd", "clusterware-slow")] * 3
+    asking = asyncio.gather(*(setting.act("restart", *names) for names in orders))
+    await setting.shows("clusterware-slow", active_state="activating")
+    await setting.settled()
+    setting.systemd.may_finish_start.set()
+    assert [status for status, _ in await asking] == [200] * 6
     assert setting.systemd.calls.count("RestartUnit") == 12
 
 
@@ -305,6 +318,8 @@ async def test_actions_continue_when_the_client_disconnects(setting: Setting) ->
     asking = asyncio.create_task(setting.act("start,enable", "clusterware-slow"))
     await setting.shows("clusterware-slow", active_state="activating")
     asking.cancel()
+    await setting.settled()
+    setting.systemd.may_finish_start.set()
     await setting.shows("clusterware-slow", active_state="active", enabled="enabled")
 
 

@@ -22,8 +22,6 @@ MANAGER = f"{NAME}.Manager"
 PROPERTIES = "org.freedesktop.DBus.Properties"
 HELPER = re.compile(r"clusterware-head-agent-(enable|disable)@(.+)\.service")
 
-DELAY = 0.2
-"""Duration of a slow start in seconds."""
 KILL_AFTER = 1.0
 """Seconds until systemd kills a service that does not stop."""
 
@@ -51,6 +49,8 @@ class FakeSystemd:
         """If true, JobRemoved signals are lost."""
         self.delay = 0.0
         """Seconds by which each call is late."""
+        self.may_finish_start = asyncio.Event()
+        """A slow service stays activating until this is set."""
         self._held: list[Message] | None = None
         self.calls: list[str] = []
         """The methods that were called, in order."""
@@ -370,7 +370,7 @@ class FakeSystemd:
         if unit.spec.behaviour is Behaviour.SLOW:
             unit.enter("activating", "start")
             self._changed(unit)
-            await asyncio.sleep(DELAY)
+            await self.may_finish_start.wait()
         unit.enter("active", "running")
         self._changed(unit)
         if unit.spec.behaviour is Behaviour.CRASHING:

@@ -35,7 +35,7 @@ class UnitFiles:
 
     def run(self, name: str, service: str = SLEEP, unit: str = "", install: str = INSTALL) -> str:
         """Write a unit file, enable and start it."""
-        self.add(name, service, unit, install)
+        self.add(name, service, unit, install, load=False)  # `enable` reloads.
         self.head.systemctl("enable", "--now", name)
         return name
 
@@ -118,7 +118,7 @@ def unit_files(head: Head) -> Iterator[UnitFiles]:
     yield files
     names = " ".join(map(shlex.quote, files.names)) or "none.service"
     script = (
-        f"systemctl disable --quiet {names}; systemctl kill --signal=KILL {names}; systemctl stop {names}; "
+        f"systemctl disable --quiet --no-reload {names}; systemctl kill --signal=KILL {names}; systemctl stop {names}; "
         f"cd {UNITS} && rm -rf {names}; for n in {names}; do rm -rf $n.d; done; "
         "systemctl daemon-reload; systemctl reset-failed"
     )

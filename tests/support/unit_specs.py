@@ -5,6 +5,9 @@ from __future__ import annotations
 from dataclasses import dataclass
 from enum import StrEnum
 
+MAY_FINISH_START = "/run/may-finish-start"
+"""The file for which a slow service waits on a real systemd."""
+
 
 class Behaviour(StrEnum):
     """The behaviour of a service."""
@@ -12,7 +15,7 @@ class Behaviour(StrEnum):
     STEADY = "steady"
     """Runs until systemd stops it."""
     SLOW = "slow"
-    """Needs some time to start."""
+    """Starts until the test lets it finish."""
     CRASHING = "crashing"
     """Fails at once. systemd gives up after the third start."""
     SULKING = "sulking"
@@ -51,7 +54,8 @@ _SERVICE = {
     Behaviour.SLOW: [
         "Type=notify",
         "NotifyAccess=all",
-        f'ExecStart=/bin/sh -c "sleep 0.5; systemd-notify --ready; {_LOOP}"',
+        f'ExecStart=/bin/sh -c "until rm {MAY_FINISH_START}; do sleep 0.05; done; systemd-notify --ready; {_LOOP}"',
+        "StandardError=null",
     ],
     Behaviour.CRASHING: ["ExecStart=/bin/false", "Restart=on-failure", "RestartSec=10ms"],
     Behaviour.SULKING: [

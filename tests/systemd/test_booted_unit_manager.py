@@ -11,7 +11,7 @@ from agent.systemd.unit_manager import SystemdUnitManager
 from tests.contracts.unit_details import UnitDetailsContract
 from tests.contracts.unit_manager import UnitActionsContract, UnitTableContract
 from tests.support.heads import Head, Heads
-from tests.support.unit_specs import Spec
+from tests.support.unit_specs import MAY_FINISH_START, Spec
 
 UNITS = "/etc/systemd/system"
 
@@ -40,6 +40,9 @@ class RealWorld:
     async def kill(self, unit: str) -> None:
         await self._run("systemctl", "kill", "--signal=KILL", "--kill-who=main", unit)
 
+    async def finish_start(self) -> None:
+        self._head.write(MAY_FINISH_START, "")
+
     async def systemctl(self, word: str, unit: str) -> None:
         await self._run("systemctl", word, unit)
 
@@ -54,11 +57,11 @@ class RealWorld:
 
     async def clean(self) -> None:
         """Leave nothing of the test."""
-        for pattern in ("clusterware-t-*", "foreign-t", "primary-t"):
-            await self._run("systemctl", "kill", "--signal=KILL", f"{pattern}.service", check=False)
-            await self._run("systemctl", "stop", f"{pattern}.service", check=False)
+        patterns = ("clusterware-t-*.service", "foreign-t*.service", "primary-t*.service")
+        await self._run("systemctl", "kill", "--signal=KILL", *patterns, check=False)
+        await self._run("systemctl", "stop", *patterns, check=False)
         for unit in self._installed:
-            await self._run("systemctl", "disable", unit, check=False)
+            await self._run("systemctl", "disable", "--no-reload", unit, check=False)
             self._head.path(f"{UNITS}/{unit}").unlink(missing_ok=True)
         await self.reload()
         await self._run("systemctl", "reset-failed")

@@ -49,6 +49,9 @@ class FakeWorld:
     async def kill(self, unit: str) -> None:
         self.systemd.kill(unit)
 
+    async def finish_start(self) -> None:
+        self.systemd.may_finish_start.set()
+
     async def systemctl(self, word: str, unit: str) -> None:
         match word:
             case "start":
