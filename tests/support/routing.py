@@ -16,11 +16,13 @@ class Routing:
     def __init__(self, routes: Sequence[Route]) -> None:
         self._router = web.UrlDispatcher()
         self._routes = add_routes(self._router, routes, _answer)
+        self._request = make_mocked_request("GET", "/")
+        """To make one takes 4 ms, and every checked response needs one."""
 
     def find(self, method: str, path: str) -> tuple[Route, dict[str, str]]:
         """The route, and the parts of the path that it names. Raises NotFound, MethodNotAllowed."""
         try:
-            self._router.resolve(make_mocked_request(method, path)).send(None)  # It never waits.
+            self._router.resolve(self._request.clone(method=method, rel_url=path)).send(None)  # It never waits.
         except StopIteration as end:
             found: web.UrlMappingMatchInfo = end.value
             return find_route(found, self._routes), dict(found)
