@@ -37,8 +37,8 @@ class Network:
         return self._talks[-1]
 
     def with_token(self, permissions: str) -> TlsClient:
-        words = ("--lifespan", "1h", "--subject", "alice", "--permissions", permissions)
-        return self.talk(token=self.head.run("cw-headctl", "token", *words).stdout.strip())
+        request = {"lifespan": "1h", "subject": "alice", "permissions": permissions.split(",")}
+        return self.talk(token=self.head.api("POST", "/head/token", request).data["token"])
 
     def register(self, **fields: Any) -> Any:
         answer = self.head.api("POST", "/heads", {"uid": PEER, "ssh_public": ssh.pair("ed25519").public, **fields})
@@ -197,8 +197,9 @@ def test_each_operation_takes_the_permission_that_it_names_and_no_other(network:
                     continue  # It has no end.
                 expected = (422,) if (method, path) == ("DELETE", "/heads/down") else (200, 400, 404)
                 assert every.ask(method, path, "[]").status in expected, (method, path)
-            elif operation["x-access"] != "public" and operation["x-access"] != "token":
-                assert every.ask(method, path, "[]").status == 403, (method, path)
+    for method, path, operation in described:
+        if operation["x-access"] not in ("public", "token"):
+            assert every.ask(method, path, "[]").status == 403, (method, path)
 
 
 def test_a_token_ends_with_the_key_that_made_it(network: Network) -> None:

@@ -14,7 +14,8 @@ from uuid import uuid4
 CHECKOUT = Path(__file__).parents[3]
 
 _CACHE = CHECKOUT / "build/installed-for-heads"
-_SOURCES = ("Makefile", "SECURITY.md", "agent", "build/lib/installed", "docs", "etc", "packaging", "systemd")
+_LIBRARIES = os.environ.get("libraries", "build/lib")  # noqa: SIM112  A variable of the Makefile, which `make run` sets.
+_SOURCES = ("Makefile", "SECURITY.md", "agent", f"{_LIBRARIES}/installed", "docs", "etc", "packaging", "systemd")
 """The files and directories that `make install` reads."""
 
 _HIDDEN = (
