@@ -28,7 +28,7 @@ def head(heads: Heads) -> Iterator[Head]:
 )
 def test_everything_was_well_while_a_service_was_restarted_for_ever(units: UnitFiles, service: str) -> None:
     """systemd never gives up on it, so it is never failed: the number of restarts tells."""
-    units.add("clusterware-x", service, NO_LIMIT)
+    units.add("clusterware-x", service, NO_LIMIT, load=False)
     units.head.systemctl("enable", "clusterware-x")
     units.head.systemctl("start", "--no-block", "clusterware-x")
     wait_for(lambda: int(units.head.show("clusterware-x", "NRestarts")) >= 3, "three restarts")
@@ -102,7 +102,7 @@ def test_a_restart_ran_with_the_old_settings_and_said_done(units: UnitFiles) -> 
 )
 def test_a_service_was_stopped_and_came_back(units: UnitFiles, suffix: str, text: str) -> None:
     """Its socket or timer starts it again: `systemctl stop` names it, and so does the agent."""
-    units.add("clusterware-x")
+    units.add("clusterware-x", load=False)
     units.add(f"clusterware-x.{suffix}", text, install="")
     units.head.systemctl("start", f"clusterware-x.{suffix}")
     units.head.systemctl("start", "clusterware-x")
@@ -142,7 +142,7 @@ def test_the_advice_for_a_runtime_mask_did_nothing(units: UnitFiles) -> None:
 
 def test_a_service_enabled_until_the_next_boot_could_not_be_disabled(units: UnitFiles) -> None:
     """`systemctl disable` leaves runtime links in place: the command that removes them is told."""
-    units.add("clusterware-x")
+    units.add("clusterware-x", load=False)
     units.head.systemctl("enable", "--runtime", "clusterware-x")
 
     entry = units.result("disable", "clusterware-x")
@@ -157,7 +157,7 @@ def test_a_service_enabled_until_the_next_boot_could_not_be_disabled(units: Unit
 )
 def test_enable_made_a_new_link_and_said_that_nothing_changed(units: UnitFiles, line: str) -> None:
     """ansible/ansible#16912."""
-    units.add("clusterware-y")
+    units.add("clusterware-y", load=False)
     units.run("clusterware-x")
     units.add("clusterware-x", install=f"{INSTALL}\n{line}\n")
 
@@ -168,7 +168,7 @@ def test_enable_made_a_new_link_and_said_that_nothing_changed(units: UnitFiles, 
 
 
 def test_enable_could_not_make_an_alias_and_said_done(units: UnitFiles) -> None:
-    units.add("clusterware-y")
+    units.add("clusterware-y", load=False)
     units.add("clusterware-x", install=f"{INSTALL}\nAlias=clusterware-y.service\n")
 
     entry = units.result("enable", "clusterware-x")
@@ -197,7 +197,7 @@ def test_disable_left_a_masked_service_enabled_and_said_done(units: UnitFiles, m
 
 def test_disable_left_the_socket_enabled_until_the_next_boot_and_said_done(units: UnitFiles) -> None:
     units.add("clusterware-x.socket", "[Socket]\nListenStream=/run/x", install="[Install]\nWantedBy=sockets.target")
-    units.add("clusterware-x", install="[Install]\nAlso=clusterware-x.socket\n")
+    units.add("clusterware-x", install="[Install]\nAlso=clusterware-x.socket\n", load=False)
     units.head.systemctl("enable", "--runtime", "clusterware-x")
 
     entry = units.result("disable", "clusterware-x")
@@ -224,7 +224,7 @@ def test_a_disabled_service_still_started_at_boot(units: UnitFiles) -> None:
 def test_a_pasted_command_named_another_service(units: UnitFiles) -> None:
     r"""A shell turns an unquoted `a\x2db` into `ax2db`."""
     name = r"clusterware-a\x2db"
-    units.add(name, "ExecStart=/bin/false")
+    units.add(name, "ExecStart=/bin/false", load=False)
     units.head.systemctl("enable", name)
     units.head.systemctl("start", name, check=False)
     wait_for(lambda: units.state(name) == "failed", "it to fail")
@@ -237,7 +237,7 @@ def test_a_pasted_command_named_another_service(units: UnitFiles) -> None:
 def test_a_service_that_waits_for_its_start_was_down(units: UnitFiles) -> None:
     """At boot a start can be queued for minutes, behind a network or a disk."""
     units.add("clusterware-slow", "Type=oneshot\nExecStart=/bin/sleep infinity\nTimeoutStartSec=infinity", install="")
-    units.add("clusterware-x", unit="After=clusterware-slow.service")
+    units.add("clusterware-x", unit="After=clusterware-slow.service", load=False)
     units.head.systemctl("enable", "clusterware-x")
     units.head.systemctl("start", "--no-block", "clusterware-slow", "clusterware-x")
 
@@ -266,7 +266,7 @@ def test_a_service_that_died_right_after_its_start_was_done(units: UnitFiles) ->
 
 def test_a_start_was_told_as_failed_without_the_service_that_it_needs(units: UnitFiles) -> None:
     """The reason is in the other service's journal, so the answer names it."""
-    units.add("clusterware-db", "Type=oneshot\nExecStart=/bin/false")
+    units.add("clusterware-db", "Type=oneshot\nExecStart=/bin/false", load=False)
     units.add("clusterware-api", unit="Requires=clusterware-db.service\nAfter=clusterware-db.service")
 
     entry = units.result("start", "clusterware-api")

@@ -43,8 +43,8 @@ def test_the_agent_stopped_the_replacement_of_a_failed_service(units: UnitFiles,
 
 def test_the_agent_stopped_a_service_that_conflicts_with_a_requirement(units: UnitFiles) -> None:
     """The same for what a start pulls in: a requirement of the failed service conflicts with an active one."""
-    units.add("clusterware-old", unit="Conflicts=clusterware-new.service")
-    units.add("clusterware-new")
+    units.add("clusterware-old", unit="Conflicts=clusterware-new.service", load=False)
+    units.add("clusterware-new", load=False)
     units.run("clusterware-web", unit="Wants=clusterware-old.service")
 
     with units.crashed("clusterware-web"):
@@ -82,8 +82,8 @@ def test_a_package_script_ended_the_restarts_of_a_failed_service(units: UnitFile
 def test_after_a_boot_the_database_ran_and_what_needs_it_did_not(heads: Heads, units: UnitFiles, restart: str) -> None:
     """systemd forgets the services that require the database, also if it restarts the database itself."""
     service = f"Type=notify\nNotifyAccess=all\nExecStart=/bin/sh -c '{ONCE.format('db')}'\n{restart}"
-    units.add("clusterware-db", service)
-    units.add("clusterware-api", unit="Requires=clusterware-db.service\nAfter=clusterware-db.service")
+    units.add("clusterware-db", service, load=False)
+    units.add("clusterware-api", unit="Requires=clusterware-db.service\nAfter=clusterware-db.service", load=False)
     units.head.systemctl("enable", "clusterware-db", "clusterware-api")
 
     heads.power_off(units.head)
@@ -139,7 +139,7 @@ def test_a_restart_of_the_agent_lost_the_second_half_of_stop_and_start(units: Un
 @pytest.mark.parametrize("how", ["BindsTo=clusterware-web.service", "StopWhenUnneeded=yes"])
 def test_a_service_stayed_down_because_systemd_had_stopped_its_helper(units: UnitFiles, how: str) -> None:
     """Only what an operator stopped must not be started along with a failed service."""
-    units.add("clusterware-helper", unit=how, install="")
+    units.add("clusterware-helper", unit=how, install="", load=False)
     units.run("clusterware-web", unit="Wants=clusterware-helper.service")
     units.wait_seen_up("clusterware-helper")
 
@@ -189,7 +189,7 @@ def test_a_service_could_not_be_stopped_while_the_agent_restarted_it(units: Unit
 )
 def test_the_agent_repeated_what_must_not_be_repeated(units: UnitFiles, service: str, why: str) -> None:
     """The unit forbids it, or it is a one-shot, whose work may not be safe to do twice."""
-    units.add("clusterware-never", service)
+    units.add("clusterware-never", service, load=False)
     units.head.systemctl("enable", "clusterware-never")
     units.head.systemctl("start", "clusterware-never", check=False)
 

@@ -13,17 +13,24 @@ OURS, OTHER = "clusterware-sample", "other-sample"
 _UNIT = "[Service]\nExecStart=/bin/sleep infinity\nExecReload=/bin/true\n[Install]\nWantedBy=multi-user.target\n"
 
 
-@pytest.fixture
-def sampled(head: Head) -> Iterator[Head]:
+@pytest.fixture(scope="module")
+def installed(head: Head) -> Iterator[Head]:
     for name in (OURS, OTHER):
         head.write(f"/etc/systemd/system/{name}.service", _UNIT)
     head.systemctl("daemon-reload")
-    head.systemctl("start", OURS, OTHER)
     yield head
     head.systemctl("disable", "--now", OURS, OTHER)
     for name in (OURS, OTHER):
         head.path(f"/etc/systemd/system/{name}.service").unlink()
     head.systemctl("daemon-reload")
+
+
+@pytest.fixture
+def sampled(installed: Head) -> Head:
+    """A head on which both services run, and are far from their start limit."""
+    installed.systemctl("reset-failed")
+    installed.systemctl("start", OURS, OTHER)
+    return installed
 
 
 def _as_agent(head: Head, *words: str) -> int:
