@@ -14,9 +14,10 @@ VARIES = "*"
 def finding_lines(tree: Path) -> Iterator[str]:
     """Yield `check | subject | cause` for each call that makes a finding, and `cause WORD` for each in an enum."""
     modules = [ast.parse(path.read_text()) for path in sorted(tree.glob("agent/**/*.py"))]
-    shared = ChainMap(*map(_constants, modules))
-    for module in modules:
-        constants = ChainMap(_constants(module), shared)
+    by_module = {module: _constants(module) for module in modules}
+    shared = dict(ChainMap(*by_module.values()))
+    for module, own in by_module.items():
+        constants = shared | own
         for node in ast.walk(module):
             match node:
                 case ast.Call(func=ast.Name() | ast.IfExp() | ast.Attribute(), args=[check, subject, _, *_]):
