@@ -7,7 +7,6 @@ import os
 import shlex
 import shutil
 import signal
-import socket
 import sys
 from collections.abc import Callable
 from dataclasses import replace
@@ -19,8 +18,17 @@ from agent.base.advice import Command, Message, Text, ctl
 from agent.base.distribution import local_bindings_command
 from agent.base.errors import AgentError
 from agent.config import Config, ConfigError, LiveConfig
-from agent.config.mode import DEV_CONFIG, DEV_LOG, DEV_MARKER, NO_CLUSTER, Mode, SystemdAccess, for_user_units
-from agent.config.system_files import AGENT_UNIT
+from agent.config.mode import (
+    DEV_ADDRESS,
+    DEV_CONFIG,
+    DEV_ETCD_LOG,
+    DEV_LOG,
+    DEV_MARKER,
+    Mode,
+    SystemdAccess,
+    for_user_units,
+)
+from agent.config.system_files import AGENT_UNIT, ETCD_UNIT
 from agent.systemd.bus import IMPORT_ERROR
 from agent.systemd.dev_managers import NO_SYSTEMD, READ_ONLY
 from agent.systemd.unit_tracker import SYSTEM_BUS
@@ -28,7 +36,6 @@ from agent.tls.key_files import CLIENT_CA_FILE
 
 _INHERITED_VARIABLES = ("CREDENTIALS_DIRECTORY", "LISTEN_FDS")
 """With these, the agent would use the base.ini, the SSH key or the sockets of a unit that has started it."""
-_CLUSTER_ROUTES = ("POST /head/join", "POST /heads/join", "POST /database/migrate")
 _SERVICES = {
     SystemdAccess.USER: "those of your own systemd (systemctl --user)",
     SystemdAccess.READ_ONLY: "those of the system, read-only: you have no systemd of your own on D-Bus",
@@ -44,13 +51,13 @@ def run_dev(given: Path | None, run_daemon: RunDaemon) -> int:
         os.environ.pop(name, None)
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     try:
-        with dev_directory.open_directory(given) as directory, _reserve_port() as reserved:
+        with dev_directory.open_directory(given) as directory, dev_directory.reserve_ports(directory) as ports:
             mode = dev_mode(directory, *find_systemd())
             (directory / DEV_MARKER).write_text(f"{mode.systemd}\n")
             (directory / DEV_LOG).write_text("")
             status = os.EX_TEMPFAIL
             while status == os.EX_TEMPFAIL:  # On a head, systemd starts the agent again.
-                live = LiveConfig(dev_directory.configure(directory, reserved.getsockname()[1]), mode)
+                live = LiveConfig(dev_directory.configure(directory, ports), mode)
                 text = format_introduction(live.config, mode, is_temporary=given is None)
                 status = run_daemon(directory / DEV_CONFIG, live, lambda: _show(text))  # noqa: B023
             signal.signal(signal.SIGINT, signal.SIG_IGN)  # A second Ctrl-C must not leave half of the directory.
@@ -74,20 +81,25 @@ def dev_mode(directory: Path, systemd: SystemdAccess, bus_address: str | None) -
             ("static files", *(() if has_services else ("systemd",)), *(("services",) if is_read_only else ()))
         ),
         notes={"services": _describe_services(systemd)},
-        addresses=(dev_directory.ADDRESS,),
-        refused_routes=dict.fromkeys(_CLUSTER_ROUTES, NO_CLUSTER),
-        adapt_command=partial(_adapt_command, systemd),
+        host_name=directory.name,
+        addresses=(DEV_ADDRESS,),
+        runs_etcd_as_child=True,
+        adapt_command=partial(_adapt_command, directory, systemd),
         log_file=directory / DEV_LOG,
     )
 
 
-def _adapt_command(systemd: SystemdAccess, given: Command) -> Command | Message:
-    """This agent is no unit, and its services may be those of the user."""
+def _adapt_command(directory: Path, systemd: SystemdAccess, given: Command) -> Command | Message:
+    """This agent and its etcd are no units, and its services may be those of the user."""
+    if given.words[:3] == ("journalctl", "-u", ETCD_UNIT):
+        return Command(("tail", str(directory / dev_directory.STATE / DEV_ETCD_LOG)))
     if len(given.words) > 2 and given.words[2] in (AGENT_UNIT, f"{AGENT_UNIT}.service"):
         if given.words[:2] == ("systemctl", "reload"):
             return replace(given, words=("kill", "-HUP", str(os.getpid())), root=False)
         if given.words[:2] == ("systemctl", "restart"):
             return Message("stop the agent, and start it again")
+        if given.words[:2] in (("systemctl", "start"), ("systemctl", "status")):
+            return Message("start its agent, if that does not run")
         if given.words[:2] == ("journalctl", "-u"):
             return ctl("logs", *given.words[3:])
     return for_user_units(given) if systemd is SystemdAccess.USER else given
@@ -154,14 +166,6 @@ def _path_command() -> list[str]:
     if not beside.exists() or (found and beside.samefile(found)):
         return []
     return [f'export PATH={shlex.quote(str(beside.parent))}:"$PATH"']
-
-
-def _reserve_port() -> socket.socket:
-    """Bind a free port. Without `listen`, the agent can bind it too, but the kernel gives it to nobody else."""
-    reserved = socket.socket()
-    reserved.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-    reserved.bind((dev_directory.ADDRESS, 0))
-    return reserved
 
 
 def _show(text: str) -> None:

@@ -1,4 +1,4 @@
-"""The directory of `clusterware-head-agent --dev`: its lock, its SSH key, and its configuration."""
+"""The directory of `clusterware-head-agent --dev`: its lock, its SSH key, its ports, and its configuration."""
 
 from __future__ import annotations
 
@@ -7,9 +7,11 @@ import fcntl
 import os
 import shlex
 import shutil
+import socket
 import tempfile
 from collections.abc import Iterator, Mapping
 from pathlib import Path
+from typing import NamedTuple
 from uuid import uuid4
 
 from cryptography.hazmat.primitives.asymmetric import ed25519
@@ -19,18 +21,18 @@ from agent.base.durable_files import write_atomically
 from agent.base.errors import Conflict, Unavailable
 from agent.base.formatting import join_some
 from agent.base.forms import FormError
-from agent.config import Config, ConfigError, load
+from agent.cluster.etcd_settings import SETTINGS_FILE
+from agent.config import Config, ConfigError, ini, load
 from agent.config.editor import set_key
 from agent.config.loader import saved_uid
-from agent.config.mode import DEV_CONFIG, DEV_LOG, DEV_MARKER
+from agent.config.mode import DEV_ADDRESS, DEV_CONFIG, DEV_LOG, DEV_MARKER
 
-ADDRESS = "127.0.0.1"
 SOCKET, STORE, STATE, SSH_KEY = "agent.sock", "store", "state", "ssh_key"
 _OWN_NAMES = frozenset((DEV_MARKER, DEV_CONFIG, DEV_LOG, SOCKET, STORE, STATE, SSH_KEY))
 _DRAFT_NAMES = frozenset(f".{name}.new" for name in _OWN_NAMES)
 """What `write_atomically` leaves if the process is killed."""
 
-_FIRST_CONFIG = """\
+FIRST_CONFIG = """\
 # The configuration of `clusterware-head-agent --dev`. You may change it: SIGHUP reloads it.
 # Each start sets the paths and the addresses again.
 
@@ -49,6 +51,18 @@ patterns = *.service
 [files]
 min_age = 2s
 """
+
+
+class Ports(NamedTuple):
+    """The ports of an agent and of its etcd."""
+
+    api: int
+    etcd_client: int
+    etcd_peer: int
+
+
+_PORT_KEYS = (("api", "listen"), ("etcd", "client_port"), ("etcd", "peer_port"))
+"""The section and the key for each of `Ports`."""
 
 
 @contextlib.contextmanager
@@ -79,36 +93,68 @@ def open_directory(given: Path | None) -> Iterator[Path]:
         yield directory
 
 
-def configure(directory: Path, port: int) -> Config:
+@contextlib.contextmanager
+def reserve_ports(directory: Path) -> Iterator[Ports]:
+    """Hold the ports of the last start, or free ones. Raises Conflict if a member of a cluster cannot have its own.
+
+    Without `listen`, the agent and its etcd can bind them too, but the kernel gives them to nobody else.
+    """
+    entries = ini.scan(ini.split_lines(_read_config(directory)), ())
+    saved = {(entry.section, entry.key): ini.clean_value(entry.value).rpartition(":")[2] for entry in entries}
+    with contextlib.ExitStack() as stack:
+        ports = []
+        for key in _PORT_KEYS:
+            reserved = stack.enter_context(socket.socket())
+            reserved.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+            try:
+                reserved.bind((DEV_ADDRESS, int(saved.get(key, 0))))
+            except (OSError, ValueError, OverflowError) as err:
+                if (directory / STATE / SETTINGS_FILE).exists():
+                    raise Conflict(
+                        f"cannot use port {saved.get(key)}, which this head has in its cluster: {err}. Stop the "
+                        f"program that has it, or set another [{key[0]}] {key[1]} in {directory / DEV_CONFIG}"
+                    ) from err
+                reserved.bind((DEV_ADDRESS, 0))
+            ports.append(reserved.getsockname()[1])
+        yield Ports(*ports)
+
+
+def configure(directory: Path, ports: Ports) -> Config:
     """Write the SSH key and the configuration, and return it. Raises ConfigError, Unavailable."""
     if not (directory / SSH_KEY).exists():
         key = ed25519.Ed25519PrivateKey.generate()
         write_atomically(directory / SSH_KEY, key.private_bytes(Encoding.PEM, PrivateFormat.OpenSSH, NoEncryption()))
     path = directory / DEV_CONFIG
-    try:
-        text = path.read_text("utf-8-sig", "replace") if path.exists() else _first_config(directory)
-    except OSError as err:
-        raise ConfigError(f"{path}: cannot be read: {err.strerror}") from err
-    text = _set_keys(text, _fixed_keys(directory, port))
+    text = _set_keys(_read_config(directory), _fixed_keys(directory, ports))
+    if etcd := shutil.which("etcd"):
+        text = set_key(text, "etcd", "binary", os.path.abspath(etcd))
     config = load(path, {}, text)
     write_atomically(path, text.encode())
     return config
 
 
-def _first_config(directory: Path) -> str:
-    return _FIRST_CONFIG.format(uid=saved_uid(directory / STATE) or uuid4().hex)
+def _read_config(directory: Path) -> str:
+    path = directory / DEV_CONFIG
+    try:
+        if not path.exists():
+            return FIRST_CONFIG.format(uid=saved_uid(directory / STATE) or uuid4().hex)
+        return path.read_text("utf-8-sig", "replace")
+    except OSError as err:
+        raise ConfigError(f"{path}: cannot be read: {err.strerror}") from err
 
 
-def _fixed_keys(directory: Path, port: int) -> dict[tuple[str, str], object]:
+def _fixed_keys(directory: Path, ports: Ports) -> dict[tuple[str, str], object]:
     """Return the values that keep the agent in its directory and on this machine, by section and key."""
     return {
         ("head", "base_ini"): "/nonexistent",
-        ("api", "listen"): f"{ADDRESS}:{port}",
-        ("api", "url"): f"https://{ADDRESS}:{port}",
+        ("api", "listen"): f"{DEV_ADDRESS}:{ports.api}",
+        ("api", "url"): f"https://{DEV_ADDRESS}:{ports.api}",
         ("api", "names"): "localhost",
         ("api", "socket"): directory / SOCKET,
         ("auth", "ssh_key"): directory / SSH_KEY,
         ("files", "root"): directory / STORE,
+        ("etcd", "client_port"): ports.etcd_client,
+        ("etcd", "peer_port"): ports.etcd_peer,
         ("etcd", "endpoints"): "",
         ("state", "directory"): directory / STATE,
     }
@@ -123,7 +169,7 @@ def _set_keys(text: str, values: Mapping[tuple[str, str], object]) -> str:
 def _check_name(directory: Path) -> None:
     """Raise Conflict if the configuration cannot have the path, or would read it as another one."""
     with contextlib.suppress(ConfigError, FormError):
-        text = _set_keys(_FIRST_CONFIG.format(uid="0" * 32), _fixed_keys(directory, 1))
+        text = _set_keys(FIRST_CONFIG.format(uid="0" * 32), _fixed_keys(directory, Ports(1, 2, 3)))
         if load(directory / DEV_CONFIG, {}, text).files.root == directory / STORE:
             return
     raise Conflict(f"cannot use {str(directory)!r}: a configuration file cannot have this path. Use a simpler name")

@@ -6,14 +6,17 @@ request, at any head of the cluster, until it gets an answer.
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from datetime import datetime
 from typing import Annotated, Any
+from urllib.parse import urlsplit
 
 from msgspec import Meta, Struct
 
 from agent.base.advice import Message, command
 from agent.base.errors import Conflict
 from agent.base.formatting import rfc3339
+from agent.config.mode import DEV_ADDRESS
 from agent.heartbeat.message import PROTOCOL
 from agent.web.token_claims import LEEWAY
 
@@ -89,6 +92,24 @@ def check_protocol(protocol: int, version: str, own_version: str) -> None:
         f"(protocol {PROTOCOL}), which cannot work together: upgrade {older} first",
         code="version",
     )
+
+
+def check_same_kind(joining_head: Mapping[str, Any], cluster_head: Mapping[str, Any]) -> None:
+    """Raise Conflict if only one of two records is that of an agent with --dev.
+
+    Any user can run such an agent, and other machines cannot reach it.
+    """
+    if _is_dev_agent(joining_head) == _is_dev_agent(cluster_head):
+        return
+    which = "the joining head" if _is_dev_agent(joining_head) else "the cluster"
+    raise Conflict(
+        f"only {which} runs with --dev, on a loopback address. Such agents join only each other", code="unsupported"
+    )
+
+
+def _is_dev_agent(record: Mapping[str, Any]) -> bool:
+    """Its URL has a loopback address, and it has no other address."""
+    return not record.get("addresses") and urlsplit(record.get("url") or "").hostname == DEV_ADDRESS
 
 
 def check_clocks(joining_head: datetime, cluster: datetime) -> None:

@@ -13,7 +13,7 @@ from agent.base.advice import Message, ctl, head
 from agent.base.environment import Clock
 from agent.base.errors import AgentError, Conflict, Forbidden, NotFound, PreconditionFailed
 from agent.base.formatting import rfc3339
-from agent.cluster.join_protocol import JoinRequest, JoinResponse, check_clocks, check_protocol
+from agent.cluster.join_protocol import JoinRequest, JoinResponse, check_clocks, check_protocol, check_same_kind
 from agent.images import compat
 from agent.peers import audit_log
 from agent.peers.head_record import HEADS
@@ -85,6 +85,7 @@ class JoinServer:
         check_clocks(request.time, self._clock.now())
         await compat.check_join(self._store, request.version)
         fields = _record_fields(request)
+        check_same_kind(fields, cluster.heads[self._registry.self_uid])
         await self._check_url(request)
         record = await retry_on_stale_revision(lambda: self._write_record(request, fields, claims))
         if record is not None:

@@ -19,6 +19,7 @@ from agent.base.disks import STATE_DISK
 from agent.base.environment import Clock
 from agent.base.errors import AgentError, Unavailable
 from agent.cluster.bolt_file import read_applied_index
+from agent.cluster.etcd_child import kill_etcd, spawn_etcd
 from agent.cluster.etcd_settings import MAX_REQUEST_BYTES, MAX_TXN_OPS, QUOTA_BYTES
 from agent.cluster.raft_log import copy_without_applied, files_since_snapshot
 from agent.records.etcd.client import RETRY_DELAY, EtcdClient
@@ -102,10 +103,8 @@ async def _open_copy(
             stack.callback(os.close, directory)
             with await STATE_DISK.run((scratch / _LOG_FILE).open, "wb") as log:
                 options = (f"--{name}={value}" for name, value in _OPTIONS.items())
-                process = await asyncio.create_subprocess_exec(
-                    binary, *options, cwd=scratch, env=_ENVIRONMENT, stdout=log, stderr=log
-                )
-            stack.push_async_callback(_kill, process)
+                process = await spawn_etcd(binary, *options, directory=scratch, log=log, env=_ENVIRONMENT)
+            stack.push_async_callback(kill_etcd, process)
             with contextlib.suppress(ProcessLookupError):
                 resource.prlimit(process.pid, resource.RLIMIT_DATA, (MAX_MEMORY, MAX_MEMORY))
         except OSError as err:
@@ -160,9 +159,3 @@ def _read_last_words(log: Path) -> str:
         if found := re.search(r'(?m)(?:^panic: |^fatal error: |"fatal".*"error":")([^"\n]{1,200})', file.read(2**16)):
             return f": {found[1]}"
     return ""
-
-
-async def _kill(process: asyncio.subprocess.Process) -> None:
-    with contextlib.suppress(ProcessLookupError):
-        process.kill()
-    await process.wait()

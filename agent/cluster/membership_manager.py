@@ -24,7 +24,7 @@ from agent.base.formatting import rfc3339
 from agent.cluster.database_manager import DatabaseManager
 from agent.cluster.directories import JoinAttempt, Membership, MembershipDirectories, MembershipDirectory
 from agent.cluster.join_client import JoinClient, JoinParameters, make_join_request
-from agent.cluster.join_protocol import JoinResponse
+from agent.cluster.join_protocol import JoinResponse, check_same_kind
 from agent.cluster.preconditions import MembershipChecks
 from agent.cluster.step_log import StepLog
 from agent.cluster.wire import JoinResult, LeaveResult, MigrationResult, RecoveryPlan, RecoveryResult, Step
@@ -184,6 +184,7 @@ class MembershipManager:
                     code="no-record",
                 )
             request = make_join_request(own, uid, self._clock.now(), witness=parameters.witness)
+            check_same_kind(msgspec.to_builtins(request), cluster.heads.get(info.uid, {}))
             if cluster.heads.get(uid, {}).get("key_sha256") == own.key_sha256:
                 # For the cluster, the request of a copy looks like a repeated request.
                 await self._check_not_copy(msgspec.convert(cluster.heads[uid], Head))

@@ -16,6 +16,7 @@ from agent.cluster.clone_guard import CloneGuard
 from agent.cluster.database_manager import DatabaseManager
 from agent.cluster.directories import Membership, MembershipDirectories, MembershipDirectory
 from agent.cluster.etcd_certificates import PeerTlsFiles
+from agent.cluster.etcd_child import EtcdChild
 from agent.cluster.etcd_unit import EtcdUnit
 from agent.cluster.member_supervisor import MemberSupervisor
 from agent.config import Config, ConfigError
@@ -47,6 +48,9 @@ async def open_membership(
     state, members = config.state.directory, lambda: registry.members
     memberships = MembershipDirectories(state)
     directory, membership = await _read_membership(memberships, state, is_disk_full=certificate.renewer is None)
+    if runtime.live.mode.runs_etcd_as_child:
+        units = EtcdChild(state, config.etcd.binary)
+        runtime.stack.push_async_callback(units.stop)
     unit, peer_files = EtcdUnit(state, units, config.etcd.binary), PeerTlsFiles(state)
     tls = _site_tls(config, membership) if config.etcd.endpoints else HeadsTlsProvider(identity, members, clock.now)
     client = None

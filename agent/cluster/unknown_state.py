@@ -16,7 +16,7 @@ _WITHOUT_RECORDS = (
     *("holders.json", "checksums.json", "replaced-files.json"),
     *("unused-images.json", "download-dates.json", "pruned"),
     *("*.key", "*.pem", "*.crl", "issued"),
-    *("etcd.yaml", "etcd.data", "etcd.begins", "etcd.needs-reload"),
+    *("etcd.yaml", "etcd.data", "etcd.begins", "etcd.needs-reload", "etcd.log"),
     *("current", "memberships"),
 )
 """The entries of the state directory that need no database. The database itself refuses to start beside backups."""

@@ -10,9 +10,11 @@ from pathlib import Path
 from agent.base.advice import Command, Message, Text
 from agent.base.names import DEV_MARKER as DEV_MARKER
 
+DEV_ADDRESS = "127.0.0.1"
 DEV_CONFIG = "head-agent.ini"
 DEV_LOG = "agent.log"
-NO_CLUSTER = "an agent with --dev joins no cluster and forms none. To try one, run as root: make run HEADS=3"
+DEV_ETCD_LOG = "etcd.log"
+"""In the state directory."""
 
 
 class SystemdAccess(StrEnum):
@@ -42,10 +44,12 @@ class Mode:
     """What this agent does not have, by the `check` of its findings. Neither the doctor nor GET /readyz misses it."""
     notes: Mapping[str, Text] = field(default_factory=dict)
     """Findings of level `ok` that the doctor adds, by `check`."""
+    host_name: str = ""
+    """The name of this head, in place of the machine's."""
     addresses: tuple[str, ...] = ()
     """The addresses of this head, in place of the machine's."""
-    refused_routes: Mapping[str, str] = field(default_factory=dict)
-    """The reason for each refusal, by method and path."""
+    runs_etcd_as_child: bool = False
+    """This head's etcd member is a child process of the agent, and not a unit."""
     adapt_command: Callable[[Command], Command | Message] | None = None
     """Returns what works here in the place of a command that only works on a head."""
     log_file: Path | None = None

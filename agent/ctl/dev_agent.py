@@ -9,7 +9,7 @@ from pathlib import Path
 
 from agent.base.advice import Command, Message, ctl
 from agent.config import ConfigError, load
-from agent.config.mode import DEV_CONFIG, DEV_MARKER, NO_CLUSTER, SystemdAccess, for_user_units
+from agent.config.mode import DEV_CONFIG, DEV_MARKER, SystemdAccess, for_user_units
 from agent.ctl.dev_logs import show_logs
 from agent.ctl.host.applied_config import format_warnings
 from agent.ctl.parser import DEFAULT_CONFIG
@@ -18,7 +18,7 @@ from agent.ctl.result import CliError, CommandResult
 
 def adapt_arguments(arguments: Namespace, directory: Path) -> None:
     """Change the arguments for the agent of that directory. Raises CliError for a refused command."""
-    command = "token --join" if getattr(arguments, "join", False) else arguments.command
+    command = arguments.command
     if reason := _REFUSED.get(command):
         raise CliError(Message("cannot run `{}`: {}", command, reason))
     arguments.dev_directory = directory
@@ -61,8 +61,5 @@ _REFUSED = {
         "an agent with --dev has no units and no polkit rule. To see what makes it use a changed configuration: {}",
         ctl("status"),
     ),
-    "join": NO_CLUSTER,
-    "database migrate": NO_CLUSTER,
-    "token --join": NO_CLUSTER,
 }
 _REPLACED = {"logs": show_logs, "config": _check_config, "config check": _check_config}

@@ -48,6 +48,7 @@ class CertificateService:
         self._files = files
         self._clock = clock
         self._ssh_key_path = ssh_key_path
+        self._host_name = live.mode.host_name
         self._callbacks: list[Callable[[HeadIdentity], Awaitable[None]]] = []
         try:
             self.renewer = CertificateRenewer(files, files.load_or_issue(clock.now()), clock, loops, self._on_change)
@@ -85,17 +86,18 @@ class CertificateService:
 
     async def _publish(self, registry: HeadRegistry, identity: HeadIdentity) -> None:
         signing_key = await SYSTEM_DISK.run(load_signing_key, self._ssh_key_path)
+        host_name = self._host_name or socket.gethostname()
         await registry.publish_own_head(
             Head(
                 ssh_public=signing_key.ssh_public,
-                description=socket.gethostname(),
+                description=host_name,
                 ca_pem=identity.ca_pem,
                 # With --dev, the certificate has a loopback address. Every machine has that, so it identifies no head.
                 addresses=tuple(one for one in identity.addresses if not ipaddress.ip_address(one).is_loopback),
                 key_sha256=identity.key_sha256,
                 url=identity.url,
                 version=__version__,
-                host_name=socket.gethostname(),
+                host_name=host_name,
             )
         )
 

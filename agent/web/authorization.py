@@ -16,7 +16,7 @@ from msgspec.structs import replace
 
 from agent.base.advice import Message, ctl
 from agent.base.environment import Clock
-from agent.base.errors import Conflict, Forbidden, Unauthorized, Unavailable
+from agent.base.errors import Forbidden, Unauthorized, Unavailable
 from agent.config import LiveConfig
 from agent.tls.cluster_members import ClusterMembers
 from agent.tls.peer_authentication import (
@@ -83,8 +83,6 @@ class Authorizer:
         connection = self._connection_identity(request)
         if connection is None:
             raise Forbidden("the connection is closed", code="closed")
-        if reason := self._live.mode.refused_routes.get(f"{route.method} {route.path}"):
-            raise Conflict(reason, code="unsupported")
         return partial(self._authorize, route, request.headers.getall("Authorization", []), connection)
 
     def _authorize(self, route: Route, credentials: Sequence[str], connection: _ConnectionIdentity) -> Caller:

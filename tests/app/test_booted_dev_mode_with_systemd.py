@@ -25,7 +25,7 @@ UID = 4321
 @pytest.fixture(scope="module")
 def machine():
     with Heads() as heads:
-        head = heads.boot("machine")
+        head = heads.boot("machine", state_size="1G")
         head.run("useradd", "--create-home", f"--uid={UID}", "ann")
         yield head
 
@@ -147,3 +147,16 @@ def test_a_file_on_overlayfs_is_unused_after_two_seconds(machine):
         session.run("cw-headctl files rm --yes --force old.iso; test ! -e dev/store/old.iso")
 
         assert session.run("cw-headctl files restore old.iso >&2; cat dev/store/old.iso").stdout == "x\n"
+
+
+def test_an_installed_head_and_an_agent_with_dev_refuse_each_other(machine):
+    machine.start_agent()
+    try:
+        with dev_agent(machine, "root") as (session, _):
+            to_installed = session.run(machine.run("cw-headctl", "token", "--join").stdout, check=False)
+            to_dev = machine.run("sh", "-c", session.run("cw-headctl token --join").stdout, check=False)
+    finally:
+        machine.stop_agent()
+
+    assert "only the joining head runs with --dev" in to_installed.stderr
+    assert "only the cluster runs with --dev" in to_dev.stderr

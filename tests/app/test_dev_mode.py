@@ -33,6 +33,7 @@ def test_each_printed_command_works(agent):
     output = agent.output("\n".join(agent.commands))
 
     assert "Everything is well." in output
+    assert "Could not ask" not in output
     assert "unreferenced" in output
     assert json.loads(output.splitlines()[-1])["success"]
     assert Path(agent.fact("directory"), "store/old.iso").read_text() == "example\n"
@@ -85,9 +86,6 @@ def test_the_owner_may_do_what_root_may(agent):
     [
         ("setup", "needs no setup"),
         ("config apply", "no polkit rule"),
-        ("join 127.0.0.1 --token x --ca-sha256 x", "joins no cluster"),
-        ("database migrate", "joins no cluster"),
-        ("token --join", "joins no cluster"),
         ("logs --since today", "needs the journal"),
     ],
 )
@@ -96,14 +94,6 @@ def test_commands_for_an_installation_say_why_they_do_not_apply(agent, command, 
 
     assert done.returncode != 0
     assert reason in done.stderr
-
-
-@pytest.mark.parametrize("path", ["/head/join", "/heads/join", "/database/migrate"])
-@pytest.mark.programs("curl")
-def test_the_api_forms_no_cluster(agent, path):
-    curl = f'cd "${{CW_HEADCTL_SOCKET%/*}}"; curl -s --unix-socket agent.sock -d {{}} http://head{path}'
-
-    assert "joins no cluster" in json.loads(agent.output(curl))["reason"]
 
 
 def test_a_second_agent_in_the_same_directory_is_refused(agent):

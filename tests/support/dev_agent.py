@@ -13,8 +13,8 @@ from pathlib import Path
 
 CHECKOUT = Path(__file__).parents[2]
 NOBODY = 65534
-_READ_ALL = ("--inh-caps=+dac_read_search", "--ambient-caps=+dac_read_search")
-AS_USER = () if os.geteuid() else ("setpriv", f"--reuid={NOBODY}", f"--regid={NOBODY}", "--clear-groups", *_READ_ALL)
+READ_ALL = ("--inh-caps=+dac_read_search", "--ambient-caps=+dac_read_search")
+AS_USER = () if os.geteuid() else ("setpriv", f"--reuid={NOBODY}", f"--regid={NOBODY}", "--clear-groups", *READ_ALL)
 """Before a command: it runs without root. It can still read the checkout, which may be in root's home."""
 TIMEOUT = 120
 
@@ -95,6 +95,16 @@ class DevAgent:
 
     def _with_socket(self, script: str) -> str:
         return "\n".join([*(command for command in self.commands if command.startswith("export")), script])
+
+
+def find_processes(text: str) -> list[int]:
+    """Return the processes that have this text in their command line."""
+    found = []
+    for path in Path("/proc").glob("[0-9]*/cmdline"):
+        with contextlib.suppress(OSError):
+            if os.fsencode(text) in path.read_bytes():
+                found.append(int(path.parent.name))
+    return found
 
 
 @contextlib.contextmanager
