@@ -1,4 +1,4 @@
-# The two main targets are `make run` and `make test`. Both install missing packages.
+# The main targets are `make demo`, `make run` and `make test`. They install missing packages.
 SHELL = /bin/sh
 .SUFFIXES:
 
@@ -25,10 +25,11 @@ else ifneq ($(filter test-system test-release record-release,$(MAKECMDGOALS)),)
 $(error these tests need root. Without root, run: make test)
 endif
 
-.PHONY: help setup packages build-packages lock lint test test-without-root test-unit test-system test-release record-release coverage bench soak run install man deb rpm check-packages etc clean
+.PHONY: help setup packages build-packages lock lint test test-without-root test-unit test-system test-release record-release coverage bench soak demo run install man deb rpm check-packages etc clean
 
 help:
-	@echo 'make run           run the agent: as root in a temporary container (HEADS=3 for a cluster), else with --dev'
+	@echo 'make demo          send the ten requests of the specification to three temporary heads, and check the answers'
+	@echo 'make run           run a temporary head (HEADS=3: a cluster): as root in containers, else with --dev'
 	@echo 'make test          lint, and all tests that this user and machine can run, but those of a release'
 	@echo 'make test-unit     the tests that boot no head    (TESTS="tests/files -k name" to select)'
 	@echo 'make test-system   tests on booted heads only'
@@ -205,8 +206,8 @@ soak: setup
 	$(say) 'Live heads'
 	@$(python) -m tests.soak.live --hours $${HOURS:-0.25} $${SEED:+--seed $$SEED}
 
-run:
-	@exec tests/demo/start
+demo run:
+	@exec tests/demo/start $@
 
 # --- Installed files -------------------------------------------------------------------------------------------------
 

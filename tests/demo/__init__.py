@@ -1,1 +1,1 @@
-"""`make run`: the agent at work, in a temporary head or, where none can boot, with --dev."""
+"""`make demo` and `make run`: the agent at work, on booted heads or, where none can boot, with --dev."""

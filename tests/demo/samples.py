@@ -2,42 +2,51 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+import hashlib
 from pathlib import Path
 from typing import Any
 
 from tests.demo.images import OBJECTS
-from tests.support.heads.head import wait_for
 
-_SQUASHFS, _ISO = b"hsqs", bytes(0x8001) + b"CD001"
+UNUSED = ("compute.old.01.squashfs", "rescue.iso")
+DEAD_UPLOAD = "gpu.squashfs.part"
+"""What `database clean` removes."""
+_SQUASHFS = b"hsqs"
+_ISO = bytes(0x8001) + b"CD001"
 _SIZE = 64 * 1024
 _FILES = {
     "compute.squashfs": _SQUASHFS,
     "login.squashfs": _SQUASHFS,
-    "vmlinuz-compute": bytes(0x202) + b"HdrS",
+    "vmlinuz-compute": b"MZ".ljust(0x1FE, b"\0") + b"\x55\xaa\xeb\x66HdrS\x0f\x02",
     "initramfs-compute.cpio.zst": b"\x28\xb5\x2f\xfd",
     "install.iso": _ISO,
     "compute.old.01.squashfs": _SQUASHFS,
     "rescue.iso": _ISO,
+    DEAD_UPLOAD: _SQUASHFS,
 }
 """The beginning of each file, by which the agent knows its kind. The rest is zeros."""
-UNUSED = ("compute.old.01.squashfs", "rescue.iso")
+USED = frozenset(_FILES) - {*UNUSED, DEAD_UPLOAD}
 _RECORDS = (*OBJECTS, ("/images", {"name": "login", "content": {"filename": "login.squashfs"}}))
 
 
-def fill(store: Path, request: Callable[[str, str, Any], Any]) -> None:
-    """Write the files and the records, and wait until the others are unused.
-
-    `request` takes a method, a path and a body, and returns the body of the answer.
-    """
-    for name, beginning in _FILES.items():
-        (store / name).write_bytes(beginning.ljust(_SIZE, b"\0"))
+def write_files(store: Path) -> None:
+    """Fill a store."""
+    for name in _FILES:
+        (store / name).write_bytes(_content(name))
         (store / name).chmod(0o640)
-    for path, body in _RECORDS:
-        if not (answer := request("POST", path, body))["success"]:
-            raise RuntimeError(f"cannot create the sample records: POST {path}: {answer['reason']}")
-    wait_for(
-        lambda: len(request("GET", "/head/files/unused", None).get("data") or ()) == len(UNUSED),
-        "the sample files to be older than files.min_age",
-        pause=0.2,
-    )
+
+
+def list_records() -> list[tuple[str, dict[str, Any]]]:
+    """Return the path and the body of each POST that creates a record."""
+    return [(path, {field: _describe(value) for field, value in body.items()}) for path, body in _RECORDS]
+
+
+def _content(name: str) -> bytes:
+    return _FILES[name].ljust(_SIZE, b"\0")
+
+
+def _describe(value: Any) -> Any:
+    """Add the size and the checksum to a reference to a file, as an upload does."""
+    if not isinstance(value, dict):
+        return value
+    return {**value, "size": _SIZE, "chksum": f"sha256:{hashlib.sha256(_content(value['filename'])).hexdigest()}"}

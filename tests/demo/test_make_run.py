@@ -1,18 +1,21 @@
-"""`make run` on a terminal, as a newcomer sees it: as root, without root, and on a machine that systemd runs."""
+"""`make demo` and `make run` as a newcomer sees them: on booted heads, and on a machine that systemd runs."""
 
 from __future__ import annotations
 
+import subprocess
 from collections.abc import Iterator
-from pathlib import Path
 
 import pytest
 
-from tests.demo import samples, throwaway
-from tests.support.dev_agent import AS_USER
+from tests.demo import samples
+from tests.support.dev_agent import READ_ALL
 from tests.support.heads import Head, Heads
 from tests.support.heads.layers import CHECKOUT
-from tests.support.make_run import on_terminal, try_make_run
+from tests.support.make_run import try_make_demo, try_make_run
 
+pytestmark = pytest.mark.release
+
+UID = 4321
 TRACES = (
     "/usr/sbin/clusterware-head-agent",
     "/usr/lib/clusterware-head-agent",
@@ -33,46 +36,47 @@ def machine() -> Iterator[Head]:
         yield heads.boot("machine", shared=[CHECKOUT])
 
 
-def test_each_printed_command_works_in_the_throw_away_head() -> None:
-    screen, outputs = try_make_run()
+def test_the_demo_shows_everything_on_booted_heads() -> None:
+    output = try_make_demo()
+
+    assert "--dev" not in output
+    assert "cannot show" not in output
+
+
+def test_each_printed_command_works_in_a_cluster_of_booted_heads() -> None:
+    """One head is switched off, reported, removed, and joins again. Another one leaves."""
+    screen, outputs = try_make_run("HEADS=3")
 
     assert "--dev" not in screen
     assert any(all(name in output for name in samples.UNUSED) for output in outputs)
-    assert not (CHECKOUT / throwaway.RUN).exists()
+    assert "head3" in outputs[-1]
+    assert "head2" not in outputs[-1]
 
 
-@pytest.mark.parametrize(
-    ("before", "reason"),
-    [(AS_USER, "needs root"), (("setpriv", "--bounding-set=-sys_admin"), "needs containers")],
-    ids=["no root", "no containers"],
-)
-def test_where_no_head_can_boot_one_line_says_so_and_the_agent_runs_with_dev(before, reason) -> None:
-    screen, outputs = try_make_run(wrap=lambda *argv: (*before, *argv))
+def test_the_demo_of_a_user_touches_only_its_two_sample_units(machine: Head) -> None:
+    def as_user(*argv: str) -> list[str]:
+        user = ("setpriv", f"--reuid={UID}", f"--regid={UID}", "--clear-groups", *READ_ALL)
+        return machine.argv(*user, "env", "HOME=/home/ann", f"XDG_RUNTIME_DIR=/run/user/{UID}", *argv)
 
-    assert reason in screen.splitlines()[0]
-    assert "--dev" in screen.splitlines()[0]
-    assert f"7 files, {len(samples.UNUSED)} unused" in outputs[0]
-    command = next(word for word in screen.split() if word.endswith("/cw-headctl"))
-    assert not Path(command).parent.exists()
+    def list_units() -> str:
+        script = "systemctl --user show -p MainPID mine; systemctl --user list-unit-files; find ~ -name 'cw-demo*'"
+        return subprocess.run(as_user("sh", "-ec", script), capture_output=True, text=True, check=True).stdout
 
+    machine.run("useradd", "--create-home", f"--uid={UID}", "ann")
+    drop_in = f"/etc/systemd/system/user@{UID}.service.d/runtime.conf"
+    machine.write(drop_in, f"[Service]\nEnvironment=XDG_RUNTIME_DIR=/run/user/{UID}\n")
+    machine.systemctl("daemon-reload")
+    machine.systemctl("start", f"user@{UID}")
+    subprocess.run(as_user("systemd-run", "--user", "--unit=mine", "sleep", "infinity"), check=True)
+    before = list_units()
 
-@pytest.mark.parametrize(
-    ("argv", "reason"),
-    [
-        ((*AS_USER, "make", "test-system"), "Without root, run: make test"),
-        (("make", "run", "HEADS=2"), "3 heads or more"),
-        (("make", "run", "HEADS=three"), "3 heads or more"),
-    ],
-)
-def test_what_cannot_work_is_the_first_thing_said(argv, reason) -> None:
-    with on_terminal(argv) as make:
-        make.read_until(None)
-        assert make.process.wait() != 0
+    output = try_make_demo(as_user)
 
-    assert reason in make.screen.splitlines()[0]
+    assert "cannot show" not in output
+    assert '"mine"' not in output
+    assert list_units() == before
 
 
-@pytest.mark.release
 def test_it_works_on_a_machine_that_systemd_runs_and_leaves_nothing(machine: Head) -> None:
     before = _traces(machine)
 

@@ -1,4 +1,4 @@
-"""`make run` on a pseudo-terminal, as a person runs it."""
+"""`make demo` without a terminal, and `make run` on a pseudo-terminal, as a person runs it."""
 
 from __future__ import annotations
 
@@ -11,6 +11,8 @@ import subprocess
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 
+from tests.support.dev_agent import find_processes
+from tests.support.heads.head import wait_for
 from tests.support.heads.layers import CHECKOUT
 
 STOPPED = "Stopped. The agent and its data were removed."
@@ -47,9 +49,8 @@ class Terminal:
 def on_terminal(argv: Sequence[str]) -> Iterator[Terminal]:
     """Run a command in the checkout. At the end of the block it gets Ctrl-C, if it still runs."""
     descriptor, inside = pty.openpty()
-    environment = {name: value for name, value in os.environ.items() if not name.startswith(("MAKE", "HEADS", "TMP"))}
     with subprocess.Popen(
-        ["setsid", "--ctty", *argv], cwd=CHECKOUT, env=environment, stdin=inside, stdout=inside, stderr=inside
+        ["setsid", "--ctty", *argv], cwd=CHECKOUT, env=_environment(), stdin=inside, stdout=inside, stderr=inside
     ) as process:
         os.close(inside)
         terminal = Terminal(process, descriptor)
@@ -83,4 +84,26 @@ def try_make_run(*variables: str, wrap: Callable[..., Sequence[str]] = lambda *a
             outputs.append(shell.screen)
     assert STOPPED in make.screen, make.screen
     assert "Traceback" not in make.screen, make.screen
+    assert_no_traces(make.screen)
     return make.screen, outputs
+
+
+def try_make_demo(wrap: Callable[..., Sequence[str]] = lambda *argv: argv) -> str:
+    """Run `make demo`, which must succeed, and return its output."""
+    argv = wrap("make", "--no-print-directory", "-C", str(CHECKOUT), "demo")
+    done = subprocess.run(argv, env=_environment(), input="", capture_output=True, text=True, check=False, timeout=900)
+    assert done.returncode == 0, done.stdout + done.stderr
+    assert len(set(re.findall(r"^\d+\. (\w+ \S+):", done.stdout, re.MULTILINE))) == 10, done.stdout
+    assert_no_traces(done.stdout)
+    return done.stdout
+
+
+def assert_no_traces(output: str) -> None:
+    """Check that the directory which the output names is gone, with each process that uses it."""
+    for directory in set(re.findall(r"/tmp/cw-demo\.\w+", output)):
+        assert not os.path.exists(directory)
+        wait_for(lambda directory=directory: not find_processes(directory), f"the processes in {directory} to end")
+
+
+def _environment() -> dict[str, str]:
+    return {name: value for name, value in os.environ.items() if not name.startswith(("MAKE", "HEADS", "TMP"))}

@@ -1,0 +1,58 @@
+"""`make demo` and `make run` where no head can boot, as a newcomer sees them."""
+
+from __future__ import annotations
+
+import pytest
+
+from tests.demo import samples
+from tests.support.dev_agent import AS_USER
+from tests.support.make_run import on_terminal, try_make_demo, try_make_run
+
+pytestmark = [pytest.mark.unprivileged, pytest.mark.programs("make", "curl")]
+
+
+def as_user(*argv: str) -> tuple[str, ...]:
+    return (*AS_USER, *argv)
+
+
+@pytest.mark.etcd
+def test_the_demo_sends_the_ten_requests_to_a_cluster() -> None:
+    output = try_make_demo(as_user)
+
+    assert "needs root. The agent runs with --dev" in output.splitlines()[0]
+    assert "head3 dies" in output
+    assert "head2 leaves the cluster" in output
+
+
+def test_each_printed_command_works_on_one_head() -> None:
+    _, outputs = try_make_run(wrap=as_user)
+
+    assert "Everything is well." in outputs[0]
+    assert "Could not ask" not in outputs[0]
+    assert any(samples.DEAD_UPLOAD in output and "performed" in output for output in outputs)
+    assert any(all(name in output for name in samples.UNUSED) for output in outputs)
+
+
+@pytest.mark.release
+@pytest.mark.root
+def test_each_printed_command_works_in_a_cluster_of_root_without_containers() -> None:
+    screen, _ = try_make_run("HEADS=3", wrap=lambda *argv: ("setpriv", "--bounding-set=-sys_admin", *argv))
+
+    assert "needs containers" in screen.splitlines()[0]
+    assert "power off head3" in screen
+
+
+@pytest.mark.parametrize(
+    ("argv", "reason"),
+    [
+        (as_user("make", "test-system"), "Without root, run: make test"),
+        (("make", "run", "HEADS=2"), "3 heads or more"),
+        (("make", "run", "HEADS=three"), "3 heads or more"),
+    ],
+)
+def test_what_cannot_work_is_the_first_thing_said(argv, reason) -> None:
+    with on_terminal(argv) as make:
+        make.read_until(None)
+        assert make.process.wait() != 0
+
+    assert reason in make.screen.splitlines()[0]
