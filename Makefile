@@ -206,8 +206,11 @@ soak: setup
 	$(say) 'Live heads'
 	@$(python) -m tests.soak.live --hours $${HOURS:-0.25} $${SEED:+--seed $$SEED}
 
-demo run:
-	@exec tests/demo/start $@
+demo:
+	@exec tests/demo/start demo
+
+run:
+	@exec tests/demo/start run
 
 # --- Installed files -------------------------------------------------------------------------------------------------
 

@@ -6,7 +6,7 @@ import pytest
 
 from tests.demo import samples
 from tests.support.dev_agent import AS_USER
-from tests.support.make_run import on_terminal, try_make_demo, try_make_run
+from tests.support.make_run import STOPPED, assert_no_traces, on_terminal, try_make_demo, try_make_run
 
 pytestmark = [pytest.mark.unprivileged, pytest.mark.programs("make", "curl")]
 
@@ -40,6 +40,17 @@ def test_each_printed_command_works_in_a_cluster_of_root_without_containers() ->
 
     assert "needs containers" in screen.splitlines()[0]
     assert "power off head3" in screen
+
+
+@pytest.mark.release
+@pytest.mark.etcd
+def test_ctrl_c_ends_the_demo_and_leaves_nothing() -> None:
+    with on_terminal(as_user("make", "demo")) as make:
+        make.read_until("head3 dies")
+
+    assert STOPPED in make.screen
+    assert make.process.returncode != 0
+    assert_no_traces(make.screen)
 
 
 @pytest.mark.parametrize(
