@@ -149,6 +149,7 @@ def test_a_file_on_overlayfs_is_unused_after_two_seconds(machine):
         assert session.run("cw-headctl files restore old.iso >&2; cat dev/store/old.iso").stdout == "x\n"
 
 
+@pytest.mark.release
 def test_an_installed_head_and_an_agent_with_dev_refuse_each_other(machine):
     machine.start_agent()
     try:
