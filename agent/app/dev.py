@@ -91,15 +91,16 @@ def dev_mode(directory: Path, systemd: SystemdAccess, bus_address: str | None) -
 
 def _adapt_command(directory: Path, systemd: SystemdAccess, given: Command) -> Command | Message:
     """This agent and its etcd are no units, and its services may be those of the user."""
-    if given.words[:3] == ("journalctl", "-u", ETCD_UNIT):
-        return Command(("tail", str(directory / dev_directory.STATE / DEV_ETCD_LOG)))
+    if given.words[:2] == ("journalctl", "-u") and given.words[2] in (ETCD_UNIT, ETCD_UNIT.removesuffix(".service")):
+        log = Path(dev_directory.STATE, DEV_ETCD_LOG)  # The directory of another agent is not known.
+        return Command(("tail", str(log if given.on else directory / log)), on=given.on)
     if len(given.words) > 2 and given.words[2] in (AGENT_UNIT, f"{AGENT_UNIT}.service"):
         if given.words[:2] == ("systemctl", "reload"):
             return replace(given, words=("kill", "-HUP", str(os.getpid())), root=False)
         if given.words[:2] == ("systemctl", "restart"):
             return Message("stop the agent, and start it again")
-        if given.words[:2] in (("systemctl", "start"), ("systemctl", "status")):
-            return Message("start its agent, if that does not run")
+        if given.words[:2] == ("systemctl", "status"):
+            return Command(("pgrep", "-af", "agent --dev"), on=given.on)
         if given.words[:2] == ("journalctl", "-u"):
             return ctl("logs", *given.words[3:])
     return for_user_units(given) if systemd is SystemdAccess.USER else given

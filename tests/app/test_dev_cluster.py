@@ -56,6 +56,8 @@ def test_a_cluster_survives_a_kill_and_one_head_recovers_alone(user):
         assert find_processes(etcd)
         two.process.kill()
         wait_for(lambda: not find_processes(etcd), "its etcd to end", TIMEOUT)
+        wait_for(lambda: "pgrep" in one.run("cw-headctl status").stdout, "the advice for a head that is down", TIMEOUT)
+        assert "journalctl" not in one.run("cw-headctl status").stdout
         with socket.create_server(("127.0.0.1", int(two.fact("API").rpartition(":")[2]))):
             assert "which this head has in its cluster" in user.run("clusterware-head-agent --dev two").stderr
 
