@@ -22,7 +22,7 @@ from hypothesis import HealthCheck, settings
 
 from agent.peers.event_loop import EventLoop
 
-pytest_plugins = ["tests.support.booted", "tests.support.booted_cluster", "tests.support.needs"]
+pytest_plugins = ["tests.support.booted.fixtures", "tests.support.booted.shared_cluster", "tests.support.needs"]
 
 # `make test-release` installs what drives the browser.
 collect_ignore = [] if importlib.util.find_spec("playwright") else ["packaging/test_cockpit.py"]

@@ -6,11 +6,11 @@ from functools import partial
 
 import pytest
 
-from tests.support.booted_cluster import SLACK, TIMEOUT
-from tests.support.exposition import Scraped
+from tests.support.booted.shared_cluster import SLACK, TIMEOUT
 from tests.support.heads import Head
 from tests.support.heads.cluster import Cluster
 from tests.support.heads.head import SOCKET, wait_for
+from tests.support.web.exposition import Scraped
 
 pytestmark = pytest.mark.release
 

@@ -9,9 +9,9 @@ from collections.abc import Callable
 
 import pytest
 
+from tests.files.killing import kill_at_first_removal
 from tests.support.heads import Head
 from tests.support.heads.head import SOCKET, UNIT, wait_for
-from tests.support.killing import kill_at_first_removal
 
 pytestmark = pytest.mark.release
 

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from tests.support.exposition import Scraped
 from tests.support.heads import Head
 from tests.support.heads.head import SOCKET, wait_for
+from tests.support.web.exposition import Scraped
 
 DNS = "clusterware-dns"
 

@@ -8,8 +8,8 @@ from pathlib import Path
 from msgspec.structs import replace
 
 from agent.base.formatting import rfc3339
-from tests.support.clock import StillClock
-from tests.support.local_head import LocalHead
+from tests.support.agents.local_head import LocalHead
+from tests.support.fakes.clock import StillClock
 
 UNIT = "clusterware.service"
 

@@ -13,8 +13,8 @@ import aiohttp
 import pytest
 
 from agent import __version__
-from tests.support.daemon import ROOT, UID, Daemon, configure, started
-from tests.support.http import client
+from tests.support.agents.daemon import ROOT, UID, Daemon, configure, started
+from tests.support.web.http import client
 
 DAEMON = [sys.executable, "-m", "agent"]
 

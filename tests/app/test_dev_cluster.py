@@ -8,7 +8,7 @@ import pytest
 
 from agent.base.errors import Conflict
 from agent.cluster.join_protocol import check_same_kind
-from tests.support.dev_agent import TIMEOUT, find_processes, ordinary_user
+from tests.support.agents.dev_agent import TIMEOUT, find_processes, ordinary_user
 from tests.support.heads.head import wait_for
 
 DEV = {"url": "https://127.0.0.1:40001", "addresses": []}

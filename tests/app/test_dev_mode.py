@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.dev_agent import AS_USER, TIMEOUT, ordinary_user
+from tests.support.agents.dev_agent import AS_USER, TIMEOUT, ordinary_user
 from tests.support.heads.head import wait_for
 
 

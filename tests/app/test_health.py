@@ -14,7 +14,7 @@ from agent.base.errors import Unavailable
 from agent.base.loops import Loops
 from agent.web import health_routes as health
 from agent.web.request_context import Caller, RequestContext
-from tests.support.disks import DISKS
+from tests.support.machine.disks import DISKS
 
 
 def request(*, local: bool = False) -> RequestContext:

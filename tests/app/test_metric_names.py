@@ -13,15 +13,15 @@ from agent.base.loops import Loops, run_periodically
 from agent.ctl.parser import parse_arguments
 from agent.records.commit_gate import CommitGate
 from agent.web.exposition import collect_metrics, encode_metrics
-from tests.support.clock import StillClock
-from tests.support.daemon import ROOT
-from tests.support.disks import DISKS
-from tests.support.exposition import Scraped, rules
-from tests.support.files import FilesSetup, SetReferences
-from tests.support.memory_files import MemoryFiles
-from tests.support.metrics_snapshot import HEADS, UNITS, all_sources
-from tests.support.metrics_table import DOCUMENT, MetricRow, metrics, update_tables
-from tests.support.routes import ROUTES
+from tests.app.metrics_snapshot import HEADS, UNITS, all_sources
+from tests.app.metrics_table import DOCUMENT, MetricRow, metrics, update_tables
+from tests.support.agents.daemon import ROOT
+from tests.support.fakes.clock import StillClock
+from tests.support.fakes.file_service import FilesSetup, SetReferences
+from tests.support.fakes.memory_files import MemoryFiles
+from tests.support.machine.disks import DISKS
+from tests.support.web.exposition import Scraped, rules
+from tests.support.web.routes import ROUTES
 
 LABELS = {
     *("head", "state", "standing", "description", "version", "direction", "unit", "action", "result", "engine"),
@@ -46,7 +46,7 @@ def test_no_two_metrics_have_the_same_name() -> None:
 
 def test_the_document_lists_all_metrics_and_alerts() -> None:
     text = DOCUMENT.read_text()
-    assert text == update_tables(text), "run: python -m tests.support.metrics_table"
+    assert text == update_tables(text), "run: python -m tests.app.metrics_table"
 
 
 async def test_commits_and_failed_commits_are_counted() -> None:

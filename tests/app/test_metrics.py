@@ -12,8 +12,9 @@ from typing import Any
 
 import pytest
 
-from tests.support.daemon import ROOT, Daemon, configure, started
-from tests.support.exposition import (
+from tests.app.metrics_table import metrics
+from tests.support.agents.daemon import ROOT, Daemon, configure, started
+from tests.support.web.exposition import (
     DASHBOARD,
     PROMTOOL,
     RULES,
@@ -24,8 +25,7 @@ from tests.support.exposition import (
     expressions,
     family_of,
 )
-from tests.support.http import client
-from tests.support.metrics_table import metrics
+from tests.support.web.http import client
 
 OPENMETRICS = "application/openmetrics-text;version=1.0.0;q=0.8,text/plain;version=0.0.4;q=0.5"
 SECRET = "eyJhbGciOiJFZERTQSJ9.planted"

@@ -7,7 +7,7 @@ import subprocess
 import sys
 
 from agent.app.startup import MAX_DELAY, START_WINDOW, UNDELAYED_STARTS, start_delay
-from tests.support.daemon import ROOT
+from tests.support.agents.daemon import ROOT
 
 
 def test_the_first_starts_are_not_delayed() -> None:

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.daemon import ROOT, TIMEOUT, configure, started
+from tests.support.agents.daemon import ROOT, TIMEOUT, configure, started
 
 
 @pytest.fixture(scope="module")

@@ -19,8 +19,8 @@ from agent.base.loops import (
     run_unwatched,
     seconds_until_next,
 )
-from tests.support.disks import DISKS
-from tests.support.skipping_loop import SkippingLoop
+from tests.base.skipping_loop import SkippingLoop
+from tests.support.machine.disks import DISKS
 
 
 async def run_until(work: object, loop: Loop, done: asyncio.Event, **options: object) -> None:

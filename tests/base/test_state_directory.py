@@ -10,7 +10,7 @@ import pytest
 
 from agent.base.errors import Unavailable
 from agent.base.state_directory import StateDirectory
-from tests.support.disks import DISKS
+from tests.support.machine.disks import DISKS
 
 NOW = datetime(2026, 11, 24, 12, tzinfo=UTC)
 

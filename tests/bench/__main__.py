@@ -11,8 +11,8 @@ import tempfile
 from pathlib import Path
 
 from tests.bench.figures import compare, read_figures
+from tests.support.booted.packages import previous_commit, previous_tree, share_libraries
 from tests.support.heads.layers import CHECKOUT
-from tests.support.packages import previous_commit, previous_tree, share_libraries
 
 
 def find_benches(tree: Path) -> dict[str, str]:

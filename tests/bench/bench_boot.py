@@ -9,9 +9,9 @@ import tempfile
 import time
 from pathlib import Path
 
-from tests.support.daemon import configure, ready
-from tests.support.http import client
+from tests.support.agents.daemon import configure, ready
 from tests.support.waiting import wait_for
+from tests.support.web.http import client
 
 ROUNDS = 10
 AT_ONCE = 25

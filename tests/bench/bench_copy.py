@@ -23,9 +23,9 @@ from pathlib import Path
 
 from agent.base.durable_files import fsync_path
 from agent.base.forms import parse_size
-from tests.support.daemon import Daemon, configure, free_port, ready
-from tests.support.etcd import server_certificate
-from tests.support.pki import authority
+from tests.support.agents.daemon import Daemon, configure, free_port, ready
+from tests.support.etcd.members import server_certificate
+from tests.support.keys.pki import authority
 from tests.support.waiting import eventually, wait_for
 
 MIB = 2**20

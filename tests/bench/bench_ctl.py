@@ -15,8 +15,8 @@ import tempfile
 import time
 from pathlib import Path
 
-from tests.support.ctl import ONE, ROOT, THREE_HEADS, heads_answer, service
-from tests.support.scripted_agent import Answers, ok, scripted
+from tests.support.ctl.running import ONE, ROOT, THREE_HEADS, heads_answer, service
+from tests.support.ctl.scripted_agent import Answers, ok, scripted
 
 ROUNDS = int(os.environ.get("ROUNDS", "60"))
 PYTHON = ("/usr/bin/python3", "-I")

@@ -15,9 +15,9 @@ from typing import Any
 import aiohttp
 
 from tests.demo.throwaway import furnish
-from tests.support.events import PATH, events
 from tests.support.heads import Head, Heads
 from tests.support.heads.head import SOCKET
+from tests.support.web.events import PATH, events
 
 DEATHS = 20
 READERS = (1, 50)

@@ -26,9 +26,9 @@ from agent.web.connection_limits import (
 )
 from agent.web.connections import MAX_BYTES_AHEAD
 from agent.web.request_context import MAX_CONCURRENT_BODY_BYTES
-from tests.support.daemon import Daemon, configure, ready
-from tests.support.http import client
+from tests.support.agents.daemon import Daemon, configure, ready
 from tests.support.waiting import eventually
+from tests.support.web.http import client
 
 PEERS, FILES = 14, 300_000
 REST = 10.0

@@ -13,8 +13,8 @@ from collections.abc import Callable
 from prometheus_client import CollectorRegistry, Gauge, generate_latest
 
 from agent.web.exposition import collect_metrics, encode_metrics
-from tests.support.metrics_snapshot import HEADS, UNITS, all_sources
-from tests.support.routes import ROUTES
+from tests.app.metrics_snapshot import HEADS, UNITS, all_sources
+from tests.support.web.routes import ROUTES
 
 ROUNDS = 200
 

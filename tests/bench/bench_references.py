@@ -11,7 +11,7 @@ import tempfile
 from pathlib import Path
 from typing import Any
 
-from tests.support.daemon import configure, ready
+from tests.support.agents.daemon import configure, ready
 
 Case = tuple[list[tuple[str, dict[str, Any]]], list[str]]
 """The path and the body of each object, and the files."""

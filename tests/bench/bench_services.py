@@ -27,9 +27,9 @@ from agent.services.supervisor import Supervisor
 from agent.systemd.unit_manager import SystemdUnitManager
 from agent.systemd.units import UnitEvent
 from tests.demo.throwaway import furnish
-from tests.support.disks import DISKS
 from tests.support.heads import Head, Heads
 from tests.support.heads.head import SOCKET, UNIT, wait_for
+from tests.support.machine.disks import DISKS
 
 ROUNDS, REQUESTS = 9, 3000
 DEATHS = 30

@@ -30,8 +30,8 @@ from agent.images.object_types import object_records
 from agent.records.record import Kind
 from agent.records.record_store import ABSENT, Put
 from agent.records.sqlite.store import SqliteStore
-from tests.support.disks import DISKS
-from tests.support.memory_state import MemoryState
+from tests.support.fakes.memory_state import MemoryState
+from tests.support.machine.disks import DISKS
 
 BASELINE = r"find {root} -type f -mmin +60 -printf '%P\n' | sort | comm -23 - {references}"
 RATIOS = {"flat": 1.3, "cas": 1.3, "site": 1.0}

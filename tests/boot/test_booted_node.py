@@ -6,9 +6,9 @@ import re
 
 import pytest
 
+from tests.support.booted.qemu_node import HEAD_ADDRESS, KERNEL, boot_node, make_initramfs, serve_nodes
 from tests.support.heads.cluster import Cluster
 from tests.support.heads.head import wait_for
-from tests.support.qemu_node import HEAD_ADDRESS, KERNEL, boot_node, make_initramfs, serve_nodes
 
 pytestmark = [pytest.mark.release, pytest.mark.timeout(900), pytest.mark.programs("qemu-system-x86_64", "dnsmasq")]
 

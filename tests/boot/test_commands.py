@@ -6,8 +6,8 @@ import os
 import pytest
 
 from agent.config import ConfigError, load, system_files
-from tests.support.daemon import configure
-from tests.support.local_head import LocalHead
+from tests.support.agents.daemon import configure
+from tests.support.agents.local_head import LocalHead
 
 
 async def test_from_an_upload_to_a_set_and_its_findings(tmp_path):

@@ -19,9 +19,9 @@ from agent.boot.plan import Cause, Problem
 from agent.config import Config, LiveConfig
 from agent.records.record import Kind
 from agent.records.record_store import Delete, Put
-from tests.support.clock import StillClock
-from tests.support.disks import DISKS
-from tests.support.memory_store import MemoryStore
+from tests.support.fakes.clock import StillClock
+from tests.support.fakes.memory_store import MemoryStore
+from tests.support.machine.disks import DISKS
 
 MIN_AGE = Config().files.min_age
 ON_ITS_WAY, DAMAGED = Problem(Cause.AWAITED, "is on its way"), Problem(Cause.FILE, "is damaged")

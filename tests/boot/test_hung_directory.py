@@ -8,7 +8,7 @@ from agent.boot.keeper import DirectoryHangs, Outcome
 from agent.config import Config
 from agent.config.sections import BootConfig
 from agent.ctl.host.silent_disks import check_disks
-from tests.support.disk_faults import unanswered
+from tests.support.machine.disk_faults import unanswered
 
 
 def test_it_is_a_failure_with_the_advice_for_a_disk_unless_it_is_the_store_that_hangs(tmp_path):

@@ -7,7 +7,7 @@ import time
 
 import pytest
 
-from tests.support.booted_cluster import SLACK, TIMEOUT
+from tests.support.booted.shared_cluster import SLACK, TIMEOUT
 from tests.support.heads.cluster import ETCD, Cluster, everywhere
 from tests.support.heads.head import Head, wait_for
 from tests.support.heads.writing import missing, remove, writing

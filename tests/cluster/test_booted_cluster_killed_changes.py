@@ -8,7 +8,7 @@ import subprocess
 import pytest
 
 from agent.records.etcd.disk_copy import MAX_PAUSE
-from tests.support.booted_cluster import SLACK
+from tests.support.booted.shared_cluster import SLACK
 from tests.support.heads import Head
 from tests.support.heads.cluster import ETCD, STATE, Cluster, everywhere
 from tests.support.heads.head import UNIT, wait_for

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.support.booted_cluster import CONFIG, SLACK, TIMEOUT
+from tests.support.booted.shared_cluster import CONFIG, SLACK, TIMEOUT
 from tests.support.heads import Heads
 from tests.support.heads.cluster import Cluster
 from tests.support.heads.head import wait_for

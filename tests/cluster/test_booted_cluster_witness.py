@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from tests.support.booted_cluster import CONFIG
+from tests.support.booted.shared_cluster import CONFIG
 from tests.support.heads import Heads
 from tests.support.heads.cluster import Cluster
 from tests.support.heads.head import wait_for

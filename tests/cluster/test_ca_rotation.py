@@ -11,7 +11,7 @@ import pytest
 
 from agent.cluster.ca_files import CaFiles
 from agent.tls.certificate_authority import make_ca
-from tests.support.local_head import LocalHead
+from tests.support.agents.local_head import LocalHead
 from tests.support.waiting import eventually, wait_for
 
 

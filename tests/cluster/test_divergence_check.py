@@ -5,8 +5,8 @@ from __future__ import annotations
 from agent.cluster.divergence_check import DivergenceCheck
 from agent.records.etcd.client import EtcdClient
 from agent.records.etcd.messages import ListedMember, put_op
-from tests.support.etcd import Etcd, client, one_etcd
-from tests.support.etcd_relay import relaying
+from tests.support.etcd.members import Etcd, client, one_etcd
+from tests.support.etcd.relay import relaying
 
 __all__ = ["client", "one_etcd"]
 

@@ -10,7 +10,7 @@ from typing import cast
 from agent.cluster.etcd_settings import NEW_MEMBER_FILE
 from agent.cluster.etcd_unit import EtcdUnit
 from agent.systemd.units import JobType, UnitManager
-from tests.support.disks import DISKS
+from tests.support.machine.disks import DISKS
 
 
 class RecordingUnits:

@@ -9,9 +9,9 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from agent.cluster.etcd_unit import EtcdUnit
-from tests.support.disks import DISKS
-from tests.support.etcd_unit import EtcdProcess
-from tests.support.loop_disk import loop_disk
+from tests.support.etcd.unit import EtcdProcess
+from tests.support.machine.disks import DISKS
+from tests.support.machine.loop_disk import loop_disk
 
 
 @contextmanager

@@ -24,11 +24,11 @@ from agent.records.record_store import Delete, Put
 from agent.tls.cluster_members import Head
 from agent.tokens.store import TokenStore
 from agent.web.token_claims import ADMIN_PERMISSION, JOIN_PERMISSION, Claims
-from tests.support.clock import StillClock
-from tests.support.cluster_members import ME, OTHER, PEER, SOME_KEY
-from tests.support.memory_store import MemoryStore
-from tests.support.pki import authority
-from tests.support.ssh import pair
+from tests.support.fakes.clock import StillClock
+from tests.support.fakes.cluster_members import ME, OTHER, PEER, SOME_KEY
+from tests.support.fakes.memory_store import MemoryStore
+from tests.support.keys.pki import authority
+from tests.support.keys.ssh import pair
 
 URL, CA, IMPOSTOR = "https://192.0.2.9:52390", authority("theirs"), authority("an impostor")
 OWN = Head(pair("ed25519").public, ca_pem=CA.pem, addresses=("192.0.2.9",), key_sha256="a" * 64, url=URL)

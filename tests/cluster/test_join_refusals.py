@@ -7,7 +7,7 @@ import pytest
 from agent.cluster.join_protocol import ClusterInfo, JoinResponse
 from agent.cluster.join_refusals import explain_joined, find_reinstalled_head
 from agent.tls.cluster_members import Head
-from tests.support.cluster_members import CLUSTER, OTHER, members
+from tests.support.fakes.cluster_members import CLUSTER, OTHER, members
 
 NEW = "n" * 32
 

@@ -11,9 +11,9 @@ from agent.cluster.etcd_unit import EtcdUnit
 from agent.cluster.member_checks import MemberChecks
 from agent.records.etcd.log_flush import flush_log
 from agent.records.etcd.messages import EtcdResponse, StatusResponse, put_op
-from tests.support.disks import DISKS
-from tests.support.etcd import client, etcd, one_etcd  # noqa: F401
-from tests.support.etcd_unit import EtcdProcess
+from tests.support.etcd.members import client, etcd, one_etcd  # noqa: F401
+from tests.support.etcd.unit import EtcdProcess
+from tests.support.machine.disks import DISKS
 
 
 def install(directory, version):

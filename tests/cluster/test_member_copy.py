@@ -17,8 +17,8 @@ from agent.records.etcd.log_flush import flush_log
 from agent.records.etcd.messages import EtcdResponse, put_op
 from agent.records.record import Kind
 from agent.records.record_store import Put
-from tests.support.disks import DISKS
-from tests.support.etcd import ETCD, etcd, open_store
+from tests.support.etcd.members import ETCD, etcd, open_store
+from tests.support.machine.disks import DISKS
 
 BINARIES = [Path(ETCD), Path(__file__).parents[2] / "build/etcd-3.5"]
 

@@ -19,7 +19,7 @@ from agent.config.sections import EtcdConfig
 from agent.records.record import Kind
 from agent.records.record_store import Put
 from agent.tls.key_files import HEAD_CERTIFICATE_FILE
-from tests.support.cluster_heads import LONG, ClusterHead, cluster_heads
+from tests.support.agents.cluster_heads import LONG, ClusterHead, cluster_heads
 from tests.support.waiting import wait_for
 
 pytestmark = pytest.mark.release

@@ -21,9 +21,9 @@ from agent.peers.pinned_ca_client import PinnedCaClient
 from agent.records.etcd.messages import EtcdResponse
 from agent.records.record import Kind
 from agent.records.record_store import ETCD, SQLITE, Put
-from tests.support.cluster_heads import ClusterHead, cluster_heads
+from tests.support.agents.cluster_heads import ClusterHead, cluster_heads
+from tests.support.keys.pki import authority
 from tests.support.logs import log_lines
-from tests.support.pki import authority
 from tests.support.waiting import wait_for
 
 IMAGE = Put(Kind.IMAGE, "i" * 32, {"name": "rocky"}, "rocky")

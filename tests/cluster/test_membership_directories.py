@@ -11,7 +11,7 @@ import pytest
 from agent.base.errors import Unavailable
 from agent.cluster.directories import Membership, MembershipDirectories
 from agent.records.record_store import ETCD, SQLITE
-from tests.support.crashes import Crasher
+from tests.cluster.crashes import Crasher
 
 
 @pytest.fixture(scope="module")

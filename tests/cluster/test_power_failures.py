@@ -15,7 +15,7 @@ from agent.cluster.etcd_settings import DATABASE_FILE
 from agent.records.record import Kind
 from agent.records.record_store import Put
 from agent.records.sqlite import archive
-from tests.support.cluster_heads import ClusterHead, cluster_heads
+from tests.support.agents.cluster_heads import ClusterHead, cluster_heads
 from tests.support.waiting import wait_for
 
 pytestmark = pytest.mark.release

@@ -10,7 +10,7 @@ import pytest
 from agent.base.errors import AgentError
 from agent.cluster.raft_log import is_raft_learner
 from agent.records.etcd.messages import put_op
-from tests.support.etcd import etcd
+from tests.support.etcd.members import etcd
 
 
 async def eventually(attempt):

@@ -14,7 +14,7 @@ from agent.compat.heartbeat_cipher import HeartbeatCipher
 from agent.compat.heartbeats import accept_old_head
 from agent.heartbeat.message import HeartbeatMessage, decode, encode
 from agent.tls.server_tls import ServerTls
-from tests.support.local_head import built_heads
+from tests.support.agents.local_head import built_heads
 from tests.support.logs import log_lines
 from tests.support.waiting import wait_for
 

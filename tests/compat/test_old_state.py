@@ -30,11 +30,11 @@ from agent.records.sqlite import archive
 from agent.records.sqlite.store import SqliteStore
 from agent.tls.identity_files import HeadAddresses, IdentityFiles
 from agent.tokens.store import TokenStore
+from tests.cluster.crashes import Crasher
 from tests.releases.state import KINDS, RELEASES, expected, unpack_state
-from tests.support.crashes import Crasher
-from tests.support.disks import DISKS
-from tests.support.etcd_unit import EtcdProcess
-from tests.support.local_head import LocalHead
+from tests.support.agents.local_head import LocalHead
+from tests.support.etcd.unit import EtcdProcess
+from tests.support.machine.disks import DISKS
 
 
 class OldHead:

@@ -9,7 +9,7 @@ import pytest
 from agent.base.errors import DependencyFailed
 from agent.systemd.units import JobType
 from tests.contracts.unit_manager import INSTANCE, ONE, TEMPLATE, TIMEOUT, ManagerFixture, RunningManager, World
-from tests.support.unit_specs import Behaviour, Spec
+from tests.support.systemd.unit_specs import Behaviour, Spec
 
 
 class UnitDetailsContract(ManagerFixture):

@@ -21,7 +21,7 @@ from agent.systemd.units import (
     UnitRemoved,
     UnitSnapshot,
 )
-from tests.support.unit_specs import Behaviour, Spec
+from tests.support.systemd.unit_specs import Behaviour, Spec
 
 ONE = "clusterware-t-one.service"
 TEMPLATE, INSTANCE = "clusterware-t-many@.service", "clusterware-t-many@7.service"

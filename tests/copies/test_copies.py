@@ -21,11 +21,11 @@ import pytest_asyncio
 
 from agent.base.checksums import Checksum
 from agent.copies.upload_names import upload_name
-from tests.support.ctl import Done, ctl
-from tests.support.daemon import Daemon, configure, ready, started
-from tests.support.http import client
-from tests.support.terminal import at_terminal
+from tests.support.agents.daemon import Daemon, configure, ready, started
+from tests.support.ctl.running import Done, ctl
+from tests.support.ctl.terminal import at_terminal
 from tests.support.waiting import eventually, wait_for
+from tests.support.web.http import client
 
 pytestmark = [pytest.mark.asyncio(loop_scope="module"), pytest.mark.room]
 

@@ -38,9 +38,9 @@ from agent.records.record import Kind, Record
 from agent.records.record_store import Delete, Put
 from agent.tls.cluster_members import ClusterMembers, Head
 from agent.web.router import RouteAccess
-from tests.support.clock import StillClock
-from tests.support.disks import DISKS
-from tests.support.memory_store import MemoryStore
+from tests.support.fakes.clock import StillClock
+from tests.support.fakes.memory_store import MemoryStore
+from tests.support.machine.disks import DISKS
 
 MIN_AGE = FilesConfig().min_age
 

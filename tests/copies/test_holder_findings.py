@@ -14,11 +14,11 @@ from agent.doctor.ignored import IgnoredFindings
 from agent.peers.head_status import HeadState
 from agent.records.record import Kind
 from agent.records.record_store import Put
-from tests.support.disks import DISKS
-from tests.support.file_holders import ONE, THREE, TWO, ThreeStores
-from tests.support.memory_state import MemoryState
-from tests.support.memory_store import MemoryStore
-from tests.support.peers import answers
+from tests.support.fakes.file_holders import ONE, THREE, TWO, ThreeStores
+from tests.support.fakes.memory_state import MemoryState
+from tests.support.fakes.memory_store import MemoryStore
+from tests.support.fakes.peers import answers
+from tests.support.machine.disks import DISKS
 
 CHECKSUM = "sha256:" + "0" * 64
 

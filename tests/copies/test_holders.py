@@ -19,11 +19,11 @@ from agent.copies.wire import CopyState, FileHolders, HeadAnswer
 from agent.heads.sole_files import MAX_SOLE_FILES, SoleFiles
 from agent.peers.head_status import HeadState
 from agent.web.request_context import Caller
-from tests.support.file_holders import ONE, THREE, TWO, ThreeStores
-from tests.support.http import AllowAll, client, served
-from tests.support.peers import answers
-from tests.support.routes import agent_routes
+from tests.support.fakes.file_holders import ONE, THREE, TWO, ThreeStores
+from tests.support.fakes.peers import answers
 from tests.support.waiting import wait_for
+from tests.support.web.http import AllowAll, client, served
+from tests.support.web.routes import agent_routes
 
 
 @pytest.fixture

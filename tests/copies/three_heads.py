@@ -22,9 +22,9 @@ from agent.copies.build import Copies
 from agent.ctl.agent_client import AgentEndpoint, send_request
 from agent.peers.event_loop import EventLoop
 from agent.records.sqlite.store import SqliteStore
-from tests.support.ctl import Done
-from tests.support.disks import DISKS
-from tests.support.local_head import LocalHead
+from tests.support.agents.local_head import LocalHead
+from tests.support.ctl.running import Done
+from tests.support.machine.disks import DISKS
 
 
 class StoreHead:

@@ -13,7 +13,7 @@ import pytest
 
 from agent.ctl.command_tree import COMMANDS
 from agent.ctl.parser import build_parser, walk
-from tests.support.ctl import ROOT
+from tests.support.ctl.running import ROOT
 
 PARSER = build_parser()
 SUBCOMMANDS = sorted({parser.prog.split()[-1] for parser in walk(PARSER)})

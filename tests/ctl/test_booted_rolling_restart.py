@@ -10,10 +10,10 @@ from pathlib import Path
 
 import pytest
 
+from tests.support.booted.unit_files import unit_files
 from tests.support.heads import Head, Heads
 from tests.support.heads.cluster import Cluster
 from tests.support.heads.head import UNIT, wait_for
-from tests.support.unit_files import unit_files
 
 pytestmark = pytest.mark.release
 

@@ -14,9 +14,9 @@ import pytest
 
 from agent.base.advice import Command, Message
 from agent.ctl.result import ExitStatus
-from tests.support.ctl import ONE, ROOT, THREE, THREE_HEADS, TWO, ctl, files, heads_answer, service
-from tests.support.scripted_agent import Answers, Envelope, Request, ok, refused, scripted
-from tests.support.terminal import at_terminal
+from tests.support.ctl.running import ONE, ROOT, THREE, THREE_HEADS, TWO, ctl, files, heads_answer, service
+from tests.support.ctl.scripted_agent import Answers, Envelope, Request, ok, refused, scripted
+from tests.support.ctl.terminal import at_terminal
 
 FILE = {"filename": "x.iso", "kind": "ISO 9660", "size": 2048, "modified": "-", "reason": "unreferenced"}
 RESTARTED = {"name": "a", "status": "up", "actions": [{"action": "restart", "result": "done", "detail": "", "took": 1}]}

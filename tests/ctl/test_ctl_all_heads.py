@@ -12,9 +12,9 @@ from agent.ctl.all_heads import merge_results
 from agent.ctl.display.output import format_result
 from agent.ctl.result import CliError, CommandResult, ExitStatus
 from agent.database.wire import CleanAction, CleanPlan, CleanResult
-from tests.support.ctl import ONE, THREE, THREE_HEADS, TWO, ctl, files, heads_answer
-from tests.support.scripted_agent import Answers, Envelope, Request, Script, ok, scripted
-from tests.support.terminal import at_terminal
+from tests.support.ctl.running import ONE, THREE, THREE_HEADS, TWO, ctl, files, heads_answer
+from tests.support.ctl.scripted_agent import Answers, Envelope, Request, Script, ok, scripted
+from tests.support.ctl.terminal import at_terminal
 
 FINE = CommandResult([1], ("name",), [("x",)], ["A line."])
 DEGRADED = CommandResult([], exit_status=ExitStatus.DEGRADED)

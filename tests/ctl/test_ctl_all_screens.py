@@ -14,13 +14,13 @@ from rich.cells import cell_len
 from agent.base.shell import shell_quote
 from agent.ctl.parser import build_parser, walk
 from agent.ctl.watch import WATCHABLE
-from tests.support.ctl import ctl
-from tests.support.daemon import UID, Daemon, configure, started
-from tests.support.fake_systemd import FakeSystemd
-from tests.support.private_bus import PrivateBus
-from tests.support.ssh import pair
-from tests.support.terminal import on_screen
-from tests.support.unit_specs import Behaviour, Spec
+from tests.support.agents.daemon import UID, Daemon, configure, started
+from tests.support.ctl.running import ctl
+from tests.support.ctl.terminal import on_screen
+from tests.support.keys.ssh import pair
+from tests.support.systemd.fake_systemd import FakeSystemd
+from tests.support.systemd.private_bus import PrivateBus
+from tests.support.systemd.unit_specs import Behaviour, Spec
 from tests.support.waiting import eventually
 
 SERVICE = "clusterware-provisioning-dnsmasq"

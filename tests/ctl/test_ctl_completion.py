@@ -11,8 +11,8 @@ from pathlib import Path
 import argcomplete
 import pytest
 
-from tests.support.ctl import ONE, ROOT, THREE, THREE_HEADS, TWO, heads_answer, service
-from tests.support.scripted_agent import Answers, Script, ok, scripted
+from tests.support.ctl.running import ONE, ROOT, THREE, THREE_HEADS, TWO, heads_answer, service
+from tests.support.ctl.scripted_agent import Answers, Script, ok, scripted
 
 HOSTILE = "$(touch pwned).iso"
 ANSWERS: Answers = {

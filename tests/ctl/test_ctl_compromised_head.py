@@ -8,9 +8,9 @@ from pathlib import Path
 import pytest
 
 from agent.ctl.result import ExitStatus
-from tests.support.ctl import ctl, head, heads_answer
-from tests.support.scripted_agent import Answers, ok, scripted
-from tests.support.terminal import at_terminal
+from tests.support.ctl.running import ctl, head, heads_answer
+from tests.support.ctl.scripted_agent import Answers, ok, scripted
+from tests.support.ctl.terminal import at_terminal
 
 pytestmark = pytest.mark.root
 

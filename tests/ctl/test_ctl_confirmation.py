@@ -11,9 +11,9 @@ from agent.cluster.wire import LeaveResult
 from agent.ctl.result import ExitStatus
 from agent.database.wire import CleanAction, CleanPlan, CleanResult, ObjectChange, RestorePlan, RestoreResult
 from agent.records.wire import Backup
-from tests.support.ctl import ONE, THREE_HEADS, ctl, files, head, heads_answer
-from tests.support.scripted_agent import Answers, ok, restarting, scripted
-from tests.support.terminal import at_terminal
+from tests.support.ctl.running import ONE, THREE_HEADS, ctl, files, head, heads_answer
+from tests.support.ctl.scripted_agent import Answers, ok, restarting, scripted
+from tests.support.ctl.terminal import at_terminal
 
 pytestmark = pytest.mark.root
 

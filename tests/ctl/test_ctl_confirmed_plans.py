@@ -10,8 +10,8 @@ import pytest
 
 from agent.ctl.result import ExitStatus
 from agent.heads.wire import KeptHead
-from tests.support.ctl import THREE, TWO, ctl, down_head, evicted, files
-from tests.support.scripted_agent import Answers, Envelope, Request, ok, refused, restarting, scripted
+from tests.support.ctl.running import THREE, TWO, ctl, down_head, evicted, files
+from tests.support.ctl.scripted_agent import Answers, Envelope, Request, ok, refused, restarting, scripted
 
 LIMIT = 1024
 FILE = {"filename": "x.iso", "kind": "other", "size": 1, "modified": "then", "reason": "unreferenced"}

@@ -9,8 +9,8 @@ from agent.ctl.agent_client import AgentEndpoint
 from agent.ctl.images.copy_wait import count_copies, wait_for_copies
 from agent.ctl.images.objects import IMAGE, StoredObject
 from agent.ctl.result import CliError
-from tests.support.ctl import ONE, TWO, ctl, head, heads_answer
-from tests.support.scripted_agent import ok, refused, scripted
+from tests.support.ctl.running import ONE, TWO, ctl, head, heads_answer
+from tests.support.ctl.scripted_agent import ok, refused, scripted
 
 FIELDS = {"uid": "a" * 32, "name": "a", "content": {"filename": "f"}}
 FULL = Outcome("f", CopyState.MISSING).blocked_by(FailureCause.NO_SPACE, "the disk is full")

@@ -5,7 +5,7 @@ import sys
 
 import pytest
 
-from tests.support.ctl import ROOT
+from tests.support.ctl.running import ROOT
 
 RACE = """
 import sys, threading, msgspec

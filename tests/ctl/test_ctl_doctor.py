@@ -12,10 +12,10 @@ from msgspec import to_builtins
 
 from agent.ctl.result import ExitStatus
 from agent.doctor.finding import warning
-from tests.support.ctl import ONE, THREE, THREE_HEADS, TWO, ctl, doctor_report, heads_answer
-from tests.support.daemon import ROOT, configure
-from tests.support.scripted_agent import Answers, Envelope, Request, ok, refused, scripted
-from tests.support.small_disk import small_disk
+from tests.support.agents.daemon import ROOT, configure
+from tests.support.ctl.running import ONE, THREE, THREE_HEADS, TWO, ctl, doctor_report, heads_answer
+from tests.support.ctl.scripted_agent import Answers, Envelope, Request, ok, refused, scripted
+from tests.support.machine.small_disk import small_disk
 
 FINDING = json.loads(json.dumps(to_builtins(warning("clock", TWO, "it is off", "set it", cause="clock-offset"))))
 REPORT = to_builtins(doctor_report(uid=TWO, description="rack-b", version="0.2.0")) | {"findings": [FINDING]}

@@ -12,9 +12,9 @@ from msgspec.structs import replace
 from agent.base import advice
 from agent.ctl.result import ExitStatus
 from agent.files.wire import KeptFile, StoredFile, TrashEntry
-from tests.support.ctl import ONE, ctl, files
-from tests.support.scripted_agent import Answers, ok, scripted
-from tests.support.terminal import on_screen
+from tests.support.ctl.running import ONE, ctl, files
+from tests.support.ctl.scripted_agent import Answers, ok, scripted
+from tests.support.ctl.terminal import on_screen
 
 FILE = StoredFile("x.iso", "ISO 9660", 3 * 2**20, "-", "unreferenced")
 TRASHED = TrashEntry("x.iso", "00", 2048, "-")

@@ -6,7 +6,7 @@ import pytest
 
 from agent.ctl.head_lookup import head_label, name_heads, select_head
 from agent.ctl.result import CliError
-from tests.support.ctl import ONE, THREE, THREE_HEADS, TWO, head
+from tests.support.ctl.running import ONE, THREE, THREE_HEADS, TWO, head
 
 SPARE = "33" + "4" * 30
 HEADS = {**THREE_HEADS, SPARE: head(SPARE, "spare", url="https://10.1.2.3:52390")}

@@ -8,9 +8,20 @@ import pytest
 
 from agent.ctl.result import ExitStatus
 from agent.heads.wire import KeptHead, Maintenance
-from tests.support.ctl import CLUSTER_VIEW, ONE, THREE, THREE_HEADS, TWO, ctl, down_head, evicted, head, heads_answer
-from tests.support.pki import authority
-from tests.support.scripted_agent import Answers, ok, restarting, scripted
+from tests.support.ctl.running import (
+    CLUSTER_VIEW,
+    ONE,
+    THREE,
+    THREE_HEADS,
+    TWO,
+    ctl,
+    down_head,
+    evicted,
+    head,
+    heads_answer,
+)
+from tests.support.ctl.scripted_agent import Answers, ok, restarting, scripted
+from tests.support.keys.pki import authority
 
 KEPT = [KeptHead(TWO, "it is suspect")]
 

@@ -16,7 +16,7 @@ from agent.ctl.examples import EXAMPLES
 from agent.ctl.parser import build_parser, parse_arguments
 from agent.ctl.result import CliError
 from agent.ctl.watch import check_watchable
-from tests.support.ctl import ctl
+from tests.support.ctl.running import ctl
 
 PARSERS = {parser.prog.removeprefix("cw-headctl "): parser for parser in walk(build_parser())}
 NO_AGENT = Path("/nonexistent/agent.sock")

@@ -10,12 +10,12 @@ from typing import Any
 
 from aiohttp import web
 
-from tests.support.ctl import ctl
-from tests.support.local_head import LocalHead
-from tests.support.local_platform import local_platform
+from tests.support.agents.local_head import LocalHead
+from tests.support.agents.local_platform import local_platform
+from tests.support.ctl.running import ctl
+from tests.support.ctl.scripted_agent import ok, refused, scripted
+from tests.support.fakes.platform_server import from_objects
 from tests.support.logs import log_lines
-from tests.support.platform_server import from_objects
-from tests.support.scripted_agent import ok, refused, scripted
 from tests.support.waiting import eventually
 
 FILES = "[files]\nmin_age = 1s\n"

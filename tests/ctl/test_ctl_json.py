@@ -11,8 +11,8 @@ import pytest
 from agent.ctl.parser import build_parser, walk
 from agent.ctl.result import ExitStatus
 from agent.ctl.watch import WATCHABLE
-from tests.support.ctl import ONE, THREE, THREE_HEADS, TWO, ctl, heads_answer
-from tests.support.scripted_agent import ok, refused, restarting, scripted
+from tests.support.ctl.running import ONE, THREE, THREE_HEADS, TWO, ctl, heads_answer
+from tests.support.ctl.scripted_agent import ok, refused, restarting, scripted
 
 COMMANDS = {parser.get_default("command"): parser for parser in walk(build_parser()) if parser.get_default("run")}
 BACKUP = {"name": "b", "path": "/b", "made": "2026-11-24T00:00:00Z", "bytes": 1}

@@ -9,8 +9,8 @@ import pytest
 from agent.ctl.commands.logs import journalctl_command
 from agent.ctl.parser import parse_arguments
 from agent.log.journal_query import is_start_time
-from tests.support.ctl import TWO, ctl
-from tests.support.scripted_agent import scripted
+from tests.support.ctl.running import TWO, ctl
+from tests.support.ctl.scripted_agent import scripted
 
 
 def command(*words: str, units: tuple[str, ...] = ()) -> str:

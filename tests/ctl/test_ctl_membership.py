@@ -12,9 +12,9 @@ import pytest
 from agent.cluster.wire import JoinResult, LeaveResult, RecoveryPlan, Step
 from agent.ctl.result import ExitStatus
 from agent.tokens.wire import Token
-from tests.support.ctl import ONE, THREE_HEADS, TWO, ctl, head, heads_answer
-from tests.support.scripted_agent import Answers, ok, refused, restarting, scripted
-from tests.support.terminal import at_terminal
+from tests.support.ctl.running import ONE, THREE_HEADS, TWO, ctl, head, heads_answer
+from tests.support.ctl.scripted_agent import Answers, ok, refused, restarting, scripted
+from tests.support.ctl.terminal import at_terminal
 
 pytestmark = pytest.mark.root
 

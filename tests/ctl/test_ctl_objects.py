@@ -16,11 +16,11 @@ from urllib.parse import quote
 import pytest
 
 from agent.files.disk import upload_traces
-from tests.support.ctl import ROOT, ctl
-from tests.support.daemon import configure, ready
-from tests.support.json_shapes import documented_shapes, find_mismatches
-from tests.support.scripted_agent import ok, refused, scripted
-from tests.support.terminal import at_terminal
+from tests.ctl.json_shapes import documented_shapes, find_mismatches
+from tests.support.agents.daemon import configure, ready
+from tests.support.ctl.running import ROOT, ctl
+from tests.support.ctl.scripted_agent import ok, refused, scripted
+from tests.support.ctl.terminal import at_terminal
 from tests.support.waiting import wait_for
 
 TWO = hashlib.sha256(b"two").hexdigest()

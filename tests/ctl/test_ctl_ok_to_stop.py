@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 
 from agent.ctl.result import ExitStatus
-from tests.support.ctl import ONE, TWO, ctl, head
-from tests.support.scripted_agent import ok, refused, scripted
+from tests.support.ctl.running import ONE, TWO, ctl, head
+from tests.support.ctl.scripted_agent import ok, refused, scripted
 
 YES = ok({"uid": ONE, "ok": True, "obstacle": None, "reason": "it is the only head"})
 NO = ok({"uid": ONE, "ok": False, "obstacle": "last-head", "reason": "no other head is up"})

@@ -11,7 +11,7 @@ import pytest
 from agent.__main__ import main as daemon_main
 from agent.ctl.command_tree import name_of
 from agent.ctl.parser import build_parser, parse_arguments, walk
-from tests.support.ctl import ctl
+from tests.support.ctl.running import ctl
 
 ROOT_PARSER = build_parser()
 PARSERS = {name_of(parser): parser for parser in (ROOT_PARSER, *walk(ROOT_PARSER))}

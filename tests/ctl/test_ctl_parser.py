@@ -7,7 +7,7 @@ import inspect
 import pytest
 
 from agent.ctl.parser import build_parser, parse_arguments, walk
-from tests.support.json_shapes import documented_shapes
+from tests.ctl.json_shapes import documented_shapes
 
 COMMANDS = {parser.prog.removeprefix("cw-headctl "): parser for parser in walk(build_parser())}
 

@@ -15,8 +15,8 @@ from agent.ctl.services.compat import to_details
 from agent.ctl.services.readiness import check_restart
 from agent.heads.wire import StopCheck, StopObstacle
 from agent.services.wire import CheckAttempt
-from tests.support.ctl import ONE, THREE, THREE_HEADS, TWO, Done, ctl, head, heads_answer, service
-from tests.support.scripted_agent import Envelope, Request, ok, refused, scripted
+from tests.support.ctl.running import ONE, THREE, THREE_HEADS, TWO, Done, ctl, head, heads_answer, service
+from tests.support.ctl.scripted_agent import Envelope, Request, ok, refused, scripted
 
 
 def details(**fields: Any) -> dict[str, Any]:

@@ -17,11 +17,11 @@ from agent.services.service_events import ServiceEvents
 from agent.systemd.units import SystemdDisconnected, Unit, UnitChanged, UnitRemoved, UnitSnapshot
 from agent.web.event_streams import EventStreams
 from agent.web.router import Route
-from tests.support.ctl import service
-from tests.support.http import served
-from tests.support.routes import agent_routes
-from tests.support.service_events import supervisor_with
+from tests.support.ctl.running import service
+from tests.support.systemd.service_events import supervisor_with
 from tests.support.waiting import wait_for
+from tests.support.web.http import served
+from tests.support.web.routes import agent_routes
 
 UP = Unit("clusterware-a.service", active_state="active", sub_state="running", main_pid=7)
 DOWN = replace(UP, active_state="failed", sub_state="failed", main_pid=0, result="exit-code")

@@ -15,9 +15,9 @@ from agent.ctl.result import ExitStatus
 from agent.services.service_facts import ServiceFacts
 from agent.services.service_row import to_service
 from agent.systemd.units import Unit
-from tests.support.ctl import TWO, ctl, service
-from tests.support.scripted_agent import Answers, ok, refused, scripted
-from tests.support.terminal import on_screen
+from tests.support.ctl.running import TWO, ctl, service
+from tests.support.ctl.scripted_agent import Answers, ok, refused, scripted
+from tests.support.ctl.terminal import on_screen
 
 
 def done_step(action: str, result: str = "done") -> dict[str, Any]:

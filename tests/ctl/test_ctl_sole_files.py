@@ -14,8 +14,8 @@ from agent.ctl.images.sole_files import describe_sole_files
 from agent.ctl.result import ExitStatus
 from agent.ctl.screen import in_pipe
 from agent.heads.sole_files import SoleFiles
-from tests.support.ctl import ctl, down_head, evicted
-from tests.support.scripted_agent import ok, restarting, scripted
+from tests.support.ctl.running import ctl, down_head, evicted
+from tests.support.ctl.scripted_agent import ok, restarting, scripted
 
 UID, OTHER = "3" * 32, "2" * 32
 HEAD = {"uid": UID, "description": "head3", "state": "down", "last_seen": None}

@@ -7,7 +7,7 @@ import sys
 
 import pytest
 
-from tests.support.ctl import ROOT
+from tests.support.ctl.running import ROOT
 
 SLOW = {"agent.config.sections", "agent.ctl.help", "agent.ctl.dev_logs", "rich", "asyncio", "shutil"}
 PROGRAM = """

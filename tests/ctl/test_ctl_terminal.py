@@ -14,9 +14,9 @@ from pathlib import Path
 import pytest
 
 from agent.ctl.result import ExitStatus
-from tests.support.ctl import ROOT, down_head, evicted, files, service
-from tests.support.scripted_agent import Answers, Envelope, Request, ok, restarting, scripted
-from tests.support.terminal import at_terminal
+from tests.support.ctl.running import ROOT, down_head, evicted, files, service
+from tests.support.ctl.scripted_agent import Answers, Envelope, Request, ok, restarting, scripted
+from tests.support.ctl.terminal import at_terminal
 
 FAILED = service("chronyd", "down", active_state="failed", sub_state="failed", description="d" * 300)
 SERVICES: Answers = {"GET /head/services": ok([FAILED])}

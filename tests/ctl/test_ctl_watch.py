@@ -14,8 +14,8 @@ import pytest
 
 from agent.ctl.parser import build_parser, parse_arguments, walk
 from agent.ctl.watch import WATCHABLE
-from tests.support.ctl import ONE, ROOT, THREE_HEADS, ctl, heads_answer, service
-from tests.support.scripted_agent import ok, scripted
+from tests.support.ctl.running import ONE, ROOT, THREE_HEADS, ctl, heads_answer, service
+from tests.support.ctl.scripted_agent import ok, scripted
 
 ANSWERS = {
     "GET /heads": heads_answer(THREE_HEADS),

@@ -8,15 +8,15 @@ import pytest
 import pytest_asyncio
 
 from agent.ctl.result import ExitStatus
-from tests.support.ctl import ctl
-from tests.support.daemon import configure, started
-from tests.support.fake_systemd import FakeSystemd
-from tests.support.http import client
-from tests.support.json_shapes import documented_shapes, find_mismatches
-from tests.support.private_bus import PrivateBus
-from tests.support.ssh import pair
-from tests.support.unit_specs import Spec
+from tests.ctl.json_shapes import documented_shapes, find_mismatches
+from tests.support.agents.daemon import configure, started
+from tests.support.ctl.running import ctl
+from tests.support.keys.ssh import pair
+from tests.support.systemd.fake_systemd import FakeSystemd
+from tests.support.systemd.private_bus import PrivateBus
+from tests.support.systemd.unit_specs import Spec
 from tests.support.waiting import eventually
+from tests.support.web.http import client
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 

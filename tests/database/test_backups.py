@@ -15,9 +15,9 @@ from agent.files.released_names import list_releases
 from agent.records.record import Kind
 from agent.records.record_store import Delete, Put
 from agent.records.wire import Backup
-from tests.support.database_services import DAY, DatabaseServices, uid
-from tests.support.disks import DISKS
-from tests.support.memory_store import MemoryStore
+from tests.database.database_services import DAY, DatabaseServices, uid
+from tests.support.fakes.memory_store import MemoryStore
+from tests.support.machine.disks import DISKS
 
 
 @pytest.fixture

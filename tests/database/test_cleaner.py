@@ -19,10 +19,10 @@ from agent.database.cleaner import MAX_FINDINGS, DatabaseCleaner
 from agent.files.file_store import Leftover
 from agent.records.record import Kind
 from agent.records.record_store import Put
-from tests.support.database_services import DatabaseServices, uid
-from tests.support.maintenance_lock import make_lock
-from tests.support.memory_file_cleaner import MemoryFileCleaner
-from tests.support.memory_store import MemoryStore
+from tests.database.database_services import DatabaseServices, uid
+from tests.support.fakes.maintenance_lock import make_lock
+from tests.support.fakes.memory_file_cleaner import MemoryFileCleaner
+from tests.support.fakes.memory_store import MemoryStore
 
 UPLOAD = Leftover("upload", "rocky.img.part", "nobody writes to it", 500)
 TRASH = Leftover("trash", "old.iso", "its time in the trash is over", 700)

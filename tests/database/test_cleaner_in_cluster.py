@@ -14,8 +14,8 @@ from agent.database.wire import CleanResult
 from agent.records.maintenance_lock import MAINTENANCE_LOCK
 from agent.records.record import Kind
 from agent.records.record_store import Change, Put
-from tests.support.database_services import DatabaseServices, uid
-from tests.support.memory_store import MemoryStore
+from tests.database.database_services import DatabaseServices, uid
+from tests.support.fakes.memory_store import MemoryStore
 
 DEFRAGMENTS = [f"defragment:{uid(number)}" for number in (1, 2, 3)]
 

@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.ctl import ctl
-from tests.support.daemon import configure, started
+from tests.support.agents.daemon import configure, started
+from tests.support.ctl.running import ctl
 from tests.support.heads.head import wait_for
 
 pytestmark = pytest.mark.release

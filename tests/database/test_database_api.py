@@ -12,10 +12,10 @@ from agent.base.loops import Loops
 from agent.files.file_store import Leftover
 from agent.records.record import Kind
 from agent.records.record_store import Put
-from tests.support.database_services import DatabaseServices, uid
-from tests.support.disks import DISKS
-from tests.support.http import client, served
-from tests.support.routes import agent_routes
+from tests.database.database_services import DatabaseServices, uid
+from tests.support.machine.disks import DISKS
+from tests.support.web.http import client, served
+from tests.support.web.routes import agent_routes
 
 
 @pytest.fixture

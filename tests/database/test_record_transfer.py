@@ -19,8 +19,8 @@ from agent.images.object_types import BOOTCONFIGS, IMAGES, REPOS
 from agent.records.record import Kind
 from agent.records.record_store import ABSENT, Put
 from agent.records.sqlite.store import SqliteStore
-from tests.support.database_services import DatabaseServices, uid
-from tests.support.disks import DISKS
+from tests.database.database_services import DatabaseServices, uid
+from tests.support.machine.disks import DISKS
 
 SCHEMAS = {schema.kind: schema for schema in (IMAGES, BOOTCONFIGS, REPOS)}
 

@@ -8,10 +8,10 @@ from collections.abc import Iterator
 import pytest
 
 from tests.demo import samples
-from tests.support.dev_agent import READ_ALL
+from tests.demo.make_run import try_make_demo, try_make_run
+from tests.support.agents.dev_agent import READ_ALL
 from tests.support.heads import Head, Heads
 from tests.support.heads.layers import CHECKOUT
-from tests.support.make_run import try_make_demo, try_make_run
 
 pytestmark = pytest.mark.release
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from tests.demo import samples
-from tests.support.dev_agent import AS_USER
-from tests.support.make_run import STOPPED, assert_no_traces, on_terminal, try_make_demo, try_make_run
+from tests.demo.make_run import STOPPED, assert_no_traces, on_terminal, try_make_demo, try_make_run
+from tests.support.agents.dev_agent import AS_USER
 
 pytestmark = [pytest.mark.unprivileged, pytest.mark.programs("make", "curl")]
 

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from tests.support.booted_cluster import SLACK
+from tests.support.booted.shared_cluster import SLACK
 from tests.support.heads.cluster import ETCD, Cluster
 from tests.support.heads.head import Head, wait_for
 

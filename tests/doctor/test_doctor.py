@@ -12,9 +12,9 @@ from agent.doctor.doctor import Doctor, DoctorCheck, DoctorCheckResult, not_know
 from agent.doctor.finding import Level, failed, ok
 from agent.doctor.ignored import IgnoredFindings
 from agent.doctor.wire import ServicesLine
-from tests.support.clock import StillClock
-from tests.support.disks import DISKS
-from tests.support.memory_state import MemoryState
+from tests.support.fakes.clock import StillClock
+from tests.support.fakes.memory_state import MemoryState
+from tests.support.machine.disks import DISKS
 
 TIMEOUT = 0.2
 FINE = DoctorCheckResult([ok("a", "this head", "well")], {"services": ServicesLine(1, 2)})

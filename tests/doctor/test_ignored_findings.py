@@ -12,10 +12,10 @@ from agent.doctor.doctor import Doctor, DoctorCheck, DoctorCheckResult
 from agent.doctor.finding import Finding, Level, failed, ok, warning
 from agent.doctor.ignored import IgnoredFinding, IgnoredFindings, compute_id, filter_ignored
 from agent.files.findings import check_disk
-from tests.support.clock import StillClock
-from tests.support.disks import DISKS
+from tests.support.fakes.clock import StillClock
+from tests.support.fakes.memory_state import MemoryState
 from tests.support.logs import log_lines
-from tests.support.memory_state import MemoryState
+from tests.support.machine.disks import DISKS
 
 ODD = warning("clock", "head2", "its clock is 3 minutes ahead of the other heads'", "set it", cause="odd")
 DOWN = failed("services", "dhcpd", "it is enabled and down (failed, exit-code)", "start it", cause="odd")

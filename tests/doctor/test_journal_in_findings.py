@@ -13,8 +13,8 @@ from agent.doctor.finding import failed
 from agent.doctor.ignored import IgnoredFindings
 from agent.doctor.routes import show_report
 from agent.web.request_context import Caller
-from tests.support.clock import StillClock
-from tests.support.disks import DISKS
+from tests.support.fakes.clock import StillClock
+from tests.support.machine.disks import DISKS
 
 
 @pytest.mark.parametrize(

@@ -50,8 +50,8 @@ from agent.services.service_facts import Health, Permission, ServiceFacts
 from agent.services.service_state import assess
 from agent.systemd.units import Trigger, Unit
 from agent.tokens.findings import check_signing_key
-from tests.support.clock import StillClock
-from tests.support.disks import DISKS
+from tests.support.fakes.clock import StillClock
+from tests.support.machine.disks import DISKS
 
 NOW = datetime(2027, 1, 1, tzinfo=UTC)
 DOWN = Unit("dhcpd.service", active_state="failed", result="exit-code", file_state="enabled")

@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.daemon import ROOT, configure, ready
-from tests.support.disk_faults import unanswered
+from tests.support.agents.daemon import ROOT, configure, ready
+from tests.support.machine.disk_faults import unanswered
 
 pytestmark = [pytest.mark.release, pytest.mark.root]
 

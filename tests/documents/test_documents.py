@@ -13,8 +13,8 @@ from agent.base.errors import AgentError
 from agent.ctl.parser import build_parser, parse_arguments, walk
 from agent.web.router import API_PREFIX
 from tests.support.documents import DOCUMENTS, MESSAGES, ROOT, Said, advice, anchors, code, commands, links
-from tests.support.routes import ROUTES
-from tests.support.routing import Routing
+from tests.support.web.routes import ROUTES
+from tests.support.web.routing import Routing
 
 ROUTER = Routing(ROUTES)
 TARGETS = set(re.findall(r"^([a-z][a-z-]*):", (ROOT / "Makefile").read_text(), re.MULTILINE))

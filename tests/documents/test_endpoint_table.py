@@ -5,16 +5,16 @@ from __future__ import annotations
 import re
 
 from agent.web.router import RouteAccess
+from tests.documents.endpoint_table import DOCUMENT, written
 from tests.support.documents import ROOT
-from tests.support.endpoint_table import DOCUMENT, written
-from tests.support.routes import ROUTES
+from tests.support.web.routes import ROUTES
 
 GUIDE = "docs/how-to/call-the-api.md"
 
 
 def test_documented_endpoints_are_those_of_the_route_table() -> None:
     text = DOCUMENT.read_text()
-    assert text == written(text, ROUTES), "run: python -m tests.support.endpoint_table"
+    assert text == written(text, ROUTES), "run: python -m tests.documents.endpoint_table"
 
 
 def test_the_readme_and_the_guide_have_the_endpoints_of_the_specification() -> None:

@@ -15,9 +15,9 @@ from agent.tls.key_files import CA_FILE
 from agent.tls.peer_certificate import fingerprint
 from tests.faults.checks import soon
 from tests.faults.heads import Head, Site
-from tests.support.etcd_unit import EtcdProcess
-from tests.support.private_network import private_network
-from tests.support.unit_specs import Spec
+from tests.support.etcd.unit import EtcdProcess
+from tests.support.machine.private_network import private_network
+from tests.support.systemd.unit_specs import Spec
 
 _JOB_TYPES = {method: verb for verb, method in JOB_METHODS.items()}
 

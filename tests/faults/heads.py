@@ -18,11 +18,11 @@ from typing import Any, NamedTuple, TypeVar
 
 import pytest
 
-from tests.support.daemon import Daemon, configure, started
-from tests.support.fake_systemd import FakeSystemd
-from tests.support.http import client
-from tests.support.private_bus import PrivateBus
-from tests.support.unit_specs import Spec
+from tests.support.agents.daemon import Daemon, configure, started
+from tests.support.systemd.fake_systemd import FakeSystemd
+from tests.support.systemd.private_bus import PrivateBus
+from tests.support.systemd.unit_specs import Spec
+from tests.support.web.http import client
 
 SERVICE = "httpd"
 """It runs on every head."""

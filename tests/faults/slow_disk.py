@@ -9,7 +9,7 @@ from pathlib import Path
 from agent.doctor.doctor import CHECK_TIMEOUT
 from tests.faults.checks import Work, rest_works
 from tests.faults.heads import STEP, Head
-from tests.support.disk_faults import frozen
+from tests.support.machine.disk_faults import frozen
 
 
 async def raises_no_alarm(head: Head, disk: Path, works: Sequence[Work]) -> None:

@@ -11,8 +11,8 @@ import pytest
 from tests.faults.checks import Work, is_named, is_well, raises_no_alarm, rest_works, soon
 from tests.faults.clusters import enter_network, form_cluster, start_head
 from tests.faults.heads import Head, Site, slowed
-from tests.support.etcd import Etcd, etcd
-from tests.support.etcd_unit import EtcdProcess
+from tests.support.etcd.members import Etcd, etcd
+from tests.support.etcd.unit import EtcdProcess
 
 pytestmark = [pytest.mark.bus, pytest.mark.root, pytest.mark.release]
 

@@ -13,8 +13,8 @@ from aiohttp import web
 from agent.files.platform_client import TIMEOUT
 from tests.faults.checks import ROUNDS, Work, is_named, is_well, raises_no_alarm, rest_works
 from tests.faults.heads import Head, Site
-from tests.support.pki import authority, certificate
-from tests.support.platform_server import application, from_objects, serving, tls
+from tests.support.fakes.platform_server import application, from_objects, serving, tls
+from tests.support.keys.pki import authority, certificate
 
 pytestmark = pytest.mark.bus
 NAME = "127-0-0-1.test"

@@ -14,9 +14,9 @@ import pytest
 from tests.faults.checks import Work, is_named, is_well, rest_works
 from tests.faults.heads import Head, Site
 from tests.faults.slow_disk import raises_no_alarm
-from tests.support.disk_faults import disconnected, frozen, full, read_only, unanswered
-from tests.support.http import client
-from tests.support.loop_disk import loop_disk
+from tests.support.machine.disk_faults import disconnected, frozen, full, read_only, unanswered
+from tests.support.machine.loop_disk import loop_disk
+from tests.support.web.http import client
 
 pytestmark = pytest.mark.bus
 

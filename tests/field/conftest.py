@@ -6,8 +6,8 @@ from collections.abc import Iterator
 
 import pytest
 
+from tests.support.booted.unit_files import UnitFiles, unit_files
 from tests.support.heads import Head, Heads
-from tests.support.unit_files import UnitFiles, unit_files
 
 
 @pytest.fixture(scope="session")

@@ -18,12 +18,12 @@ from agent.database.cleaner import DatabaseCleaner
 from agent.records.record import Kind
 from agent.records.record_store import Put
 from agent.records.sqlite.store import SqliteStore
-from tests.support.disks import DISKS
+from tests.support.fakes.maintenance_lock import make_lock
+from tests.support.fakes.memory_file_cleaner import MemoryFileCleaner
 from tests.support.logs import log_lines
-from tests.support.maintenance_lock import make_lock
-from tests.support.memory_file_cleaner import MemoryFileCleaner
-from tests.support.small_disk import SmallDisk, small_disk
-from tests.support.sqlite_files import UID, create_first_version, execute, fill
+from tests.support.machine.disks import DISKS
+from tests.support.machine.small_disk import SmallDisk, small_disk
+from tests.support.machine.sqlite_files import UID, create_first_version, execute, fill
 
 
 @pytest.fixture

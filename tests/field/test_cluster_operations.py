@@ -9,12 +9,12 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from tests.support.disk_faults import frozen
-from tests.support.exposition import Scraped
 from tests.support.heads import Head, Heads
 from tests.support.heads.cluster import ETCD, STATE, Cluster, everywhere, failing, stop_with_etcd
 from tests.support.heads.head import SOCKET, UNIT, wait_for
 from tests.support.heads.operations import copied_state, recovers, replace_state, reports
+from tests.support.machine.disk_faults import frozen
+from tests.support.web.exposition import Scraped
 
 pytestmark = pytest.mark.release
 

@@ -10,7 +10,7 @@ import pytest
 
 from tests.support.heads import Head, Heads
 from tests.support.heads.head import CONFIG, UNIT, wait_for
-from tests.support.pki import authority, certificate
+from tests.support.keys.pki import authority, certificate
 
 SERVER = """\
 import http.server, os, socket, ssl, sys, time

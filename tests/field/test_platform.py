@@ -11,11 +11,11 @@ from pathlib import Path
 import pytest
 
 from tests.field.test_files import UNUSED, becomes_unused, kept, unused, write
-from tests.support.etcd import server_certificate
+from tests.support.etcd.members import server_certificate
 from tests.support.heads import Head, Heads
 from tests.support.heads.head import CONFIG
 from tests.support.heads.layers import CHECKOUT
-from tests.support.pki import authority
+from tests.support.keys.pki import authority
 
 SETTINGS = """[files]
 min_age = 1s
@@ -38,7 +38,7 @@ def server(heads: Heads, objects: Path) -> Iterator[subprocess.Popen[bytes]]:
     (objects / "ca.pem").write_text(ca.pem)
     certificate = str(server_certificate(ca, ["127.0.0.1"]).write(objects / "server.pem"))
     write_objects(objects, images=["image0"], bootconfigs=["kernel0"], repos=["iso0"])
-    command = [sys.executable, "-m", "tests.support.platform_server", "8443", certificate, certificate, "secret"]
+    command = [sys.executable, "-m", "tests.support.fakes.platform_server", "8443", certificate, certificate, "secret"]
     # In the network of the head, with the files of this machine.
     with subprocess.Popen(heads.host("platform").argv(*command, str(objects)), cwd=CHECKOUT) as process:
         yield process

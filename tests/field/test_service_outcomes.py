@@ -8,9 +8,9 @@ from typing import Any
 
 import pytest
 
+from tests.support.booted.unit_files import SLEEP, UNITS, UnitFiles
 from tests.support.heads import Head, Heads
 from tests.support.heads.head import wait_for
-from tests.support.unit_files import SLEEP, UNITS, UnitFiles
 
 pytestmark = pytest.mark.release
 

@@ -10,9 +10,9 @@ from contextlib import contextmanager
 
 import pytest
 
+from tests.support.booted.unit_files import SLEEP, UnitFiles
 from tests.support.heads import Head, Heads
 from tests.support.heads.head import wait_for
-from tests.support.unit_files import SLEEP, UnitFiles
 
 pytestmark = pytest.mark.release
 

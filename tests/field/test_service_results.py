@@ -6,9 +6,9 @@ from collections.abc import Iterator
 
 import pytest
 
+from tests.support.booted.unit_files import INSTALL, SLEEP, UNITS, UnitFiles
 from tests.support.heads import Head, Heads
 from tests.support.heads.head import UNIT, wait_for
-from tests.support.unit_files import INSTALL, SLEEP, UNITS, UnitFiles
 
 LOOP = "Restart=always\nRestartSec=100ms\n"
 NO_LIMIT = "StartLimitIntervalSec=0"

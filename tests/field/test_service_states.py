@@ -7,9 +7,9 @@ from collections.abc import Iterator
 
 import pytest
 
+from tests.support.booted.unit_files import INSTALL, SLEEP, UNITS, UnitFiles
 from tests.support.heads import Head, Heads
 from tests.support.heads.head import wait_for
-from tests.support.unit_files import INSTALL, SLEEP, UNITS, UnitFiles
 
 pytestmark = pytest.mark.release
 

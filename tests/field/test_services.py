@@ -7,9 +7,9 @@ from collections.abc import Iterator
 
 import pytest
 
+from tests.support.booted.unit_files import SLEEP, UnitFiles
 from tests.support.heads import Head, Heads
 from tests.support.heads.head import UNIT, wait_for
-from tests.support.unit_files import SLEEP, UnitFiles
 
 CONFIG = "[services]\nheal_backoff = 1s\n"
 ONCE = "test -e /run/{0} || {{ touch /run/{0}; exit 1; }}; systemd-notify --ready; exec sleep infinity"

@@ -7,8 +7,8 @@ import shlex
 
 import pytest
 
+from tests.services.udp_servers import CHRONYD, chronyd, dnsmasq
 from tests.support.heads.head import wait_for
-from tests.support.udp_servers import CHRONYD, chronyd, dnsmasq
 
 pytestmark = pytest.mark.release
 

@@ -11,8 +11,8 @@ import pytest
 from agent.files.boot_needs import BootNeeds
 from agent.records.record import Kind
 from agent.tls.cluster_members import ClusterMembers, Head
-from tests.support.image_site import ImageSite, image_site
-from tests.support.memory_store import MemoryStore
+from tests.support.agents.image_site import ImageSite, image_site
+from tests.support.fakes.memory_store import MemoryStore
 
 HEADS = {"a" * 32: Head("", url="https://head1.example.org"), "b" * 32: Head("", host_name="head2")}
 MEMBERS = ClusterMembers("cluster", "a" * 32, HEADS, {}, 1)

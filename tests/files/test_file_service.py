@@ -14,9 +14,9 @@ from agent.base.progress import Progress
 from agent.files.file_entries import FileInspection, FileStat, Obstacle
 from agent.files.finder import BATCH_SIZE
 from agent.records.record import Kind
-from tests.support.files import FailLater, FilesSetup, SetReferences
-from tests.support.memory_files import MemoryFiles
-from tests.support.small_store import setup, store
+from tests.files.small_store import setup, store
+from tests.support.fakes.file_service import FailLater, FilesSetup, SetReferences
+from tests.support.fakes.memory_files import MemoryFiles
 
 __all__ = ["setup", "store"]
 

@@ -9,11 +9,11 @@ from typing import Any
 import aiohttp
 import pytest
 
-from tests.support.files import FilesSetup, SetReferences
-from tests.support.http import client, served
-from tests.support.local_head import LocalHead
-from tests.support.memory_files import MemoryFiles
-from tests.support.routes import agent_routes
+from tests.support.agents.local_head import LocalHead
+from tests.support.fakes.file_service import FilesSetup, SetReferences
+from tests.support.fakes.memory_files import MemoryFiles
+from tests.support.web.http import client, served
+from tests.support.web.routes import agent_routes
 
 ISO = b"\0" * 32769 + b"CD001" + b"\0" * 2043
 

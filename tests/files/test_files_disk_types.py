@@ -11,9 +11,9 @@ from pathlib import Path
 import pytest
 
 from agent.files.disk.local_store import LocalFileStore
-from tests.support.file_trees import present, write
-from tests.support.files import FilesSetup
-from tests.support.loop_disk import disk, files, root
+from tests.support.fakes.file_service import FilesSetup
+from tests.support.machine.file_trees import present, write
+from tests.support.machine.loop_disk import disk, files, root
 
 __all__ = ["disk", "files", "root"]
 

@@ -11,10 +11,10 @@ import pytest
 
 from agent.base.errors import Unavailable
 from agent.files.disk.local_store import LocalFileStore
-from tests.support.disks import DISKS
-from tests.support.file_trees import fill, present, write
-from tests.support.full_store import remove_and_restore
-from tests.support.loop_disk import TYPES, loop_disk
+from tests.files.full_store import remove_and_restore
+from tests.support.machine.disks import DISKS
+from tests.support.machine.file_trees import fill, present, write
+from tests.support.machine.loop_disk import TYPES, loop_disk
 
 
 @pytest.fixture(params=[*TYPES, "btrfs quota"])

@@ -14,8 +14,8 @@ import pytest
 
 from agent.files.disk.local_store import LocalFileStore
 from agent.files.file_entries import Obstacle
-from tests.support.file_trees import present, write
-from tests.support.loop_disk import TYPES, disk, files, root
+from tests.support.machine.file_trees import present, write
+from tests.support.machine.loop_disk import TYPES, disk, files, root
 
 __all__ = ["disk", "files", "root"]
 

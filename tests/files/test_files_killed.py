@@ -11,9 +11,9 @@ from urllib.parse import unquote
 
 import pytest
 
-from tests.support.file_trees import present, write
-from tests.support.killing import kill_at_first_removal
-from tests.support.removal_process import run, start
+from tests.files.killing import kill_at_first_removal
+from tests.files.removal_process import run, start
+from tests.support.machine.file_trees import present, write
 
 pytestmark = pytest.mark.root
 

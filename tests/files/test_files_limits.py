@@ -10,9 +10,9 @@ from typing import Any
 import pytest
 from aiohttp import web
 
-from tests.support.daemon import configure, ready
-from tests.support.local_platform import local_platform
-from tests.support.platform_server import success
+from tests.support.agents.daemon import configure, ready
+from tests.support.agents.local_platform import local_platform
+from tests.support.fakes.platform_server import success
 
 pytestmark = pytest.mark.release
 

@@ -17,10 +17,10 @@ from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, ru
 from typing_extensions import override
 
 from agent.base.errors import AgentError
-from tests.support.cut_files import Cut, CutStore
-from tests.support.disks import DISKS
-from tests.support.file_trees import present
-from tests.support.files import FilesSetup, SetReferences
+from tests.files.cut_files import Cut, CutStore
+from tests.support.fakes.file_service import FilesSetup, SetReferences
+from tests.support.machine.disks import DISKS
+from tests.support.machine.file_trees import present
 
 T = TypeVar("T")
 

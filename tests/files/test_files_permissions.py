@@ -18,10 +18,10 @@ from agent.base.errors import Unavailable
 from agent.files.disk.local_store import LocalFileStore
 from agent.files.text_files import MAX_FILE_SIZE
 from agent.files.wire import KeptFile
-from tests.support.disks import DISKS
-from tests.support.file_trees import present, write
-from tests.support.files import FilesSetup, SetReferences
-from tests.support.loop_disk import loop_disk
+from tests.support.fakes.file_service import FilesSetup, SetReferences
+from tests.support.machine.disks import DISKS
+from tests.support.machine.file_trees import present, write
+from tests.support.machine.loop_disk import loop_disk
 
 AGENT = 65534
 """The user and the group that stand for the agent's."""

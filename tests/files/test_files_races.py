@@ -13,8 +13,8 @@ import pytest
 from agent.files.disk.leases import FileNotMovable, Lease, ignore_lease_breaks
 from agent.files.disk.local_store import LocalFileStore
 from agent.files.file_entries import Obstacle
-from tests.support.disks import DISKS
-from tests.support.file_trees import present, write
+from tests.support.machine.disks import DISKS
+from tests.support.machine.file_trees import present, write
 
 
 @pytest.fixture

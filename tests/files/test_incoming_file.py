@@ -11,7 +11,7 @@ from agent.base.errors import Conflict, NoSpace, NotFound
 from agent.config.values import DiskShare
 from agent.files.disk.incoming_file import receive_file
 from agent.files.disk.stored_file import open_stored_file
-from tests.support.disks import DISKS
+from tests.support.machine.disks import DISKS
 
 DATA = os.urandom(2 * BLOCK_BYTES + 5)
 NONE = DiskShare()

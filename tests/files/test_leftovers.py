@@ -6,9 +6,9 @@ import pytest
 
 from agent.base.errors import Conflict, NotFound, Unavailable
 from agent.files.file_store import Leftover
-from tests.support.files import FailLater, FilesSetup
-from tests.support.memory_files import MemoryFiles
-from tests.support.small_store import setup, store
+from tests.files.small_store import setup, store
+from tests.support.fakes.file_service import FailLater, FilesSetup
+from tests.support.fakes.memory_files import MemoryFiles
 
 __all__ = ["setup", "store"]
 

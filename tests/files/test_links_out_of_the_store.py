@@ -3,7 +3,7 @@
 import json
 import re
 
-from tests.support.local_head import LocalHead
+from tests.support.agents.local_head import LocalHead
 
 SIZE = 7717
 PATHS = ("images/usage", "images/unused", "images/holders", "head/files/missing", "head/files/references")

@@ -18,8 +18,8 @@ from typing_extensions import override
 from agent.base.errors import Unavailable
 from agent.files.disk.local_store import LocalFileStore
 from tests.contracts.file_store import FileStoreContract, Link, Put
-from tests.support.disks import DISKS
-from tests.support.file_trees import present, write
+from tests.support.machine.disks import DISKS
+from tests.support.machine.file_trees import present, write
 
 
 @pytest.fixture

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from tests.contracts.file_store import FileStoreContract, Link, Put
-from tests.support.memory_files import MemoryFiles
+from tests.support.fakes.memory_files import MemoryFiles
 
 
 class TestMemoryFiles(FileStoreContract):

@@ -5,10 +5,10 @@ from __future__ import annotations
 import pytest
 
 from agent.records.record import Kind, Record
-from tests.support.file_holders import ONE, TWO, ThreeStores
-from tests.support.files import FilesSetup
-from tests.support.memory_files import MemoryFiles
-from tests.support.small_store import setup, store
+from tests.files.small_store import setup, store
+from tests.support.fakes.file_holders import ONE, TWO, ThreeStores
+from tests.support.fakes.file_service import FilesSetup
+from tests.support.fakes.memory_files import MemoryFiles
 
 __all__ = ["setup", "store"]
 

@@ -11,9 +11,9 @@ import pytest
 from aiohttp import web
 
 from agent.ctl.result import ExitStatus
-from tests.support.local_head import LocalHead
-from tests.support.local_platform import local_platform
-from tests.support.platform_server import from_objects
+from tests.support.agents.local_head import LocalHead
+from tests.support.agents.local_platform import local_platform
+from tests.support.fakes.platform_server import from_objects
 
 FILES = "[files]\nmin_age = 1s\n"
 FILE_CHECKS = ("missing files", "incomplete files", "missing objects")

@@ -18,12 +18,12 @@ from agent.config import Config, FilesConfig, LiveConfig, StateConfig
 from agent.files.platform_client import PARALLEL_REQUESTS, PlatformClient
 from agent.files.platform_objects import STATE_FILE, PlatformObjects
 from agent.records.record import Kind
-from tests.support.clock import StillClock
-from tests.support.disks import DISKS
-from tests.support.etcd import server_certificate
-from tests.support.memory_files import MemoryFiles
-from tests.support.pki import authority
-from tests.support.platform_server import Respond, application, from_objects, serving, success, tls
+from tests.support.etcd.members import server_certificate
+from tests.support.fakes.clock import StillClock
+from tests.support.fakes.memory_files import MemoryFiles
+from tests.support.fakes.platform_server import Respond, application, from_objects, serving, success, tls
+from tests.support.keys.pki import authority
+from tests.support.machine.disks import DISKS
 
 TOKEN = "secret.platform.token"
 IMAGE, BOOTCONFIG, REPO = ("a" * 32, "b" * 32, "c" * 32)

@@ -20,8 +20,8 @@ from agent.files.platform_objects import (
     update_state,
 )
 from agent.records.record import Kind
-from tests.support.clock import StillClock
-from tests.support.memory_files import MemoryFiles
+from tests.support.fakes.clock import StillClock
+from tests.support.fakes.memory_files import MemoryFiles
 
 
 def answer(*names: str) -> ReferenceSummary:

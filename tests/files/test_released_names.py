@@ -28,9 +28,9 @@ from agent.records.record import Kind, Record
 from agent.records.record_collection import RecordCollection, commit_with_implied
 from agent.records.record_store import Delete, Put, split_into_commits
 from tests.files.test_stores_without_leases import delete_an_image
-from tests.support.files import FilesSetup
-from tests.support.memory_files import MemoryFiles
-from tests.support.memory_store import MemoryStore
+from tests.support.fakes.file_service import FilesSetup
+from tests.support.fakes.memory_files import MemoryFiles
+from tests.support.fakes.memory_store import MemoryStore
 
 A = "a" * 32
 NOW = datetime(2030, 5, 1, 12, tzinfo=UTC)

@@ -11,8 +11,8 @@ from agent.base.disk_usage import read_disk_usage
 from agent.base.errors import NoSpace
 from agent.config.values import DiskShare
 from agent.files.disk.incoming_file import receive_file
-from tests.support.disks import DISKS
-from tests.support.loop_disk import loop_disk
+from tests.support.machine.disks import DISKS
+from tests.support.machine.loop_disk import loop_disk
 
 MIB = 2**20
 RESERVE = DiskShare(percent=25)

@@ -14,9 +14,9 @@ from typing_extensions import override
 from agent.files.doubts import find_doubts
 from agent.files.spellings import read_spellings
 from agent.records.record import Kind, Record
-from tests.support.files import FilesSetup, SetReferences
-from tests.support.memory_files import MemoryFiles
-from tests.support.small_store import setup, store
+from tests.files.small_store import setup, store
+from tests.support.fakes.file_service import FilesSetup, SetReferences
+from tests.support.fakes.memory_files import MemoryFiles
 
 __all__ = ["setup", "store"]
 

@@ -15,10 +15,10 @@ from agent.files.references import RecordObjects
 from agent.files.released_names import delete_expired, list_releases
 from agent.images.object_types import object_records
 from agent.records.record import Kind
-from tests.support.files import FilesSetup
-from tests.support.memory_files import MemoryFiles
-from tests.support.memory_state import MemoryState
-from tests.support.memory_store import MemoryStore
+from tests.support.fakes.file_service import FilesSetup
+from tests.support.fakes.memory_files import MemoryFiles
+from tests.support.fakes.memory_state import MemoryState
+from tests.support.fakes.memory_store import MemoryStore
 
 HOUR, DAY = 3600.0, 86400.0
 

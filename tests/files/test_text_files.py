@@ -10,9 +10,9 @@ from agent.base.errors import Unavailable
 from agent.files.reference_chains import ReferenceChains
 from agent.files.text_files import MAX_DEPTH, MAX_FILE_SIZE, MAX_NAMES, MAX_TOTAL_SIZE
 from agent.records.record import Kind, Record
-from tests.support.files import FilesSetup, SetReferences
-from tests.support.memory_files import MemoryFiles
-from tests.support.small_store import setup, store
+from tests.files.small_store import setup, store
+from tests.support.fakes.file_service import FilesSetup, SetReferences
+from tests.support.fakes.memory_files import MemoryFiles
 
 __all__ = ["setup", "store"]
 

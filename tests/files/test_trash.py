@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 
 from agent.base.errors import Conflict, InvalidValue, NotFound, Unavailable
-from tests.support.files import FilesSetup
-from tests.support.memory_files import MemoryFiles
-from tests.support.small_store import setup, store
+from tests.files.small_store import setup, store
+from tests.support.fakes.file_service import FilesSetup
+from tests.support.fakes.memory_files import MemoryFiles
 
 __all__ = ["setup", "store"]
 

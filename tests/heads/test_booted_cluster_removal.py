@@ -6,11 +6,11 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.booted_cluster import SLACK, TIMEOUT
+from tests.heads.stolen_credentials import StolenCredentials
+from tests.support.booted.shared_cluster import SLACK, TIMEOUT
 from tests.support.heads import Head, Host
 from tests.support.heads.cluster import ETCD, PORT, Cluster, everywhere, says_removed
 from tests.support.heads.head import wait_for
-from tests.support.stolen_credentials import StolenCredentials
 
 pytestmark = pytest.mark.release
 

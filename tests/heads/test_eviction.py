@@ -16,8 +16,8 @@ from agent.heads.wire import KeptHead
 from agent.peers.head_status import ClusterView, HeadState, HeadStatus, QuorumState
 from agent.records.record import Kind
 from agent.records.record_store import Delete, Put
-from tests.support.cluster_members import ME, OTHER, PEER, SOME_KEY
-from tests.support.head_records import HeadRecords, body
+from tests.heads.head_records import HeadRecords, body
+from tests.support.fakes.cluster_members import ME, OTHER, PEER, SOME_KEY
 
 DOWN = HeadStatus(HeadState.DOWN, "then", "later")
 

@@ -14,11 +14,11 @@ from agent.records.record import Kind
 from agent.records.record_store import Put
 from agent.tokens.store import TokenStore
 from agent.web.token_claims import JOIN_PERMISSION, Claims
-from tests.support.cluster_members import ME, OTHER, PEER, UNKNOWN_UID
-from tests.support.head_records import HeadRecords, body
+from tests.heads.head_records import HeadRecords, body
+from tests.support.fakes.cluster_members import ME, OTHER, PEER, UNKNOWN_UID
+from tests.support.keys.pki import authority
+from tests.support.keys.ssh import pair
 from tests.support.logs import log_lines
-from tests.support.pki import authority
-from tests.support.ssh import pair
 
 
 @pytest.fixture

@@ -17,14 +17,14 @@ from agent.peers.head_registry import HeadRegistry
 from agent.peers.head_status import ClusterView, HeadState, HeadStatus, QuorumState
 from agent.records.sqlite.store import SqliteStore
 from agent.tls.cluster_members import ClusterMembers, Head
-from tests.support.cluster_members import ME, OTHER, PEER
-from tests.support.disks import DISKS
-from tests.support.head_records import body
-from tests.support.http import client, served
+from tests.heads.head_records import body
+from tests.heads.no_detector import view_without_detector
+from tests.support.fakes.cluster_members import ME, OTHER, PEER
+from tests.support.keys.ssh import pair
 from tests.support.logs import log_lines
-from tests.support.no_detector import view_without_detector
-from tests.support.routes import agent_routes
-from tests.support.ssh import pair
+from tests.support.machine.disks import DISKS
+from tests.support.web.http import client, served
+from tests.support.web.routes import agent_routes
 
 
 @pytest.fixture

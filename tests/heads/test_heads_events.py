@@ -8,9 +8,9 @@ from types import SimpleNamespace
 from typing import Any
 
 from agent.peers.head_status import ClusterView, QuorumState
-from tests.support.events import events, next_of
-from tests.support.http import client, served
-from tests.support.routes import agent_routes
+from tests.support.web.events import events, next_of
+from tests.support.web.http import client, served
+from tests.support.web.routes import agent_routes
 
 PATH = "/heads/events"
 

@@ -20,10 +20,10 @@ from agent.peers.head_status import ClusterView, QuorumState
 from agent.tls.certificate_authority import make_ca
 from agent.tls.cluster_members import ClusterMembers, Head
 from agent.web.request_context import Caller
-from tests.support.http import AllowAll, client, served
-from tests.support.memory_store import MemoryStore
-from tests.support.routes import agent_routes
-from tests.support.ssh import pair
+from tests.support.fakes.memory_store import MemoryStore
+from tests.support.keys.ssh import pair
+from tests.support.web.http import AllowAll, client, served
+from tests.support.web.routes import agent_routes
 
 ME, PEER = "0" * 32, "1" * 32
 CA = make_ca(ME).certificate_pem

@@ -16,11 +16,11 @@ from agent.peers.head_registry import HeadRegistry
 from agent.peers.head_status import ClusterView, HeadState, HeadStatus, QuorumState
 from agent.tls.certificate_authority import make_ca
 from agent.tls.cluster_members import ClusterMembers, Head
-from tests.support.clock import StillClock
-from tests.support.http import client, served
-from tests.support.memory_store import MemoryStore
-from tests.support.routes import agent_routes
-from tests.support.ssh import pair
+from tests.support.fakes.clock import StillClock
+from tests.support.fakes.memory_store import MemoryStore
+from tests.support.keys.ssh import pair
+from tests.support.web.http import client, served
+from tests.support.web.routes import agent_routes
 
 ME, PEER = "0" * 32, "1" * 32
 

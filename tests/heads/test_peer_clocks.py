@@ -7,7 +7,7 @@ import pytest
 
 from agent.heads.clock_findings import WRONG_CLOCK_MEMORY, PeerClocks
 from agent.peers.messages import PeerResponse
-from tests.support.clock import StillClock
+from tests.support.fakes.clock import StillClock
 
 
 async def test_one_missing_answer_does_not_hide_a_wrong_clock():

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from agent.heads.peer_status import PeerStatus
 from agent.peers.head_status import HeadState, HeadStatus, QuorumState
-from tests.support.cluster_members import ME, PEER
-from tests.support.head_records import HeadRecords, body
+from tests.heads.head_records import HeadRecords, body
+from tests.support.fakes.cluster_members import ME, PEER
 
 
 async def test_a_head_is_gone_if_it_is_down_or_no_member() -> None:

@@ -17,10 +17,10 @@ from agent.peers.head_registry import HeadRegistry
 from agent.peers.head_status import ClusterView, HeadState, HeadStatus, QuorumState
 from agent.records.record import Kind
 from agent.records.record_store import Put
-from tests.support.file_holders import ONE, THREE, TWO, ThreeStores
-from tests.support.http import client, served
-from tests.support.memory_store import MemoryStore
-from tests.support.routes import agent_routes
+from tests.support.fakes.file_holders import ONE, THREE, TWO, ThreeStores
+from tests.support.fakes.memory_store import MemoryStore
+from tests.support.web.http import client, served
+from tests.support.web.routes import agent_routes
 
 
 @pytest.fixture

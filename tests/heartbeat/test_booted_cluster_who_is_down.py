@@ -6,7 +6,7 @@ import time
 
 import pytest
 
-from tests.support.booted_cluster import SLACK, TIMEOUT
+from tests.support.booted.shared_cluster import SLACK, TIMEOUT
 from tests.support.heads.cluster import Cluster
 from tests.support.heads.head import UNIT, Head, wait_for
 from tests.support.heads.watching import STANDING, watching

@@ -18,10 +18,10 @@ from agent.heartbeat.monitored_peer import MonitoredPeer
 from agent.log.setup import CALLER, REQUEST_ID
 from agent.peers.head_status import ClusterView, HeadState, HeadStatus, QuorumState
 from agent.tls.cluster_members import ClusterMembers, Head
-from tests.support.clock import StillClock
-from tests.support.cluster_members import ME, OTHER, PEER, SOME_KEY, UNKNOWN_UID, Roster, head, members
+from tests.support.fakes.clock import StillClock
+from tests.support.fakes.cluster_members import ME, OTHER, PEER, SOME_KEY, UNKNOWN_UID, Roster, head, members
+from tests.support.fakes.peers import MemoryPeers
 from tests.support.logs import log_lines
-from tests.support.peers import MemoryPeers
 
 URL = "https://10.0.0.9:52390"
 UP, SUSPECT, DOWN, UNKNOWN = HeadState.UP, HeadState.SUSPECT, HeadState.DOWN, HeadState.UNKNOWN

@@ -20,7 +20,16 @@ from agent.records.record import Kind
 from agent.records.record_store import Delete
 from agent.tls.identity_files import HeadAddresses, IdentityFiles
 from agent.web.connections import MAX_BYTES_AHEAD
-from tests.support.local_head import INTERVAL, QUICK, SUSPECT, TIMEOUT, LocalHead, built_heads, connected_heads, uid
+from tests.support.agents.local_head import (
+    INTERVAL,
+    QUICK,
+    SUSPECT,
+    TIMEOUT,
+    LocalHead,
+    built_heads,
+    connected_heads,
+    uid,
+)
 from tests.support.logs import log_lines
 from tests.support.waiting import wait_for
 

@@ -6,7 +6,7 @@ import pytest
 
 from agent.base.errors import BadRequest
 from agent.heartbeat.message import HeartbeatMessage, decode, encode
-from tests.support.cluster_members import ME, OTHER, PEER
+from tests.support.fakes.cluster_members import ME, OTHER, PEER
 
 
 def test_a_heartbeat_survives_encoding() -> None:

@@ -15,8 +15,8 @@ from agent.base.errors import Unavailable
 from agent.compat.heartbeats import connect_to_old_head
 from agent.heartbeat.sender import SYN_TIMEOUT, open_channel
 from agent.tls.client_contexts import pinned_ca_context, unverified_context
-from tests.support.local_head import TIMEOUT
-from tests.support.pki import authority
+from tests.support.agents.local_head import TIMEOUT
+from tests.support.keys.pki import authority
 from tests.support.waiting import wait_for
 
 TCP_AGAIN = 1.0

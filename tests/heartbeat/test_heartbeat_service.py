@@ -25,12 +25,12 @@ from agent.peers.messages import CREDENTIALS_CHANGED
 from agent.records.record import Kind
 from agent.records.record_store import Delete, Put
 from agent.tls.cluster_members import Head
-from tests.support.clock import StillClock
-from tests.support.cluster_members import ME, OTHER, PEER, SOME_KEY
-from tests.support.disks import DISKS
+from tests.support.fakes.clock import StillClock
+from tests.support.fakes.cluster_members import ME, OTHER, PEER, SOME_KEY
+from tests.support.fakes.memory_store import MemoryStore
+from tests.support.fakes.peers import MemoryConnection, MemoryPeers, answers
 from tests.support.logs import log_lines
-from tests.support.memory_store import MemoryStore
-from tests.support.peers import MemoryConnection, MemoryPeers, answers
+from tests.support.machine.disks import DISKS
 from tests.support.waiting import wait_for
 
 

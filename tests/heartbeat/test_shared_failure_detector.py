@@ -14,10 +14,10 @@ from agent.heartbeat.verdicts import DownRecord, SharedFailureDetector, is_dispr
 from agent.peers.head_status import ClusterView, HeadState, QuorumState
 from agent.records.record import Kind, Record
 from agent.records.record_store import ABSENT, Delete, Put
-from tests.support.clock import StillClock
-from tests.support.cluster_members import ME, OTHER, PEER, UNKNOWN_UID, head, members
+from tests.support.fakes.clock import StillClock
+from tests.support.fakes.cluster_members import ME, OTHER, PEER, UNKNOWN_UID, head, members
+from tests.support.fakes.memory_store import MemoryStore
 from tests.support.logs import log_lines
-from tests.support.memory_store import MemoryStore
 
 UIDS = (ME, PEER, OTHER)
 UP, SUSPECT, DOWN, UNKNOWN = HeadState.UP, HeadState.SUSPECT, HeadState.DOWN, HeadState.UNKNOWN

@@ -30,14 +30,14 @@ from agent.images.object_types import object_records
 from agent.images.uploads import Uploads
 from agent.records.sqlite.store import SqliteStore
 from agent.web.transfers import MAX_TRANSFERS
-from tests.support.disks import DISKS
-from tests.support.etcd import etcd, open_store
-from tests.support.http import AllowAll, client, served
-from tests.support.memory_state import MemoryState
-from tests.support.memory_store import MemoryStore
-from tests.support.routes import agent_routes
-from tests.support.small_disk import small_disk
+from tests.support.etcd.members import etcd, open_store
+from tests.support.fakes.memory_state import MemoryState
+from tests.support.fakes.memory_store import MemoryStore
+from tests.support.machine.disks import DISKS
+from tests.support.machine.small_disk import small_disk
 from tests.support.waiting import wait_for
+from tests.support.web.http import AllowAll, client, served
+from tests.support.web.routes import agent_routes
 
 CONTENT = "/image/a/content"
 PAST, MODIFIED = "Sun, 09 Sep 2001 01:46:39 GMT", "Sun, 09 Sep 2001 01:46:40 GMT"

@@ -14,9 +14,9 @@ from agent.records.record import Kind
 from agent.records.record_schema import MAX_ERRORS
 from agent.records.record_store import Put
 from agent.records.sqlite.store import SqliteStore
-from tests.support.disks import DISKS
-from tests.support.http import served
-from tests.support.routes import agent_routes
+from tests.support.machine.disks import DISKS
+from tests.support.web.http import served
+from tests.support.web.routes import agent_routes
 
 LONG = "a" * 900_000
 UID = "u" * 32

@@ -9,7 +9,7 @@ from agent.images.image_watch import count_objects
 from agent.images.metrics import image_metrics
 from agent.images.wire import Share, StoreUsage
 from agent.records.record import Kind, Record
-from tests.support.file_holders import ONE, THREE, TWO, ThreeStores
+from tests.support.fakes.file_holders import ONE, THREE, TWO, ThreeStores
 
 
 async def scrape(heads: ThreeStores, uid: str, counts=None, usage=None) -> dict[str, float]:

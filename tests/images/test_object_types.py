@@ -13,7 +13,7 @@ from agent.images.object_types import object_records
 from agent.records.record import OBJECT_KINDS, Kind
 from agent.records.record_collection import RecordCollection
 from agent.records.record_store import Change, Delete, Put
-from tests.support.memory_store import MemoryStore
+from tests.support.fakes.memory_store import MemoryStore
 
 A = "a" * 32
 FILE = {"filename": "50a2cc42303f4bf98c71c09b9e0d2adf", "chksum": "sha1:b0b0", "size": 5, "mtime": "2024-08-02"}

@@ -14,10 +14,10 @@ from yarl import URL
 from agent.images.object_types import object_records
 from agent.records.sqlite.store import SqliteStore
 from agent.web.router import RouteAccess
-from tests.support.disks import DISKS
-from tests.support.http import client, served
-from tests.support.routes import ROUTES, agent_routes
-from tests.support.sqlite_files import overwrite
+from tests.support.machine.disks import DISKS
+from tests.support.machine.sqlite_files import overwrite
+from tests.support.web.http import client, served
+from tests.support.web.routes import ROUTES, agent_routes
 
 KINDS = [("/images", "/image", "Images"), ("/bootconfigs", "/bootconfig", "BootConfigs"), ("/repos", "/repo", "Repos")]
 ROWS = [row for row in ROUTES if row.path.startswith(("/image", "/bootconfig", "/repo"))]

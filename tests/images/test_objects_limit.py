@@ -14,7 +14,7 @@ from agent.records.etcd.transaction import build_transaction
 from agent.records.record import Kind
 from agent.records.record_store import Delete, Put
 from agent.records.sqlite.store import SqliteStore
-from tests.support.disks import DISKS
+from tests.support.machine.disks import DISKS
 
 MIB = 2**20
 UIDS = [f"{number:032d}" for number in range(MAX_OBJECTS_SIZE // MIB)]

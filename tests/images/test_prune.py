@@ -13,8 +13,8 @@ from agent.base.errors import NotFound, Unavailable
 from agent.images.pruned_records import MAX_PRUNES, PrunedRecords
 from agent.records.record import Kind
 from agent.records.record_store import Change, Delete, Put
-from tests.support.image_site import BLOCK, DAY, ImageSite, image_site
-from tests.support.memory_store import MemoryStore
+from tests.support.agents.image_site import BLOCK, DAY, ImageSite, image_site
+from tests.support.fakes.memory_store import MemoryStore
 
 MONTH = {"older_than": "30d"}
 

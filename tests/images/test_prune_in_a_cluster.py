@@ -8,10 +8,10 @@ from pathlib import Path
 from typing import Any
 
 from agent.records.record import Kind
-from tests.support.etcd import Etcd, one_etcd, open_store
-from tests.support.image_site import DAY, ImageSite, image_site
-from tests.support.local_head import uid
-from tests.support.memory_store import MemoryStore
+from tests.support.agents.image_site import DAY, ImageSite, image_site
+from tests.support.agents.local_head import uid
+from tests.support.etcd.members import Etcd, one_etcd, open_store
+from tests.support.fakes.memory_store import MemoryStore
 from tests.support.waiting import eventually
 
 __all__ = ["one_etcd"]

@@ -7,9 +7,9 @@ from agent.doctor.support_data import redact_secrets
 from agent.images.object_types import object_records
 from agent.records.record import Kind
 from agent.records.record_store import ABSENT, Put
-from tests.support.local_head import LocalHead
+from tests.support.agents.local_head import LocalHead
+from tests.support.fakes.memory_store import MemoryStore
 from tests.support.logs import log_lines
-from tests.support.memory_store import MemoryStore
 
 KEY = "k3y.of-the-site"
 NEW_FORMS = [{"disable": [False, True]}, {"disable": []}, {"rhel_entitlement": KEY}]

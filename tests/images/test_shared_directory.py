@@ -10,8 +10,8 @@ from agent.config.values import DiskShare
 from agent.files.disk import upload_traces
 from agent.files.disk.incoming_file import receive_file
 from agent.images.dead_uploads import DeadUploads
-from tests.support.disks import DISKS
-from tests.support.memory_store import MemoryStore
+from tests.support.fakes.memory_store import MemoryStore
+from tests.support.machine.disks import DISKS
 
 
 async def sweep(root: Path, head_uid: str) -> None:

@@ -17,8 +17,8 @@ from agent.images.unused_ages import Observation, UnusedAge, UnusedAges, advance
 from agent.records.record import Kind, Record
 from agent.records.record_store import Delete, Put
 from agent.tls.cluster_members import Head
-from tests.support.image_site import DAY, ImageSite, image_site
-from tests.support.memory_store import MemoryStore
+from tests.support.agents.image_site import DAY, ImageSite, image_site
+from tests.support.fakes.memory_store import MemoryStore
 
 
 @pytest.fixture

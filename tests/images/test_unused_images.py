@@ -14,8 +14,8 @@ from agent.files.platform_objects import PlatformObject
 from agent.images.image_urls import ImagesByKey
 from agent.images.unused_images import find_unused
 from agent.records.record import Kind, Record
-from tests.support.image_site import BLOCK, ImageSite, image_site
-from tests.support.memory_store import MemoryStore
+from tests.support.agents.image_site import BLOCK, ImageSite, image_site
+from tests.support.fakes.memory_store import MemoryStore
 
 A, B, C, D = (letter * 32 for letter in "abcd")
 NAMES = {A: "a", B: "b", C: "c"}

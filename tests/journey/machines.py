@@ -8,10 +8,10 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from tests.journey.shell import OPERATOR, WORK
-from tests.support import packages
+from tests.support.booted import packages
+from tests.support.booted.qemu_node import KERNEL, make_initramfs
 from tests.support.heads import Head, Heads
 from tests.support.heads.layers import CHECKOUT
-from tests.support.qemu_node import KERNEL, make_initramfs
 
 _REPOSITORY = CHECKOUT / "build/repository"
 _INSTALLED_BY_THE_PAGES = ("nginx", "nginx-common", "dnsmasq", "ipxe", "etcd-server")

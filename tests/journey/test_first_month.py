@@ -16,14 +16,14 @@ from tests.journey.machines import boot_machines
 from tests.journey.page import Page
 from tests.journey.reader import SECONDS, Reader
 from tests.journey.shell import OPERATOR, WORK
-from tests.support import packages
+from tests.support.booted import packages
+from tests.support.booted.installing import NAME, answering
+from tests.support.booted.qemu_node import add_port, boot_node
 from tests.support.documents import ROOT
 from tests.support.heads import Head, Heads
 from tests.support.heads.cluster import STATE, Cluster, says_removed, stop_with_etcd
 from tests.support.heads.head import CONFIG, wait_for
 from tests.support.heads.network import NETWORK
-from tests.support.installing import NAME, answering
-from tests.support.qemu_node import add_port, boot_node
 
 pytestmark = [
     pytest.mark.release,

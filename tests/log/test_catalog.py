@@ -11,7 +11,7 @@ from typing import NamedTuple
 import pytest
 
 from agent.log.message_ids import MESSAGE_IDS
-from tests.support.log_calls import AGENT, LogCall, lent_loggers, log_calls
+from tests.log.log_calls import AGENT, LogCall, lent_loggers, log_calls
 
 CATALOGS = sorted((AGENT.parent / "systemd").glob("*.catalog"))
 ALWAYS = frozenset({"head_uid"})

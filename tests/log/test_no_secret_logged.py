@@ -15,9 +15,9 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
 from agent.web.router import Route, RouteAccess
-from tests.support.daemon import UID, Daemon, configure, ready, started
-from tests.support.routes import ROUTES
-from tests.support.ssh import pair
+from tests.support.agents.daemon import UID, Daemon, configure, ready, started
+from tests.support.keys.ssh import pair
+from tests.support.web.routes import ROUTES
 
 OTHER = "1other11111111111111111111111111"
 SECRET_FIELDS = ("token", "ca", "ca_pem", "ssh_public", "password", "key_sha256")

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from pathlib import Path
 
-from tests.support.daemon import configure, ready
+from tests.support.agents.daemon import configure, ready
 
 PASSWORD = "hush-0f3a9c"
 """Of the platform's database, in its base.ini; of a URL."""

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support import packages
+from tests.support.booted import packages
 from tests.support.heads import Head, Heads, Host
 
 _NUMBERS = itertools.count(1)

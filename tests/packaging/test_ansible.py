@@ -11,9 +11,9 @@ import textwrap
 
 import pytest
 
+from tests.support.booted.installing import platform
 from tests.support.documents import ROOT
 from tests.support.heads.head import UNIT
-from tests.support.installing import platform
 
 pytestmark = pytest.mark.release
 

@@ -11,10 +11,11 @@ import pytest
 from agent import __version__
 from agent.tls.limits import BUFFER_BYTES
 from tests.demo.throwaway import furnish
-from tests.support import packages, tls_buffer
+from tests.support.booted import packages
+from tests.support.booted.installing import KEEP, QUIET, active, answering, apt, platform, state
 from tests.support.heads import Head, Heads
 from tests.support.heads.head import UNIT, wait_for
-from tests.support.installing import KEEP, QUIET, active, answering, apt, platform, state
+from tests.tls import tls_buffer
 
 pytestmark = pytest.mark.release
 

@@ -7,11 +7,11 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from tests.support import packages
+from tests.support.booted import packages
+from tests.support.booted.installing import dpkg, platform
 from tests.support.heads.cluster import Cluster, ca_sha256, everywhere, failing
 from tests.support.heads.head import SOCKET, wait_for
 from tests.support.heads.writing import missing, writing
-from tests.support.installing import dpkg, platform
 
 pytestmark = pytest.mark.release
 

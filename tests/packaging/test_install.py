@@ -8,9 +8,9 @@ from pathlib import Path
 import pytest
 
 from agent import __version__
+from tests.support.booted.installing import NAME, active, answering, apt, dpkg, enabled, platform, put, state
 from tests.support.heads import Head, Heads
 from tests.support.heads.head import UNIT, wait_for
-from tests.support.installing import NAME, active, answering, apt, dpkg, enabled, platform, put, state
 
 pytestmark = pytest.mark.release
 

@@ -9,9 +9,9 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from agent import __version__
+from tests.support.booted.installing import answering, dpkg, platform
 from tests.support.heads.cluster import Cluster, everywhere
 from tests.support.heads.head import wait_for
-from tests.support.installing import answering, dpkg, platform
 
 pytestmark = pytest.mark.release
 

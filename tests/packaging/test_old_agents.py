@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from tests.support import packages
+from tests.support.booted import packages
+from tests.support.booted.installing import dpkg, platform, put
 from tests.support.heads.head import wait_for
-from tests.support.installing import dpkg, platform, put
 
 pytestmark = pytest.mark.release
 

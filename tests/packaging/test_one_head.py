@@ -11,10 +11,10 @@ from pathlib import Path
 import pytest
 
 from agent import __version__
+from tests.support.booted.installing import NAME, QUIET, active, put
 from tests.support.documents import MANUAL
 from tests.support.heads import Head
 from tests.support.heads.head import CONFIG, UNIT, Done, wait_for
-from tests.support.installing import NAME, QUIET, active, put
 
 pytestmark = pytest.mark.release
 

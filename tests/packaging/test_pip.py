@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 
 from agent import __version__
-from tests.support import wheels
-from tests.support.dev_agent import ordinary_user
+from tests.packaging import wheels
+from tests.support.agents.dev_agent import ordinary_user
 from tests.support.heads.head import wait_for
 
 pytestmark = pytest.mark.release

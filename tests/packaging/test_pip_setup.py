@@ -7,7 +7,8 @@ import shutil
 
 import pytest
 
-from tests.support import installing, wheels
+from tests.packaging import wheels
+from tests.support.booted import installing
 from tests.support.heads.head import CONFIG, UNIT, wait_for
 
 pytestmark = pytest.mark.release

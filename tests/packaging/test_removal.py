@@ -7,9 +7,9 @@ from pathlib import Path
 
 import pytest
 
+from tests.support.booted.installing import NAME, SOCKET_UNIT, active, dpkg, platform
 from tests.support.heads import Head, Heads
 from tests.support.heads.head import CONFIG, SOCKET, UNIT
-from tests.support.installing import NAME, SOCKET_UNIT, active, dpkg, platform
 
 pytestmark = pytest.mark.release
 

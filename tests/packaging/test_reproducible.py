@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
+from tests.support.booted.packages import current_tree
 from tests.support.heads.layers import CHECKOUT
-from tests.support.packages import current_tree
 
 pytestmark = pytest.mark.release
 

@@ -11,12 +11,12 @@ import jwt
 import pytest
 
 from agent import __version__
+from tests.support.booted.installing import NAME, answering, dpkg, platform
 from tests.support.heads import Head, Heads, Host
 from tests.support.heads.cluster import PORT, Cluster, everywhere
 from tests.support.heads.head import UNIT, wait_for
 from tests.support.heads.watching import watching
 from tests.support.heads.writing import Written, missing, writing
-from tests.support.installing import NAME, answering, dpkg, platform
 
 pytestmark = pytest.mark.release
 

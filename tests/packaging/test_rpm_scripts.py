@@ -8,10 +8,10 @@ from pathlib import Path
 
 import pytest
 
+from tests.support.booted.installing import NAME, SOCKET_UNIT, active, answering, enabled, platform, put
 from tests.support.heads import Head
 from tests.support.heads.head import SOCKET, UNIT
 from tests.support.heads.layers import CHECKOUT
-from tests.support.installing import NAME, SOCKET_UNIT, active, answering, enabled, platform, put
 
 pytestmark = pytest.mark.release
 

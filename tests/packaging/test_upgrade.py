@@ -15,10 +15,7 @@ import pytest
 
 from agent import __version__
 from agent.records.sqlite.schema import MIGRATIONS
-from tests.support.heads import Head, Host
-from tests.support.heads.head import CONFIG, UNIT, wait_for
-from tests.support.heads.layers import CHECKOUT
-from tests.support.installing import (
+from tests.support.booted.installing import (
     KEEP,
     NAME,
     QUIET,
@@ -33,7 +30,10 @@ from tests.support.installing import (
     put,
     state,
 )
-from tests.support.packages import NEXT
+from tests.support.booted.packages import NEXT
+from tests.support.heads import Head, Host
+from tests.support.heads.head import CONFIG, UNIT, wait_for
+from tests.support.heads.layers import CHECKOUT
 
 pytestmark = pytest.mark.release
 

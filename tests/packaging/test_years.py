@@ -9,9 +9,20 @@ import pytest
 
 from agent import __version__
 from tests.packaging.test_removal import STATE
+from tests.support.booted.installing import (
+    NAME,
+    QUIET,
+    SOCKET_UNIT,
+    TIMEOUT,
+    active,
+    answering,
+    dpkg,
+    platform,
+    put,
+    state,
+)
 from tests.support.heads import Head, Heads
 from tests.support.heads.head import CONFIG, UNIT
-from tests.support.installing import NAME, QUIET, SOCKET_UNIT, TIMEOUT, active, answering, dpkg, platform, put, state
 
 pytestmark = pytest.mark.release
 

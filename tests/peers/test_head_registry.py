@@ -12,11 +12,11 @@ from agent.peers.head_registry import HeadRegistry
 from agent.records.record import Kind
 from agent.records.record_store import Change, Delete, Put
 from agent.tls.cluster_members import Head
-from tests.support.clock import StillClock
-from tests.support.cluster_members import ME, PEER, SOME_KEY
+from tests.support.fakes.clock import StillClock
+from tests.support.fakes.cluster_members import ME, PEER, SOME_KEY
+from tests.support.fakes.memory_store import MemoryStore
+from tests.support.keys.pki import authority
 from tests.support.logs import log_lines
-from tests.support.memory_store import MemoryStore
-from tests.support.pki import authority
 
 CA = authority("mine").pem
 OWN = Head(ssh_public=SOME_KEY, description="me", ca_pem=CA, addresses=("10.0.0.1",), version="1")

@@ -19,9 +19,9 @@ from agent.peers.messages import MAX_LIST_RESPONSE_BYTES, MAX_RESPONSE_BYTES
 from agent.tls.cluster_members import Head
 from agent.tls.identity import HeadIdentity
 from agent.tls.identity_files import HeadAddresses, IdentityFiles
-from tests.support.cluster_members import ME, OTHER, PEER, SOME_KEY, Roster, members
-from tests.support.fake_server import FakeServer, fake_server, http_answer
-from tests.support.pki import Holder, around_now, authority, certificate
+from tests.support.fakes.cluster_members import ME, OTHER, PEER, SOME_KEY, Roster, members
+from tests.support.keys.pki import Holder, around_now, authority, certificate
+from tests.support.web.fake_server import FakeServer, fake_server, http_answer
 
 
 @dataclass

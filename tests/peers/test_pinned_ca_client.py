@@ -12,10 +12,10 @@ from agent.base.clock import SystemClock
 from agent.base.errors import Unavailable
 from agent.peers.messages import PeerResponse
 from agent.peers.pinned_ca_client import PinnedCaClient
-from tests.support.cluster_members import PEER
-from tests.support.fake_server import fake_server, http_answer
-from tests.support.local_head import connected_heads
-from tests.support.pki import around_now, authority, certificate
+from tests.support.agents.local_head import connected_heads
+from tests.support.fakes.cluster_members import PEER
+from tests.support.keys.pki import around_now, authority, certificate
+from tests.support.web.fake_server import fake_server, http_answer
 
 TOLD = http_answer(
     b'{"success":true,"data":{"uid":"u","cluster":"c","ca_pem":"p"}}', "200 OK", "Date: Wed, 01 May 2030 12:00:00 GMT"

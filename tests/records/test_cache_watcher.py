@@ -16,7 +16,7 @@ from agent.records.etcd.endpoints import Endpoints
 from agent.records.etcd.errors import RetryElsewhere
 from agent.records.etcd.key_layout import KeyLayout
 from agent.records.etcd.messages import KeyValue, RangeResponse, ResponseHeader
-from tests.support.clock import StillClock
+from tests.support.fakes.clock import StillClock
 from tests.support.logs import log_lines
 from tests.support.waiting import wait_for
 

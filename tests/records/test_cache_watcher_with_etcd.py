@@ -18,8 +18,8 @@ from agent.records.etcd.quorum_check import MAX_WATCH_LAG
 from agent.records.record import Kind, Record
 from agent.records.record_store import Delete, Put
 from agent.records.sqlite.archive import ArchivedRecord
-from tests.support.etcd import Etcd, client, etcd, one_etcd, open_store, root
-from tests.support.etcd_relay import relaying
+from tests.support.etcd.members import Etcd, client, etcd, one_etcd, open_store, root
+from tests.support.etcd.relay import relaying
 from tests.support.logs import log_lines
 from tests.support.waiting import wait_for
 

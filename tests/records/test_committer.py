@@ -13,8 +13,8 @@ from agent.records.etcd.store import EtcdStore
 from agent.records.maintenance_lock import MaintenanceLock
 from agent.records.record import Kind
 from agent.records.record_store import ABSENT, Delete, Put
-from tests.support.etcd import Etcd, one_etcd, open_store, root
-from tests.support.etcd_relay import Relay, relaying
+from tests.support.etcd.members import Etcd, one_etcd, open_store, root
+from tests.support.etcd.relay import Relay, relaying
 from tests.support.waiting import wait_for
 
 __all__ = ["one_etcd", "root"]

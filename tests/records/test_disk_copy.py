@@ -22,8 +22,8 @@ from agent.records.etcd.store import EtcdStore
 from agent.records.record import Kind, Record
 from agent.records.sqlite import archive
 from agent.records.sqlite.archive import ArchivedRecord
-from tests.support.disks import DISKS
-from tests.support.etcd import etcd
+from tests.support.etcd.members import etcd
+from tests.support.machine.disks import DISKS
 from tests.support.waiting import wait_for
 
 UID = "a" * 32

@@ -8,7 +8,7 @@ from agent.records.etcd.endpoints import RETRY_AFTER, Endpoints, preferred_urls
 from agent.records.etcd.messages import ListedMember
 from agent.records.etcd.tls import proxy_url
 from agent.tls.cluster_members import Head
-from tests.support.clock import StillClock
+from tests.support.fakes.clock import StillClock
 
 ONE, TWO, THREE = "http://10.0.0.1:1", "http://10.0.0.2:1", "http://10.0.0.3:1"
 HEADS = {uid: Head(ssh_public="", url=f"https://{uid}", peer_url=f"https://{uid}:2") for uid in "abcdefghi"}

@@ -13,8 +13,8 @@ from agent.base.errors import ContentTooLarge, DependencyFailed, Unavailable
 from agent.records.etcd.client import DENIAL_TTL, EtcdClient
 from agent.records.etcd.errors import Compacted, NoQuorum
 from agent.records.etcd.messages import EtcdResponse, RangeResponse, put_op
-from tests.support.etcd import Etcd, one_etcd
-from tests.support.etcd_relay import relaying
+from tests.support.etcd.members import Etcd, one_etcd
+from tests.support.etcd.relay import relaying
 
 __all__ = ["one_etcd"]
 

@@ -15,10 +15,10 @@ from agent.database.cleaner import DatabaseCleaner
 from agent.records.etcd.store import EtcdStore
 from agent.records.record import Kind
 from agent.records.record_store import Put
-from tests.support.disks import DISKS
-from tests.support.etcd import Etcd, etcd
-from tests.support.maintenance_lock import make_lock
-from tests.support.memory_file_cleaner import MemoryFileCleaner
+from tests.support.etcd.members import Etcd, etcd
+from tests.support.fakes.maintenance_lock import make_lock
+from tests.support.fakes.memory_file_cleaner import MemoryFileCleaner
+from tests.support.machine.disks import DISKS
 
 UID = "i" * 32
 LARGE = 400_000

@@ -19,7 +19,7 @@ from agent.records.etcd.progress import (
     Progress,
     ProgressTracker,
 )
-from tests.support.clock import StillClock
+from tests.support.fakes.clock import StillClock
 
 MEMBERS = [ListedMember(id=number, name=str(number)) for number in (1, 2, 3)]
 

@@ -11,8 +11,8 @@ import pytest
 from agent.base.clock import SystemClock
 from agent.records.etcd.store import EtcdStore
 from tests.contracts.store import StoreContract, StoreEngineContract
-from tests.support.disks import DISKS
-from tests.support.etcd import Etcd, one_etcd
+from tests.support.etcd.members import Etcd, one_etcd
+from tests.support.machine.disks import DISKS
 
 __all__ = ["one_etcd"]
 

@@ -16,8 +16,8 @@ from agent.base.errors import Unavailable
 from agent.records.etcd.store import EtcdStore
 from agent.records.record import Kind
 from agent.records.record_store import Put
-from tests.support.disks import DISKS
-from tests.support.etcd import Etcd, EtcdMember, etcd
+from tests.support.etcd.members import Etcd, EtcdMember, etcd
+from tests.support.machine.disks import DISKS
 from tests.support.waiting import wait_for
 
 A, B = "a" * 32, "b" * 32

@@ -9,7 +9,7 @@ import pytest
 
 from agent.base.clock import SystemClock
 from agent.records.etcd.tls import HeadsTlsProvider, proxy_url
-from tests.support.local_head import LocalHead, connected_heads
+from tests.support.agents.local_head import LocalHead, connected_heads
 
 
 async def test_each_head_must_prove_its_present_record(tmp_path: Path) -> None:

@@ -23,8 +23,8 @@ from agent.records.record import OBJECT_KINDS, Kind, Record
 from agent.records.record_store import Delete, Put
 from agent.records.sqlite import archive
 from agent.records.sqlite.archive import ArchivedRecord
-from tests.support.etcd import Etcd, client, one_etcd, open_store, root
-from tests.support.etcd_relay import relaying
+from tests.support.etcd.members import Etcd, client, one_etcd, open_store, root
+from tests.support.etcd.relay import relaying
 from tests.support.waiting import wait_for
 
 __all__ = ["client", "one_etcd", "root"]

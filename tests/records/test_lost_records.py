@@ -24,11 +24,11 @@ from agent.records.etcd.store import EtcdStore
 from agent.records.record import Kind
 from agent.records.record_store import Delete, Put
 from agent.records.sqlite import archive
-from tests.support.clock import StillClock
-from tests.support.disks import DISKS
-from tests.support.etcd import Etcd, client, etcd, one_etcd, open_store, root
-from tests.support.etcd_relay import relaying
+from tests.support.etcd.members import Etcd, client, etcd, one_etcd, open_store, root
+from tests.support.etcd.relay import relaying
+from tests.support.fakes.clock import StillClock
 from tests.support.logs import log_lines
+from tests.support.machine.disks import DISKS
 from tests.support.waiting import wait_for
 
 __all__ = ["client", "one_etcd", "root"]

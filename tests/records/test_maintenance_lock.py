@@ -24,9 +24,9 @@ from agent.records.maintenance_lock import (
 )
 from agent.records.record import Kind, Record
 from agent.records.record_store import ABSENT, Put
-from tests.support.clock import StillClock
-from tests.support.memory_store import MemoryStore
-from tests.support.skipping_loop import without_waiting
+from tests.base.skipping_loop import without_waiting
+from tests.support.fakes.clock import StillClock
+from tests.support.fakes.memory_store import MemoryStore
 
 T = TypeVar("T")
 

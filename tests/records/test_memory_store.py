@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from tests.contracts.store import StoreContract, StoreEngineContract
-from tests.support.memory_store import MemoryStore
+from tests.support.fakes.memory_store import MemoryStore
 
 
 @pytest.fixture

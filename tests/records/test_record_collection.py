@@ -15,7 +15,7 @@ from agent.records.record import Kind, Record
 from agent.records.record_collection import RecordCollection
 from agent.records.record_schema import RecordSchema
 from agent.records.record_store import ABSENT, Change, Put
-from tests.support.memory_store import MemoryStore
+from tests.support.fakes.memory_store import MemoryStore
 
 A, B = "a" * 32, "b" * 32
 

@@ -12,8 +12,8 @@ from agent.records.record_store import Put
 from agent.records.sqlite import archive
 from agent.records.sqlite.archive import Archive, ArchivedRecord
 from agent.records.sqlite.store import SqliteStore
-from tests.support.disks import DISKS
-from tests.support.sqlite_files import execute
+from tests.support.machine.disks import DISKS
+from tests.support.machine.sqlite_files import execute
 
 A, B = "a" * 32, "b" * 32
 ROWS = [

@@ -9,8 +9,8 @@ from pathlib import Path
 from agent.records.record import Kind
 from agent.records.record_store import Put
 from agent.records.sqlite.store import SqliteStore
-from tests.support.disks import DISKS
-from tests.support.sqlite_files import UID
+from tests.support.machine.disks import DISKS
+from tests.support.machine.sqlite_files import UID
 
 
 def pair(number: int) -> tuple[Put, Put]:

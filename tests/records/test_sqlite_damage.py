@@ -13,9 +13,9 @@ from agent.base.errors import Unavailable
 from agent.records.record import OBJECT_KINDS, Kind
 from agent.records.record_store import Delete, Put
 from agent.records.sqlite.store import SqliteStore
-from tests.support.disks import DISKS
 from tests.support.logs import log_lines
-from tests.support.sqlite_files import UID, contents, execute, fill, overwrite
+from tests.support.machine.disks import DISKS
+from tests.support.machine.sqlite_files import UID, contents, execute, fill, overwrite
 
 
 def garbage_header(path: Path) -> None:

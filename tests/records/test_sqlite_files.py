@@ -16,8 +16,8 @@ from agent.records.record_store import Put
 from agent.records.sqlite import archive
 from agent.records.sqlite import database_file as sqlite_file
 from agent.records.sqlite.store import SqliteStore
-from tests.support.disks import DISKS
-from tests.support.sqlite_files import UID, create_first_version, execute, fill, value
+from tests.support.machine.disks import DISKS
+from tests.support.machine.sqlite_files import UID, create_first_version, execute, fill, value
 
 _SCHEMA = "SELECT group_concat(sql, ';') FROM (SELECT sql FROM sqlite_schema ORDER BY name)"
 

@@ -13,9 +13,9 @@ from agent.base.errors import Unavailable
 from agent.records.record import Kind
 from agent.records.record_store import Put
 from agent.records.sqlite.store import SqliteStore
-from tests.support.disks import DISKS
-from tests.support.small_disk import SmallDisk, small_disk
-from tests.support.sqlite_files import UID, fill
+from tests.support.machine.disks import DISKS
+from tests.support.machine.small_disk import SmallDisk, small_disk
+from tests.support.machine.sqlite_files import UID, fill
 
 
 @pytest.fixture

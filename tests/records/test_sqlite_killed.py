@@ -9,15 +9,15 @@ from pathlib import Path
 
 from agent.records.record import Kind
 from agent.records.sqlite.store import SqliteStore
-from tests.support import killed_commits
-from tests.support.disks import DISKS
+from tests.records import killed_commits
+from tests.support.machine.disks import DISKS
 
 ROOT = Path(__file__).parents[2]
 
 
 def commits_until_killed(path: Path, lines: int) -> set[int]:
     """Kill -9 the writer once it has answered that many commits; all the commits that it answered."""
-    command = [sys.executable, "-m", "tests.support.killed_commits", str(path)]
+    command = [sys.executable, "-m", "tests.records.killed_commits", str(path)]
     with subprocess.Popen(
         command,
         stdout=subprocess.PIPE,

@@ -9,7 +9,7 @@ import pytest
 
 from agent.records.sqlite.store import SqliteStore
 from tests.contracts.store import StoreContract, StoreEngineContract
-from tests.support.disks import DISKS
+from tests.support.machine.disks import DISKS
 
 
 @pytest.fixture

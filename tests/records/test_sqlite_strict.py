@@ -17,8 +17,8 @@ from agent.records.record import Kind
 from agent.records.record_store import Put
 from agent.records.sqlite import archive
 from agent.records.sqlite.store import SqliteStore
-from tests.support.disks import DISKS
-from tests.support.sqlite_files import UID, create_first_version, execute, fill, make_strict, overwrite, value
+from tests.support.machine.disks import DISKS
+from tests.support.machine.sqlite_files import UID, create_first_version, execute, fill, make_strict, overwrite, value
 
 RELEASED_BACKUPS = sorted((Path(__file__).parents[1] / "releases").glob("*/state/backup.db"))
 

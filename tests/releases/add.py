@@ -10,8 +10,8 @@ from pathlib import Path
 
 from tests.releases.state import write_state
 from tests.releases.surface import RELEASES, read_surface, write_surface
-from tests.support import packages
-from tests.support.daemon import ROOT
+from tests.support.agents.daemon import ROOT
+from tests.support.booted import packages
 
 
 def main() -> None:

@@ -16,11 +16,11 @@ from pathlib import Path
 
 import jwt
 
-from tests.support import packages
+from tests.support.booted import packages
+from tests.support.booted.installing import dpkg, platform
 from tests.support.heads import Head, Heads
 from tests.support.heads.cluster import STATE, stop_with_etcd
 from tests.support.heads.head import CONFIG, wait_for
-from tests.support.installing import dpkg, platform
 
 RELEASES = Path(__file__).parent
 ARCHIVES = sorted(RELEASES.glob("*/state/*.tar.gz"))

@@ -22,7 +22,7 @@ from pathlib import Path
 from tests.releases.api_surface import REQUIRES, api_lines
 from tests.releases.finding_surface import finding_lines
 from tests.releases.table_surface import table_lines
-from tests.support.daemon import Daemon, configure, started
+from tests.support.agents.daemon import Daemon, configure, started
 
 RELEASES = Path(__file__).parent
 

@@ -16,10 +16,10 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from agent.config.mode import DEV_MARKER
-from tests.support.ctl import CLUSTER_VIEW, ONE, TWO, down_head, evicted, head, heads_answer, service
-from tests.support.daemon import Daemon
+from tests.support.agents.daemon import Daemon
+from tests.support.ctl.running import CLUSTER_VIEW, ONE, TWO, down_head, evicted, head, heads_answer, service
+from tests.support.ctl.scripted_agent import ok, scripted
 from tests.support.heads.head import wait_for
-from tests.support.scripted_agent import ok, scripted
 
 _COLUMN = r"[A-Z][A-Z\d]*(?: [A-Z]+)*"
 _HEADER = re.compile(rf"(?m)^{_COLUMN}(?:  +{_COLUMN})+$")

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from tests.support.daemon import configure, ready
-from tests.support.ssh import pair
+from tests.support.agents.daemon import configure, ready
+from tests.support.keys.ssh import pair
 
 OTHER = "9" * 32
 KEY = {"ssh_public": pair("ed25519", 9).public}

@@ -12,7 +12,7 @@ import pytest
 
 from tests.releases.api_surface import ANY, REQUIRES, api_lines
 from tests.releases.surface import RELEASES, is_below, read_surface
-from tests.support.daemon import ROOT, configure
+from tests.support.agents.daemon import ROOT, configure
 
 PARTS = sorted(RELEASES.glob("*/surface/*.txt"))
 EXCEPTIONS = tomllib.loads((RELEASES / "exceptions.toml").read_text())["exception"]

@@ -7,9 +7,9 @@ from typing import Any
 
 import pytest
 
+from tests.support.booted.unit_files import unit_files
 from tests.support.heads import Head
 from tests.support.heads.head import UNIT, wait_for
-from tests.support.unit_files import unit_files
 
 NAME = "clusterware-subject"
 PATH = f"/etc/systemd/system/{NAME}.service"

@@ -8,7 +8,7 @@ import pytest
 
 from agent.services.crash_loops import CRASH_LOOP_WINDOW, CrashLoopDetector, is_crash_loop
 from agent.systemd.units import Unit
-from tests.support.clock import StillClock
+from tests.support.fakes.clock import StillClock
 
 UP = Unit("clusterware-x.service", active_state="active")
 

@@ -16,12 +16,12 @@ from agent.services.check_state import CheckState, ProbeResult
 from agent.services.health_checker import HealthChecker
 from agent.services.supervisor import Supervisor
 from agent.systemd.unit_manager import SystemdUnitManager
-from tests.support.clock import StillClock
-from tests.support.disks import DISKS
-from tests.support.fake_systemd import FakeSystemd
+from tests.support.fakes.clock import StillClock
 from tests.support.logs import log_lines
-from tests.support.private_bus import PrivateBus
-from tests.support.unit_specs import Spec
+from tests.support.machine.disks import DISKS
+from tests.support.systemd.fake_systemd import FakeSystemd
+from tests.support.systemd.private_bus import PrivateBus
+from tests.support.systemd.unit_specs import Spec
 from tests.support.waiting import wait_for
 
 ONE, TWO = "clusterware-one.service", "clusterware-two.service"

@@ -16,9 +16,9 @@ import pytest
 from agent.config import CheckConfig
 from agent.services.check_state import ProbeResult
 from agent.services.health_probe import HealthProbe
-from tests.support.daemon import free_port
-from tests.support.disks import DISKS
-from tests.support.pki import Holder, around_now, authority, certificate
+from tests.support.agents.daemon import free_port
+from tests.support.keys.pki import Holder, around_now, authority, certificate
+from tests.support.machine.disks import DISKS
 from tests.support.waiting import eventually
 
 SHORT = 0.3

@@ -14,12 +14,12 @@ from agent.config import Config, LiveConfig, ServicesConfig
 from agent.services.supervisor import Supervisor
 from agent.services.wire import ActionStatus, ServiceAction
 from agent.systemd.unit_manager import SystemdUnitManager
-from tests.support.clock import StillClock
-from tests.support.disks import DISKS
-from tests.support.fake_systemd import FakeSystemd
+from tests.support.fakes.clock import StillClock
 from tests.support.logs import log_lines
-from tests.support.private_bus import PrivateBus
-from tests.support.unit_specs import Behaviour, Spec
+from tests.support.machine.disks import DISKS
+from tests.support.systemd.fake_systemd import FakeSystemd
+from tests.support.systemd.private_bus import PrivateBus
+from tests.support.systemd.unit_specs import Behaviour, Spec
 from tests.support.waiting import wait_for
 
 ONE = "clusterware-one.service"

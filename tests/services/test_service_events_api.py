@@ -15,11 +15,11 @@ from agent.services.service_events import ServiceEvents
 from agent.systemd.units import SystemdDisconnected, Unit, UnitChanged, UnitRemoved, UnitSnapshot
 from agent.web.event_streams import EventStreams, event_stream
 from agent.web.router import Route
-from tests.support.events import PATH, events, next_of, rest_of
-from tests.support.http import client, served
-from tests.support.routes import agent_routes
-from tests.support.service_events import supervisor_with
+from tests.support.systemd.service_events import supervisor_with
 from tests.support.waiting import wait_for
+from tests.support.web.events import PATH, events, next_of, rest_of
+from tests.support.web.http import client, served
+from tests.support.web.routes import agent_routes
 
 UNIT = Unit("clusterware-a.service", active_state="active", sub_state="running", main_pid=7, description="d" * 500)
 LIMIT = 60

@@ -14,10 +14,10 @@ import pytest
 from agent.systemd.units import Unit, UnitChanged, UnitSnapshot
 from agent.web.event_streams import KEEP_ALIVE_INTERVAL
 from tests.heartbeat.test_heartbeat_connections import remove
-from tests.support.events import PATH, events, next_of, rest_of
-from tests.support.http import client
-from tests.support.local_head import LocalHead, connected_heads
+from tests.support.agents.local_head import LocalHead, connected_heads
 from tests.support.waiting import wait_for
+from tests.support.web.events import PATH, events, next_of, rest_of
+from tests.support.web.http import client
 
 UNIT = Unit("clusterware-a.service", active_state="active", main_pid=7)
 

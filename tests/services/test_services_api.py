@@ -19,15 +19,15 @@ from agent.services.supervisor import Supervisor
 from agent.services.unit_table import DISCONNECT_GRACE
 from agent.services.wire import Service
 from agent.systemd.unit_manager import SystemdUnitManager
-from tests.support.clock import StillClock
-from tests.support.disks import DISKS
-from tests.support.events import events, next_of
-from tests.support.fake_systemd import FakeSystemd
-from tests.support.http import client, served
+from tests.support.fakes.clock import StillClock
 from tests.support.logs import log_lines
-from tests.support.private_bus import PrivateBus
-from tests.support.unit_specs import Behaviour, Spec
+from tests.support.machine.disks import DISKS
+from tests.support.systemd.fake_systemd import FakeSystemd
+from tests.support.systemd.private_bus import PrivateBus
+from tests.support.systemd.unit_specs import Behaviour, Spec
 from tests.support.waiting import wait_for
+from tests.support.web.events import events, next_of
+from tests.support.web.http import client, served
 
 PATH = "/head/services"
 AGENT = "clusterware-head-agent"

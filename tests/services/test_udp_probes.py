@@ -13,9 +13,9 @@ from agent.config import CheckConfig
 from agent.services.check_state import ProbeResult
 from agent.services.health_probe import HealthProbe
 from agent.services.udp_probes import MAX_TFTP_BYTES
-from tests.support.disks import DISKS
-from tests.support.private_network import private_network
-from tests.support.udp_servers import chronyd, dnsmasq
+from tests.services.udp_servers import chronyd, dnsmasq
+from tests.support.machine.disks import DISKS
+from tests.support.machine.private_network import private_network
 
 REFUSED = ProbeResult("the connection is refused: no process listens there")
 

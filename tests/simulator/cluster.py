@@ -15,7 +15,7 @@ from tests.simulator.link import Link, Network
 from tests.simulator.machine import Machine
 from tests.simulator.shared import SharedDatabase
 from tests.simulator.world import World, untraced
-from tests.support.cluster_members import CLUSTER, head
+from tests.support.fakes.cluster_members import CLUSTER, head
 
 MARGIN = 5.0
 """Seconds. For one timeout after its return, a head may still become down."""

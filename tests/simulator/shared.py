@@ -11,7 +11,7 @@ from agent.base.errors import Unavailable
 from agent.records.record import Kind
 from agent.records.record_store import Change
 from tests.simulator.world import World
-from tests.support.memory_store import MemoryStore
+from tests.support.fakes.memory_store import MemoryStore
 
 T = TypeVar("T")
 

@@ -22,26 +22,26 @@ from types import ModuleType
 import pytest
 
 from agent.systemd.bus import IMPORT_ERROR
-from tests.support.dev_agent import AS_USER, CHECKOUT
+from tests.support.agents.dev_agent import AS_USER, CHECKOUT
 
 _HELPERS = {
-    "booted": {"tests.support.booted.heads", "tests.support.heads.run.Heads", "tests.packaging.conftest.bare"},
-    "bus": {"tests.support.private_bus.PrivateBus"},
+    "booted": {"tests.support.booted.fixtures.heads", "tests.support.heads.run.Heads", "tests.packaging.conftest.bare"},
+    "bus": {"tests.support.systemd.private_bus.PrivateBus"},
     "etcd": {
-        "tests.support.cluster_heads.cluster_heads",
-        "tests.support.etcd.etcd",
-        "tests.support.etcd.one_etcd",
-        "tests.support.etcd_unit.EtcdProcess",
+        "tests.support.agents.cluster_heads.cluster_heads",
+        "tests.support.etcd.members.etcd",
+        "tests.support.etcd.members.one_etcd",
+        "tests.support.etcd.unit.EtcdProcess",
     },
     "root": {
-        "tests.support.cluster_heads.cluster_heads",
-        "tests.support.loop_disk.disk",
-        "tests.support.loop_disk.loop_disk",
-        "tests.support.loop_disk.make_disk",
-        "tests.support.private_network.private_network",
-        "tests.support.small_disk.small_disk",
+        "tests.support.agents.cluster_heads.cluster_heads",
+        "tests.support.machine.loop_disk.disk",
+        "tests.support.machine.loop_disk.loop_disk",
+        "tests.support.machine.loop_disk.make_disk",
+        "tests.support.machine.private_network.private_network",
+        "tests.support.machine.small_disk.small_disk",
     },
-    "unprivileged": {"tests.support.dev_agent.ordinary_user"},
+    "unprivileged": {"tests.support.agents.dev_agent.ordinary_user"},
 }
 
 

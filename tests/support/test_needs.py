@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.dev_agent import CHECKOUT
+from tests.support.agents.dev_agent import CHECKOUT
 
 TESTS = """
 import subprocess, pytest

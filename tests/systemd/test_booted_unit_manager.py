@@ -10,9 +10,9 @@ import pytest
 from agent.systemd.unit_manager import SystemdUnitManager
 from tests.contracts.unit_details import UnitDetailsContract
 from tests.contracts.unit_manager import UnitActionsContract, UnitTableContract
-from tests.support.disks import DISKS
 from tests.support.heads import Head, Heads
-from tests.support.unit_specs import MAY_FINISH_START, Spec
+from tests.support.machine.disks import DISKS
+from tests.support.systemd.unit_specs import MAY_FINISH_START, Spec
 
 UNITS = "/etc/systemd/system"
 

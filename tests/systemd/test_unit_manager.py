@@ -21,11 +21,11 @@ from tests.contracts.unit_manager import (
     UnitTableContract,
     wait_snapshot,
 )
-from tests.support.disks import DISKS
-from tests.support.fake_systemd import FakeSystemd
 from tests.support.logs import log_lines
-from tests.support.private_bus import PrivateBus
-from tests.support.unit_specs import Spec
+from tests.support.machine.disks import DISKS
+from tests.support.systemd.fake_systemd import FakeSystemd
+from tests.support.systemd.private_bus import PrivateBus
+from tests.support.systemd.unit_specs import Spec
 
 
 class FakeWorld:

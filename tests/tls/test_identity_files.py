@@ -16,10 +16,10 @@ from agent.base.loops import Loops
 from agent.tls.certificate_renewer import CertificateRenewer
 from agent.tls.identity import HeadIdentity
 from agent.tls.identity_files import HeadAddresses, IdentityFiles
-from tests.support.clock import StillClock
-from tests.support.cluster_members import ME, PEER
-from tests.support.disks import DISKS
-from tests.support.pki import authority, certificate
+from tests.support.fakes.clock import StillClock
+from tests.support.fakes.cluster_members import ME, PEER
+from tests.support.keys.pki import authority, certificate
+from tests.support.machine.disks import DISKS
 
 NOW = datetime.now(UTC).replace(microsecond=0)
 HERE = HeadAddresses(("head1", "head1.example.org"), ("192.0.2.1", "2001:db8::1"), ("[::]:52390",))

@@ -9,8 +9,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from agent.tls.key_checks import check_ca_pem, check_ssh_public, ssh_fingerprint
-from tests.support.pki import around_now, authority, certificate
-from tests.support.ssh import pair
+from tests.support.keys.pki import around_now, authority, certificate
+from tests.support.keys.ssh import pair
 
 ED25519 = pair("ed25519").public
 

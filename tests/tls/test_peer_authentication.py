@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 from agent.base.errors import Forbidden
 from agent.tls.cluster_members import ClusterMembers, Head
 from agent.tls.peer_authentication import AuthenticatedPeer, TlsPeer, authenticate_head, normalize_address
-from tests.support.cluster_members import ME, OTHER, PEER, head, members
+from tests.support.fakes.cluster_members import ME, OTHER, PEER, head, members
 
 NOW = datetime(2030, 5, 1, tzinfo=UTC)
 OWN = ("192.0.2.1", "2001:db8::1")

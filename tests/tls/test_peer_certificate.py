@@ -10,8 +10,8 @@ from agent.base.errors import Forbidden
 from agent.tls.cluster_members import ClusterMembers
 from agent.tls.peer_authentication import AuthenticatedPeer, TlsPeer, authenticate_head
 from agent.tls.peer_certificate import PeerCertificate
-from tests.support.cluster_members import ME, OTHER, PEER, UNKNOWN_UID, head, members
-from tests.support.pki import Holder, around_now, authority, certificate
+from tests.support.fakes.cluster_members import ME, OTHER, PEER, UNKNOWN_UID, head, members
+from tests.support.keys.pki import Holder, around_now, authority, certificate
 
 NOW = datetime.now(UTC)
 CA = authority("the cluster's CA")

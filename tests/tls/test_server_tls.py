@@ -21,11 +21,11 @@ from agent.base.errors import Unavailable
 from agent.records.record import Kind
 from agent.records.record_store import Delete
 from agent.tls.server_tls import ServerTls
-from tests.support.cluster_members import OTHER, PEER, head
-from tests.support.local_head import LocalHead
-from tests.support.memory_store import MemoryStore
-from tests.support.pki import Holder, around_now, authority, certificate, client_context
-from tests.support.tls_sessions import TlsSessions, ask, tls_sessions
+from tests.support.agents.local_head import LocalHead
+from tests.support.fakes.cluster_members import OTHER, PEER, head
+from tests.support.fakes.memory_store import MemoryStore
+from tests.support.keys.pki import Holder, around_now, authority, certificate, client_context
+from tests.tls.tls_sessions import TlsSessions, ask, tls_sessions
 
 ROUTE = "/test/known-head"
 

@@ -13,11 +13,11 @@ import pytest
 from agent.tls.client_contexts import WrongCertificate, member_context
 from agent.tls.identity_files import HeadAddresses, IdentityFiles
 from agent.tls.limits import BUFFER_BYTES, HandshakeTooLarge, widen_read_buffer
-from tests.support import tls_buffer
-from tests.support.cluster_members import ME, PEER, head
-from tests.support.etcd import server_certificate
-from tests.support.pki import authority
-from tests.support.platform_server import tls
+from tests.support.etcd.members import server_certificate
+from tests.support.fakes.cluster_members import ME, PEER, head
+from tests.support.fakes.platform_server import tls
+from tests.support.keys.pki import authority
+from tests.tls import tls_buffer
 
 
 @pytest.fixture

@@ -14,10 +14,10 @@ from agent.config import AuthConfig
 from agent.tls.cluster_members import ClusterMembers
 from agent.tokens.jwt import JwtMaker, JwtVerifier
 from agent.tokens.ssh_keys import has_ssh_key_changed, load_signing_key, signing_key_path
-from tests.support.clock import StillClock
-from tests.support.cluster_members import ME, Roster, head, members
-from tests.support.disks import DISKS
-from tests.support.ssh import pair
+from tests.support.fakes.clock import StillClock
+from tests.support.fakes.cluster_members import ME, Roster, head, members
+from tests.support.keys.ssh import pair
+from tests.support.machine.disks import DISKS
 
 DAY = timedelta(days=1)
 

@@ -17,8 +17,8 @@ from agent.base.errors import Unauthorized
 from agent.tls.cluster_members import ClusterMembers
 from agent.tokens.jwt import JwtVerifier
 from agent.web.token_claims import MAX_TOKEN_BYTES, Claims
-from tests.support.cluster_members import CLUSTER, ME, OTHER, UNKNOWN_UID, head, members
-from tests.support.ssh import pair, segment, signed
+from tests.support.fakes.cluster_members import CLUSTER, ME, OTHER, UNKNOWN_UID, head, members
+from tests.support.keys.ssh import pair, segment, signed
 
 NOW = datetime(2030, 5, 1, 12, tzinfo=UTC)
 AT = int(NOW.timestamp())

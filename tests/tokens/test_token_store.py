@@ -11,9 +11,9 @@ from agent.peers.head_registry import HeadRegistry
 from agent.tokens.store import KEPT_RECORDS, TokenStore
 from agent.tokens.wire import TokenRecord
 from agent.web.token_claims import Claims
-from tests.support.clock import StillClock
-from tests.support.cluster_members import ME
-from tests.support.memory_store import MemoryStore
+from tests.support.fakes.clock import StillClock
+from tests.support.fakes.cluster_members import ME
+from tests.support.fakes.memory_store import MemoryStore
 
 
 class Room:

@@ -16,11 +16,11 @@ import pytest
 from msgspec import structs
 
 from agent.base.errors import Unavailable
-from tests.support.local_head import LocalHead
+from tests.support.agents.local_head import LocalHead
+from tests.support.fakes.memory_store import MemoryStore
+from tests.support.keys.ssh import pair
 from tests.support.logs import log_lines
-from tests.support.memory_store import MemoryStore
-from tests.support.ssh import pair
-from tests.support.tls_sessions import TlsSessions, ask, tls_sessions
+from tests.tls.tls_sessions import TlsSessions, ask, tls_sessions
 
 
 @pytest.fixture

@@ -11,11 +11,11 @@ from pathlib import Path
 import pytest
 
 from agent.web.openapi import cached_document
-from tests.support.ctl import ctl
-from tests.support.daemon import ROOT, UID, Daemon, configure, started
-from tests.support.fake_systemd import FakeSystemd
-from tests.support.private_bus import PrivateBus
-from tests.support.routes import ROUTES
+from tests.support.agents.daemon import ROOT, UID, Daemon, configure, started
+from tests.support.ctl.running import ctl
+from tests.support.systemd.fake_systemd import FakeSystemd
+from tests.support.systemd.private_bus import PrivateBus
+from tests.support.web.routes import ROUTES
 
 pytestmark = pytest.mark.release
 

@@ -24,9 +24,9 @@ from agent.web.connection_limits import (
 )
 from agent.web.connections import MAX_BYTES_AHEAD
 from agent.web.request_context import MAX_CONCURRENT_BODY_BYTES
-from tests.support.daemon import Daemon, configure, ready
-from tests.support.hostile import exchange, request, taken_apart
+from tests.support.agents.daemon import Daemon, configure, ready
 from tests.support.waiting import eventually, wait_for
+from tests.web.hostile import exchange, request, taken_apart
 
 pytestmark = pytest.mark.release
 

@@ -16,9 +16,9 @@ import pytest
 from agent.web.openapi import cached_document
 from agent.web.request_context import BODY_TIMEOUT
 from agent.web.router import Route
-from tests.support.daemon import Daemon, configure, ready
-from tests.support.hostile import RAW, UID, exchange, faults, request, requests, sound, taken_apart
-from tests.support.routes import ROUTES
+from tests.support.agents.daemon import Daemon, configure, ready
+from tests.support.web.routes import ROUTES
+from tests.web.hostile import RAW, UID, exchange, faults, request, requests, sound, taken_apart
 
 RESTARTING = ("POST", "/heads/ca/rotate")
 """It has no input that could be invalid, and ends the agent that all tests share."""

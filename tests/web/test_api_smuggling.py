@@ -10,8 +10,8 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.support.daemon import Daemon, configure, ready
-from tests.support.hostile import exchange, request
+from tests.support.agents.daemon import Daemon, configure, ready
+from tests.web.hostile import exchange, request
 
 HIDDEN = b"GET /healthz HTTP/1.1\r\nHost: x\r\n\r\n"
 """The request that somebody in between would not have seen."""

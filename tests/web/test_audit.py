@@ -19,12 +19,12 @@ from agent.log.setup import CALLER
 from agent.web.request_context import RequestContext, Result
 from agent.web.request_log import UserNames
 from agent.web.router import Route, RouteAccess
-from tests.support.cluster_members import OTHER
-from tests.support.http import client, served
-from tests.support.local_head import LocalHead, connected_heads
+from tests.support.agents.local_head import LocalHead, connected_heads
+from tests.support.fakes.cluster_members import OTHER
+from tests.support.keys.ssh import pair
 from tests.support.logs import log_lines
-from tests.support.ssh import pair
 from tests.support.waiting import eventually, wait_for
+from tests.support.web.http import client, served
 
 Line = MutableMapping[str, Any]
 

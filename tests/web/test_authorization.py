@@ -22,9 +22,9 @@ from agent.tokens.jwt import JwtVerifier
 from agent.web.authorization import Authorizer
 from agent.web.request_context import RequestContext, Result
 from agent.web.router import Route, RouteAccess
-from tests.support.clock import StillClock
-from tests.support.cluster_members import CLUSTER, ME, PEER, Roster, head, members
-from tests.support.ssh import pair, signed
+from tests.support.fakes.clock import StillClock
+from tests.support.fakes.cluster_members import CLUSTER, ME, PEER, Roster, head, members
+from tests.support.keys.ssh import pair, signed
 
 SSH = pair("ed25519")
 

@@ -15,10 +15,10 @@ from typing import Any
 
 import pytest
 
-from tests.support import pki, ssh
+from tests.support.booted.tls_client import TlsClient
 from tests.support.heads import Head, Heads, Host
 from tests.support.heads.head import UNIT, wait_for
-from tests.support.tls_client import TlsClient
+from tests.support.keys import pki, ssh
 
 PEER = "c" * 32
 TIMES = {"since", "last_seen", "joined", "modified", "removed", "made", "down_since", "expires"}

@@ -12,9 +12,9 @@ from typing import Any
 import pytest
 
 from tests.demo.images import OBJECTS, UNUSED, make
-from tests.support import pki
 from tests.support.heads import Head, Host
 from tests.support.heads.head import wait_for
+from tests.support.keys import pki
 
 PEER = "p" * 32
 

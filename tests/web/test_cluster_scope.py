@@ -8,10 +8,10 @@ import pytest
 
 from agent.web.request_context import Caller, Result
 from agent.web.router import SCOPE, Route, RouteAccess
-from tests.support.http import AllowAll, client, served
-from tests.support.local_head import LocalHead
-from tests.support.ssh import pair
+from tests.support.agents.local_head import LocalHead
+from tests.support.keys.ssh import pair
 from tests.support.waiting import eventually
+from tests.support.web.http import AllowAll, client, served
 
 UNUSED, TRASH = "/head/files/unused", "/head/files/trash"
 ABSENT = "9" * 32

@@ -8,7 +8,7 @@ import pytest
 
 from agent.web.request_context import RequestContext, Result
 from agent.web.router import Route, RouteAccess
-from tests.support.http import client, served
+from tests.support.web.http import client, served
 
 
 async def _done(call: RequestContext) -> Result:

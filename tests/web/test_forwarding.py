@@ -9,13 +9,13 @@ from pathlib import Path
 import aiohttp
 import pytest
 
-from tests.support.cluster_members import UNKNOWN_UID
-from tests.support.fake_server import fake_server, http_answer
-from tests.support.http import raw
-from tests.support.local_head import LocalHead, connected_heads
+from tests.support.agents.local_head import LocalHead, connected_heads
+from tests.support.fakes.cluster_members import UNKNOWN_UID
+from tests.support.fakes.memory_store import MemoryStore
+from tests.support.keys.pki import authority, certificate
 from tests.support.logs import log_lines
-from tests.support.memory_store import MemoryStore
-from tests.support.pki import authority, certificate
+from tests.support.web.fake_server import fake_server, http_answer
+from tests.support.web.http import raw
 
 
 @pytest.fixture

@@ -16,8 +16,8 @@ from agent.base.errors import Conflict, FieldError, InvalidValue
 from agent.log.setup import REQUEST_ID
 from agent.web.request_context import RequestContext, Result
 from agent.web.router import Route, RouteAccess
-from tests.support.http import client, raw, served
 from tests.support.waiting import wait_for
+from tests.support.web.http import client, raw, served
 
 
 async def hello(call: RequestContext) -> Result:

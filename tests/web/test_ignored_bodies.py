@@ -5,8 +5,8 @@ from dataclasses import replace
 import pytest
 
 from agent.web.request_context import Result
-from tests.support.http import client, served
-from tests.support.routes import ROUTES
+from tests.support.web.http import client, served
+from tests.support.web.routes import ROUTES
 
 PATHS = ("/head/files/trash", "/head/files/unused", "/heads/down")
 ALL = [

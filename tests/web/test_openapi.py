@@ -13,7 +13,7 @@ from agent.web.openapi import build_document, cached_document
 from agent.web.router import Route, RouteAccess
 from tests.releases.surface import error_codes
 from tests.support.documents import ROOT
-from tests.support.routes import ROUTES
+from tests.support.web.routes import ROUTES
 
 PERMISSIONS = {
     f"{noun}{verb}" for noun in ("Heads", "Images", "BootConfigs", "Repos") for verb in ("Read", "Write")

@@ -7,7 +7,7 @@ import pytest
 from agent.base.errors import MethodNotAllowed, NotFound
 from agent.web.request_context import RequestContext, Result
 from agent.web.router import Route, RouteAccess
-from tests.support.routing import Routing
+from tests.support.web.routing import Routing
 
 
 async def handler(call: RequestContext) -> Result:

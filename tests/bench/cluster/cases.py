@@ -12,12 +12,12 @@ from contextlib import AbstractContextManager, contextmanager
 from pathlib import Path
 from typing import NamedTuple
 
+from tests.heads.stolen_credentials import StolenCredentials
 from tests.simulator.soak import percentile
 from tests.support.heads.cluster import ETCD, Cluster
 from tests.support.heads.head import Head, wait_for
 from tests.support.heads.watching import STANDING, watching
 from tests.support.heads.writing import missing, remove, writing
-from tests.support.stolen_credentials import StolenCredentials
 
 TIMEOUT = 60.0
 """Seconds after which a case is given up."""

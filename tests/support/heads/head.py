@@ -306,7 +306,7 @@ class Head:
             response = connection.getresponse()
             text = response.read()
         if self.checks_answers and not on and self._is_of_this_version:
-            from tests.support.openapi_check import check
+            from tests.support.web.openapi_check import check
 
             check(method, path, response.status, dict(response.getheaders()), text)
         return Answer(response.status, dict(response.getheaders()), json.loads(text) if text else None)

@@ -1,0 +1,137 @@
+"""A file service with fakes around it."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+from typing import Any
+
+from typing_extensions import override
+
+from agent.base.errors import Unavailable
+from agent.base.loops import Loops
+from agent.config import Config, FilesConfig, LiveConfig
+from agent.files.file_service import FileService
+from agent.files.file_store import FileStore
+from agent.files.leftovers import LeftoverCleaner
+from agent.files.references import References
+from agent.records.file_references import extract_names
+from agent.records.maintenance_lock import MaintenanceLock
+from agent.records.record import Kind, Record
+from tests.support.fakes.clock import StillClock
+from tests.support.fakes.memory_files import MemoryFiles
+from tests.support.fakes.memory_state import MemoryState
+from tests.support.fakes.memory_store import MemoryStore
+from tests.support.machine.disks import DISKS
+
+SELF = "a" * 32
+"""The default uid of the head."""
+
+
+@dataclass
+class SetReferences:
+    """`ObjectSource` from a set of filenames. `away` makes it fail. `then` adds a name at the given reading."""
+
+    filenames: set[str] = field(default_factory=set)
+    away: str | None = None
+    then: dict[int, str] = field(default_factory=dict)
+    readings: int = 0
+    recent: dict[str, str] = field(default_factory=dict)
+    """Names that were released a short time ago, with the reason why they still count."""
+
+    async def list_references(self) -> set[str]:
+        """All names."""
+        self.readings += 1
+        if name := self.then.get(self.readings):
+            self.filenames.add(name)
+        if self.away:
+            raise Unavailable(self.away)
+        return {name for filename in self.filenames for name in extract_names(filename, is_file=True)}
+
+    async def list_released(self) -> dict[str, str]:
+        """Return `recent`."""
+        return self.recent
+
+    async def list_objects(self, *, cached: bool = False) -> list[Record]:
+        """One image for each name."""
+        if self.away:
+            raise Unavailable(self.away)
+        return [Record(Kind.IMAGE, name, 1, {"content": {"filename": name}}, name) for name in sorted(self.filenames)]
+
+
+class FailLater(SetReferences):
+    """References that fail after `last` readings."""
+
+    last: int = 1
+
+    @override
+    async def list_references(self) -> set[str]:
+        """Return all names, or fail."""
+        if self.readings == self.last:
+            self.away = "the database is away"
+        return await super().list_references()
+
+
+async def no_spares(filenames: object) -> set[str]:
+    """For a trash without the copies."""
+    return set()
+
+
+@dataclass
+class FilesSetup:
+    """A file service over a store. `references` means all objects."""
+
+    store: FileStore
+    references: SetReferences = field(default_factory=SetReferences)
+    clock: StillClock = field(default_factory=StillClock)
+    live: LiveConfig = field(
+        default_factory=lambda: LiveConfig(Config(files=FilesConfig(root=Path("/store"), min_age=0.0)))
+    )
+    loops: Loops = field(default_factory=lambda: Loops(DISKS))
+    records: MemoryStore = field(default_factory=MemoryStore)
+    """Where the lock is, if the heads share a store."""
+    text_state: MemoryState = field(default_factory=MemoryState)
+    uid: str = SELF
+    gone: set[str] = field(default_factory=set)
+    synchronized: bool = True
+    refusal: str | None = None
+
+    def __post_init__(self) -> None:
+        self.lock = MaintenanceLock(self.records, self.uid, self.clock, self.gone.__contains__)
+        self.all_references = References(
+            DISKS, [self.references], lambda: self.refusal, self.store, self.text_state, self.live, self.clock
+        )
+        self.service = FileService(
+            self.store,
+            self.all_references,
+            self.lock,
+            self.live,
+            self.loops,
+            self.clock,
+            self._is_synchronized,
+            no_spares,
+        )
+        self.leftovers = LeftoverCleaner(self.service)
+
+    async def _is_synchronized(self) -> bool:
+        return self.synchronized
+
+    async def wait(self, seconds: float) -> None:
+        """Move all clocks by the same time."""
+        assert isinstance(self.store, MemoryFiles)
+        await self.service.trash.maintain()
+        self.store.move(seconds)
+        self.clock.move(seconds)
+
+    def set(self, **keys: Any) -> None:
+        """Change keys of [files]."""
+        config = self.live.config
+        self.live.config = replace(config, files=replace(config.files, **keys))
+
+    async def unused(self) -> list[str]:
+        """Return the names of the unused files."""
+        return [candidate.stored_file.filename for candidate in (await self.service.find_unused()).unused]
+
+    async def kept(self) -> dict[str, str]:
+        """Return the reasons of the kept files."""
+        return {item.filename: item.reason for item in (await self.service.find_unused()).kept}

@@ -1,0 +1,89 @@
+"""Parses scrapes, alert rules, and the metrics in PromQL expressions."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from dataclasses import dataclass
+from pathlib import Path
+
+from prometheus_client.openmetrics.parser import text_string_to_metric_families as read_openmetrics
+from prometheus_client.parser import text_string_to_metric_families as read_plain
+
+from tests.support.agents.daemon import ROOT
+
+PROMTOOL = ROOT / "build" / "promtool"
+RULES = ROOT / "packaging" / "prometheus" / "alerts.yml"
+SCRAPE = ROOT / "packaging" / "prometheus" / "scrape.yml"
+DASHBOARD = ROOT / "packaging" / "grafana" / "clusterware-heads.json"
+
+_SELECTOR = re.compile(r"\b((?:clusterware_head|process|python)_\w+|up)\b(?:\{([^}]*)\})?")
+_MATCHER = re.compile(r"(\w+)\s*(?:=~|!~|!=|=)")
+_FROM_SCRAPING = {"instance", "job", "le"}
+"""Labels that Prometheus adds to each series, and the label of buckets."""
+
+
+@dataclass(frozen=True)
+class Scraped:
+    """The series of one scrape."""
+
+    families: dict[str, str]
+    """Metric name -> type."""
+    series: dict[tuple[str, frozenset[tuple[str, str]]], float]
+
+    @classmethod
+    def of(cls, text: str, *, openmetrics: bool = False) -> Scraped:
+        """Parse the text. Raises ValueError."""
+        families, series = {}, {}
+        for family in (read_openmetrics if openmetrics else read_plain)(text):
+            families[family.name] = family.type
+            for sample in family.samples:
+                series[sample.name, frozenset(sample.labels.items())] = sample.value
+        return cls(families, series)
+
+    def value(self, name: str, **labels: str) -> float:
+        """The value of one series. Raises KeyError."""
+        return self.series[name, frozenset(labels.items())]
+
+    def total(self, name: str, **labels: str) -> float:
+        """The sum of all series with these labels."""
+        wanted = set(labels.items())
+        return sum(value for (found, has), value in self.series.items() if found == name and wanted <= has)
+
+    def labels(self, name: str, label: str) -> set[str]:
+        """All values of a label."""
+        return {dict(has)[label] for found, has in self.series if found == name}
+
+
+def asked_for(promql: str) -> Iterator[tuple[str, set[str]]]:
+    """The metrics in an expression, each with the labels of its selector."""
+    for name, matchers in _SELECTOR.findall(promql):
+        yield name, set(_MATCHER.findall(matchers)) - _FROM_SCRAPING
+
+
+def family_of(name: str) -> str:
+    """The name of the family of a series."""
+    for suffix in ("_total", "_bucket", "_count", "_sum"):
+        name = name.removesuffix(suffix)
+    return name
+
+
+def expressions(rules: Path = RULES) -> list[str]:
+    """The expressions of all rules."""
+    text = rules.read_text()
+    return re.findall(r"^ {8}expr: (?:\|\n)?(.*?)(?=^ {8}\w+:|^$)", text, re.DOTALL | re.MULTILINE)
+
+
+def alerts(rules: Path = RULES) -> list[str]:
+    """The names of all alerts."""
+    return re.findall(r"^ {6}- alert: (\w+)$", rules.read_text(), re.MULTILINE)
+
+
+def rules(path: Path = RULES) -> list[dict[str, str]]:
+    """Each rule's name, severity, duration and texts."""
+    found = []
+    for part in path.read_text().split("      - alert: ")[1:]:
+        rule = {"alert": part.partition("\n")[0], "severity": part.partition("severity: ")[2].partition("}")[0]}
+        rule.update(re.findall(r'^ {8,10}(for|summary|description|action): "?(.*?)"?$', part, re.MULTILINE))
+        found.append(rule)
+    return found

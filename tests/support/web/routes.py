@@ -1,0 +1,59 @@
+"""The routes of all features, without an agent. A test compares them with the routes of a running one."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from importlib import import_module
+from inspect import signature
+
+from agent.compat.routes import with_old_names
+from agent.config import Config, LiveConfig
+from agent.heads.sole_files import SoleFiles
+from agent.web.openapi import with_document
+from agent.web.router import Route
+from tests.support.machine.disks import DISKS
+
+_MODULES = (
+    "heads.routes",
+    "cluster.removal_routes",
+    "cluster.routes",
+    "cluster.ca_routes",
+    "services.routes",
+    "services.inspection_routes",
+    "files.routes",
+    "database.routes",
+    "tokens.routes",
+    "app.routes",
+    "doctor.routes",
+    "web.health_routes",
+    "web.metrics_routes",
+    "heartbeat.routes",
+    "images.routes",
+    "images.usage_routes",
+    "images.content_routes",
+    "copies.holder_routes",
+    "copies.routes",
+    "boot.routes",
+    "cluster.peer_routes",
+)
+
+
+async def no_sole_files(uids: Collection[str]) -> dict[str, SoleFiles]:
+    """For heads without a file store."""
+    return dict.fromkeys(uids, SoleFiles())
+
+
+def agent_routes(**objects: object) -> list[Route]:
+    """Return all routes. Each feature's `routes` gets the objects that its parameters name, and None for others."""
+    objects.setdefault("disks", DISKS)
+    objects.setdefault("live", LiveConfig(Config()))
+    objects.setdefault("find_sole_files", no_sole_files)
+    routes = []
+    for name in _MODULES:
+        make = import_module(f"agent.{name}").routes
+        routes += make(*(objects.get(parameter) for parameter in signature(make).parameters))
+    return with_document(with_old_names(routes, objects.get("references"), objects.get("members")))
+
+
+ROUTES = agent_routes()
+"""For their descriptions: the handlers lack their objects."""
