@@ -80,8 +80,7 @@ build/lib/installed: packaging/requirements.lock packaging/fetch-libraries packa
 	@touch $@
 
 # Only `make test-release` needs Cockpit, a browser, and what a node boots with.
-test-release: build/kernel/modules build/nginx build/repository
-test-release: .venv/release build/sqlite-3.34 build/nfs build/api-tools/installed build/ansible/installed
+test-release: build/kernel/modules build/nginx build/repository .venv/release
 .venv/release: packaging/requirements-release.lock tests/debian-packages-release | .venv/installed
 	@packaging/install-missing tests/debian-packages-release
 	@$(pip_install) --requirement packaging/requirements-release.lock
@@ -164,15 +163,18 @@ test: lint
 	@$(pytest) $(parallel) -m 'not release'
 
 # Slow by nature: clusters of booted heads, upgrades, other releases of Debian, a browser.
+# The tests that must run alone mostly wait. Meanwhile the downloads for the others take only idle time.
+release_downloads = build/debian-12 build/debian-13 build/debian-13-libraries build/sqlite-3.34 build/nfs \
+    build/api-tools/installed build/ansible/installed
 test-release: setup
-	@$(MAKE) --no-print-directory -j 2 build/debian-12 build/debian-13
+	$(say) 'Alone: the first month of an administrator, and restarts under load'
+	@nice -n 19 $(MAKE) --no-print-directory $(release_downloads) > build/downloads.log 2>&1 & \
+	    $(pytest) -m alone; status=$$?; wait $$! || { tail -n 30 build/downloads.log; exit 1; }; exit $$status
 	$(say) 'Tests of a release'
 	@$(pytest) $(parallel) -m 'release and not alone'
 	$(say) 'The records on SQLite 3.34'
 	@LD_LIBRARY_PATH=$(CURDIR)/build/sqlite-3.34 $(pytest) $(parallel) -m 'not (booted or etcd or release)' \
 	    tests/records tests/database tests/compat tests/releases/test_state.py
-	$(say) 'Alone: the first month of an administrator, and an upgrade under load'
-	@$(pytest) -m alone
 
 record-release: setup
 	@tests/with-tmp $(python) -m tests.releases.add '$(COMMIT)'

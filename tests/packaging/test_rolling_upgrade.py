@@ -75,6 +75,17 @@ def wait_for_more_writes(written: list[Written]) -> None:
         wait_for(lambda done=done, count=count: len(done.uids) > count + 5, f"writes through {done.head.name}")
 
 
+def upgrade_during_writes(cluster: Cluster, head: Head, package: Path) -> list[Written]:
+    """The writes end with the upgrade: each costs the agents a time that grows with the number of images."""
+    with writing(cluster.heads, every=0.3) as written:
+        wait_for_more_writes(written)
+        install(head, package)
+        everywhere([head], lambda one: answering(one) == __version__, "the new version")
+        cluster.settled()
+        wait_for_more_writes(written)
+    return written
+
+
 def test_a_rolling_upgrade_keeps_everything(cluster: Cluster, client: Host, current: Path) -> None:
     first, _, last = heads = cluster.heads
     assert __version__ not in map(answering, heads)
@@ -86,14 +97,12 @@ def test_a_rolling_upgrade_keeps_everything(cluster: Cluster, client: Host, curr
     first.run("cw-headctl", "token", "revoke", jwt.decode(revoked, options={"verify_signature": False})["jti"])
     tokens = [cluster.token(last)]
 
-    with watching(heads, every=0.3) as seen, writing(heads, every=0.3) as written:
+    written: list[Written] = []
+    with watching(heads, every=0.3) as seen:
         for head in heads:
-            wait_for_more_writes(written)
             if head is not first:
                 first.run("cw-headctl", "heads", "ok-to-stop", head.uid, "--wait", "50")
-            install(head, current)
-            everywhere([head], lambda one: answering(one) == __version__, "the new version")
-            cluster.settled()
+            written += upgrade_during_writes(cluster, head, current)
             tokens.append(cluster.token(head))
             for one in heads:  # Both versions accept the tokens of both, and their commands reach each other.
                 assert [status_with(token, client, one) for token in (*tokens, revoked)] == [
@@ -102,10 +111,9 @@ def test_a_rolling_upgrade_keeps_everything(cluster: Cluster, client: Host, curr
                 ]
                 assert all(result["ok"] for result in ctl(one, "--all-heads", "files", "trash").values())
             assert head.api("GET", "/head/files/trash?scope=cluster").body["meta"]["failed"] == []
-        wait_for_more_writes(written)
 
     assert seen.said(("down",), 0.0) == []
-    assert [done.refusals for done in written] == [[], [], []]
+    assert [done.refusals for done in written] == [[]] * 9
     everywhere(heads, lambda reader: not missing(reader, written), "all acknowledged writes")
     assert {head["version"] for head in last.api("GET", "/heads").data.values()} == {__version__}
     for head in heads:
