@@ -233,7 +233,8 @@ class MemberSupervisor:
 
     async def _check_removed(self) -> None:
         """If there is no quorum, ask the other heads whether they removed this one. Then raise Unavailable."""
-        self._is_removed = not self._store.has_quorum and not await self.is_listed()
+        is_denied = not self._store.has_quorum and not await self.is_listed()
+        self._is_removed = is_denied and not self._store.has_quorum  # A head that was silent may have started since.
         self._registry.set_evicted_by_peers(is_denied=self._is_removed)
         if self._is_removed:
             await self._unit.stop()
