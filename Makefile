@@ -27,7 +27,7 @@ else ifneq ($(filter test-system test-release record-release,$(MAKECMDGOALS)),)
 $(error these tests need root. Without root, run: make test)
 endif
 
-.PHONY: help setup packages build-packages lock lint test test-without-root test-unit test-system test-release record-release coverage bench soak demo run install man deb rpm check-packages etc clean
+.PHONY: help setup packages build-packages lock lint test test-without-root test-unit test-system test-release test-patient record-release coverage bench soak demo run install man deb rpm check-packages etc clean
 
 help:
 	@echo 'make demo          send the ten requests of the specification to three temporary heads, and check the answers'
@@ -163,15 +163,18 @@ test: lint
 	@$(pytest) $(parallel) -m 'not release'
 
 # Slow by nature: clusters of booted heads, upgrades, other releases of Debian, a browser.
-# The tests that must run alone mostly wait. Meanwhile the downloads for the others take only idle time.
-release_downloads = build/debian-12 build/debian-13 build/debian-13-libraries build/sqlite-3.34 build/nfs \
-    build/api-tools/installed build/ansible/installed
+# The tests that must run alone mostly wait. Their idle time goes to work that does not mind a delay.
 test-release: setup
 	$(say) 'Alone: the first month of an administrator, and restarts under load'
-	@nice -n 19 $(MAKE) --no-print-directory $(release_downloads) > build/downloads.log 2>&1 & \
-	    $(pytest) -m alone; status=$$?; wait $$! || { tail -n 30 build/downloads.log; exit 1; }; exit $$status
+	@nice -n 10 $(MAKE) --no-print-directory test-patient > build/patient.log 2>&1 & \
+	    $(pytest) -m alone; alone=$$?; wait $$!; patient=$$?; cat build/patient.log; exit $$((alone || patient))
 	$(say) 'Tests of a release'
-	@$(pytest) $(parallel) -m 'release and not alone'
+	@$(pytest) $(parallel) -m 'release and not (alone or patient)'
+
+test-patient: build/debian-12 build/debian-13 build/debian-13-libraries build/sqlite-3.34 build/nfs
+test-patient: build/api-tools/installed build/ansible/installed
+	$(say) 'Installations by pip, and the description of the API'
+	@$(pytest) --numprocesses 2 --dist loadfile -m patient $$(grep -rl --include='test_*.py' mark.patient tests)
 	$(say) 'The records on SQLite 3.34'
 	@LD_LIBRARY_PATH=$(CURDIR)/build/sqlite-3.34 $(pytest) $(parallel) -m 'not (booted or etcd or release)' \
 	    tests/records tests/database tests/compat tests/releases/test_state.py

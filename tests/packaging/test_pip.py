@@ -13,7 +13,7 @@ from tests.packaging import wheels
 from tests.support.agents.dev_agent import ordinary_user
 from tests.support.heads.head import wait_for
 
-pytestmark = pytest.mark.release
+pytestmark = [pytest.mark.release, pytest.mark.patient]
 
 
 @pytest.fixture

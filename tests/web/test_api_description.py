@@ -17,7 +17,7 @@ from tests.support.systemd.fake_systemd import FakeSystemd
 from tests.support.systemd.private_bus import PrivateBus
 from tests.support.web.routes import ROUTES
 
-pytestmark = pytest.mark.release
+pytestmark = [pytest.mark.release, pytest.mark.patient]
 
 TOOLS = ROOT / "build/api-tools/bin"
 PERMISSIONS = [f"{noun}{verb}" for noun in ("Heads", "Images", "BootConfigs", "Repos") for verb in ("Read", "Write")]
