@@ -8,7 +8,7 @@ from functools import partial
 from agent.base.addresses import own_addresses
 from agent.compat.routes import with_old_names
 from agent.feature import Feature, Runtime
-from agent.files.references import References
+from agent.files.references.service import References
 from agent.peers.head_registry import HeadRegistry
 from agent.tls.peer_certificate import PeerCertificate
 from agent.tokens.jwt import JwtVerifier

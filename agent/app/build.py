@@ -129,6 +129,7 @@ async def build_agent(
         runtime,
         store,
         registry,
+        peers,
         heads,
         file_store,
         other_sources,

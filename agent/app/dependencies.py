@@ -8,7 +8,7 @@ from agent.base.advice import Message, Text, ctl
 from agent.base.environment import Dependency
 from agent.cluster.database_manager import DatabaseManager
 from agent.feature import Runtime
-from agent.files.file_service import FileService
+from agent.files.unused.file_service import FileService
 from agent.heads.own_certificate import CertificateService
 from agent.peers.head_registry import HeadRegistry
 from agent.records.etcd.store import EtcdStore

@@ -24,7 +24,7 @@ from agent.copies.copy_state import OUTSIDE, Copy
 from agent.copies.inventory import Transfers
 from agent.copies.own_copies import OwnCopies
 from agent.copies.wire import CopyState
-from agent.files.object_links import StoredObject
+from agent.files.objects.links import StoredObject
 from agent.records.record import Kind
 from agent.records.record_store import RecordStore
 

@@ -14,7 +14,7 @@ from typing_extensions import override
 from agent.base.advice import Message, ctl
 from agent.base.errors import Conflict, InvalidValue
 from agent.compat.shared_ca import is_shared_ca
-from agent.files.references import References
+from agent.files.references.service import References
 from agent.files.wire import FileReferrer, KeptFile
 from agent.heads.routes import HEADS_BY_UID, WarningsMeta
 from agent.peers.head_record import HEADS
@@ -62,7 +62,7 @@ def with_old_names(
 async def filter_referenced(request: RequestContext, references: References) -> Result:
     """List those of some files to which an object refers. Deprecated: use GET with `filename`."""
     body = await request.body_as(FilenamesRequest)
-    return Result(sorted(set(body.filenames).difference((await references.search(body.filenames)).unreferenced)))
+    return Result(sorted(await references.filter_referenced(body.filenames)))
 
 
 def _with_pages_of_names(route: Route) -> Route:

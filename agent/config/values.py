@@ -180,7 +180,7 @@ def _parse_unit_pattern(text: str) -> str:
 
 
 def _split_keep(text: str) -> tuple[str, ...]:
-    """Split only where `", ".join` loses nothing: `agent.files.keep_patterns` tries each reading of the text."""
+    """Split only where `", ".join` loses nothing: `KeepPatterns` tries each reading of the text."""
     entries: list[str] = []
     for line in text.split("\n"):
         value = split_comment(line)[0]

@@ -12,8 +12,8 @@ from agent.base.checksums import Checksum, parse_checksum
 from agent.base.loops import Pause
 from agent.copies.copy_state import NamedFile
 from agent.copies.upload_names import is_uploaded
-from agent.files.file_referrers import iter_filename_fields
-from agent.files.object_links import StoredObject, iter_links, label, targets_of
+from agent.files.objects.filename_fields import iter_filename_fields
+from agent.files.objects.links import StoredObject, iter_links, label, targets_of
 from agent.records.record import OBJECT_KINDS, Kind
 from agent.records.record_store import RecordStore
 

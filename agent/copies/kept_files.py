@@ -16,8 +16,8 @@ from agent.copies.checker import Checker
 from agent.copies.copy_state import NamedFile
 from agent.copies.parts import Parts
 from agent.copies.wire import CopyState
-from agent.files.object_links import StoredObject
-from agent.files.remembered_names import RememberedNames, release_names
+from agent.files.objects.links import StoredObject
+from agent.files.references.remembered_names import RememberedNames, release_names
 
 STATE_FILE = "replaced-files.json"
 

@@ -19,7 +19,7 @@ from agent.copies.copy_state import Copy, NamedFile, Stamp
 from agent.copies.wire import CopyState
 from agent.files.disk.stored_file import OpenFile, open_stored_file
 from agent.files.file_store import FileStore
-from agent.files.references import References
+from agent.files.references.service import References
 
 
 class OwnCopies:

@@ -24,7 +24,7 @@ from agent.copies.platform_commands import PLATFORM_COMMANDS, help_command
 from agent.copies.turns import ALL, Turns
 from agent.copies.wire import CopyAction, CopyState, FailureCause, FileProgress, Outcome
 from agent.files.file_store import FileStore
-from agent.files.trash import TrashService
+from agent.files.trash.service import TrashService
 from agent.files.typed_names import resolve_typed_names
 
 log = structlog.get_logger()

@@ -28,7 +28,7 @@ VERSION = f"cw-headctl {__version__}"
 DEFAULT_CONFIG = "/etc/clusterware-head-agent/head-agent.ini"
 DEFAULT_SOCKET = "/run/clusterware-head-agent.sock"
 _WATCH_INTERVAL = 2
-_LATER_OPTIONS = ("-y", "--initrd", "--checksum", "services logs --since")
+_LATER_OPTIONS = ("-y", "--initrd", "--checksum", "--overrule", "services logs --since")
 """Options that were added to a released command. They must not take away the abbreviations of its other options."""
 
 

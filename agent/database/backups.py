@@ -19,7 +19,7 @@ from agent.base.formatting import rfc3339
 from agent.config import LiveConfig
 from agent.database.object_changes import compare_objects, read_objects
 from agent.database.wire import RestorePlan, RestoreResult
-from agent.files.released_names import build_restore_releases, is_like_filename
+from agent.files.references.released_names import build_restore_releases, is_like_filename
 from agent.images import compat
 from agent.images.image_uses import ALL_IMAGES, build_mark
 from agent.records.backup_directory import BackupDirectory, is_due, select_surplus

@@ -14,8 +14,8 @@ from agent.database.metrics import database_metrics
 from agent.database.record_transfer import RecordTransfer
 from agent.database.routes import routes
 from agent.feature import Feature, Periodic, Runtime
-from agent.files.file_service import FileService
-from agent.files.leftovers import LeftoverCleaner
+from agent.files.unused.file_service import FileService
+from agent.files.unused.leftovers import LeftoverCleaner
 from agent.peers.head_record import HEADS
 from agent.peers.head_registry import HeadRegistry
 from agent.records.etcd.store import EtcdStore

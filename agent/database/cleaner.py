@@ -24,7 +24,7 @@ from agent.database.clean_plan import (
 )
 from agent.database.wire import CleanAction, CleanPlan, CleanResult, SkippedAction
 from agent.files.file_store import FileStoreCleaner, Leftover
-from agent.files.object_links import find_broken_links, to_finding
+from agent.files.objects.links import find_broken_links, to_finding
 from agent.records.backup_directory import select_surplus
 from agent.records.maintenance_lock import MaintenanceLock, RenewableLock
 from agent.records.record import OBJECT_KINDS, Kind, RecordFinding

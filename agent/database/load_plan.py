@@ -17,7 +17,7 @@ from agent.base.formatting import format_bytes
 from agent.base.forms import normalize_uid
 from agent.database.object_changes import compare_objects
 from agent.database.wire import LoadPlan, SavedRecord, SavedRecords
-from agent.files.object_links import Target, pin_links
+from agent.files.objects.links import Target, pin_links
 from agent.images.change_warnings import RelatedObjects, warn_about_change
 from agent.images.image_uses import build_change_traces
 from agent.records.record import OBJECT_KINDS, Kind, Record

@@ -8,20 +8,24 @@ from functools import partial
 from agent.base.state_file import JsonStateFile
 from agent.doctor.doctor import DoctorCheck
 from agent.feature import Feature, Runtime
-from agent.files import boot_needs, platform_objects, text_files
 from agent.files.disk.dev_store import TrustingFileStore
 from agent.files.disk.local_store import LocalFileStore
-from agent.files.file_service import FileService
 from agent.files.file_store import FileStore, ObjectSource
 from agent.files.findings import file_checks
 from agent.files.metrics import file_metrics
-from agent.files.platform_client import PlatformClient
-from agent.files.platform_objects import PlatformObjects, references_unknown_reason
-from agent.files.references import RecordObjects, References
+from agent.files.platform import objects as platform_objects
+from agent.files.platform.client import PlatformClient
+from agent.files.platform.objects import PlatformObjects, references_unknown_reason
+from agent.files.references import boot_needs, text_memory
+from agent.files.references.other_heads import OtherHeads
+from agent.files.references.record_objects import RecordObjects
+from agent.files.references.service import References
 from agent.files.routes import routes
-from agent.files.trash import SelectSpares
+from agent.files.trash.service import SelectSpares
+from agent.files.unused.file_service import FileService
 from agent.heads.build import Heads
 from agent.peers.head_registry import HeadRegistry
+from agent.peers.messages import PeerClient
 from agent.records.record_store import RecordStore
 
 
@@ -45,6 +49,7 @@ def build_files(
     runtime: Runtime,
     store: RecordStore,
     registry: HeadRegistry,
+    peers: PeerClient,
     heads: Heads,
     file_store: FileStore,
     other_sources: Sequence[ObjectSource],
@@ -67,9 +72,10 @@ def build_files(
         [RecordObjects(store, live, clock, clock_is_synchronized, has_reliable_leases), platform, *other_sources],
         lambda: references_unknown_reason(live.config),
         file_store,
-        JsonStateFile(runtime.disks, state / text_files.STATE_FILE),
+        JsonStateFile(runtime.disks, state / text_memory.STATE_FILE),
         live,
         clock,
+        OtherHeads(peers, lambda: registry.members, heads.peer_status),
     )
     service = FileService(
         file_store,
@@ -82,7 +88,7 @@ def build_files(
         select_spares,
     )
     store.on_change(service.on_change)
-    needs = boot_needs.BootNeeds(file_store, references, live.config.files.root, lambda: registry.members)
+    needs = boot_needs.BootNeeds(file_store, references, live.config.files.root, lambda: registry.is_witness)
     return Files(
         store=file_store,
         service=service,

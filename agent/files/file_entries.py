@@ -2,9 +2,15 @@
 
 from __future__ import annotations
 
+from datetime import UTC, datetime
+
 from msgspec import Struct
 
 from agent.base.advice import Command, Message, Text
+from agent.base.formatting import rfc3339
+
+_MIN_TIMESTAMP = datetime(1, 1, 1, tzinfo=UTC).timestamp()
+_MAX_TIMESTAMP = datetime(9999, 12, 31, tzinfo=UTC).timestamp()
 
 
 class Obstacle(Struct, frozen=True):
@@ -76,3 +82,9 @@ class TrashedFile(Struct, frozen=True):
     """Bytes that the disk gets back when the file is deleted. 0 for further names of the same file."""
     deleted_at: int
     inode: int
+
+
+def format_timestamp(nanoseconds: int) -> str:
+    """Return a file's time in RFC 3339. A time outside the years 1 to 9999 becomes the nearest one inside."""
+    seconds = min(max(nanoseconds / 10**9, _MIN_TIMESTAMP), _MAX_TIMESTAMP)
+    return rfc3339(datetime.fromtimestamp(seconds, UTC))

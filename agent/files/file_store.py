@@ -11,7 +11,7 @@ from msgspec import Struct
 from agent.base.advice import Text
 from agent.base.disk_usage import DiskUsage
 from agent.files.file_entries import FileContent, FileInspection, FileStat, Obstacle, TrashedFile
-from agent.files.object_links import StoredObject
+from agent.files.objects.links import StoredObject
 from agent.files.wire import KeptFile
 from agent.records.record import RecordFinding
 
@@ -107,10 +107,6 @@ class FileStore(Protocol):
 
     async def stat_versions(self, paths: Sequence[str]) -> dict[str, FileVersion]:
         """Return the paths that exist, also through links, or that the agent may not check."""
-        ...
-
-    async def list_versions(self, paths: Sequence[str]) -> list[int]:
-        """Return a number for each path. If it is a version that `stat_versions` gave, the file is unchanged."""
         ...
 
     async def read_texts(self, paths: Sequence[str], limit: int) -> dict[str, str]:

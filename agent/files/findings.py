@@ -18,10 +18,10 @@ from agent.config import LiveConfig
 from agent.doctor.doctor import CHECK_TIMEOUT, DoctorCheck, DoctorCheckResult, not_known
 from agent.doctor.finding import OPEN_FILES_CHECK, Finding, FindingAction, as_item, failed, ok, warning
 from agent.doctor.wire import ScanLine, StoreLine
-from agent.files.file_service import FileService
-from agent.files.object_links import NOUNS
-from agent.files.platform_client import PlatformClient, token_command
-from agent.files.platform_objects import PlatformObjects
+from agent.files.objects.links import NOUNS
+from agent.files.platform.client import PlatformClient, token_command
+from agent.files.platform.objects import PlatformObjects
+from agent.files.unused.file_service import FileService
 from agent.files.unused_rules import effective_min_age
 from agent.files.wire import KeptFile
 

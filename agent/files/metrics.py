@@ -8,7 +8,7 @@ from prometheus_client.metrics_core import Metric
 
 from agent.base.environment import Clock
 from agent.config import LiveConfig
-from agent.files.file_service import FileService
+from agent.files.unused.file_service import FileService
 from agent.web.exposition import counter, gauge
 
 

@@ -10,13 +10,14 @@ from agent.base.disks import Disks
 from agent.base.errors import FieldError, InvalidValue
 from agent.base.progress import Progress
 from agent.config import LiveConfig
-from agent.files.file_entries import TrashedFile
-from agent.files.file_service import FileService
-from agent.files.finder import format_timestamp
+from agent.files.file_entries import TrashedFile, format_timestamp
 from agent.files.paths import escape_non_utf8
-from agent.files.platform_objects import COLLECTION_NAMES, PlatformObjects
-from agent.files.references import References
+from agent.files.platform.objects import COLLECTION_NAMES, PlatformObjects
+from agent.files.references.other_heads import TEXTS_PATH
+from agent.files.references.service import References
+from agent.files.references.text_memory import TextsAnswer
 from agent.files.typed_names import resolve_typed_names
+from agent.files.unused.file_service import FileService
 from agent.files.wire import (
     AcceptEmptyRequest,
     EmptyTrashRequest,
@@ -41,7 +42,7 @@ _KIND_BY_COLLECTION = {name: kind for kind, name in COLLECTION_NAMES.items()}
 @Route("GET", "/head/files/unused", RouteAccess.KNOWN_HEAD, parameters=(SCOPE,), data=list[StoredFile], meta=UnusedMeta)
 async def list_unused(request: RequestContext, files: FileService) -> Result:
     """List the files that no object refers to and no process uses."""
-    scan = await files.find_unused()
+    scan = await files.find_unused(ask=True)
     return Result([candidate.stored_file for candidate in scan.unused], meta=scan.meta)
 
 
@@ -63,13 +64,13 @@ async def remove_unused(request: RequestContext, files: FileService) -> Result:
     "POST",
     "/head/files/remove",
     RouteAccess.KNOWN_HEAD,
-    flags=("dry_run", "force"),
+    flags=("dry_run", "force", "overrule"),
     body=RemoveFilesRequest,
     data=list[StoredFile],
     meta=RemovalMeta,
 )
 async def remove_named(request: RequestContext, disks: Disks, files: FileService, live: LiveConfig) -> Result:
-    """Move some of the unused files to the trash, by name."""
+    """Move some of the unused files to the trash, by name. With `overrule`, also those that only a guess keeps."""
     body = await request.body_as(RemoveFilesRequest)
     if body.plan is not UNSET:
         if body.filenames is not UNSET:
@@ -95,7 +96,9 @@ async def _remove(
     modified: Mapping[str, str] | None = None,
 ) -> Result:
     dry_run = request.flag("dry_run")
-    removal = await files.remove(filenames, modified=modified, dry_run=dry_run, force=request.flag("force"))
+    force = request.flag("force")
+    overrule = filenames is not None and request.flag("overrule")
+    removal = await files.remove(filenames, modified=modified, dry_run=dry_run, force=force, overrule=overrule)
     request.audit_fields |= {"files": len(removal.removed), "bytes": removal.meta["bytes"]}
     return Result(removal.removed, meta={**removal.meta, **(plan_meta(request) if dry_run else {})})
 
@@ -111,6 +114,20 @@ async def list_references(request: RequestContext, disks: Disks, references: Ref
     """List the fields of objects that name files. With `filename`, list every field that means this file."""
     (filename,) = await _names_in_store(disks, live, [request.query_param("filename")])
     return Result(await references.uses(filename))
+
+
+@Route(
+    "GET",
+    TEXTS_PATH,
+    RouteAccess.OTHER_HEAD,
+    parameters=("known",),
+    flags=("fresh",),
+    data=TextsAnswer,
+    has_transient_refusals=True,
+)
+async def tell_texts(request: RequestContext, references: References) -> Result:
+    """Tell another head the words of the text files that are needed here. With `fresh`, after a new search."""
+    return Result(await references.tell_texts(request.query_param("known"), fresh=request.flag("fresh")))
 
 
 @Route("POST", "/head/files/accept-empty", RouteAccess.ROOT, body=AcceptEmptyRequest, data=str, meta=Changed)
@@ -208,6 +225,7 @@ def routes(
         remove_named.bind(disks, files, live),
         show_progress.bind(files),
         list_references.bind(disks, references, live),
+        tell_texts.bind(references),
         accept_empty.bind(platform, live),
         list_trash.bind(files),
         restore_files.bind(disks, files, live),

@@ -3,8 +3,8 @@
 Why was a file not removed? `cw-headctl files unused` shows the reason. It is the first of these that applies:
 
 1. An object refers to the file, to a symbolic link that leads to it, or to the file whose checksum it is. Such files
-   are not in the output. `cw-headctl files references FILE` shows the objects. See `references.py`.
-   A file that a text may mean in some spelling is in the output, with that text. See `doubts.py`.
+   are not in the output. `cw-headctl files references FILE` shows the objects. See `references/graph.py`.
+   A file that only a guess keeps is in the output, with that guess. See `references/guesses.py`.
 2. An object referred to it less than `files.min_age` ago, or before a backup was restored. See `released_names.py`.
 3. It matches a pattern of `files.keep`, it is on another file system, the agent's user may not move it, or it is
    younger than `files.min_age`. See `keep_patterns.py` and `keep_reason`.
@@ -24,7 +24,7 @@ from collections.abc import Sequence
 
 from agent.base.advice import Text
 from agent.files.file_entries import FileStat
-from agent.files.object_links import NOUNS, Link, label
+from agent.files.objects.links import NOUNS, Link, label
 from agent.records.record import Kind
 
 CONTENT_KINDS: dict[str, tuple[str, ...]] = {

@@ -30,7 +30,7 @@ class KeptFile(Struct, frozen=True):
     command: str | None = None
     """The shell command that the reason names, or null if it names none."""
     kind: str | UnsetType = UNSET
-    """Only if free text keeps the file: with `uid`, `name` and `field`, the object and its field that has the text."""
+    """Only if a guess in a field keeps the file. With `uid`, `name` and `field`, it tells which."""
     uid: str | UnsetType = UNSET
     name: str | UnsetType | None = UNSET
     field: str | UnsetType = UNSET
@@ -48,6 +48,61 @@ class KeptFile(Struct, frozen=True):
     def message(self) -> Message:
         """`reason` with its values."""
         return Message.from_steps(self.steps or (), self.reason)
+
+
+class KeptGroup(Struct, frozen=True):
+    """The files that one guess keeps: `word` stands in `place`, a text file with its line or a field of an object."""
+
+    word: str
+    """Empty for a description."""
+    place: str
+    reason: str
+    """That of each of its files in `kept`."""
+    files: int
+    bytes: int | None
+    """Null if the files are too many to measure."""
+    first: str
+    head: str | None = None
+    """The uid of the head that has the text file, if that is another one."""
+
+
+_UNREAD = {
+    "lost": "is not in the store any more",
+    "empty": "has become empty",
+    "binary": "is no text any more",
+    "unreadable": "cannot be read",
+    "too-large": "is too large to be read",
+    "over-limit": "is beyond the limit for all texts",
+}
+
+
+class UnreadText(Struct, frozen=True):
+    """A text file that is needed and was not read. What it named at its last reading is kept."""
+
+    filename: str
+    problem: str
+    """`lost`, `empty`, `binary`, `unreadable`, `too-large` or `over-limit`."""
+    head: str | None = None
+    """The uid of its head, if that is another one."""
+
+    @property
+    def explanation(self) -> str:
+        """The problem, to follow the filename."""
+        return _UNREAD.get(self.problem, "was not read")
+
+
+class UnaskedHead(Struct, frozen=True):
+    """A head whose text files may name more files than this head knows."""
+
+    uid: str
+    reason: str
+
+
+class DanglingLink(Struct, frozen=True):
+    """A symbolic link that leads to nothing without the file `target`."""
+
+    link: str
+    target: str
 
 
 class FileReferrer(Struct, frozen=True, omit_defaults=True):
@@ -140,12 +195,18 @@ class UnusedMeta(Totals):
     scanned: int
     took: float
     kept: list[KeptFile]
-    """Files that are kept although nothing, or only free text, refers to them: at most 1000, each with the reason."""
+    """Files that are kept although nothing, or only a guess, refers to them: at most 1000, each with the reason."""
     kept_total: int
     skipped: list[KeptFile]
     """Directories that the agent cannot read, each with the reason."""
     unmatched_keep: list[str]
     """The patterns of `files.keep` that match no file."""
+    kept_groups: NotRequired[list[KeptGroup]]
+    """All files that only guesses keep, by guess: at most 1000 groups, the largest first."""
+    unread: NotRequired[list[UnreadText]]
+    unasked: NotRequired[list[UnaskedHead]]
+    dangling: NotRequired[list[DanglingLink]]
+    """The links to the files in `data`."""
 
 
 class RemovalMeta(UnusedMeta):

@@ -17,8 +17,8 @@ from agent.base.formatting import join_some
 from agent.base.forms import normalize_uid
 from agent.copies.upload_names import contradicts_name
 from agent.files.file_kinds import declared_size
-from agent.files.file_referrers import iter_filename_fields
-from agent.files.object_links import NOUNS, Link, Target, iter_links, label, targets_of
+from agent.files.objects.filename_fields import iter_filename_fields
+from agent.files.objects.links import NOUNS, Link, Target, iter_links, label, targets_of
 from agent.files.wire import FileReferrer, MissingFile
 from agent.images.image_uses import parent_of
 from agent.records.file_references import has_file

@@ -14,9 +14,9 @@ from agent.base.errors import InvalidValue, NotFound, PreconditionFailed
 from agent.config import LiveConfig
 from agent.copies.own_copies import OwnCopies
 from agent.files.disk.stored_file import OpenFile, open_stored_file
-from agent.files.file_service import FileService
-from agent.files.finder import format_timestamp
+from agent.files.file_entries import format_timestamp
 from agent.files.typed_names import resolve_typed_names
+from agent.files.unused.file_service import FileService
 from agent.images.modification_dates import ModificationDates
 from agent.images.object_types import BOOTCONFIGS, IMAGES, REPOS, FileReference, check_filename
 from agent.images.registrations import Registrations

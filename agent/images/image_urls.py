@@ -2,20 +2,22 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+import re
+from collections.abc import Iterator, Mapping, Sequence, Set
 from functools import cached_property
+from typing import NamedTuple
 
 from agent.base.forms import normalize_uid
-from agent.files.doubts import iter_field_spellings
-from agent.files.object_links import StoredObject, targets_of
-from agent.files.path_patterns import PathPatterns
-from agent.files.references import ReferenceSearch
-from agent.files.spellings import fold
+from agent.files.objects.links import StoredObject, targets_of
+from agent.files.references.graph import Graph
+from agent.files.references.path_patterns import PathPatterns
+from agent.files.references.readings import fold
+from agent.files.references.scanner import scan_field
 from agent.files.wire import FileReferrer
+from agent.records.file_references import iter_texts
 from agent.records.record import Kind
 
-TEXT_FILE = "text file"
-"""`kind` of a user that is a text file which no object leads to, such as one that a published boot set names."""
+_MAY_HAVE_URL = re.compile(r"""["'`\\%&{(\[<?]|[^ -~\s]|image/|/content|b(?:ase)?64""")
 _MIN_UID_PART = 4
 """Characters. Fewer fit some uids by chance."""
 
@@ -43,35 +45,50 @@ class ImagesByKey:
         return [
             image
             for name, images in self._by_key.items()
-            if pattern.match(f"/{name}")
+            if pattern.find(f"/{name}")
             for image in images
             if may_be_uid or name != image.uid
         ]
 
 
-def iter_url_uses(
-    objects: Sequence[StoredObject], search: ReferenceSearch | None
-) -> Iterator[tuple[StoredObject, FileReferrer]]:
-    """Yield each image with each field that has its URL, itself or through the text files of a search."""
-    users: dict[str, dict[FileReferrer, None]] = {}
+class UrlsInFiles(NamedTuple):
+    """The keys in the URLs of images that text files have. This outlasts the search that has found them."""
 
-    def add(keys: Iterable[str], fields: Sequence[FileReferrer]) -> None:
-        for key in keys:
-            users.setdefault(key, {}).update(dict.fromkeys(fields))
+    users: Mapping[str, Sequence[FileReferrer]] = {}
+    """Each key with the roots that lead to it."""
+    released: Set[str] = frozenset()
+    """Those in the text files that were referenced a short time ago."""
 
-    for spellings, field in iter_field_spellings(objects):
-        add(spellings.images, [field])
-    if search is not None:
-        chains = search.explain(objects)
-        for spellings, origin in search.followed.sources.items():
-            if spellings.images and isinstance(origin, str):
-                add(spellings.images, chains.to_origin(origin) or [FileReferrer("", TEXT_FILE, "", origin, "")])
+    @classmethod
+    def of(cls, graph: Graph) -> UrlsInFiles:
+        """Return those of a graph."""
+        users: dict[str, dict[FileReferrer, None]] = {}
+        for text in graph.marks.texts:
+            for key in text.scan.images if text.path else ():
+                users.setdefault(key, {}).update(dict.fromkeys(graph.list_chains(text)))
+        former = graph.former_marks.texts.keys() - graph.marks.texts.keys()
+        released = {key for text in former for key in text.scan.images}
+        return cls({key: list(chains) for key, chains in users.items()}, released)
+
+
+def iter_keys_in_fields(one: StoredObject) -> Iterator[tuple[str, FileReferrer]]:
+    """Yield the key in each URL of an image that an object has, with the field."""
+    for field, text, is_file in iter_texts(one.body):
+        if not is_file and _MAY_HAVE_URL.search(text):
+            yield from ((key, FileReferrer("", one.kind, one.uid, one.name, field)) for key in scan_field(text).images)
+
+
+def iter_url_uses(objects: Sequence[StoredObject], files: UrlsInFiles) -> Iterator[tuple[StoredObject, FileReferrer]]:
+    """Yield each image with each field that has its URL, itself or through text files."""
+    users: dict[str, list[FileReferrer]] = {}
+    for key, field in (pair for one in objects for pair in iter_keys_in_fields(one)):
+        users.setdefault(key, []).append(field)
     images = ImagesByKey(objects)
-    return ((image, field) for key, fields in users.items() for image in images.find(key) for field in fields)
+    for key, fields in (*users.items(), *files.users.items()):
+        yield from ((image, field) for image in images.find(key) for field in fields)
 
 
-def find_named_in_files(objects: Sequence[StoredObject], search: ReferenceSearch) -> set[str]:
+def find_named_in_files(objects: Sequence[StoredObject], files: UrlsInFiles) -> set[str]:
     """Return the uids of the images whose URL is in a referenced text file."""
-    images, sources = ImagesByKey(objects), search.followed.sources
-    keys = {key for spellings, origin in sources.items() if isinstance(origin, str) for key in spellings.images}
-    return {image.uid for key in keys for image in images.find(key)}
+    images = ImagesByKey(objects)
+    return {image.uid for key in files.users for image in images.find(key)}

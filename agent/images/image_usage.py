@@ -11,11 +11,13 @@ from agent.base.environment import Clock
 from agent.base.formatting import rfc3339
 from agent.base.wire import steps_of
 from agent.copies.platform_commands import delete_image_command
-from agent.files.disk_space import FileSummary, RemovableFiles
-from agent.files.file_service import FileService
-from agent.files.finder import SearchResult
-from agent.files.object_links import StoredObject
-from agent.files.references import References, ReferenceSearch
+from agent.files.objects.links import StoredObject
+from agent.files.references.search import ReferenceSearch
+from agent.files.references.service import References
+from agent.files.unused.disk_space import FileSummary, RemovableFiles
+from agent.files.unused.file_service import FileService
+from agent.files.unused.finder import SearchResult
+from agent.files.wire import UnaskedHead
 from agent.images.image_watch import ImageSnapshot, ImageWatch
 from agent.images.unused_images import (
     UnusedImageFiles,
@@ -37,6 +39,7 @@ class Survey:
     images: Sequence[ImageUsage]
     files: UnusedImageFiles
     removable: RemovableFiles
+    unasked: list[UnaskedHead]
 
     @property
     def unused(self) -> list[ImageUsage]:
@@ -59,24 +62,24 @@ class UsageService:
         self.last_usage: StoreUsage | None = None
         """The last result of `measure_store`, for the metrics."""
 
-    async def survey(self) -> Survey:
-        """Describe all images."""
-        search = await self._references.search()
+    async def survey(self, *, ask: bool = False) -> Survey:
+        """Describe all images. With `ask`, the other heads tell their texts afresh."""
+        search = await self._references.search(ask=ask)
         snapshot, files, removable = await self._find_unused(search)
-        users = await asyncio.to_thread(find_users, snapshot.objects, search)
+        users = await asyncio.to_thread(find_users, snapshot.objects, snapshot.urls)
         contents = await asyncio.to_thread(
             lambda: [name for one in snapshot.objects if one.kind == Kind.IMAGE for name in content_of(one)]
         )
         found = await self._files.space.describe(contents)
         images = await asyncio.to_thread(_describe_images, snapshot, users, files, removable, found, self._clock.now())
-        return Survey(images, files, removable)
+        return Survey(images, files, removable, list(search.unasked))
 
     async def measure_store(self, result: SearchResult | None = None) -> StoreUsage:
         """Divide the store's disk by what uses it. `result` is that of a search that has just ended."""
         result = result or await self._files.find_unused()
         search = result.references
-        snapshot, _, removable = await self._find_unused(search)
-        booted = await asyncio.to_thread(find_booted_files, snapshot.objects, search)
+        _, _, removable = await self._find_unused(search)
+        booted = await asyncio.to_thread(find_booted_files, search)
         rest = (name for name in search.list_files() if name not in booted)
         booted_bytes, rest_bytes = await self._files.space.count(booted, rest)
         images = Share(len(removable.files), await asyncio.to_thread(removable.freed_by, removable.files))
@@ -94,7 +97,7 @@ class UsageService:
 
     async def _find_unused(self, search: ReferenceSearch) -> tuple[ImageSnapshot, UnusedImageFiles, RemovableFiles]:
         snapshot = await self._watch.observe(cached=True, search=search)  # The search has just asked the platform.
-        files = await asyncio.to_thread(find_files, snapshot.unused, snapshot.objects, search)
+        files = await asyncio.to_thread(find_files, snapshot.unused, search)
         return snapshot, files, await self._files.space.find_removable(files.keepers)
 
 

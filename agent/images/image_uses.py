@@ -12,9 +12,9 @@ from datetime import datetime
 from typing import Any
 
 from agent.base.forms import normalize_uid
-from agent.files.doubts import iter_field_spellings
-from agent.files.object_links import StoredObject, Target, iter_links
-from agent.files.released_names import USE, ReleasedNames, build_change_releases, build_release_put
+from agent.files.objects.links import StoredObject, Target, iter_links
+from agent.files.references.released_names import USE, ReleasedNames, build_change_releases, build_release_put
+from agent.images.image_urls import iter_keys_in_fields
 from agent.records.record import Kind, Record
 from agent.records.record_store import Put
 
@@ -53,7 +53,7 @@ def find_ended_uses(before: Record, after: dict[str, Any] | None) -> set[str]:
 
 
 def _used_keys(one: StoredObject) -> set[str]:
-    in_urls = {key for spellings, _ in iter_field_spellings([one]) for key in spellings.images}
+    in_urls = {key for key, _ in iter_keys_in_fields(one)}
     return {*in_urls, *map(normalize_uid, in_urls), *(key for _, (_, key) in iter_image_links(one))}
 
 

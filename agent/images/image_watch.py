@@ -16,12 +16,12 @@ from agent.base.errors import AgentError, Unavailable
 from agent.base.persistent_state import PersistentState
 from agent.config import LiveConfig
 from agent.copies import compat
-from agent.files.file_store import ScanResult
-from agent.files.finder import SearchTotals
-from agent.files.object_links import StoredObject, targets_of
-from agent.files.references import References, ReferenceSearch
-from agent.files.released_names import USE, ReleasedNames, list_releases
-from agent.images.image_urls import ImagesByKey, find_named_in_files
+from agent.files.objects.links import StoredObject, targets_of
+from agent.files.references.released_names import USE, ReleasedNames, list_releases
+from agent.files.references.search import ReferenceSearch
+from agent.files.references.service import References
+from agent.files.unused.finder import SearchTotals
+from agent.images.image_urls import ImagesByKey, UrlsInFiles, find_named_in_files
 from agent.images.image_uses import ALL_IMAGES, build_mark, mark_uid
 from agent.images.unused_ages import ImageInStore, Observation, UnusedAges, advance
 from agent.images.unused_images import content_of, find_booted_by_file, find_unused, key_of
@@ -51,6 +51,7 @@ class ImageSnapshot:
     seconds: Mapping[ImageKey, float]
     booted_by: Mapping[ImageKey, str]
     """After a search, for an unused image whose file a boot configuration names: the name of that one."""
+    urls: UrlsInFiles
 
 
 @dataclass(frozen=True, slots=True)
@@ -88,7 +89,7 @@ class ImageWatch:
         self._live = live
         self._clock = clock
         self._ages: UnusedAges | None = None
-        self._last_search: ReferenceSearch | None = None
+        self._urls = UrlsInFiles()
         self._named: set[str] = set()
         """The uids of the images that this head's text files used at the last search."""
         self._is_watching = False
@@ -108,18 +109,17 @@ class ImageWatch:
         """
         async with self._lock:
             if search is not None:
-                self._last_search = search._replace(scan=ScanResult([], 0), unreferenced=[])
-            texts = search or self._last_search
+                self._urls = await asyncio.to_thread(UrlsInFiles.of, search.graph)
             was_watching, self._is_watching = self._is_watching, False
             before = await self._load()
             objects = await self._references.objects(cached=cached)
-            unused, members = await asyncio.to_thread(find_unused, objects, texts), self._members()
+            unused, members = await asyncio.to_thread(find_unused, objects, self._urls), self._members()
             self.counts = count_objects(objects, len(unused))
-            booted = await asyncio.to_thread(find_booted_by_file, unused.values(), objects, search) if search else None
-            if search is not None and booted is not None and len(members.heads) > 1:
-                await self._mark_ended_uses(objects, search, {unused[key].uid for key in booted})
+            booted = await asyncio.to_thread(find_booted_by_file, unused.values(), search) if search else None
+            if booted is not None and len(members.heads) > 1:
+                await self._mark_ended_uses(objects, {unused[key].uid for key in booted})
             releases = await list_releases(self._store, with_marks=True)  # Later, so that it has each use that ended.
-            in_store = await self._look_into_store(unused, booted, texts)
+            in_store = await self._look_into_store(unused, booted)
             has_old_head = any(map(compat.runs_0_2, members.heads.values()))
             observation = Observation(
                 self._clock.now().timestamp(), self._clock.monotonic(), members.cluster, has_old_head
@@ -140,13 +140,12 @@ class ImageWatch:
                 if ages.images or before.images or not self._is_saved:
                     await self._save(ages)
                 await self._delete_marks(objects, releases)
-            return ImageSnapshot(objects, unused, {key: age.seconds for key, age in ages.images.items()}, booted or {})
+            seconds = {key: age.seconds for key, age in ages.images.items()}
+            return ImageSnapshot(objects, unused, seconds, booted or {}, self._urls)
 
-    async def _mark_ended_uses(
-        self, objects: Sequence[StoredObject], search: ReferenceSearch, booted: set[str]
-    ) -> None:
+    async def _mark_ended_uses(self, objects: Sequence[StoredObject], booted: set[str]) -> None:
         """Tell the other heads when a text file stops to use an image. They may not have the file."""
-        named = booted | await asyncio.to_thread(find_named_in_files, objects, search)
+        named = booted | await asyncio.to_thread(find_named_in_files, objects, self._urls)
         ended, self._named = self._named - named, self._named | named
         with suppress(AgentError):  # The next search tries again.
             for batch in split_into_commits(build_mark(uid, self._clock.now()) for uid in sorted(ended)):
@@ -154,15 +153,15 @@ class ImageWatch:
             self._named = named
 
     async def _look_into_store(
-        self, unused: Mapping[ImageKey, StoredObject], booted: Container[ImageKey] | None, texts: ReferenceSearch | None
+        self, unused: Mapping[ImageKey, StoredObject], booted: Container[ImageKey] | None
     ) -> dict[ImageKey, ImageInStore]:
         """A hard link or a new mode changes the ctime of a file, so that is no sign of new content."""
         contents = await asyncio.to_thread(lambda: {key: content_of(image) for key, image in unused.items()})
         files = await self._references.stat_targets(name for names in contents.values() for name in names)
 
         def describe() -> dict[ImageKey, ImageInStore]:
-            images, released = ImagesByKey(list(unused.values())), texts.followed.released_images if texts else ()
-            named = {key_of(image) for key in released for image in images.find(key)}
+            images = ImagesByKey(list(unused.values()))
+            named = {key_of(image) for key in self._urls.released for image in images.find(key)}
             return {
                 key: ImageInStore(
                     " ".join(f"{one.inode}:{one.size}@{one.mtime}" for one in map(files.get, names) if one) or None,

@@ -12,8 +12,8 @@ from msgspec import Meta, Struct
 
 from agent.base.errors import Conflict, FieldError
 from agent.base.forms import normalize_uid
-from agent.files.object_links import LINK_FIELDS, pin_links
-from agent.files.released_names import build_change_releases
+from agent.files.objects.links import LINK_FIELDS, pin_links
+from agent.files.references.released_names import build_change_releases
 from agent.images import compat
 from agent.images.image_uses import build_change_traces
 from agent.records.record import Kind, Record

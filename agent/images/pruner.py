@@ -17,17 +17,18 @@ from agent.base.disks import Disks
 from agent.base.errors import AgentError, Conflict, NotFound, PreconditionFailed
 from agent.config import LiveConfig
 from agent.copies.copy_inventory import CopyInventory
-from agent.files.file_referrers import iter_filename_fields
-from agent.files.file_service import FileService
-from agent.files.finder import batches
-from agent.files.object_links import StoredObject
-from agent.files.references import References, ReferenceSearch
+from agent.files.batches import batches
+from agent.files.objects.filename_fields import iter_filename_fields
+from agent.files.references.search import ReferenceSearch
+from agent.files.references.service import References
+from agent.files.unused.file_service import FileService
 from agent.images.image_peers import AskOtherHeads
+from agent.images.image_urls import UrlsInFiles
 from agent.images.image_usage import UsageService
 from agent.images.image_uses import build_mark, parent_of
 from agent.images.prune_plan import CHANGED, GONE, file_reason, plan_prune, use_reason
 from agent.images.pruned_records import PrunedImage, PrunedRecords
-from agent.images.unused_images import find_booted_by_file, find_users, key_of
+from agent.images.unused_images import content_of, find_booted_by_file, find_users, key_of
 from agent.images.wire import ImageUsage, KeptImage, PruneResult, RestoredImage, UndoResult
 from agent.records.maintenance_lock import MaintenanceLock, RenewableLock
 from agent.records.record import Kind, Record
@@ -113,7 +114,7 @@ class Pruner:
         self, older_than: float, shown: Mapping[str, int] | None, lock: RenewableLock | None
     ) -> PruneResult:
         """Without the lock, only plan."""
-        survey, prune = await self._usage.survey(), None
+        survey, prune = await self._usage.survey(ask=True), None
         due, kept = plan_prune(survey.images, older_than, shown)
         elsewhere = await self._ask_other_heads() if due else {}
         kept += [KeptImage(image.uid, image.name, elsewhere[image.uid]) for image in due if image.uid in elsewhere]
@@ -125,7 +126,8 @@ class Pruner:
         younger = sum((image.unused_for or 0.0) < older_than for image in survey.unused)
         freed, config = await asyncio.to_thread(survey.freed_by, due), self._live.config.files
         prune = prune if due else None
-        return PruneResult(due, freed, kept, older_than, younger, prune, self._references.min_age, config.trash_ttl)
+        min_age = self._references.min_age
+        return PruneResult(due, freed, kept, older_than, younger, prune, min_age, config.trash_ttl, survey.unasked)
 
     async def _delete_all(self, due: Sequence[ImageUsage], lock: RenewableLock) -> tuple[str, dict[str, str]]:
         """Return the id of the prune, and why images stay, by uid. The records are saved before any deletion."""
@@ -189,8 +191,8 @@ class Pruner:
         return await self._explain_needs(records)
 
     async def _explain_needs(self, records: Sequence[Record]) -> dict[str, str]:
-        search = await self._references.search(())
-        return await asyncio.to_thread(_need_reasons, records, await self._references.objects(cached=True), search)
+        search = await self._references.search([name for record in records for name in content_of(record)])
+        return await asyncio.to_thread(_need_reasons, records, search)
 
     async def _note_parent(self, record: Record) -> PrunedImage:
         parent = await self._store.get_by_name(Kind.IMAGE, parent_of(record))
@@ -215,7 +217,8 @@ class Pruner:
         return True
 
 
-def _need_reasons(images: Sequence[Record], objects: Sequence[StoredObject], search: ReferenceSearch) -> dict[str, str]:
-    users, booted = find_users([*objects, *images], search), find_booted_by_file(images, objects, search)
+def _need_reasons(images: Sequence[Record], search: ReferenceSearch) -> dict[str, str]:
+    users = find_users([*search.objects, *images], UrlsInFiles.of(search.graph))
+    booted = find_booted_by_file(images, search)
     reasons = {image.uid: file_reason(booted[key_of(image)]) for image in images if key_of(image) in booted}
     return reasons | {image.uid: use_reason(users[key_of(image)][0]) for image in images if users[key_of(image)]}

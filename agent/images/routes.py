@@ -17,8 +17,8 @@ from agent.config import LiveConfig
 from agent.copies.platform_commands import PLATFORM_COMMANDS, help_command
 from agent.files.disk.stored_file import open_stored_file
 from agent.files.file_kinds import DECLARED_SIZE_BYTES
-from agent.files.file_service import FileService
-from agent.files.object_links import iter_links
+from agent.files.objects.links import iter_links
+from agent.files.unused.file_service import FileService
 from agent.images.change_warnings import (
     RelatedObjects,
     new_files,

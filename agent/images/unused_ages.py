@@ -12,9 +12,9 @@ from collections.abc import Mapping, Sequence
 import msgspec
 from msgspec import Struct, field
 
-from agent.files.object_links import StoredObject, targets_of
-from agent.files.released_names import USE, ReleasedNames
-from agent.files.remembered_names import seconds_since
+from agent.files.objects.links import StoredObject, targets_of
+from agent.files.references.released_names import USE, ReleasedNames
+from agent.files.references.remembered_names import seconds_since
 from agent.images.image_uses import ALL_IMAGES
 from agent.images.unused_images import content_of, source_of
 from agent.images.wire import ImageKey

@@ -22,7 +22,7 @@ from agent.copies.upload_names import NONCE_BYTES, upload_name
 from agent.copies.wire import CopyState
 from agent.files.disk import upload_traces
 from agent.files.disk.incoming_file import IncomingFile, receive_file
-from agent.files.finder import format_timestamp
+from agent.files.file_entries import format_timestamp
 from agent.images.dead_uploads import DeadUploads
 from agent.records.change_checks import name_conflict
 from agent.records.record import Record

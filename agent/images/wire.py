@@ -7,6 +7,7 @@ from typing import Literal, NotRequired, TypedDict
 from msgspec import Struct
 
 from agent.base.advice import AdviceStep
+from agent.files.wire import UnaskedHead
 
 Source = Literal["agent", "platform"]
 ImageKey = str
@@ -107,6 +108,8 @@ class PruneResult(Struct, frozen=True):
     """The seconds for which the files cannot be removed."""
     trash_ttl: float
     """The seconds for which they stay in the trash after their removal."""
+    unasked: list[UnaskedHead] = []
+    """The heads whose text files may use more images than this head knows."""
 
 
 class RestoredImage(Struct, frozen=True):

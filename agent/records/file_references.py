@@ -1,7 +1,7 @@
 """Finds the files to which an object refers: in a field `filename`, or in any text.
 
 `find_references` extracts *names* from an object: the words of its texts, and paths that begin with "/".
-The database stores them with the object. `agent.files.reference_matcher` decides which files they mean.
+The database stores them with the object. Earlier releases delete by them, so they must not change.
 """
 
 from __future__ import annotations
@@ -9,18 +9,16 @@ from __future__ import annotations
 import posixpath
 import re
 import unicodedata
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from typing import Any
 from urllib.parse import unquote
-
-from typing_extensions import override
 
 from agent.records.record import OBJECT_KINDS
 
 _URL_ORIGIN = re.compile(r"(?<![A-Za-z0-9+.-])[A-Za-z][A-Za-z0-9+.-]*://[^/\s?#\"']*")
 """The scheme and the host of a URL (RFC 3986, section 3). What follows is a path. A match starts only at the
 start of a word. Otherwise the time would grow with the square of the word's length."""
-SEPARATORS = re.compile(r"""[\s"'`=:,;?&#|<>()\[\]{}\\@]+""")
+_SEPARATORS = re.compile(r"""[\s"'`=:,;?&#|<>()\[\]{}\\@]+""")
 """The characters between names in a text, such as a kernel command line, a URL's query or a script."""
 _POSSIBLE_SEPARATORS = re.compile(r"[+\u2018-\u201f«»]")
 """The space in a URL's query, and typographic quotes. They can also be part of a name."""
@@ -81,7 +79,7 @@ def extract_names(text: str, *, is_file: bool = False) -> set[str]:
         if not _UID.fullmatch(text):
             names.add(normalize_path(text) + DIRECTORY_SUFFIX)  # It may be a directory, such as an unpacked ISO.
     for _ in range(_MAX_DECODINGS):
-        words = SEPARATORS.split(_URL_ORIGIN.sub(" ", _VARIABLE.sub("*", _YUM_DIRECTORY.sub("*-*/*", text))))
+        words = _SEPARATORS.split(_URL_ORIGIN.sub(" ", _VARIABLE.sub("*", _YUM_DIRECTORY.sub("*-*/*", text))))
         words += [unquote(word) for word in words if "%" in word]  # A directory may have a space in its name.
         names.update(normalize_path(word) for written in words for word in (written, written.rstrip(".!")))
         if not is_file:  # `initrd=images/x.img` is relative to the root of some server.
@@ -115,28 +113,3 @@ def is_text(name: str) -> bool:
     except UnicodeEncodeError:
         return False
     return "\0" not in name
-
-
-class NameSet(set[str]):
-    """A set of names, and a list of its absolute paths and patterns.
-
-    These few names can mean a file without being equal to its path. Finding them later would take as long as building
-    the set.
-    """
-
-    def __init__(self, names: Iterable[str] = ()) -> None:
-        super().__init__()
-        self.paths_and_patterns: list[str] = []
-        self.update(names)
-
-    @override
-    def add(self, name: str) -> None:
-        """Add one name."""
-        self.update((name,))
-
-    @override
-    def update(self, *others: Iterable[str]) -> None:
-        """Add names to the set, and to the list if they belong there."""
-        for names in map(list, others):
-            super().update(names)
-            self.paths_and_patterns += [name for name in names if name[:1] == "/" or "*" in name]

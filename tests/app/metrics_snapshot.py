@@ -24,9 +24,9 @@ from agent.copies.file_view import FileView, Holding, Inventory
 from agent.copies.metrics import copy_metrics
 from agent.copies.wire import HeadAnswer
 from agent.database.metrics import database_metrics
-from agent.files.finder import SearchTotals
 from agent.files.metrics import file_metrics
-from agent.files.trash import FileTotals
+from agent.files.trash.service import FileTotals
+from agent.files.unused.finder import SearchTotals
 from agent.heads.etcd_member import EtcdMemberStatus
 from agent.heads.metrics import head_metrics
 from agent.heartbeat.metrics import heartbeat_metrics

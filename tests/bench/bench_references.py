@@ -1,4 +1,4 @@
-"""The cost of a search with many variables in URLs: `python -m tests.bench.bench_references`.
+"""The cost of a search with many URLs, objects or nodes: `python -m tests.bench.bench_references`.
 
 Each case has an agent of its own. Time is that of the agent's processors, memory the rise of its peak.
 """
@@ -13,14 +13,30 @@ from typing import Any
 
 from tests.support.agents.daemon import configure, ready
 
-Case = tuple[list[tuple[str, dict[str, Any]]], list[str]]
+Case = tuple[list[tuple[str, dict[str, Any]]], dict[str, bytes]]
 """The path and the body of each object, and the files."""
+BINARY = b"\0"
+KICKSTART = """\
+text
+lang en_US.UTF-8
+network --bootproto=static --ip=10.1.{high}.{low} --netmask=255.255.0.0 --hostname=node{number}
+rootpw --iscrypted $6$Zk3x$Jq0.8hT/w1AbCdEfGhIjKlMnOpQrStUv
+liveimg --url=http://head1/store/images/compute.squashfs
+part /boot --size=1024 --fstype=xfs
+part / --size=20480 --grow --fstype=xfs
+%post --log=/root/ks-post.log
+echo "node{number} was installed on $(date)" >> /etc/motd
+for disk in /dev/sd?; do echo "found $disk" >> "$log"; done
+sed -i 's/^#PermitRootLogin .*/PermitRootLogin yes/' /etc/ssh/sshd_config
+systemctl enable slurmd munge chronyd
+%end
+"""
 
 
 def many_urls(count: int) -> Case:
     """One repository, and 20 files."""
     urls = [f"http://mirror/pub/site/repo{number}/$releasever/$basearch/os" for number in range(count)]
-    return [("/repos", {"name": "many", "urls": urls})], [f"{number}.img" for number in range(20)]
+    return [("/repos", {"name": "many", "urls": urls})], {f"{number}.img": BINARY for number in range(20)}
 
 
 def many_objects(count: int) -> Case:
@@ -34,7 +50,16 @@ def many_objects(count: int) -> Case:
             objects.append(("/bootconfigs", {"name": f"b{n}", "cmdline": f"root=http://head1/n/${{mac}}/root{n}.img"}))
             files.append(f"n/aa-bb/root{n}.img")
         files.append(f"old/{n}.iso")
-    return objects, files
+    return objects, dict.fromkeys(files, BINARY)
+
+
+def many_nodes(count: int) -> Case:
+    """Each node has a kickstart file of its own, and an old log."""
+    files = {"images/compute.squashfs": BINARY}
+    for number in range(count):
+        files[f"ks/node{number}.ks"] = KICKSTART.format(number=number, high=number // 250, low=number % 250).encode()
+        files[f"logs/node{number}-install.log"] = b"Installation complete\n"
+    return [("/bootconfigs", {"name": "nodes", "cmdline": "inst.ks=http://head1/store/ks/${hostname}.ks"})], files
 
 
 def _usage(pid: int) -> tuple[float, float]:
@@ -50,9 +75,9 @@ async def measure(title: str, case: Case, directory: Path) -> None:
     with ready(configure(directory, "[files]\nmin_age = 1s\n")) as head:
         for path, body in objects:
             await head.answer("POST", path, body)
-        for name in files:
+        for name, content in files.items():
             (head.store / name).parent.mkdir(parents=True, exist_ok=True)
-            (head.store / name).write_bytes(b"\0")
+            (head.store / name).write_bytes(content)
         pid = head.process.pid
         await asyncio.to_thread(Path(f"/proc/{pid}/clear_refs").write_text, "5")
         before = _usage(pid)
@@ -63,7 +88,7 @@ async def measure(title: str, case: Case, directory: Path) -> None:
 
 def main() -> None:
     """Measure each case in two sizes."""
-    for build, counts in ((many_urls, (1200, 12_000)), (many_objects, (500, 5000))):
+    for build, counts in ((many_urls, (1200, 12_000)), (many_objects, (500, 5000)), (many_nodes, (1000, 10_000))):
         for count in counts:
             with tempfile.TemporaryDirectory() as directory:
                 asyncio.run(measure(f"{build.__name__} {count}", build(count), Path(directory)))

@@ -24,8 +24,9 @@ import structlog
 from agent.base.clock import SystemClock
 from agent.config import Config, FilesConfig, LiveConfig
 from agent.files.disk.local_store import LocalFileStore
-from agent.files.finder import UnusedFileFinder
-from agent.files.references import RecordObjects, References
+from agent.files.references.record_objects import RecordObjects
+from agent.files.references.service import References
+from agent.files.unused.finder import UnusedFileFinder
 from agent.images.object_types import object_records
 from agent.records.record import Kind
 from agent.records.record_store import ABSENT, Put

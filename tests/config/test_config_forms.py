@@ -12,7 +12,7 @@ from agent.config import ConfigError, LiveConfig, load, reload
 from agent.config.base_ini import BaseIni
 from agent.config.editor import set_key
 from agent.config.sections import SECTIONS, keys
-from agent.files.platform_objects import references_unknown_reason
+from agent.files.platform.objects import references_unknown_reason
 
 UID = "3f2a9c0e5b7d4e1f8a6b2c4d9e0f1a3b"
 HEAD = f"[head]\nuid = {UID}\nbase_ini = /nowhere/base.ini\n"

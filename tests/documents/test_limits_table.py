@@ -10,8 +10,10 @@ from agent.cluster.join_server import MAX_HEADS
 from agent.config import Config
 from agent.copies import fetcher, inventory, jobs, parts
 from agent.database.cleaner import MAX_FINDINGS
-from agent.files import boot_needs, platform_answers, platform_client, text_files
-from agent.files.finder import MAX_KEPT_LISTED
+from agent.files.platform import answers as platform_answers
+from agent.files.platform import client as platform_client
+from agent.files.references import text_reader, walk
+from agent.files.unused.guessed_files import MAX_KEPT_LISTED, MAX_MEASURED
 from agent.heads import routes as heads
 from agent.heads.sole_files import MAX_SOLE_FILES
 from agent.images import object_types
@@ -104,9 +106,15 @@ LIMITS = {
         platform_client.TIMEOUT,
         platform_client.TIMEOUT * platform_client.TIMEOUTS_IN_ALL,
     ),
-    "text file whose references are followed": text_files.MAX_FILE_SIZE,
-    "text files of boot configurations whose URLs `status` checks": (boot_needs.MAX_PATHS, boot_needs.MAX_TEXT_SIZE),
-    "all referenced text files": (text_files.MAX_TOTAL_SIZE, text_files.MAX_NAMES, text_files.MAX_DEPTH),
+    "text file whose references are followed": text_reader.MAX_FILE_SIZE,
+    "paths that `status` follows from the boot configurations": walk.MAX_UNSCANNED_PATHS,
+    "all referenced text files of up to 1 MiB": (text_reader.MAX_TOTAL_SIZE, text_reader.MAX_WORDS, walk.MAX_DEPTH),
+    "all larger text files, and those that only `[files] keep` leads to": (
+        text_reader.MAX_TOTAL_SIZE,
+        text_reader.MAX_WORDS,
+        walk.MAX_DEPTH,
+    ),
+    "kept files whose sizes `files unused` adds up": MAX_MEASURED,
 }
 """The numbers of each row, by its first cell."""
 

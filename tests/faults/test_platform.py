@@ -10,7 +10,7 @@ from urllib.parse import urlsplit
 import pytest
 from aiohttp import web
 
-from agent.files.platform_client import TIMEOUT
+from agent.files.platform.client import TIMEOUT
 from tests.faults.checks import ROUNDS, Work, is_named, is_well, raises_no_alarm, rest_works
 from tests.faults.heads import Head, Site
 from tests.support.fakes.platform_server import application, from_objects, serving, tls

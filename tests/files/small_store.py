@@ -1,11 +1,26 @@
-"""Fixtures: a file service over a small store in memory."""
+"""A file service over a small store in memory."""
 
 from __future__ import annotations
 
 import pytest
 
+from agent.records.record import Kind, Record
 from tests.support.fakes.file_service import FilesSetup, SetReferences
 from tests.support.fakes.memory_files import MemoryFiles
+
+BINARY = b"hsqs\0"
+HOUR = 3600.0
+URL = "http://head1/store"
+
+
+def make_site(text: str, *files: str, path: str = "ks/node.ks") -> FilesSetup:
+    """A boot configuration names the text."""
+    store = MemoryFiles()
+    store.put(path, text.encode())
+    for name in files:
+        store.put(name, BINARY)
+    boot = Record(Kind.BOOTCONFIG, "b" * 32, 1, {"cmdline": f"inst.ks={URL}/{path}"}, "boot")
+    return FilesSetup(store, SetReferences(others=[boot]))
 
 
 @pytest.fixture

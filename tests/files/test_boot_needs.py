@@ -3,34 +3,36 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator
+from dataclasses import replace
 from pathlib import Path
 from uuid import UUID
 
 import pytest
 
-from agent.files.boot_needs import BootNeeds
+from agent.files.references.boot_needs import BootNeeds
 from agent.records.record import Kind
-from agent.tls.cluster_members import ClusterMembers, Head
+from agent.records.record_schema import json_roundtrip
 from tests.support.agents.image_site import ImageSite, image_site
 from tests.support.fakes.memory_store import MemoryStore
-
-HEADS = {"a" * 32: Head("", url="https://head1.example.org"), "b" * 32: Head("", host_name="head2")}
-MEMBERS = ClusterMembers("cluster", "a" * 32, HEADS, {}, 1)
 
 
 @pytest.fixture
 async def site(tmp_path: Path) -> AsyncIterator[ImageSite]:
     async with image_site(tmp_path, MemoryStore()) as site:
+        site.live.mode = replace(site.live.mode, host_name="head1")
+        await site.restart()
         await site.add_image("whole")
         await site.add_image("empty", content=None)
         await site.add_image("absent", content={"filename": "absent.img"})
         site.write("el 9/root.img")
+        own = site.agent.registry.own_head
+        await site.put_head("b" * 32, {**json_roundtrip(own), "url": "https://head2:52390", "host_name": "head2"})
         await site.references.search()
         yield site
 
 
 async def details(site: ImageSite) -> list[str]:
-    result = await BootNeeds(site.agent.files.store, site.references, site.store, lambda: MEMBERS).examine()
+    result = await BootNeeds(site.agent.files.store, site.references, site.store, lambda: False).examine()
     assert result.is_complete
     return [str(finding.detail) for finding in result.findings]
 

@@ -8,8 +8,19 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from agent.files.reference_matcher import ReferenceMatcher
 from agent.records.file_references import find_references
+from agent.records.record import Kind, Record
+from tests.support.fakes.file_service import FilesSetup, SetReferences
+from tests.support.fakes.memory_files import MemoryFiles
+
+
+async def is_kept(filename: str, body: dict[str, Any]) -> bool:
+    files = MemoryFiles()
+    for name in (filename, "other.iso"):
+        files.put(name, b"\0")
+    unused = await FilesSetup(files, SetReferences(others=[Record(Kind.REPO, "a" * 32, 1, body)])).unused()
+    assert "other.iso" in unused
+    return len(unused) == 1
 
 
 @pytest.mark.parametrize(
@@ -49,10 +60,8 @@ def test_a_long_word_takes_linear_time() -> None:
         ("/isos/a.iso", "www/isos/a.iso"),
     ],
 )
-def test_a_file_matches_paths_in_and_outside_the_store(name: str, filename: str) -> None:
-    referenced = ReferenceMatcher({name})
-    assert filename in referenced
-    assert "other.iso" not in referenced
+async def test_a_file_matches_paths_in_and_outside_the_store(name: str, filename: str) -> None:
+    assert await is_kept(filename, {"filename": name})
 
 
 @given(st.text(st.sampled_from("a /.%2Fé:?")))
@@ -86,8 +95,8 @@ def test_names_never_contain_the_separators_of_the_database(text: str) -> None:
         ({"files": {"a.img": {"size": 1}}}, "a.img"),
     ],
 )
-def test_a_file_is_referenced_in_doubt(body: dict[str, Any], filename: str) -> None:
-    assert filename in ReferenceMatcher(set(find_references(body)))
+async def test_a_file_is_referenced_in_doubt(body: dict[str, Any], filename: str) -> None:
+    assert await is_kept(filename, body)
 
 
 @pytest.mark.parametrize(
@@ -97,5 +106,5 @@ def test_a_file_is_referenced_in_doubt(body: dict[str, Any], filename: str) -> N
         ("https://repo.example.com/rhel-$releasever-$basearch", "rhel-8.6-x86_64-dvd.iso"),
     ],
 )
-def test_a_similar_path_elsewhere_keeps_no_file(text: str, filename: str) -> None:
-    assert filename not in ReferenceMatcher(find_references({"text": text}))
+async def test_a_similar_path_elsewhere_keeps_no_file(text: str, filename: str) -> None:
+    assert not await is_kept(filename, {"text": text})

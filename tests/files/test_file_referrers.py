@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from agent.files.file_referrers import iter_filename_fields
-from agent.files.object_links import find_broken_links, find_links_without_file, to_finding
+from agent.files.objects.filename_fields import iter_filename_fields
+from agent.files.objects.links import find_broken_links, find_links_without_file, to_finding
 from agent.records.record import Kind, Record
 
 A, B = "a" * 32, "b" * 32

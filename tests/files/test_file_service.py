@@ -11,8 +11,8 @@ from typing_extensions import override
 
 from agent.base.errors import Conflict, Unavailable
 from agent.base.progress import Progress
+from agent.files.batches import BATCH_SIZE
 from agent.files.file_entries import FileInspection, FileStat, Obstacle
-from agent.files.finder import BATCH_SIZE
 from agent.records.record import Kind
 from tests.files.small_store import setup, store
 from tests.support.fakes.file_service import FailLater, FilesSetup, SetReferences

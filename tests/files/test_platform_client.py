@@ -15,8 +15,8 @@ from aiohttp import web
 from agent.base.errors import Conflict, Unavailable
 from agent.base.state_file import JsonStateFile
 from agent.config import Config, FilesConfig, LiveConfig, StateConfig
-from agent.files.platform_client import PARALLEL_REQUESTS, PlatformClient
-from agent.files.platform_objects import STATE_FILE, PlatformObjects
+from agent.files.platform.client import PARALLEL_REQUESTS, PlatformClient
+from agent.files.platform.objects import STATE_FILE, PlatformObjects
 from agent.records.record import Kind
 from tests.support.etcd.members import server_certificate
 from tests.support.fakes.clock import StillClock

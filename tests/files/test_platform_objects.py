@@ -11,7 +11,7 @@ import pytest
 
 from agent.base.errors import Unavailable
 from agent.config import Config, FilesConfig, LiveConfig
-from agent.files.platform_objects import (
+from agent.files.platform.objects import (
     ObjectsByKind,
     PlatformObjects,
     PlatformState,

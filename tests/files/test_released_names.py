@@ -11,8 +11,8 @@ import msgspec
 import pytest
 
 from agent.config import FilesConfig
-from agent.files.references import RecordObjects
-from agent.files.released_names import (
+from agent.files.references.record_objects import RecordObjects
+from agent.files.references.released_names import (
     ReleasedNames,
     build_change_releases,
     build_restore_releases,

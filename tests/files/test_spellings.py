@@ -6,13 +6,13 @@ import base64
 import gzip
 from dataclasses import dataclass, field
 
+import msgspec
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 from typing_extensions import override
 
-from agent.files.doubts import find_doubts
-from agent.files.spellings import read_spellings
+from agent.files.references.scanner import scan_field
 from agent.records.record import Kind, Record
 from tests.files.small_store import setup, store
 from tests.support.fakes.file_service import FilesSetup, SetReferences
@@ -174,8 +174,8 @@ async def test_a_file_in_doubt_is_listed_with_the_text_and_keeps_its_own_files(s
     store.put("ks/node-1.cfg", b'initrd un"used"')
     setup.references.filenames.add("menu")
     assert await setup.kept() == {
-        "ks/node-1.cfg": 'may be meant by "ks/node-*.cfg" in menu',
-        "unused": 'may be meant by "unused" in ks/node-1.cfg',
+        "ks/node-1.cfg": 'may be meant by "ks/node-*.cfg" in menu:1',
+        "unused": 'may be meant by "unused" in ks/node-1.cfg:1',
     }
     assert [use.through for use in await setup.all_references.uses("unused")] == [("menu", "ks/node-1.cfg")]
 
@@ -231,15 +231,21 @@ async def test_base64_in_a_field_is_searched_too() -> None:
     ],
 )
 def test_the_url_of_an_image_can_be_put_together(text: str, patterns: set[str]) -> None:
-    assert {key for key in read_spellings(text).images if "*" in key} == patterns
+    assert {key for key in scan_field(text).images if "*" in key} == patterns
 
 
 @pytest.mark.parametrize("path", ["image//gpu/content", "image/./gpu/content", "image/cpu/../gpu/content"])
 def test_the_url_of_an_image_counts_as_a_client_or_a_proxy_shortens_it(path: str) -> None:
-    assert "gpu" in read_spellings(f"curl http://head1/api/v1/{path}").images
+    assert "gpu" in scan_field(f"curl http://head1/api/v1/{path}").images
 
 
 @settings(max_examples=100, derandomize=True, deadline=None)
 @given(st.lists(st.sampled_from([*"a1/.*\\%&#;=\"'${}(<U\n\udcfc\ud800 ", "image/", "FFFFFFFF"])).map("".join))
-def test_any_text_can_be_read(text: str) -> None:
-    find_doubts(["a/a.1", "\udcfc"], {read_spellings(text): "text"}, {}, list)
+async def test_any_text_can_be_read_and_stored(text: str) -> None:
+    files = MemoryFiles()
+    files.put("a/text", text.encode(errors="surrogatepass"))
+    for name in ("a/a.1", "\udcfc", "other.iso"):
+        files.put(name, BINARY)
+    setup = FilesSetup(files, SetReferences({"a/text"}))
+    assert "other.iso" in await setup.unused()
+    assert msgspec.json.encode(setup.text_state.content)

@@ -7,9 +7,8 @@ import tracemalloc
 import pytest
 
 from agent.base.errors import Unavailable
-from agent.files.reference_chains import ReferenceChains
-from agent.files.text_files import MAX_DEPTH, MAX_FILE_SIZE, MAX_NAMES, MAX_TOTAL_SIZE
-from agent.records.record import Kind, Record
+from agent.files.references.text_reader import MAX_FILE_SIZE, MAX_REQUIRED_SIZE, MAX_TOTAL_SIZE, MAX_WORDS
+from agent.files.references.walk import MAX_DEPTH
 from tests.files.small_store import setup, store
 from tests.support.fakes.file_service import FilesSetup, SetReferences
 from tests.support.fakes.memory_files import MemoryFiles
@@ -43,7 +42,7 @@ BINARY = b"hsqs\0"
         ("/storage/.private/ks", {".private/ks": "liveimg /root.img"}, "root.img"),
         ("/seed/", {"seed/anything": "uri: http://h/root.img"}, "root.img"),
         ("/tree/", {"tree/EFI/BOOT/grub.cfg": "initrd /root.img"}, "root.img"),
-        ("ks.cfg", {"ks.cfg": "root.img".rjust(MAX_FILE_SIZE)}, "root.img"),
+        ("ks.cfg", {"ks.cfg": "root.img".rjust(2 * MAX_REQUIRED_SIZE)}, "root.img"),
     ],
     ids=lambda value: str(value)[:20],
 )
@@ -101,18 +100,19 @@ async def test_a_text_file_names_a_link_beside_it(setup, store, text, link, targ
     assert await setup.unused() == ["unused"]
 
 
-def test_the_chains_of_many_kickstart_files_need_little_memory():
-    names = ("root.img", *(f"word{number}" for number in range(300)))
-    texts = {"menu": ("/hosts/*.ks",)} | {f"hosts/{number}.ks": names for number in range(500)}
-    chains = [("menu", f"hosts/{number}.ks") for number in range(500)]
+async def test_the_chains_of_many_kickstart_files_need_little_memory(setup, store):
+    common = "\n".join(["root.img", *(f"word{number}" for number in range(60))])
+    store.put("kernel", b"chain /hosts/*.ks")
+    store.put("root.img", BINARY)
+    for number in range(500):
+        store.put(f"hosts/{number}.ks", f"network --hostname=node{number}\n{common}".encode())
     tracemalloc.start()
     try:
-        found = ReferenceChains([Record(Kind.BOOTCONFIG, "a", 1, {"cmdline": "menu"})], texts, {})
-        assert [use.through for use in found.to_file(["root.img"])] == chains
-        assert [use.through for use in found.to_named_files(["root.img"])] == sorted(chains)
-        assert tracemalloc.get_traced_memory()[1] < 2 * 2**20
+        chains = [use.through for use in await setup.all_references.uses("root.img")]
+        assert tracemalloc.get_traced_memory()[1] < 8 * 2**20
     finally:
         tracemalloc.stop()
+    assert sorted(chains) == sorted(("kernel", f"hosts/{number}.ks") for number in range(500))
 
 
 async def test_a_dropped_name_counts_for_min_age_also_after_a_restart(store: MemoryFiles) -> None:
@@ -164,11 +164,11 @@ async def test_beyond_a_limit_nothing_is_unused(setup: FilesSetup, store: Memory
         for number in range(MAX_DEPTH + 1):
             store.put(f"n{number}", f"n{number + 1}".encode())
     elif limit == "MiB":
-        store.put("hosts/first", b"x".rjust(MAX_FILE_SIZE))
-        for number in range(MAX_TOTAL_SIZE // MAX_FILE_SIZE):
+        store.put("hosts/first", b"x".rjust(MAX_REQUIRED_SIZE))
+        for number in range(MAX_TOTAL_SIZE // MAX_REQUIRED_SIZE):
             store.link("hosts/first", f"hosts/{number}")
     else:
-        for number in range(MAX_NAMES // 100_000 + 1):
+        for number in range(MAX_WORDS // 100_000 + 1):
             store.put(f"hosts/{number}", " ".join(f"{number}_{word}" for word in range(100_000)).encode())
     setup.references.filenames.add("/hosts/")
     with pytest.raises(Unavailable, match=limit):

@@ -5,10 +5,9 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
-from agent.files.file_entries import FileStat, Obstacle, TrashedFile
-from agent.files.finder import format_timestamp
+from agent.files.file_entries import FileStat, Obstacle, TrashedFile, format_timestamp
 from agent.files.paths import escape_non_utf8
-from agent.files.trash_expiry import select_expired, select_for_early_removal
+from agent.files.trash.expiry import select_expired, select_for_early_removal
 from agent.files.unused_rules import (
     effective_min_age,
     hard_link_reason,

@@ -60,8 +60,9 @@ async def test_a_text_file_that_only_another_head_has_uses_an_image(tmp_path: Pa
         await one.add_bootconfig("n", cmdline="inst.ks=http://head2/store/node.ks")
         (two.store / "node.ks").write_text("liveimg --url=http://head2/image/install/content")
         await one.wait(40 * DAY)
-        result = await prune(one)
-        assert [image["reason"] for image in result["kept"]] == ["is booted by boot configuration n on another head"]
+        assert (await prune(one))["images"] == []
+        (image,) = await one.data("GET", "/images/usage")
+        assert [user["field"] for user in image["used_by"]] == ["cmdline -> node.ks"]
 
         await two.data("GET", "/images/usage")
         (two.store / "node.ks").write_text("reboot")

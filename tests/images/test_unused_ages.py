@@ -11,7 +11,7 @@ from typing import Any
 import msgspec
 import pytest
 
-from agent.files.released_names import build_change_releases, build_restore_releases, list_releases
+from agent.files.references.released_names import build_change_releases, build_restore_releases, list_releases
 from agent.images.image_watch import STATE_FILE
 from agent.images.unused_ages import Observation, UnusedAge, UnusedAges, advance
 from agent.records.record import Kind, Record

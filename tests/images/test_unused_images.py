@@ -10,8 +10,8 @@ from uuid import UUID
 
 import pytest
 
-from agent.files.platform_objects import PlatformObject
-from agent.images.image_urls import ImagesByKey
+from agent.files.platform.objects import PlatformObject
+from agent.images.image_urls import ImagesByKey, UrlsInFiles
 from agent.images.unused_images import find_unused
 from agent.records.record import Kind, Record
 from tests.support.agents.image_site import BLOCK, ImageSite, image_site
@@ -61,7 +61,7 @@ def test_the_rule(images: dict[str, Any], bootconfig: dict[str, Any], unused: st
     own = [Record(Kind.IMAGE, uid, 1, images.get(uid, {}), name) for uid, name in NAMES.items()]
     own.append(Record(Kind.BOOTCONFIG, D, 1, bootconfig, "a"))
     for objects in (own, [PlatformObject(str(one.kind), one.uid, one.name, one.body) for one in own]):
-        assert "".join(str(image.name) for image in find_unused(objects).values()) == unused
+        assert "".join(str(image.name) for image in find_unused(objects, UrlsInFiles()).values()) == unused
 
 
 async def test_an_image_called_unused_is_one_like_others(site: ImageSite) -> None:

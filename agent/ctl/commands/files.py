@@ -9,17 +9,18 @@ from collections.abc import Sequence
 from typing import Any
 from urllib.parse import quote
 
-from agent.base.advice import Message, Text, command, ctl, operands
+from agent.base.advice import Message, command, ctl, operands
 from agent.base.formatting import format_bytes, join_some
 from agent.ctl.agent_client import ApiResponse, decode, request
 from agent.ctl.confirmed_plan import accepts_plan, send_plan
 from agent.ctl.display.output import check_plan_not_grown, confirm, format_count
 from agent.ctl.images import file_copies
+from agent.ctl.images.kept_files import about, format_dangling, format_kept
 from agent.ctl.images.store_usage import show_usage
 from agent.ctl.parser import add_command, add_subcommands, set_command
 from agent.ctl.progress import show_progress
-from agent.ctl.result import CliError, CommandResult, degraded_if
-from agent.ctl.screen import Labelled, Line, Prose, Variant, Verbatim, age
+from agent.ctl.result import CliError, CommandResult, ExitStatus, degraded_if
+from agent.ctl.screen import Line, Prose, age
 from agent.files.wire import (
     AcceptEmptyRequest,
     FileReferrer,
@@ -37,8 +38,6 @@ _PROGRESS_ROUTE = "/head/files/progress"
 _FILE_COLUMNS = ("file", "kind", "size", "modified", Prose("reason"))
 _REFERENCE_COLUMNS = ("file", "object", Prose("field"))
 _TRASH_COLUMNS = ("file", "size", "removed")
-_MAX_REASONS = 20
-"""The most files, or directories, of which the reason is shown. The rest is a number."""
 
 
 def add_arguments(parser: ArgumentParser) -> None:
@@ -52,6 +51,9 @@ def add_arguments(parser: ArgumentParser) -> None:
     removal.add_argument("--dry-run", action="store_true", help="only show what would be removed")
     removal.add_argument(
         "--force", action="store_true", help="remove the files even if their number looks like a mistake"
+    )
+    removal.add_argument(
+        "--overrule", action="store_true", help="remove the named files even if a pattern or a similar name keeps them"
     )
     references = add_command(commands, "references", list_references, "List which objects refer to which files")
     references.add_argument("filename", metavar="FILE", nargs="?", help="only this file")
@@ -81,8 +83,9 @@ def list_unused(arguments: Namespace) -> CommandResult:
         reply = request(arguments.agent, "GET", "/head/files/unused", doing=doing)
     files, meta = reply.data_as(list[StoredFile]), reply.meta_as(UnusedMeta)
     data = {"unused": reply.data, "kept": reply.meta["kept"], "skipped": reply.meta["skipped"]}
+    data |= _select_details(reply, "kept_groups")
     summary = Message("{}. To remove: {}", _format_total(meta), ctl("files", "rm")) if files else "No file is unused."
-    return CommandResult(data, _FILE_COLUMNS, _file_rows(files), [summary, *_format_kept(meta)])
+    return CommandResult(data, _FILE_COLUMNS, _file_rows(files), [summary, *format_kept(meta)])
 
 
 def remove(arguments: Namespace) -> CommandResult:
@@ -90,7 +93,9 @@ def remove(arguments: Namespace) -> CommandResult:
     doing = (
         f"remove {format_count(len(arguments.filename), 'file')}" if arguments.filename else "remove the unused files"
     )
-    reply = _request_removal(arguments, doing, "?dry_run=1")
+    if arguments.overrule and not arguments.filename:
+        raise CliError(f"cannot {doing}: --overrule needs the names of the files", ExitStatus.USAGE)
+    reply = _request_removal(arguments, doing, dry_run=True)
     due = {file.filename for file in reply.data_as(list[StoredFile])}
     if due:
         plan = _plan_removal(arguments, doing, reply)
@@ -99,8 +104,9 @@ def remove(arguments: Namespace) -> CommandResult:
         confirm(arguments, doing, plan)
         reply = _remove_confirmed(arguments, doing, reply)
     files, meta = _largest_first(reply.data_as(list[StoredFile])), reply.meta_as(RemovalMeta)
-    lines = [_about(f"Removed {file.filename}, {format_bytes(file.size)}") for file in files]
-    lines += _format_kept(meta, named=bool(arguments.filename))
+    lines = [about(f"Removed {file.filename}, {format_bytes(file.size)}") for file in files]
+    lines += format_kept(meta, named=bool(arguments.filename))
+    lines += format_dangling(meta, "now lead")
     if files:
         undo, free = ctl("files", "restore", *operands(files[0].filename)), ctl("files", "empty-trash")
         lines.append(Message("In the trash: {}. To restore one: {}", _format_total(meta), undo))
@@ -108,19 +114,19 @@ def remove(arguments: Namespace) -> CommandResult:
     elif not arguments.filename:
         lines.append("Nothing to remove.")
     stays = [file for file in meta["kept"] if arguments.filename or file.filename in due]
-    data = {"removed": reply.data, "kept": reply.meta["kept"]}
+    data = {"removed": reply.data, "kept": reply.meta["kept"], **_select_details(reply, "dangling")}
     return CommandResult(data, lines=lines, exit_status=degraded_if(stays), changed=bool(files))
 
 
 def _remove_confirmed(arguments: Namespace, doing: str, shown: ApiResponse) -> ApiResponse:
     """Remove the files that were shown. The result also has the files that the plan keeps."""
-    query = "?force=1" if arguments.force else ""
     if not accepts_plan(shown):
         if not arguments.yes:
-            check_plan_not_grown(doing, shown.data, _request_removal(arguments, doing, "?dry_run=1").data, "filename")
-        return _request_removal(arguments, doing, query)
+            check_plan_not_grown(doing, shown.data, _request_removal(arguments, doing, dry_run=True).data, "filename")
+        return _request_removal(arguments, doing, dry_run=False)
+    path = f"/head/files/remove{_format_query(arguments, dry_run=False)}"
     with show_progress(arguments.agent, _PROGRESS_ROUTE, doing):
-        parts = send_plan(arguments.agent, f"/head/files/remove{query}", shown, ("filename", "modified"), doing=doing)
+        parts = send_plan(arguments.agent, path, shown, ("filename", "modified"), doing=doing)
     result, *others = parts
     for other in others:
         result.data += other.data
@@ -128,10 +134,24 @@ def _remove_confirmed(arguments: Namespace, doing: str, shown: ApiResponse) -> A
             result.meta[name] += other.meta[name]
     for name in ("kept", "kept_total"):
         result.meta[name] += shown.meta[name]
+    result.meta["dangling"] = [link for part in parts for link in part.meta.get("dangling", ())]
+    result.meta["kept_groups"] = shown.meta.get("kept_groups", [])
     return result
 
 
-def _request_removal(arguments: Namespace, doing: str, query: str) -> ApiResponse:
+def _select_details(reply: ApiResponse, *more: str) -> dict[str, Any]:
+    """Return what the search could not know, if anything. An agent before 0.5.0 does not tell."""
+    return {name: reply.meta[name] for name in (*more, "unread", "unasked") if reply.meta.get(name)}
+
+
+def _format_query(arguments: Namespace, *, dry_run: bool) -> str:
+    flags = {"dry_run": dry_run, "force": arguments.force and not dry_run, "overrule": arguments.overrule}
+    query = "&".join(f"{name}=1" for name, is_set in flags.items() if is_set)
+    return f"?{query}" if query else ""
+
+
+def _request_removal(arguments: Namespace, doing: str, *, dry_run: bool) -> ApiResponse:
+    query = _format_query(arguments, dry_run=dry_run)
     with show_progress(arguments.agent, _PROGRESS_ROUTE, doing):
         if not arguments.filename:
             return request(arguments.agent, "DELETE", f"/head/files/unused{query}", doing=doing)
@@ -148,9 +168,10 @@ def _resolve(arguments: Namespace, name: str) -> str:
 
 def _plan_removal(arguments: Namespace, doing: str, reply: ApiResponse) -> CommandResult:
     """Return the plan. Raises CliError if it looks like a mistake, unless --force or --dry-run is given."""
-    data = {"removed": reply.data, "kept": reply.meta["kept"]}
+    data = {"removed": reply.data, "kept": reply.meta["kept"], **_select_details(reply, "dangling")}
     meta = reply.meta_as(RemovalMeta)
-    lines = _format_kept(meta, named=bool(arguments.filename))
+    lines = format_kept(meta, named=bool(arguments.filename))
+    lines += format_dangling(meta, "would lead")
     lines.append(Message("{} would go to the trash of {}.", _format_total(meta), arguments.agent.head_name))
     doubt = meta.get("refused")
     if doubt and not arguments.force:
@@ -230,8 +251,8 @@ def restore(arguments: Namespace) -> CommandResult:
     body = RestoreFilesRequest(tuple(arguments.filename), arguments.slot)
     reply = request(arguments.agent, "POST", "/head/files/restore", body, doing="restore the files")
     kept = reply.envelope["kept"]
-    lines = [_about(f"Restored {file.filename}") for file in reply.data_as(list[TrashEntry])]
-    lines += [_about(f"Not restored: {file.filename}", file.message) for file in decode(kept, list[KeptFile])]
+    lines = [about(f"Restored {file.filename}") for file in reply.data_as(list[TrashEntry])]
+    lines += [about(f"Not restored: {file.filename}", file.message) for file in decode(kept, list[KeptFile])]
     if others := decode(reply.envelope["other_copies"], list[TrashEntry]):
         names = ", ".join(dict.fromkeys(file.filename for file in others))
         slots = ", ".join(dict.fromkeys(file.slot for file in others))
@@ -255,7 +276,7 @@ def empty_trash(arguments: Namespace) -> CommandResult:
     removed = [file for reply in replies for file in reply.data]
     kept = [file for reply in replies for file in decode(reply.envelope["kept"], list[KeptFile])]
     lines = [f"Deleted permanently: {_format_sum(decode(removed, list[TrashEntry]))}."]
-    lines += [_about(f"Not removed: {file.filename}", file.message) for file in kept]
+    lines += [about(f"Not removed: {file.filename}", file.message) for file in kept]
     return CommandResult({"removed": removed}, lines=lines, changed=bool(removed))
 
 
@@ -266,47 +287,6 @@ def _empty_confirmed(arguments: Namespace, shown: ApiResponse) -> list[ApiRespon
     if not arguments.yes:
         check_plan_not_grown(doing, shown.data, list_trash(arguments).data, *keys)
     return [request(arguments.agent, "DELETE", f"/head/files/trash{query}", doing=doing)]
-
-
-def _format_kept(meta: UnusedMeta, *, named: bool = False) -> list[Line]:
-    """Say why files stay, and which directories could not be read. Every file that was named has its line."""
-    patterns = meta["unmatched_keep"]
-    warnings = [
-        f"Warning: `{pattern}` of [files] keep matches no file, so it protects nothing." for pattern in patterns
-    ]
-    if named:
-        return [*(_about(f"Not removed: {file.filename}", file.message) for file in meta["kept"]), *warnings]
-    return [
-        *_format_reasons("Kept", meta["kept"], meta["kept_total"]),
-        *_format_reasons("Not scanned:", meta["skipped"], len(meta["skipped"])),
-        *warnings,
-    ]
-
-
-def _format_reasons(label: str, files: list[KeptFile], total: int) -> list[Line]:
-    """Return a line for each of the first files: first those with a command that helps, then the largest."""
-
-    def rank(file: KeptFile) -> tuple[bool, int, str]:
-        return not file.command, -(file.size or 0), file.filename
-
-    groups: dict[object, list[KeptFile]] = {}  # One text can keep a whole directory.
-    for number, file in enumerate(sorted(files, key=rank)):
-        groups.setdefault((file.uid, file.field) if file.field else number, []).append(file)
-    lines = []
-    for first, *others in list(groups.values())[:_MAX_REASONS]:
-        size, total = sum(file.size or 0 for file in (first, *others)), total - 1 - len(others)
-        what = join_some([first.filename], total=1 + len(others))
-        lines.append(_about(f"{label} {what}{f', {format_bytes(size)}' if size else ''}", first.message))
-    if total > 0:
-        lines.append(Message("{} {} more. To list them: {}", label, total, ctl("files", "unused", "--json")))
-    return lines
-
-
-def _about(file: str, reason: Text = "") -> Line:
-    """Return a line about a file. A terminal keeps the part with its name whole, and does not interpret it."""
-    if not reason:
-        return Verbatim(file)
-    return Variant(Message("{}: {}", file, reason), Verbatim(f"{file}:"), Labelled("  ", reason))
 
 
 def _file_rows(files: list[StoredFile]) -> list[tuple[Any, ...]]:

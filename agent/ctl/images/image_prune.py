@@ -10,6 +10,7 @@ from agent.base.formatting import format_bytes, format_duration
 from agent.ctl.agent_client import request
 from agent.ctl.display.output import confirm, format_count
 from agent.ctl.images.image_list import UNUSED_COLUMNS, unused_rows
+from agent.ctl.images.kept_files import format_unasked
 from agent.ctl.parser import add_command
 from agent.ctl.result import CliError, CommandResult, ExitStatus, degraded_if
 from agent.images.wire import PruneRequest, PruneResult, RestoreImagesRequest, UndoResult
@@ -35,7 +36,7 @@ def prune(arguments: Namespace) -> CommandResult:
         raise CliError(f"cannot {doing}: --older-than needs a unit, such as {number}d for days", ExitStatus.USAGE)
     planned = request(agent, "POST", "/images/prune?dry_run=1", PruneRequest(arguments.older_than), doing=doing)
     plan = planned.data_as(PruneResult)
-    lines = _format_kept("Kept", plan)
+    lines = [*_format_kept("Kept", plan), *format_unasked(plan.unasked)]
     if plan.younger:
         lines.append(f"Not old enough: {format_count(plan.younger, 'unused image')}.")
     if not plan.images:
@@ -54,6 +55,7 @@ def prune(arguments: Namespace) -> CommandResult:
         raise
     result = reply.data_as(PruneResult)
     lines, status = _format_kept("Not pruned:", result), degraded_if(result.kept)
+    lines += format_unasked(result.unasked)
     if result.prune:
         lines += [
             Message(

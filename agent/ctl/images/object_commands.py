@@ -30,7 +30,7 @@ from agent.ctl.images.objects import (
 from agent.ctl.parser import add_command
 from agent.ctl.result import CliError, CommandResult, after_changes
 from agent.ctl.screen import Labelled, Line, Variant, Verbatim
-from agent.files.link_targets import iter_link_targets
+from agent.files.objects.link_targets import iter_link_targets
 from agent.images.wire import ImageUsage
 
 FILE_HELP = "a file of the store is registered, any other is uploaded"

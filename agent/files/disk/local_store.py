@@ -133,10 +133,6 @@ class LocalFileStore:
         """Return the size and the version of each file."""
         return await self._with_root(lambda store: store.stat_versions(paths))
 
-    async def list_versions(self, paths: Sequence[str]) -> list[int]:
-        """Return only the versions."""
-        return await self._with_root(lambda store: store.list_versions(paths))
-
     async def read_texts(self, paths: Sequence[str], limit: int) -> dict[str, str]:
         """Read the text files among the paths."""
         return await self._with_root(

@@ -125,18 +125,6 @@ class StoreRoot(OpenDirectory):
             found[path] = one.st_size if stat.S_ISREG(one.st_mode) else 0, version
         return found
 
-    def list_versions(self, paths: Sequence[str]) -> list[int]:
-        """See `FileStore`. A search needs this of each referenced file, so it does the least it can."""
-        if not _is_below_root("/".join(paths)):
-            paths = [path if _is_below_root(path) else "" for path in paths]
-        versions, fd = list[int](), self.fd
-        for path in paths:
-            try:
-                versions.append(hash(_VERSION_FIELDS(os.stat(path, dir_fd=fd))))
-            except OSError:
-                versions.append(0)
-        return versions
-
     def stat_file(self, filename: str) -> FileStat:
         """Return the status of a file, directory or link. Raises OSError."""
         fd, name = self.open_parent(check_path(filename))

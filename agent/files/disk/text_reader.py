@@ -11,10 +11,10 @@ from agent.base.advice import Message, command
 from agent.base.errors import Unavailable
 from agent.files.disk.permission_problems import read_problem
 from agent.files.disk.store_root import FILE_FLAGS, REMOVED_ERRORS, StoreRoot, check_path
+from agent.files.disk.text_encodings import HEAD_SIZE, decode_text, detect_encoding
 from agent.files.file_entries import Obstacle
 from agent.files.file_store import REFERENCES_UNKNOWN
 from agent.files.paths import escape_non_utf8
-from agent.files.text_encodings import HEAD_SIZE, decode_text, detect_encoding
 
 
 def read_text(store: StoreRoot, path: str, limit: int) -> str | None:

@@ -15,7 +15,6 @@ from agent.records.change_checks import object_size
 from agent.records.cluster_records import CLUSTER_KINDS
 from agent.records.etcd.compat import complete_references
 from agent.records.etcd.key_layout import GenerationInfo, Key, NameKey, RecordKey, StoredRecord, encode_record
-from agent.records.file_references import NameSet
 from agent.records.record import OBJECT_KINDS, Kind, Record
 from agent.records.sqlite.archive import Archive, ArchivedRecord, PresentRecords
 
@@ -111,7 +110,7 @@ class Cache:
     async def references(self) -> set[str]:
         """Return the names of files in all records at the time of the call."""
         entries = [list(of.values()) for of in self._records.values()]
-        names = NameSet()
+        names = set[str]()
         collected = 0
         for entry in chain.from_iterable(entries):
             names.update(entry.stored.references)

@@ -17,7 +17,6 @@ from agent.base.disks import DiskHangs, Disks
 from agent.base.errors import InvalidValue, NotFound, Unavailable
 from agent.records.change_checks import OBJECT_OVERHEAD, check_objects_size, check_revision, name_conflict, object_size
 from agent.records.commit_gate import CommitGate
-from agent.records.file_references import NameSet
 from agent.records.record import OBJECT_KINDS, Kind, Record
 from agent.records.record_store import Change, Put, ReleaseBuilder
 from agent.records.sqlite import archive
@@ -127,7 +126,7 @@ class SqliteStore:
 
     async def list_references(self) -> set[str]:
         """Return the names of files in all records."""
-        names = NameSet()
+        names = set[str]()
         for (portion,) in await self._query(_SELECT_NAMES):
             if portion is not None:
                 with self._detect_damage("a reference"):

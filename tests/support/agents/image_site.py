@@ -11,8 +11,8 @@ from typing import Any
 from aiohttp import web
 
 from agent.config import load
-from agent.files.file_service import FileService
-from agent.files.references import References
+from agent.files.references.service import References
+from agent.files.unused.file_service import FileService
 from agent.images.image_watch import ImageWatch
 from agent.images.object_types import object_records
 from agent.records.record import Kind
@@ -44,9 +44,13 @@ class ImageSite(LocalHead):
         self._run = AsyncExitStack()
         stack.push_async_callback(self._run.aclose)
 
-    async def restart(self) -> None:
-        """Stop the agent if it runs, and start it."""
+    async def stop(self) -> None:
+        """Stop the agent if it runs."""
         await self._run.aclose()
+
+    async def restart(self) -> None:
+        """Stop the agent, and start it."""
+        await self.stop()
         await self._run.enter_async_context(self.built())
         await self._run.enter_async_context(self.serving(tasks=()))
         self.objects = object_records(self.records)

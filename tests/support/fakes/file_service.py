@@ -11,11 +11,11 @@ from typing_extensions import override
 from agent.base.errors import Unavailable
 from agent.base.loops import Loops
 from agent.config import Config, FilesConfig, LiveConfig
-from agent.files.file_service import FileService
 from agent.files.file_store import FileStore
-from agent.files.leftovers import LeftoverCleaner
-from agent.files.references import References
-from agent.records.file_references import extract_names
+from agent.files.references.service import References
+from agent.files.unused.file_service import FileService
+from agent.files.unused.leftovers import LeftoverCleaner
+from agent.records.file_references import find_references
 from agent.records.maintenance_lock import MaintenanceLock
 from agent.records.record import Kind, Record
 from tests.support.fakes.clock import StillClock
@@ -38,6 +38,7 @@ class SetReferences:
     readings: int = 0
     recent: dict[str, str] = field(default_factory=dict)
     """Names that were released a short time ago, with the reason why they still count."""
+    others: list[Record] = field(default_factory=list)
 
     async def list_references(self) -> set[str]:
         """All names."""
@@ -46,17 +47,18 @@ class SetReferences:
             self.filenames.add(name)
         if self.away:
             raise Unavailable(self.away)
-        return {name for filename in self.filenames for name in extract_names(filename, is_file=True)}
+        return {name for one in await self.list_objects() for name in find_references(one.body)}
 
     async def list_released(self) -> dict[str, str]:
         """Return `recent`."""
         return self.recent
 
     async def list_objects(self, *, cached: bool = False) -> list[Record]:
-        """One image for each name."""
+        """One image for each name, and the others."""
         if self.away:
             raise Unavailable(self.away)
-        return [Record(Kind.IMAGE, name, 1, {"content": {"filename": name}}, name) for name in sorted(self.filenames)]
+        images = [Record(Kind.IMAGE, name, 1, {"content": {"filename": name}}, name) for name in sorted(self.filenames)]
+        return [*images, *self.others]
 
 
 class FailLater(SetReferences):
@@ -134,4 +136,4 @@ class FilesSetup:
 
     async def kept(self) -> dict[str, str]:
         """Return the reasons of the kept files."""
-        return {item.filename: item.reason for item in (await self.service.find_unused()).kept}
+        return {item.filename: item.reason for item in (await self.service.find_unused()).meta["kept"]}

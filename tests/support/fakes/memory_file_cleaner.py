@@ -6,9 +6,9 @@ from collections.abc import Iterable, Sequence
 from pathlib import Path
 
 from agent.base.errors import Conflict, NotFound, Unavailable
-from agent.files.file_referrers import iter_filename_fields
 from agent.files.file_store import Leftover
-from agent.files.object_links import StoredObject
+from agent.files.objects.filename_fields import iter_filename_fields
+from agent.files.objects.links import StoredObject
 from agent.records.record import RecordFinding
 
 

@@ -10,10 +10,10 @@ from itertools import count
 
 from agent.base.disk_usage import DiskUsage
 from agent.base.errors import Unavailable
+from agent.files.disk.text_encodings import HEAD_SIZE, decode_text, detect_encoding
 from agent.files.file_entries import FileContent, FileInspection, FileStat, Obstacle, TrashedFile
 from agent.files.file_kinds import detect_kind
 from agent.files.file_store import FileVersion, PathStatus, ScanResult
-from agent.files.text_encodings import HEAD_SIZE, decode_text, detect_encoding
 from agent.files.unused_rules import is_temporary
 from agent.files.wire import KeptFile
 
@@ -123,11 +123,6 @@ class MemoryFiles:
     async def stat_versions(self, paths: Sequence[str]) -> dict[str, FileVersion]:
         """The size and the inode."""
         return {path: (len(file.content), file.inode) for path, file in self._resolve(paths).items()}
-
-    async def list_versions(self, paths: Sequence[str]) -> list[int]:
-        """The inodes."""
-        files = self._resolve(paths)
-        return [files[path].inode if path in files else 0 for path in paths]
 
     async def read_texts(self, paths: Sequence[str], limit: int) -> dict[str, str]:
         """The contents that are text."""

@@ -1,0 +1,28 @@
+"""Tells whether the clock is reliable enough to let something expire."""
+
+from __future__ import annotations
+
+STEADY_TIME = 3600.0
+"""Seconds without a clock jump before anything expires. After a boot, NTP may still correct the clock."""
+MAX_CLOCK_DRIFT = 60.0
+"""Seconds by which the clock may drift between two checks without a jump."""
+
+
+class ClockJumpDetector:
+    """Compares the wall clock with the monotonic clock, which never jumps."""
+
+    def __init__(self) -> None:
+        self._offset: float | None = None
+        self._steady_since = 0.0
+
+    def is_steady(self, wall: float, monotonic: float) -> bool:
+        """Return whether the wall clock has run for an hour without a jump. Both times are seconds."""
+        return self.steady_for(wall, monotonic) >= STEADY_TIME
+
+    def steady_for(self, wall: float, monotonic: float) -> float:
+        """Return the seconds since the last jump was noticed, or since the first call."""
+        offset = wall - monotonic
+        if self._offset is None or abs(offset - self._offset) > MAX_CLOCK_DRIFT:
+            self._steady_since = monotonic
+        self._offset = offset
+        return monotonic - self._steady_since

@@ -1,0 +1,1 @@
+"""What the fields of objects name: files, and other objects. Pure."""

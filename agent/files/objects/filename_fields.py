@@ -1,0 +1,46 @@
+"""Finds the fields of objects that name files."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Iterator
+from pathlib import Path
+from typing import Any
+from urllib.parse import unquote
+
+from agent.files.objects.links import StoredObject
+from agent.files.wire import FileReferrer
+from agent.records.file_references import iter_texts
+
+_FREE_TEXT_FIELD = re.compile(r"(?:name|full_name|description|parent|image|repo)(?:\[\d+\])?")
+
+
+def is_free_text(field: str) -> bool:
+    """Return whether a field describes its object, or has the name of another one."""
+    return _FREE_TEXT_FIELD.fullmatch(field) is not None
+
+
+def iter_filename_fields(records: Iterable[StoredObject], root: Path) -> Iterator[FileReferrer]:
+    """Yield every field `filename`, at any depth, known or not, and every `file:` URL below the store's `root`."""
+    store_url = re.compile(rf"file://{re.escape(str(root))}/(\w[^\s$*?#]*)")
+    for record in records:
+        sizes = dict(_iter_sizes(record.body))
+        for field, text, is_file in iter_texts(record.body):
+            if is_file:
+                yield FileReferrer(text, record.kind, record.uid, record.name, field, size=sizes.get(field))
+            elif (match := store_url.fullmatch(text)) and "\N{REPLACEMENT CHARACTER}" not in unquote(match[1]):
+                yield FileReferrer(unquote(match[1]), record.kind, record.uid, record.name, field)
+
+
+def _iter_sizes(body: dict[str, Any]) -> Iterator[tuple[str, int]]:
+    """Yield each field `filename` that has a number `size` beside it, and that number."""
+    pending: list[tuple[str, Any]] = [("", body)]
+    while pending:
+        field, value = pending.pop()
+        if isinstance(value, list):
+            pending += [(f"{field}[{number}]", item) for number, item in enumerate(value)]
+        elif isinstance(value, dict):
+            prefix = f"{field}." if field else ""
+            pending += [(prefix + key, item) for key, item in value.items() if isinstance(item, dict | list)]
+            if "filename" in value and re.fullmatch("[0-9]{1,18}", str(value.get("size"))):
+                yield f"{prefix}filename", int(value["size"])

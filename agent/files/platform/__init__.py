@@ -1,0 +1,1 @@
+"""The objects of the platform, which refer to files of the store."""

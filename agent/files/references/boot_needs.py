@@ -1,0 +1,182 @@
+"""Checks that what a boot configuration names is there: the file of its image, and what its URLs lead to.
+
+`missing_files.py` checks the fields `filename`, and that its image exists. This check needs no scan of the store.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import re
+from collections.abc import Callable, Sequence
+from pathlib import Path
+from typing import NamedTuple
+
+from agent.base.advice import Message, ctl, operands
+from agent.base.errors import Unavailable
+from agent.base.formatting import join_some
+from agent.base.forms import normalize_uid
+from agent.doctor.doctor import DoctorCheckResult
+from agent.doctor.finding import Finding, failed, warning
+from agent.files.file_store import FileStore
+from agent.files.objects.filename_fields import iter_filename_fields
+from agent.files.objects.links import StoredObject, Target, iter_links, label
+from agent.files.paths import escape_non_utf8, list_suffixes, unescape_non_utf8
+from agent.files.references.graph_builder import list_unread
+from agent.files.references.matcher import may_be_head, shorten_host
+from agent.files.references.other_heads import Hosts
+from agent.files.references.service import References
+from agent.files.references.walk import Walk
+from agent.files.wire import UnreadText
+from agent.records.file_references import has_file
+from agent.records.record import Kind
+
+CHECK = "needs of boot configurations"
+_OBJECT_FILE = re.compile(r"(?:/api/v1)?/(image|repo|bootconfig)/([^/]+)/(content|iso|kernel|initramfs)")
+_NOUNS: dict[str, str] = {Kind.IMAGE: "image", Kind.REPO: "repository", Kind.BOOTCONFIG: "boot configuration"}
+
+
+class Lack(NamedTuple):
+    """Something that a boot configuration names, in a field or through the text file `text`, and that is not there."""
+
+    bootconfig: str
+    what: str
+    problem: str
+    text: str | None = None
+
+
+class _Url(NamedTuple):
+    """A URL on a head. One that certainly leads to another head is not about this head's store."""
+
+    path: str
+    may_be_here: bool
+
+
+_Urls = dict[_Url, tuple[str, str | None]]
+"""Each with the first boot configuration and text file that has it."""
+
+
+class BootNeeds:
+    """The check. `root` is the directory of the store."""
+
+    def __init__(self, store: FileStore, references: References, root: Path, is_witness: Callable[[], bool]) -> None:
+        self._store = store
+        self._references = references
+        self._root = root
+        self._is_witness = is_witness
+
+    async def examine(self) -> DoctorCheckResult:
+        """Return the findings."""
+        if self._is_witness():
+            return DoctorCheckResult([])
+        try:
+            walk, objects = await self._references.walk_booted()
+            urls = await asyncio.to_thread(_list_urls, walk, objects, self._references.list_hosts())
+            lacks = await self._find_lacking_files(urls, objects)
+        except Unavailable:
+            return DoctorCheckResult([], is_complete=False)  # The finding about the file store has the reason.
+        empty, of_objects = await asyncio.to_thread(_find_lacking_objects, urls, objects)
+        unread = [text for text in list_unread(walk) if text.head is None]
+        findings = [*check_needs(empty, [*of_objects, *lacks]), *check_unread_texts(unread)]
+        return DoctorCheckResult(findings, is_complete=walk.is_complete)
+
+    async def _find_lacking_files(self, urls: _Urls, objects: Sequence[StoredObject]) -> list[Lack]:
+        """Find the URLs that lead into the store, and to no file there.
+
+        Such a URL begins with the store's path, with the last part of that, or like another URL that leads to a file.
+        """
+        users = {url.path.rstrip("/"): user for url, user in urls.items() if url.may_be_here}
+        if not users:
+            return []
+        ends = {url: list_suffixes(url) for url in users}
+        found = await self._store.stat_paths(sorted(set[str]().union(*ends.values())))
+        known = {url.removesuffix(end) for url in users for end in ends[url] if end in found and found[end].size}
+        known = {start for start in known if start.count("/") == 2}  # A longer one may lead to a mere namesake.
+        starts = sorted({f"{self._root}/", f"/{self._root.name}/", *known}, key=len, reverse=True)
+        recorded = await asyncio.to_thread(lambda: {use.filename for use in iter_filename_fields(objects, self._root)})
+        lacks = []
+        for url, (user, text) in users.items():
+            names = [url.removeprefix(start) for start in starts if url.startswith(start)]
+            paths = {*names, url.lstrip("/")}
+            if names and paths.isdisjoint(found) and paths.isdisjoint(recorded) and not _OBJECT_FILE.fullmatch(url):
+                lacks.append(Lack(user, names[0], "is not in this head's store", text))
+        return lacks
+
+
+def _list_urls(walk: Walk, objects: Sequence[StoredObject], hosts: Hosts) -> _Urls:
+    """Return the URLs in the boot configurations, in the `urls` of their repositories, and in their text files."""
+    users = {link.target: label(link.bootconfig) for link in iter_links(objects)}
+    graph = walk.graph
+    urls = _Urls()
+    for source, mark in graph.marks.texts.items():
+        root = graph.root_of(mark) if mark else graph.roots[source]
+        user = root.name or root.uid if root.kind == Kind.BOOTCONFIG else None
+        if root.kind == Kind.REPO and root.field.startswith("urls"):
+            user = users.get((root.kind, root.uid)) or users.get((root.kind, root.name or ""))
+        if user is None or source.head or source.is_stale or source.path in walk.outside:
+            continue
+        for word in (word for line in source.scan.lines for word in line if word.is_whole_url):
+            host = word.host or ""
+            if may_be_head(host, hosts.own | hosts.others):
+                may_be_here = shorten_host(host) in hosts.own or shorten_host(host) not in hosts.others
+                urls.setdefault(_Url(unescape_non_utf8(word.text), may_be_here), (user, source.path or None))
+    return urls
+
+
+def _find_lacking_objects(urls: _Urls, objects: Sequence[StoredObject]) -> tuple[list[Lack], list[Lack]]:
+    """Return the empty objects that boot configurations name, and what is lacking behind URLs of objects."""
+    by_target: dict[Target, list[StoredObject]] = {}
+    for one in objects:
+        for key in filter(None, (one.uid, one.name)):
+            by_target.setdefault((one.kind, key), []).append(one)
+    links, empty, lacks = list(iter_links(objects)), [], []
+    for link in links:
+        found = by_target.get(link.resolve(by_target), [])
+        if found and not any(has_file(one.body) or one.body.get("urls") or one.body.get("mirrors") for one in found):
+            empty.append(Lack(label(link.bootconfig), f"{_NOUNS[link.target[0]]} {label(found[0])}", "has no file"))
+    reported = {
+        link.target for link in links if link.target[0] == Kind.IMAGE or link.resolve(by_target) not in by_target
+    }
+    for url, (user, text) in urls.items():
+        if (match := _OBJECT_FILE.fullmatch(url.path)) and (match[1], match[2]) not in reported:
+            found = by_target.get((match[1], match[2])) or by_target.get((match[1], normalize_uid(match[2])), [])
+            is_tree = (match[1], match[3]) == (Kind.REPO, "content")  # The platform serves it from the ISO.
+            if not any(is_tree or one.body.get(match[3]) for one in found):
+                problem = f"has no {match[3]}" if found else "does not exist"
+                lacks.append(Lack(user, f"{_NOUNS[match[1]]} {match[2]}", problem, text))
+    return empty, lacks
+
+
+def check_needs(empty: Sequence[Lack], behind_urls: Sequence[Lack]) -> list[Finding]:
+    """Report booted objects without a file, and URLs that lead to nothing. A URL may be that of another server."""
+    findings = []
+    if empty:
+        todo = Message("give it a file, or change the boot configuration. See: {}", ctl("bootconfigs"))
+        detail, items = _describe(empty)
+        findings.append(failed(CHECK, "objects", detail, todo, cause="object-without-file", items=items))
+    if behind_urls:
+        todo = Message("correct the URL, or put back what it names. Removed files are in: {}", ctl("files", "trash"))
+        detail, items = _describe(behind_urls)
+        findings.append(warning(CHECK, "URLs", detail, todo, cause="url-leads-nowhere", items=items))
+    return findings
+
+
+def check_unread_texts(unread: Sequence[UnreadText]) -> list[Finding]:
+    """Report the text files that are needed, and whose references are not known."""
+    if not unread:
+        return []
+    detail = join_some([f"{text.filename} {text.explanation}" for text in unread])
+    todo = Message(
+        "put it right, or remove the reference to it. Until then only the files that it last named are kept. See: {}",
+        ctl("files", "references", *operands(unread[0].filename)),
+    )
+    items = [text.filename for text in unread]
+    return [warning(CHECK, "text files", detail, todo, cause="text-not-read", items=items)]
+
+
+def _describe(lacks: Sequence[Lack]) -> tuple[str, list[str]]:
+    sentences = {
+        f"{one.bootconfig} names {one.what}{f' in {one.text}' if one.text else ''}, which {one.problem}"
+        for one in lacks
+    }
+    items = {escape_non_utf8(f"{one.bootconfig}: {one.what}") for one in lacks}
+    return escape_non_utf8(join_some(sorted(sentences))), sorted(items)

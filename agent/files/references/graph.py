@@ -1,0 +1,207 @@
+"""The graph of references: texts, and the paths that their words name. Marks it from its roots. Pure."""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from functools import cached_property
+
+from msgspec.structs import replace
+
+from agent.base.advice import Text
+from agent.files.paths import escape_non_utf8
+from agent.files.references.matcher import Match
+from agent.files.references.scanner import Scan
+from agent.files.references.store_index import StoreIndex, iter_parents, parent_of, signed_file
+from agent.files.unused_rules import is_rsync_leftover
+from agent.files.wire import FileReferrer
+
+TEXT_FILE = "text file"
+"""`kind` of a root that is a text file which no object leads to, such as one that another head keeps."""
+
+
+@dataclass(eq=False, slots=True)
+class Source:
+    """A field of an object, or the text file at `path`."""
+
+    scan: Scan
+    path: str = ""
+    head: str = ""
+    """The uid of the head that has the text file, if that is another one."""
+    is_stale: bool = False
+    """The file could not be read, and `scan` is the last one that is known."""
+    edges: list[tuple[int, Match]] = field(default_factory=list)
+    """Each with the number of its line."""
+
+
+@dataclass(frozen=True, eq=False, slots=True)
+class Mark:
+    """The last edge on the way from a root to a path, and the mark of the text that has this edge."""
+
+    source: Source
+    line: int
+    spelling: str
+    is_guess: bool
+    before: Mark | None
+
+    @property
+    def chain(self) -> list[Mark]:
+        """The marks from the root to this one."""
+        return [*self.before.chain, self] if self.before else [self]
+
+    @property
+    def cause(self) -> Mark | None:
+        """The last edge that is only possible. None if all are definite."""
+        return self if self.is_guess else self.before and self.before.cause
+
+
+class Marks:
+    """The best way to each path from some roots."""
+
+    def __init__(self, index: StoreIndex, paths: Mapping[str, Mark], texts: Mapping[Source, Mark | None]) -> None:
+        self._index = index
+        self.paths = paths
+        """The files and the directories that edges name."""
+        self.texts = texts
+        """The texts that were reached. A root has no mark."""
+
+    def find(self, filename: str) -> Mark | None:
+        """Return the best mark of a file: its own, that of the file whose checksum it is, or that of a directory."""
+        if is_rsync_leftover(filename):  # It is no part of the repository in whose directory it is.
+            return self.paths.get(filename)
+        return _choose(map(self.paths.get, (filename, signed_file(filename), *iter_parents(filename))))
+
+    def group_files(self) -> Iterator[tuple[Mark | None, Sequence[str]]]:
+        """Yield all files of the scan with their marks. Those of a directory come together, if it decides for all."""
+        mixed = set(map(parent_of, self.paths))
+        for directory, files in self._index.files.items():
+            if directory in mixed or "/." in "/".join(["", *files]):
+                yield from ((self.find(filename), (filename,)) for filename in files)
+            else:
+                yield _choose(map(self.paths.get, (directory, *iter_parents(directory)))), files
+
+    def list_files(self) -> set[str]:
+        """Return the marked files of the scan. The time does not depend on the number of the others."""
+        index = self._index
+        below = (name for path in self.paths for one in index.walk(path) for name in index.files.get(one, ()))
+        files = {filename for filename in below if not is_rsync_leftover(filename)}
+        return files.union(*(index.files_named(path) for path in self.paths))
+
+
+def _choose(marks: Iterable[Mark | None]) -> Mark | None:
+    found = list(filter(None, marks))
+    return next((mark for mark in found if mark.cause is None), found[0] if found else None)
+
+
+@dataclass
+class Graph:
+    """What one search has found."""
+
+    index: StoreIndex
+    roots: dict[Source, FileReferrer] = field(default_factory=dict)
+    """The fields of the objects, and the text files that `[files] keep` matches on some head."""
+    former_roots: dict[Source, Text] = field(default_factory=dict)
+    """Names that count for a time only, each with the reason. They keep files, but restore none."""
+    texts: dict[str, list[Source]] = field(default_factory=dict)
+    """By their path. Heads may have different texts at one path."""
+    implied: dict[str, list[str]] = field(default_factory=dict)
+    """What a directory leads to: the text files below it that count, and the targets of its links."""
+
+    @cached_property
+    def marks(self) -> Marks:
+        """The marks from all roots."""
+        return self.mark(self.roots)
+
+    @cached_property
+    def former_marks(self) -> Marks:
+        """The marks from the former roots."""
+        return self.mark(self.former_roots)
+
+    def mark(self, roots: Iterable[Source]) -> Marks:
+        """Mark all that these roots lead to, breadth first, and by definite edges before any other."""
+        paths: dict[str, Mark] = {}
+        texts: dict[Source, Mark | None] = {}
+        queues = {is_definite: deque[tuple[Mark, Sequence[str]]]() for is_definite in (True, False)}
+        queued = set[tuple[int, bool]]()
+
+        def follow(source: Source, before: Mark | None, *, is_certain: bool) -> None:
+            texts[source] = before
+            for line, match in source.edges:
+                is_guess = source.is_stale or not match.is_definite
+                is_definite = is_certain and not is_guess
+                if (key := (id(match.paths), is_definite)) not in queued:
+                    queued.add(key)
+                    queues[is_definite].append((Mark(source, line, match.spelling, is_guess, before), match.paths))
+
+        for root in roots:
+            follow(root, None, is_certain=True)
+        for is_definite, queue in queues.items():
+            while queue:
+                mark, targets = queue.popleft()
+                for path in targets:
+                    if path in paths:
+                        continue
+                    paths[path] = mark
+                    if path in self.implied:
+                        queue.append((mark, self.implied[path]))
+                    for text in self.texts.get(path, ()):
+                        if text not in texts:
+                            follow(text, mark, is_certain=is_definite)
+        return Marks(self.index, paths, texts)
+
+    def root_of(self, mark: Mark) -> FileReferrer:
+        """Return the root at which the way to a mark begins."""
+        return self.roots[mark.chain[0].source]
+
+    def list_chains(self, source: Source) -> list[FileReferrer]:
+        """Return the roots that lead to a text, with the text files on the shortest way from each."""
+        through = (escape_non_utf8(source.path),) if source.path else ()
+        if source in self.roots:
+            return [replace(self.roots[source], through=through)]
+        if (mark := self.marks.texts.get(source)) is None:
+            return []
+        named_by = self._roots_by_path.get(source.path, ()) if mark.before is None else ()
+        chains = (chain for parent in named_by or [mark.source] for chain in self.list_chains(parent))
+        return [replace(chain, through=chain.through + through) for chain in chains]
+
+    def list_referrers(self, paths: Sequence[str]) -> list[FileReferrer]:
+        """Return a chain for each text that names a file by one of these paths, or a directory above it.
+
+        Its `filename` is the path that the text has, or else the first.
+        """
+        wanted = {one for path in paths for one in (path, signed_file(path), *iter_parents(path))}
+        wanted.update(path for path, implied in self.implied.items() if not wanted.isdisjoint(implied))
+        fits: dict[int, bool] = {}
+        found = []
+        for source in self.marks.texts:
+            for _, match in source.edges:
+                if id(match.paths) not in fits:
+                    fits[id(match.paths)] = not wanted.isdisjoint(match.paths)
+                if fits[id(match.paths)]:
+                    named = next((one for one in (match.paths[0], match.spelling) if one in paths), paths[0])
+                    found += [replace(one, filename=escape_non_utf8(named)) for one in self.list_chains(source)]
+                    break
+        return found
+
+    def list_named_by_texts(self) -> Iterator[FileReferrer]:
+        """Yield a chain for each file that a text file names literally, sorted by file."""
+        named = {
+            (path, source): None
+            for source in self.marks.texts
+            for _, match in (source.edges if source.path else ())
+            for path in (match.paths if match.is_definite else ())
+            if path != source.path and path not in self.index.subdirectories
+        }
+        for path, source in sorted(named, key=lambda pair: (pair[0], pair[1].path)):
+            yield from (replace(chain, filename=escape_non_utf8(path)) for chain in self.list_chains(source))
+
+    @cached_property
+    def _roots_by_path(self) -> dict[str, dict[Source, None]]:
+        """The roots that name each text file literally."""
+        by_path: dict[str, dict[Source, None]] = {}
+        for root in self.roots:
+            for path in (path for _, match in root.edges if match.is_definite for path in match.paths):
+                if path in self.texts and path != root.path:
+                    by_path.setdefault(path, {})[root] = None
+        return by_path

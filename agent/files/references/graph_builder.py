@@ -1,0 +1,211 @@
+"""Walks from each kind of root in turn, and remembers what the next search needs."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Collection, Container, Iterable, Mapping, Sequence
+from functools import partial
+from itertools import chain
+from typing import NamedTuple
+from urllib.parse import quote, unquote
+
+from agent.base.advice import Text
+from agent.base.environment import Clock
+from agent.config import LiveConfig
+from agent.files.file_store import FileStore, ScanResult
+from agent.files.objects.filename_fields import is_free_text
+from agent.files.objects.links import StoredObject
+from agent.files.paths import Links, escape_non_utf8
+from agent.files.references.graph import TEXT_FILE, Graph, Source
+from agent.files.references.keep_patterns import KeepPatterns
+from agent.files.references.matcher import Matcher, path_of
+from agent.files.references.other_heads import Hosts
+from agent.files.references.roots import KEEP, find_kept, scan_objects, scan_released, select_booted
+from agent.files.references.store_index import StoreIndex
+from agent.files.references.text_memory import KnownText, TextMemory
+from agent.files.references.text_reader import Content, TextReader, Unread
+from agent.files.references.walk import Site, Walk
+from agent.files.wire import FileReferrer, UnreadText
+from agent.records.file_references import DIRECTORY_SUFFIX, is_text, normalize_path
+from agent.records.record import Record
+
+_NAMED_BY_TEXT = "a text file named it less than files.min_age ago"
+
+
+class Inputs(NamedTuple):
+    """What a search has read before it follows the texts."""
+
+    scan: ScanResult
+    absent: Collection[str]
+    """Paths that count as files of the store, such as those in the trash."""
+    links: Links
+    released: Mapping[str, Text]
+    objects: Sequence[StoredObject]
+    keep: KeepPatterns | None
+    hosts: Hosts
+    min_age: float
+
+
+class Built(NamedTuple):
+    """`fields` are the roots of each object, by its `id`."""
+
+    graph: Graph
+    fields: dict[int, list[Source]]
+    unread: list[UnreadText]
+
+
+class GraphBuilder:
+    """Methods raise Unavailable if a text that is required cannot be read, or at a limit."""
+
+    def __init__(self, store: FileStore, memory: TextMemory, live: LiveConfig, clock: Clock) -> None:
+        self._store = store
+        self._memory = memory
+        self._live = live
+        self._clock = clock
+        self._contents: dict[int, Content] = {}
+        self._unread: dict[str, object] = {}
+        """Each text that the last search could not read, with the scan of its field or else the value of `keep`."""
+
+    async def build(self, inputs: Inputs) -> Built:
+        """Build the graph of the whole store. One caller at a time."""
+        fields = await asyncio.to_thread(lambda: list(scan_objects(inputs.objects)))
+        roots = {root: referrer for _, root, referrer in fields}
+        outward = set(inputs.scan.symlinks).difference(*inputs.links.values())
+        index = await asyncio.to_thread(_make_index, inputs.scan, inputs.links, roots, [*outward, *inputs.absent])
+        reader = TextReader(self._store, self._contents)
+        unscanned = outward | {directory.filename for directory in inputs.scan.skipped}
+        walk = await self._start(reader, index, inputs.hosts, unscanned)
+        graph = walk.graph
+        graph.roots |= roots
+        await walk.follow(list(roots), is_required=True)
+        await self._follow_text_roots(walk, inputs.keep)
+        unread = list_unread(walk)
+        origins = await asyncio.to_thread(lambda: {path: self._find_origin(graph, path) for path in walk.unread})
+
+        named, guessed = await asyncio.to_thread(_list_named_by_texts, graph, set(inputs.absent))
+        await self._memory.save_names(named, guessed, partial(_exists, index), self._clock.monotonic(), inputs.min_age)
+        released = {**await self.list_released(), **inputs.released}
+        graph.former_roots |= await asyncio.to_thread(scan_released, released)
+        await walk.follow(list(graph.former_roots), is_required=True)
+
+        shared = {root for one, root, _ in fields if isinstance(one, Record)}
+        await self._memory.save_texts(await asyncio.to_thread(_list_own_texts, graph, shared))
+        self._contents = {version: self._contents[version] for version in reader.versions}
+        self._unread = origins
+        by_object: dict[int, list[Source]] = {}
+        for one, root, _ in fields:
+            by_object.setdefault(id(one), []).append(root)
+        return Built(graph, by_object, unread)
+
+    async def walk_booted(self, objects: Sequence[StoredObject], links: Links, hosts: Hosts) -> Walk:
+        """Follow the literal words of what is booted, without a scan. Also look again at what was not read."""
+
+        def scan() -> tuple[dict[Source, FileReferrer], list[str]]:
+            fields = scan_objects(select_booted(objects))
+            origins = {self._live.config.files.keep, *(x.scan for _, x, _ in scan_objects(objects if unread else ()))}
+            roots = {root: referrer for _, root, referrer in fields if not is_free_text(referrer.field)}
+            return roots, [path for path, origin in unread.items() if origin in origins]
+
+        unread = self._unread
+        roots, paths = await asyncio.to_thread(scan)
+        walk = await self._start(TextReader(self._store, self._contents), StoreIndex((), links), hosts, None)
+        walk.graph.roots |= roots
+        await walk.follow(list(roots), is_required=False)
+        await walk.read(dict.fromkeys(paths, False), is_required=False)
+        return walk
+
+    async def match_fields(self, objects: Sequence[StoredObject], paths: Sequence[str], links: Links) -> Graph:
+        """Return the edges from the fields to some paths, for when no text can be read."""
+
+        def match() -> Graph:
+            roots = {root: referrer for _, root, referrer in scan_objects(objects)}
+            graph = Graph(StoreIndex(paths, links), roots)
+            matcher = Matcher(graph.index, self._live.config.files.root.name, frozenset())
+            for root in roots:
+                root.edges += [(0, one) for line in matcher.match_lines(root.scan.lines) for one in line.matches]
+            return graph
+
+        return await asyncio.to_thread(match)
+
+    async def list_released(self) -> dict[str, Text]:
+        """Return what texts named a short time before the last search, with the reason why it counts."""
+        return dict.fromkeys((await self._memory.load()).released, _NAMED_BY_TEXT)
+
+    async def _start(self, reader: TextReader, index: StoreIndex, hosts: Hosts, unscanned: set[str] | None) -> Walk:
+        texts = await self._memory.list_texts()
+        site = Site(self._live.config.files.root.name, hosts.own | hosts.others, unscanned, texts)
+        return await asyncio.to_thread(Walk, self._store, reader, index, site)
+
+    async def _follow_text_roots(self, walk: Walk, keep: KeepPatterns | None) -> None:
+        """The texts that `keep` matches are roots, and so are those that another head calls so."""
+        graph = walk.graph
+
+        def list_texts() -> dict[str, FileReferrer]:
+            found = {
+                text.path: FileReferrer("", TEXT_FILE, text.head, escape_non_utf8(text.path), "")
+                for text in known
+                if text.head and text.is_root
+            }
+            for path, pattern in find_kept(graph.index, keep).items() if keep else ():
+                found |= dict.fromkeys(walk.list_texts(path), FileReferrer("", KEEP, "", pattern, "[files] keep"))
+            return dict(sorted(found.items()))
+
+        known = await self._memory.list_texts()
+        referrers = await asyncio.to_thread(list_texts)
+        new = await walk.read(dict.fromkeys(referrers, False), is_required=False)
+        graph.roots |= {text: referrer for path, referrer in referrers.items() for text in graph.texts.get(path, ())}
+        await walk.follow(new, is_required=False)
+
+    def _find_origin(self, graph: Graph, path: str) -> object:
+        mark = graph.marks.paths.get(path)
+        root = mark.chain[0].source if mark else None
+        return root.scan if root and not root.path else self._live.config.files.keep
+
+
+def list_unread(walk: Walk) -> list[UnreadText]:
+    """Return the texts that a walk could not read, also on other heads."""
+    found = [UnreadText(escape_non_utf8(path), problem.value) for path, problem in sorted(walk.unread.items())]
+    stale = (text for texts in walk.graph.texts.values() for text in texts if text.head and text.is_stale)
+    return [*found, *(UnreadText(escape_non_utf8(text.path), Unread.UNREADABLE.value, text.head) for text in stale)]
+
+
+def _make_index(scan: ScanResult, links: Links, roots: Mapping[Source, FileReferrer], absent: list[str]) -> StoreIndex:
+    """A file that a field names counts also where this head lacks it: a text may name it too."""
+    words = {path_of(word) for root in roots for line in root.scan.lines for word in line}
+    index = StoreIndex(chain(scan.unreferenced, filter(words.__contains__, scan.referenced)), links)
+    named = (normalize_path(referrer.filename) for referrer in roots.values() if referrer.filename)
+    for path in chain(absent, named):
+        if path.strip(".") and not path.startswith("/"):
+            for place in index.follow_links(path):
+                index.add(place)
+    return index
+
+
+def _list_named_by_texts(graph: Graph, absent: Container[str]) -> tuple[set[str], set[str]]:
+    """Return the names of the files and directories that texts name for certain, and of those that they may name."""
+    named, guessed = set[str](), set[str]()
+    for path, mark in graph.marks.paths.items():
+        name = path if is_text(path) else quote(path, errors="surrogateescape")
+        if mark.source.path and path in graph.index.subdirectories:
+            (guessed if mark.cause else named).add(name + DIRECTORY_SUFFIX)
+        elif mark.source.path and (path in absent or graph.index.files_named(path)):
+            (guessed if mark.cause else named).add(name)
+    return named, guessed
+
+
+def _exists(index: StoreIndex, name: str) -> bool:
+    paths = {name.removesuffix(DIRECTORY_SUFFIX), unquote(name, errors="surrogateescape")}
+    return any(index.files_named(path) or any(map(index.files.get, index.walk(path))) for path in paths)
+
+
+def _list_own_texts(graph: Graph, shared: Iterable[Source]) -> list[KnownText]:
+    """`shared` are the roots that all heads have. Another head cannot know what else leads to a text."""
+    own_roots = [root for root, referrer in graph.roots.items() if referrer.kind != TEXT_FILE]
+    reached = graph.mark(own_roots).texts if graph.texts else {}
+    private = reached.keys() - graph.mark(shared).texts.keys() if reached else ()
+    return [
+        KnownText(path, text.scan, "", tuple(graph.index.aliases_of(path)[1:]), text in private, text.is_stale)
+        for path, texts in sorted(graph.texts.items())
+        for text in texts
+        if not text.head
+    ]

@@ -1,0 +1,101 @@
+"""Asks the other heads for their text files. Each head has its own store, and a text on one may name a file on all."""
+
+from __future__ import annotations
+
+import asyncio
+import socket
+from collections.abc import Callable, Container, Mapping
+from typing import NamedTuple
+from urllib.parse import urlsplit
+
+import msgspec
+
+from agent.base.errors import AgentError
+from agent.files.references.matcher import shorten_host
+from agent.files.references.text_memory import TextsAnswer
+from agent.files.wire import UnaskedHead
+from agent.heads.peer_status import PeerStatus
+from agent.peers.messages import MAX_LIST_RESPONSE_BYTES, PeerClient
+from agent.tls.cluster_members import ClusterMembers, Head
+
+TEXTS_PATH = "/head/files/texts"
+_TIMEOUT, _SEARCH_TIMEOUT = 10.0, 25.0
+"""Seconds for an answer, and for one after a new search. The lock of a removal lasts a minute."""
+_RELEASES_WITHOUT_TEXTS = ("0.1.", "0.2.", "0.3.", "0.4.")
+
+
+class Hosts(NamedTuple):
+    """The addresses and the short names of this head, and of the others."""
+
+    own: set[str]
+    others: set[str]
+
+
+class OtherHeads:
+    """The other heads that have a store."""
+
+    def __init__(self, peers: PeerClient, members: Callable[[], ClusterMembers], status: PeerStatus) -> None:
+        self._peers = peers
+        self._members = members
+        self._status = status
+        self._failed = set[str]()
+        """The heads that ran, and did not answer the last question."""
+
+    @property
+    def heads(self) -> dict[str, Head]:
+        """By uid. Raises Unavailable."""
+        members = self._members()
+        return {uid: one for uid, one in members.heads.items() if uid != members.self_uid and not one.witness}
+
+    def list_hosts(self) -> Hosts:
+        """Return the names by which a URL can lead to a head. Raises Unavailable."""
+        members = self._members()
+        hosts = Hosts({shorten_host(socket.gethostname())}, set())
+        for uid, head in members.heads.items():
+            names = filter(None, (urlsplit(head.url or "").hostname, head.host_name, *head.addresses))
+            (hosts.own if uid == members.self_uid else hosts.others).update(map(shorten_host, names))
+        return hosts
+
+    async def ask(self, digests: Mapping[str, str], *, fresh: bool) -> dict[str, TextsAnswer]:
+        """Return the answers of the heads that can give one. With `fresh`, each searches its store first."""
+        heads = self.heads
+        uids = [uid for uid in heads if heads[uid].url and _tells_texts(heads[uid]) and not self._status.is_gone(uid)]
+        answers = await asyncio.gather(*(self._ask_one(uid, digests.get(uid, ""), fresh=fresh) for uid in uids))
+        found = {uid: answer for uid, answer in zip(uids, answers, strict=True) if answer is not None}
+        self._failed = set(uids) - found.keys()
+        return found
+
+    def list_unasked(self, answered: Container[str]) -> list[UnaskedHead]:
+        """Return the heads whose texts are not known, or that run and did not answer."""
+        return [
+            UnaskedHead(uid, self._explain(uid, head, has_answered=uid in answered))
+            for uid, head in self.heads.items()
+            if uid not in answered or uid in self._failed
+        ]
+
+    def _explain(self, uid: str, head: Head, *, has_answered: bool) -> str:
+        if not _tells_texts(head):
+            return "its agent is older than 0.5.0"
+        if has_answered:
+            return "it does not answer, so its last answer counts"
+        return "it is down" if self._status.is_gone(uid) else "it does not answer"
+
+    async def _ask_one(self, uid: str, digest: str, *, fresh: bool) -> TextsAnswer | None:
+        path = f"{TEXTS_PATH}?known={digest}&fresh={int(fresh)}"
+        timeout = _SEARCH_TIMEOUT if fresh else _TIMEOUT
+        try:
+            response = await self._peers.request(uid, "GET", path, timeout=timeout, largest=MAX_LIST_RESPONSE_BYTES)
+            return await asyncio.to_thread(_check_answer, response.data) if response.status == 200 else None
+        except (AgentError, msgspec.ValidationError):
+            return None
+
+
+def _check_answer(data: object) -> TextsAnswer:
+    answer = msgspec.convert(data, TextsAnswer)
+    if answer.table is not None:
+        answer.table.unpack()
+    return answer
+
+
+def _tells_texts(head: Head) -> bool:
+    return head.version is not None and not head.version.startswith(_RELEASES_WITHOUT_TEXTS)

@@ -1,0 +1,127 @@
+"""Reads a line as any program might: with its escapes undone, and `*` for each part that is computed. Pure.
+
+The language of a text is not known, so all readings count.
+"""
+
+from __future__ import annotations
+
+import binascii
+import html
+import quopri
+import re
+import sys
+import unicodedata
+import zlib
+from collections.abc import Callable
+from contextlib import suppress
+from urllib.parse import unquote
+
+from agent.files.disk.text_encodings import HEAD_SIZE, decode_text, detect_encoding
+
+_MAX_READINGS = 12
+"""Of one line. Encodings can be nested, such as a URL in JSON."""
+_MAX_NESTING = 5
+_MAX_COMPRESSION = 20
+_PRINTABLE = re.compile(r"[\t-\r -~]{9}")
+_BACKSLASH = re.compile(rb"\\(?:x([0-9a-fA-F]{2})|0?([0-3][0-7]{2})|u\{?([0-9a-fA-F]{4})\}?|U([0-9a-fA-F]{8})|(.))")
+_HAS_ESCAPE = re.compile(r"[%\\]|&#?\w+;|=[0-9A-F]{2}|\w\+\w")
+_VALUE = re.compile(
+    r"(?:%2[0-9A-Ca-c]|%3[A-Fa-f]|\\(?:x20|u0020|040| )|[\udc80-\udcff][@-~]?|\ufffd)+"
+    r"""|(?<=[^\W_][-_])(?=["'])|\$(?=["'$])"""
+    r"|\$(?:\w+|[@*#?])|([%@!])(?![0-9A-Fa-f]{2}%)\w{1,80}\1|__[A-Z_]{1,80}__"
+    r"|(?<=.)%(?:\(\w+\))?[-\d.]{0,5}[sdiuvx]|%[%~]?\d(?![0-9A-Fa-f])|\?(?!\w+=)"
+)
+"""An escaped separator, an unknown byte, the open end of a string, a variable, a field of a format, or a wildcard."""
+_METHOD = re.compile(r"""(?<=["'])\.(?=\w+\()""")
+_GROUP = re.compile(r"[$#%@]?(\{[^{}]*+\}|\([^()]*+\)|\[[^\[\]]*+\]|<[^<>]*+>|`[^`]*+`)")
+_ELEMENT = re.compile(r"</?[\w:-]+(?: [^<>]*+)?>")
+_OPERATOR = r"(?: ?[+~&] ?| \.\.? |\.\.(?=\w)| \|\| )"
+_CONCATENATION = re.compile(
+    rf"""["']{_OPERATOR}(?:[^"']{{1,80}}?{_OPERATOR})?["']|["'](?: |\.\*\.)["']"""
+    rf"""|(?<=[\w./-])["']{_OPERATOR}[\w*]+|(?<![\w*])[\w*]++{_OPERATOR}["'](?=[\w./-])"""
+)
+_QUOTED_PATH = re.compile(r"""(?<=["'])[^"'\s/]*+/[^"']*+(?=["'])""")
+_QUOTES = re.compile(r"""["'^\\\u200b-\u200d\u2018-\u201f\ufeff]""")
+_WORD_CHARACTER = re.compile(r"[\w.+~%*/-]")
+_STARS = re.compile(r"\*{2,}")
+
+
+def unquote_shape(text: str) -> str:
+    """Return a text without quotes, and composed. A byte that is not UTF-8 counts as Latin-1."""
+    if not text.isascii():
+        text = re.sub(r"[\udc80-\udcff]", lambda byte: chr(ord(byte[0]) - 0xDC00), text)
+        text = unicodedata.normalize("NFKC", text)
+    return _STARS.sub("*", _QUOTES.sub("", text))
+
+
+def fold(text: str) -> str:
+    """Return the form in which words and paths are compared loosely."""
+    return unquote_shape(text).casefold()
+
+
+def decode_base64(block: str) -> str:
+    """Return the text in a block, or nothing. cloud-init and Ignition may have compressed it."""
+    digits = "".join(block.split())
+    content = binascii.a2b_base64(digits + "A" * (-len(digits) % 4))
+    with suppress(zlib.error):
+        content = zlib.decompressobj(wbits=31).decompress(content, len(block) * _MAX_COMPRESSION)
+    encoding = detect_encoding(content[:HEAD_SIZE])
+    text = decode_text(content, encoding) if encoding else ""
+    return text if _PRINTABLE.match(text) else ""
+
+
+def undo_escapes(line: str) -> list[str]:
+    """Return the line, and its readings with one or more encodings undone."""
+    readings = [line]
+    for reading in readings:  # The list grows in this loop.
+        if len(readings) < _MAX_READINGS and _HAS_ESCAPE.search(reading):
+            readings += [one for one in dict.fromkeys(undo(reading) for undo in _DECODERS) if one not in readings]
+    return readings
+
+
+def _undo_backslash(match: re.Match[bytes]) -> bytes:
+    if match[1] or match[2]:
+        return bytes([int(match[1], 16) if match[1] else int(match[2], 8)])
+    if match[5]:
+        return b" " if match[5] in b"nrt" else match[5]
+    code = int(match[3] or match[4], 16)
+    return chr(code).encode(errors="replace") if code <= sys.maxunicode else b"?"
+
+
+def _on_bytes(undo: Callable[[bytes], bytes]) -> Callable[[str], str]:
+    def undo_text(line: str) -> str:
+        content = re.sub("[\ud800-\udc7f\udd00-\udfff]", "?", line).encode(errors="surrogateescape")
+        return undo(content).decode(errors="surrogateescape")
+
+    return undo_text
+
+
+_DECODERS: tuple[Callable[[str], str], ...] = (
+    lambda line: unquote(line, errors="surrogateescape"),
+    _on_bytes(lambda line: _BACKSLASH.sub(_undo_backslash, line)),
+    lambda line: re.sub(r"&#?\w{1,10};", lambda entity: html.unescape(entity[0]), line),
+    lambda line: line.replace("\\", "/"),
+    lambda line: re.sub(r"(?<=\w)\+(?=\w)", " ", line),
+    _on_bytes(lambda line: re.sub(rb"(?:=[0-9A-F]{2})+", lambda run: quopri.decodestring(run[0]), line)),
+)
+
+
+def mark_computed_parts(line: str) -> set[str]:
+    """Return a line with `*` for all that a program may replace. What stands in brackets is also a line of its own."""
+    shapes = set[str]()
+
+    def take_out(group: re.Match[str]) -> str:
+        shapes.add(group[1][1:-1].replace(":-", " "))  # `${name:-default}`
+        is_call = group[0][0] == "(" and not _WORD_CHARACTER.match(group.string, group.end())
+        return "" if is_call else "*"
+
+    if "</" in line:
+        line = _ELEMENT.sub(lambda tag: f" {tag[0][1:-1]} ", line)
+    line = _VALUE.sub("*", _METHOD.sub(" ", line))
+    for _ in range(_MAX_NESTING):
+        line = _GROUP.sub(take_out, line)
+    shapes.add(line)
+    for shape in [one for one in shapes if '"' in one or "'" in one]:
+        shapes.add(_CONCATENATION.sub("*", shape))
+        shapes.add(_QUOTED_PATH.sub(lambda path: path[0].replace(" ", "*"), shape))
+    return shapes

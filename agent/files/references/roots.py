@@ -1,0 +1,58 @@
+"""Where the graph begins: the fields of the objects, and what `[files] keep` matches. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+
+from agent.base.advice import Text
+from agent.files.objects.filename_fields import is_free_text
+from agent.files.objects.links import StoredObject, iter_links, targets_of
+from agent.files.references.graph import Source
+from agent.files.references.guesses import PACKAGES
+from agent.files.references.keep_patterns import KeepPatterns
+from agent.files.references.scanner import scan_field, scan_names
+from agent.files.references.store_index import StoreIndex
+from agent.files.wire import FileReferrer
+from agent.records.file_references import iter_texts
+from agent.records.record import Kind
+
+KEEP = "keep"
+"""`kind` of a root that is a pattern of `[files] keep`."""
+
+
+def scan_objects(objects: Iterable[StoredObject]) -> Iterator[tuple[StoredObject, Source, FileReferrer]]:
+    """Yield each field of these objects as a root. A field `filename` has its value in the referrer."""
+    for one in objects:
+        for field, text, is_file in iter_texts(one.body):
+            scan = scan_field(text, is_file=is_file, is_free_text=is_free_text(field))
+            yield one, Source(scan), FileReferrer(text if is_file else "", one.kind, one.uid, one.name, field)
+
+
+def scan_released(reasons: Mapping[str, Text]) -> dict[Source, Text]:
+    """Return a root for the names that count for each reason."""
+    by_reason: dict[str, list[str]] = {}
+    for name, reason in reasons.items():
+        by_reason.setdefault(str(reason), []).append(name)
+    return {Source(scan_names(names)): reasons[names[0]] for names in by_reason.values()}
+
+
+def select_booted(objects: Sequence[StoredObject]) -> list[StoredObject]:
+    """Return the boot configurations, and the images and repositories that they name."""
+    targets = {link.target for link in iter_links(objects)}
+    return [one for one in objects if one.kind == Kind.BOOTCONFIG or not targets.isdisjoint(targets_of(one))]
+
+
+def find_kept(index: StoreIndex, keep: KeepPatterns) -> dict[str, str]:
+    """Return the directories that `keep` matches, and the files outside of them that may be texts, with the pattern."""
+    kept = {}
+    pending = [""]
+    while pending:
+        directory = pending.pop()
+        if directory and (pattern := keep.match(index.aliases_of(directory))):
+            kept[directory] = pattern
+            continue
+        pending += index.subdirectories[directory]
+        for path in index.files.get(directory, ()):
+            if not path.endswith(PACKAGES) and (pattern := keep.match(index.aliases_of(path))):
+                kept[path] = pattern
+    return kept

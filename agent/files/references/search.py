@@ -1,0 +1,73 @@
+"""The result of one search: the graph, and what the rules of a removal ask it. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from itertools import chain
+
+from agent.base.advice import Text
+from agent.files.file_store import ScanResult
+from agent.files.objects.filename_fields import is_free_text
+from agent.files.objects.links import StoredObject
+from agent.files.paths import escape_non_utf8
+from agent.files.references.graph import Graph, Mark, Marks, Source
+from agent.files.wire import UnaskedHead, UnreadText
+
+_NAMED_BY_FORMER_TEXT = "a text file names it that was referenced a short time ago"
+
+
+@dataclass(frozen=True)
+class ReferenceSearch:
+    """The references to the files of the store at one moment."""
+
+    graph: Graph
+    scan: ScanResult
+    objects: Sequence[StoredObject]
+    fields: Mapping[int, Sequence[Source]]
+    """The roots of each object, by its `id`."""
+    indexed: Container[str]
+    """The names in the index of the records. A file with such a path stays, whatever the graph says."""
+    overruled: Container[str]
+    unread: Sequence[UnreadText] = ()
+    unasked: Sequence[UnaskedHead] = ()
+
+    def list_files(self) -> Iterator[str]:
+        """Yield all files of the store."""
+        return chain(self.scan.referenced, self.scan.unreferenced)
+
+    def is_referenced(self, filename: str) -> bool:
+        """Return whether a root leads to a file. For one that was overruled, only definite edges count."""
+        mark = self.graph.marks.find(filename)
+        if mark is None:
+            return filename in self.indexed
+        return mark.cause is None or escape_non_utf8(filename) not in self.overruled
+
+    def find_guesses(self, filenames: Iterable[str]) -> dict[str, Mark]:
+        """Return those files of the store that only guesses keep, each with the last of these."""
+        marks = ((name, self.graph.marks.find(name)) for name in filenames)
+        causes = {name: mark.cause for name, mark in marks if mark and mark.cause}
+        return {name: cause for name, cause in causes.items() if name in self.graph.index.files_named(name)}
+
+    def explain_released(self, filename: str, *, is_overruled: bool = False) -> Text | None:
+        """Return why a former reference to a file still counts, or None."""
+        mark = self.graph.former_marks.find(filename)
+        if mark is None or (mark.cause and (is_overruled or escape_non_utf8(filename) in self.overruled)):
+            return None
+        return self.graph.former_roots.get(mark.source, _NAMED_BY_FORMER_TEXT)
+
+    def divide(self) -> tuple[list[str], dict[Mark, list[str]]]:
+        """Return the files to which nothing leads, and those that only guesses keep, by the last of these."""
+        unreferenced: list[str] = []
+        guessed: dict[Mark, list[str]] = {}
+        for mark, files in self.graph.marks.group_files():
+            if mark is None:
+                unreferenced += [filename for filename in files if filename not in self.indexed]
+            elif cause := mark.cause:
+                guessed.setdefault(cause, []).extend(files)
+        return unreferenced, guessed
+
+    def mark(self, objects: Iterable[StoredObject], *, with_free_text: bool = True) -> Marks:
+        """Mark from some of the objects alone."""
+        roots = (root for one in objects for root in self.fields.get(id(one), ()))
+        return self.graph.mark(one for one in roots if with_free_text or not is_free_text(self.graph.roots[one].field))

@@ -1,0 +1,272 @@
+"""Finds out which files of the store are needed. If one source of objects fails, nothing is known."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Collection, Container, Iterable, Sequence, Set
+from contextlib import suppress
+from math import inf
+
+from agent.base.advice import Text
+from agent.base.disks import Disks
+from agent.base.environment import Clock
+from agent.base.errors import Unavailable
+from agent.base.persistent_state import PersistentState
+from agent.config import LiveConfig
+from agent.files.file_entries import FileStat
+from agent.files.file_store import REFERENCES_UNKNOWN, FileStore, ObjectSource, ScanResult
+from agent.files.objects.filename_fields import iter_filename_fields
+from agent.files.objects.links import NOUNS, Link, StoredObject, find_broken_links
+from agent.files.paths import Links, add_aliases, escape_non_utf8, possible_paths, resolve_links
+from agent.files.references.graph_builder import GraphBuilder, Inputs
+from agent.files.references.keep_patterns import KeepPatterns, compile_keep
+from agent.files.references.other_heads import Hosts, OtherHeads
+from agent.files.references.search import ReferenceSearch
+from agent.files.references.store_index import signed_file
+from agent.files.references.text_memory import TextMemory, TextsAnswer
+from agent.files.references.walk import Walk
+from agent.files.typed_names import store_paths
+from agent.files.unused_rules import effective_min_age
+from agent.files.wire import FileReferrer
+
+_MAX_ROUNDS = 3
+"""Of questions to the other heads. A text on one head can name a text on another, which that head then reads."""
+
+
+class References:
+    """The references of all sources. Every method raises Unavailable if one source cannot be read completely.
+
+    `unknown_reason` returns why the sources cannot know all references, or None.
+    """
+
+    def __init__(
+        self,
+        disks: Disks,
+        sources: Sequence[ObjectSource],
+        unknown_reason: Callable[[], Text | None],
+        store: FileStore,
+        text_state: PersistentState,
+        live: LiveConfig,
+        clock: Clock,
+        other_heads: OtherHeads | None = None,
+    ) -> None:
+        self._disks = disks
+        self._sources = sources
+        self._unknown_reason = unknown_reason
+        self._store = store
+        self._live = live
+        self._clock = clock
+        self._other_heads = other_heads
+        self._memory = TextMemory(text_state, live)
+        self._builder = GraphBuilder(store, self._memory, live, clock)
+        self._lock = asyncio.Lock()
+        """For each change of the memory."""
+        self._links: dict[tuple[str, str], float] = {}
+        """Each link and its target, with the monotonic time at which the link was found changed, or else infinity."""
+
+    @property
+    def min_age(self) -> float:
+        """The seconds from the last change of a file, and from the last reference to it, until it is unused."""
+        return effective_min_age(self._live.config.files.min_age, has_reliable_leases=self._store.has_reliable_leases)
+
+    async def search(self, filenames: Collection[str] = (), *, ask: bool = False) -> ReferenceSearch:
+        """Scan the store, and build the graph. `filenames` count as files of the store, though they may not exist.
+
+        With `ask`, the other heads search their stores first. Otherwise their last answers count.
+        """
+        if not ask:
+            return await self._search(filenames)
+        if self._other_heads is None or not self._other_heads.heads:
+            await self.ask_other_heads()  # This forgets those that have left.
+            return await self._search(filenames)
+        rounds = 0
+        while True:
+            told = await self._memory.answer()
+            await self.ask_other_heads(fresh=True)
+            search = await self._search(filenames)
+            rounds += 1
+            if rounds == _MAX_ROUNDS or (await self._memory.answer()).digest == told.digest:
+                return search
+
+    async def ask_other_heads(self, *, fresh: bool = False) -> bool:
+        """Get the text files of the other heads, and store them. Returns whether any has changed."""
+        if self._other_heads is None:
+            return False
+        answers = await self._other_heads.ask((await self._memory.load()).digests, fresh=fresh)
+        async with self._lock:
+            return await self._memory.save_answers(answers, self._other_heads.heads)
+
+    async def tell_texts(self, known: str, *, fresh: bool) -> TextsAnswer:
+        """Return this head's text files for another head, which has those with the digest `known`."""
+        if fresh:
+            await self.ask_other_heads()
+        if fresh or (await self._memory.load()).table is None:
+            await self._search(())
+        answer = await self._memory.answer()
+        return TextsAnswer(known) if answer.digest == known else answer
+
+    async def walk_booted(self) -> tuple[Walk, Sequence[StoredObject]]:
+        """Follow what the boot configurations name literally, without a scan. Also returns all objects."""
+        objects = await self.objects(cached=True)
+        return await self._builder.walk_booted(objects, await self._links_by_target(), self.list_hosts()), objects
+
+    async def filter_referenced(self, filenames: Collection[str]) -> set[str]:
+        """Return the files to which a root leads now. The result does not depend on a clock."""
+        if not filenames:
+            return set()
+        search = await self.search(filenames)
+        return await asyncio.to_thread(lambda: set(filter(search.is_referenced, filenames)))
+
+    async def explain_needed(self, filenames: Collection[str]) -> dict[str, Text]:
+        """Return the files to which a root leads now, or led a short time ago, each with the reason."""
+        if not filenames:
+            return {}
+        search = await self.search(filenames)
+
+        def explain(filename: str) -> Text | None:
+            return "an object refers to it" if search.is_referenced(filename) else search.explain_released(filename)
+
+        return await asyncio.to_thread(lambda: {name: reason for name in filenames if (reason := explain(name))})
+
+    async def note_removal(self, filenames: Collection[str], overruled: Set[str]) -> None:
+        """Call this before files move to the trash. No guess will bring back those that are `overruled`."""
+        async with self._lock:
+            before = (await self._memory.load()).overruled
+            in_trash = {escape_non_utf8(file.filename) for file in await self._store.list_trash()} if before else set()
+            await self._memory.save_overruled((before & in_trash).difference(filenames) | overruled)
+
+    async def match_keep(self, filenames: Collection[str]) -> dict[str, str]:
+        """Return the files that `files.keep` protects, also through a link, each with the pattern."""
+        if (patterns := await self._keep_patterns(self._live.config.files.keep)) is None:
+            return {}
+        links = await self._links_by_target()
+        return await asyncio.to_thread(
+            lambda: {name: pattern for name in filenames if (pattern := patterns.match(_paths_of(name, links)))}
+        )
+
+    async def unmatched_keep(self, keep: tuple[str, ...], scan: ScanResult) -> list[str]:
+        """Return the parts of `files.keep` that match no file, no link, and no directory that was skipped."""
+        if (patterns := await self._keep_patterns(keep)) is None:
+            return []
+        links = await self._links_by_target()
+        groups = (scan.unreferenced, scan.referenced, scan.symlinks, [one.filename for one in scan.skipped])
+        paths = (path for names in groups for name in names for path in _paths_of(name, links))
+        return await asyncio.to_thread(patterns.unmatched, paths)
+
+    async def uses(self, filename: str = "") -> list[FileReferrer]:
+        """Return the roots that lead to this file, or without `filename` all that name a file.
+
+        If the text files cannot be read, the fields are still an answer: they show what needs those files.
+        """
+        objects = await self.objects()
+        paths = possible_paths(filename)[::-1] if filename else []
+        failure = None
+        try:
+            graph = (await self.search(paths[:1] if not filename.startswith("/") else ())).graph
+        except Unavailable as err:
+            failure = err
+            graph = await self._builder.match_fields(objects, paths, await self._links_by_target())
+
+        def find() -> list[FileReferrer]:
+            if not filename:
+                return [*iter_filename_fields(objects, self._live.config.files.root), *graph.list_named_by_texts()]
+            places = [place for path in reversed(paths) for place in (path, *graph.index.follow_links(path))]
+            places.sort(key=graph.index.has, reverse=True)
+            return graph.list_referrers([alias for place in places for alias in _paths_of(place, graph.index.links)])
+
+        uses = await asyncio.to_thread(find)
+        if failure is not None and not uses:
+            raise failure
+        return uses
+
+    async def stat_targets(self, filenames: Iterable[str]) -> dict[str, FileStat]:
+        """Return the status of the files that these fields `filename` lead to, also through the last scan's links."""
+        targets, root = await self._store.symlink_targets(), f"{self._live.config.files.root}/"
+        paths = await asyncio.to_thread(
+            lambda: {name: resolve_links(name.removeprefix(root), targets) for name in filenames}
+        )
+        found = {one.filename: one for one in await self._store.stat_files(list(paths.values()))} if paths else {}
+        return {name: found[path] for name, path in paths.items() if path in found}
+
+    async def recently_released(self) -> dict[str, Text]:
+        """Return names that were referenced a short time before the last search, each with the reason why it counts."""
+        return await self._builder.list_released() | await self._released_by_sources()
+
+    async def find_untraced(self, released: Container[str]) -> list[Link]:
+        """Return the fields that name a missing object whose files no source remembers.
+
+        A URL does not count, because it may be that of another cluster.
+        """
+        links = await asyncio.to_thread(find_broken_links, await self.objects(cached=True))
+        return [link for link in links if link.field in NOUNS and link.path not in released]
+
+    async def objects(self, *, cached: bool = False) -> list[StoredObject]:
+        """Return the objects of all sources. With `cached`, those of the platform are from its last answer."""
+        self._check_known()
+        return [record for source in self._sources for record in await source.list_objects(cached=cached)]
+
+    def list_hosts(self) -> Hosts:
+        """Return the names of the heads. Without them, only fewer URLs are definite."""
+        with suppress(Unavailable):
+            if self._other_heads is not None:
+                return self._other_heads.list_hosts()
+        return Hosts(set(), set())
+
+    async def _search(self, filenames: Collection[str]) -> ReferenceSearch:
+        self._check_known()
+        found = await asyncio.gather(*(source.list_references() for source in self._sources))
+        sets = [names for names in found if names]
+        indexed = sets[0] if len(sets) == 1 else await asyncio.to_thread(set[str]().union, *sets)
+        scan = await self._store.scan(indexed)
+        inputs = Inputs(
+            scan,
+            filenames,
+            await self._links_by_target(),
+            await self._released_by_sources(),
+            await self.objects(cached=True),
+            await self._keep_patterns(self._live.config.files.keep),
+            self.list_hosts(),
+            self.min_age,
+        )
+        async with self._lock:
+            built = await self._builder.build(inputs)
+            state = await self._memory.load()
+        unasked = self._other_heads.list_unasked(state.digests) if self._other_heads else []
+        return ReferenceSearch(
+            built.graph, scan, inputs.objects, built.fields, indexed, state.overruled, built.unread, unasked
+        )
+
+    async def _keep_patterns(self, keep: tuple[str, ...]) -> KeepPatterns | None:
+        if not keep:
+            return None
+        root = self._live.config.files.root
+        return await self._disks.store.attempt(
+            f"use the file store {root}", lambda: compile_keep(keep, store_paths(root))
+        )
+
+    async def _released_by_sources(self) -> dict[str, Text]:
+        self._check_known()
+        released: dict[str, Text] = {}
+        for source in self._sources:
+            released |= await source.list_released()
+        return released
+
+    def _check_known(self) -> None:
+        if reason := self._unknown_reason():
+            raise Unavailable(reason, code=REFERENCES_UNKNOWN)
+
+    async def _links_by_target(self) -> dict[str, list[str]]:
+        """Return the links. A former target counts for `files.min_age`, because nodes may still boot from it."""
+        present = dict.fromkeys((await self._store.symlink_targets()).items(), inf)
+        now, min_age = self._clock.monotonic(), self.min_age
+        former = {pair: min(since, now) for pair, since in self._links.items()}
+        self._links = {pair: since for pair, since in former.items() if now - since < min_age} | present
+        links: dict[str, list[str]] = {}
+        for link, target in self._links:
+            links.setdefault(target, []).append(link)
+        return links
+
+
+def _paths_of(filename: str, links: Links) -> list[str]:
+    """Return a file's path, that of the file whose checksum it is, and the paths through links."""
+    return add_aliases(list(dict.fromkeys((filename, signed_file(filename)))), links)

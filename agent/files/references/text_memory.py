@@ -1,0 +1,201 @@
+"""What a head remembers of text files from one search to the next, also across a restart."""
+
+from __future__ import annotations
+
+import asyncio
+import hashlib
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence, Set
+from typing import NamedTuple
+
+import msgspec
+from msgspec import Struct
+from msgspec.structs import replace
+
+from agent.base.errors import Unavailable
+from agent.base.persistent_state import PersistentState
+from agent.config import LiveConfig
+from agent.files.paths import escape_non_utf8, unescape_non_utf8
+from agent.files.references.remembered_names import RememberedNames, release_names
+from agent.files.references.scanner import Line, Scan
+
+STATE_FILE = "text-files.json"
+"""The file in the state directory that has the `TextFileState`."""
+
+
+class KnownText(NamedTuple):
+    """A text file of this head, or of the head with the uid `head`."""
+
+    path: str
+    scan: Scan
+    head: str = ""
+    aliases: tuple[str, ...] = ()
+    """Its paths through links, which another head may not have."""
+    is_root: bool = False
+    """What leads to it is known only on its head, such as `[files] keep`."""
+    is_stale: bool = False
+
+
+class _StoredText(Struct, frozen=True, omit_defaults=True):
+    paths: tuple[str, ...]
+    scan: int
+    head: str = ""
+    is_root: bool = False
+    is_stale: bool = False
+
+
+class _StoredScan(Struct, frozen=True, array_like=True):
+    lines: tuple[int, ...]
+    numbers: tuple[int, ...]
+    images: tuple[str, ...]
+
+
+class TextTable(Struct, frozen=True):
+    """Texts as a head stores and sends them. Each different line and each different text stands once."""
+
+    lines: tuple[Line, ...] = ()
+    scans: tuple[_StoredScan, ...] = ()
+    texts: tuple[_StoredText, ...] = ()
+
+    @classmethod
+    def of(cls, texts: Iterable[KnownText]) -> TextTable:
+        """Return the table of some texts."""
+        lines: dict[Line, int] = {}
+        by_identity: dict[int, int] = {}
+        scans: dict[_StoredScan, int] = {}
+        stored = []
+        for text in texts:
+            for line in text.scan.lines:
+                if id(line) not in by_identity:
+                    by_identity[id(line)] = lines.setdefault(line, len(lines))
+            positions = tuple(by_identity[id(line)] for line in text.scan.lines)
+            scan = _StoredScan(positions, text.scan.numbers, tuple(sorted(text.scan.images)))
+            paths = tuple(map(escape_non_utf8, (text.path, *text.aliases)))
+            stored.append(
+                _StoredText(paths, scans.setdefault(scan, len(scans)), text.head, text.is_root, text.is_stale)
+            )
+        return cls(tuple(lines), tuple(scans), tuple(stored))
+
+    def unpack(self) -> list[KnownText]:
+        """Return the texts. Raises Unavailable if the table is damaged."""
+        try:
+            if not all(word.text for line in self.lines for word in line):
+                raise ValueError("a word is empty")
+            scans = [self._unpack_scan(scan) for scan in self.scans]
+            texts = []
+            for text in self.texts:
+                path, *aliases = map(unescape_non_utf8, text.paths)
+                texts.append(KnownText(path, scans[text.scan], text.head, tuple(aliases), text.is_root, text.is_stale))
+        except (IndexError, ValueError) as err:
+            raise Unavailable(f"the list of text files is damaged: {err}") from err
+        return texts
+
+    def _unpack_scan(self, scan: _StoredScan) -> Scan:
+        lines = tuple(self.lines[position] for position, _ in zip(scan.lines, scan.numbers, strict=True))
+        return Scan(lines, scan.numbers, frozenset(scan.images))
+
+
+class TextsAnswer(Struct, frozen=True):
+    """The texts of a head. `table` is null if the head that asks has them already."""
+
+    digest: str
+    table: TextTable | None = None
+
+
+class TextFileState(Struct, frozen=True):
+    """Names are in the form of `agent.records.file_references`."""
+
+    names: frozenset[str] = frozenset()
+    """What texts named for certain at the last search. Until 0.4.0: all their words."""
+    released: dict[str, float] = {}
+    """Those that have gone since (`release_names`)."""
+    guessed: frozenset[str] = frozenset()
+    """What texts only may have named at the last search."""
+    overruled: frozenset[str] = frozenset()
+    """The files that were removed in spite of a guess."""
+    table: TextTable | None = None
+    """None before the first search."""
+    digests: dict[str, str] = {}
+    """Of the last answer of each other head, by uid."""
+
+
+class TextMemory:
+    """Methods raise Unavailable if the state file cannot be used. One caller at a time may change it."""
+
+    def __init__(self, state_file: PersistentState, live: LiveConfig) -> None:
+        self._file = RememberedNames(TextFileState, state_file, STATE_FILE, live)
+        self._texts: list[KnownText] | None = None
+        self._answer: TextsAnswer | None = None
+
+    async def load(self) -> TextFileState:
+        """Return the state."""
+        return await self._file.load()
+
+    async def list_texts(self) -> Sequence[KnownText]:
+        """Return the texts of all heads."""
+        if self._texts is None:
+            texts = await asyncio.to_thread(((await self.load()).table or TextTable()).unpack)
+            self._texts = texts if self._texts is None else self._texts
+        return self._texts
+
+    async def answer(self) -> TextsAnswer:
+        """Return this head's texts at the last search."""
+        texts = await self.list_texts()
+        if (answer := self._answer) is None:
+            answer = await asyncio.to_thread(_make_answer, [text for text in texts if not text.head])
+            self._answer = answer if texts is self._texts else None
+        return answer
+
+    async def save_names(
+        self, named: Set[str], guessed: Set[str], exists: Callable[[str], bool], now: float, min_age: float
+    ) -> None:
+        """Save what the texts name. What they named before still counts for `min_age`."""
+        before = await self.load()
+
+        def update() -> TextFileState:
+            # A guess also ends because the file was removed in spite of it.
+            formerly_named = before.names.union(filter(exists, before.guessed - guessed))
+            released = release_names(before.released, formerly_named, named, now, min_age)
+            return replace(before, names=frozenset(named), guessed=frozenset(guessed), released=released)
+
+        await self._file.save(await asyncio.to_thread(update))
+
+    async def save_texts(self, own: Sequence[KnownText]) -> None:
+        """Replace this head's texts."""
+        await self._save(await self.load(), [*own, *(text for text in await self.list_texts() if text.head)])
+
+    async def save_answers(self, answers: Mapping[str, TextsAnswer], members: Collection[str]) -> bool:
+        """Save new answers, and forget the heads that are no `members`. Returns whether anything has changed."""
+        before = await self.load()
+        tables = {uid: answer.table for uid, answer in answers.items() if answer.table is not None}
+        outdated = tables.keys() | (before.digests.keys() - set(members))
+        if not outdated:
+            return False
+        old = await self.list_texts()
+        new = await asyncio.to_thread(
+            lambda: [one._replace(head=uid) for uid in tables for one in tables[uid].unpack()]
+        )
+        texts = [*(text for text in old if text.head not in outdated), *new]
+        paths = {text.path for text in texts}
+        # The next search keeps one of these only if something still refers to it.
+        lost = {text.path: KnownText(text.path, text.scan, is_stale=True) for text in old if text.path not in paths}
+        digests = {uid: digest for uid, digest in before.digests.items() if uid in members}
+        digests |= {uid: answers[uid].digest for uid in tables}
+        await self._save(replace(before, digests=digests), [*lost.values(), *texts])
+        return True
+
+    async def save_overruled(self, filenames: Iterable[str]) -> None:
+        """Replace the overruled files."""
+        await self._file.save(replace(await self.load(), overruled=frozenset(filenames)))
+
+    async def _save(self, state: TextFileState, texts: list[KnownText]) -> None:
+        if state.table is not None and await asyncio.to_thread(lambda: texts == self._texts):
+            await self._file.save(state)
+            return
+        await self._file.save(replace(state, table=await asyncio.to_thread(TextTable.of, texts)))
+        self._texts = texts
+        self._answer = None
+
+
+def _make_answer(texts: Sequence[KnownText]) -> TextsAnswer:
+    table = TextTable.of(texts)
+    return TextsAnswer(hashlib.sha256(msgspec.json.encode(table)).hexdigest(), table)

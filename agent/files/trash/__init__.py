@@ -1,0 +1,1 @@
+"""Removed files, until they expire."""

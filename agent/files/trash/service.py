@@ -1,0 +1,293 @@
+"""The trash. Removed files can be restored from it until they expire or the disk is full."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Awaitable, Callable, Collection, Iterable, Sequence
+from dataclasses import dataclass
+
+import structlog
+
+from agent.base.advice import Message, Text, ctl
+from agent.base.environment import Clock
+from agent.base.errors import Conflict, FieldError, InvalidValue, NotFound
+from agent.base.formatting import join_some
+from agent.config import LiveConfig
+from agent.files.batches import batches
+from agent.files.clock_jumps import ClockJumpDetector
+from agent.files.file_entries import FileStat, TrashedFile
+from agent.files.file_store import FileStore
+from agent.files.paths import escape_non_utf8
+from agent.files.references.service import References
+from agent.files.trash.expiry import select_expired, select_for_early_removal
+from agent.files.wire import KeptFile
+from agent.records.maintenance_lock import MaintenanceLock
+
+log = structlog.get_logger()
+
+SelectSpares = Callable[[Collection[str]], Awaitable[set[str]]]
+"""Returns those names in the trash that may repair a copy."""
+
+_SPARE = Message("it may repair a copy that is not known to be whole. Run: {}", ctl("files", "sync"))
+_LIST_TRASH = Message("To list the trash: {}", ctl("files", "trash"))
+
+Results = tuple[list[TrashedFile], list[KeptFile]]
+"""The files for which an operation succeeded, and the others, each with the reason."""
+
+
+@dataclass(slots=True)
+class FileTotals:
+    """A number of files, and their bytes."""
+
+    files: int = 0
+    bytes: int = 0
+
+    def add(self, sizes: Iterable[int]) -> None:
+        """Count more files."""
+        for size in sizes:
+            self.files += 1
+            self.bytes += size
+
+
+class TrashService:
+    """Lists, restores and empties the trash. Methods raise Unavailable if the store or any object cannot be read."""
+
+    def __init__(
+        self,
+        store: FileStore,
+        references: References,
+        lock: MaintenanceLock,
+        live: LiveConfig,
+        clock: Clock,
+        is_clock_synchronized: Callable[[], Awaitable[bool]],
+        select_spares: SelectSpares,
+    ) -> None:
+        self._store = store
+        self._references = references
+        self._maintenance_lock = lock
+        self._live = live
+        self._clock = clock
+        self._clock_jumps = ClockJumpDetector()
+        self._is_clock_synchronized = is_clock_synchronized
+        self._select_spares = select_spares
+        self.restored, self.purged = FileTotals(), FileTotals()
+        """The files that were restored and deleted since the agent started."""
+        self.content = FileTotals()
+        """The files in the trash at the last `measure`."""
+        self.disk_usage: float | None = None
+        """Percent of the store's disk in use at the last `measure`."""
+        self.expiry_blocked_reason: str | None = None
+        """Why expired files are still in the trash, or None."""
+
+    async def list_files(self) -> list[TrashedFile]:
+        """List the files in the trash, the oldest first."""
+        return await self._store.list_trash()
+
+    async def restore(self, filenames: Sequence[str], slot: str | None = None) -> Results:
+        """Restore files. Of several copies, restore the newest, or the one in `slot`.
+
+        Raises InvalidValue, NotFound, or Conflict if a file exists in the place. Then nothing has changed.
+        """
+        if not filenames:
+            raise InvalidValue(Message("no file is named. {}", _LIST_TRASH))
+        if repeated := [name for name, count in Counter(filenames).items() if count > 1]:
+            raise InvalidValue(
+                f"named more than once: {join_some(repeated)}",
+                fields=_filename_errors(repeated, "is named more than once"),
+            )
+        trash = await self._store.list_trash()
+        chosen = [file for file in trash if slot is None or slot.lstrip("0") == file.slot.lstrip("0")]
+        newest = {escape_non_utf8(file.filename): file for file in chosen}
+        if missing := [name for name in filenames if name not in newest]:
+            slots = [file.slot for file in trash if escape_non_utf8(file.filename) == missing[0]]
+            place = f"slot {slot!s:.20} of the trash" if slots else "the trash"
+            hint = f" {missing[0]} is in slot {join_some(slots)}." if slots else ""
+            raise NotFound(
+                Message("not in {}: {}.{} No file was restored. {}", place, join_some(missing), hint, _LIST_TRASH),
+                fields=_filename_errors(missing, "is not there"),
+            )
+        files = [newest[name] for name in filenames]
+        if existing := await self._store.stat_files([file.filename for file in files]):
+            names = [escape_non_utf8(file.filename) for file in existing]
+            raise Conflict(
+                f"exists in the store: {join_some(names)}. Move it away first",
+                code="exists",
+                fields=_filename_errors(names, "exists"),
+            )
+        restored, kept = await self._restore(files)
+        if restored:
+            log.info("Files restored", files=len(restored), kept=len(kept), first=escape_non_utf8(restored[0].filename))
+        return restored, kept
+
+    async def empty(self, plan: Collection[tuple[str, str]] | None = None, *, force: bool = False) -> Results:
+        """Delete all files in the trash, except those to which an object refers. `force` skips this check.
+
+        With `plan`, only the files with these names and slots are deleted.
+        """
+        if not force:
+            self._maintenance_lock.check_quorum("empty the trash")
+            await self._references.ask_other_heads(fresh=True)
+            await self._restore_all_referenced()
+        files = await self._store.list_trash()
+        if plan is not None:
+            files = [file for file in files if (escape_non_utf8(file.filename), file.slot) in plan]
+        deleted, kept = await self._delete(files, force=force)
+        if deleted:
+            log.info("Trash emptied", files=len(deleted), bytes=_total_size(deleted), kept=len(kept))
+        return deleted, kept
+
+    async def find_expired(self) -> list[TrashedFile]:
+        """Return the expired files, or none if the clock may be wrong."""
+        now = await self._store.filesystem_time()
+        expired = select_expired(await self._store.list_trash(), now, self._live.config.files.trash_ttl)
+        return expired if await self._is_clock_reliable(now) else []
+
+    async def delete_expired(self, files: Sequence[TrashedFile]) -> list[KeptFile]:
+        """Delete expired files. Returns those that were kept."""
+        deleted, kept = await self._delete(files)
+        if deleted:
+            log.info("Trash expired", files=len(deleted), bytes=_total_size(deleted), kept=len(kept))
+        return kept
+
+    async def maintain(self) -> None:
+        """Restore files to which an object refers again, and delete expired files."""
+        if not await self._store.list_trash():
+            self.expiry_blocked_reason = None
+            return
+        await self._restore_all_referenced()
+        self._maintenance_lock.check_quorum("empty the trash")
+        trash, now = await self._store.list_trash(), await self._store.filesystem_time()
+        if not await self._is_clock_reliable(now):
+            return
+        if future := [file for file in trash if file.deleted_at > now]:
+            await self._store.reset_trash_age(future)
+        watermark = self._live.config.files.trash_watermark
+        expired = select_expired(trash, now, self._live.config.files.trash_ttl)
+        if expired or (await self._store.disk_usage()).percent > watermark:
+            await self.delete_expired(expired)
+            await self._free_space([file for file in trash if file not in expired], now, watermark)
+
+    async def filter_needed(self, files: Sequence[TrashedFile]) -> dict[str, Text]:
+        """Return the names that must stay, with the reason: the store lacks them, or they may repair a copy."""
+        names = {file.filename for file in files}
+        reasons = await self._references.explain_needed(names)
+        in_store = {file.filename for file in await self._store.stat_files(sorted(reasons)) if file.is_regular}
+        needed: dict[str, Text] = dict.fromkeys(await self._select_spares(names), _SPARE)
+        return needed | {name: reason for name, reason in reasons.items() if name not in in_store}
+
+    async def measure(self) -> None:
+        """Update `content` and `disk_usage`. After a failure, `disk_usage` is None."""
+        content, usage = FileTotals(), None
+        try:
+            content.add(file.size for file in await self._store.list_trash())
+            self.content, usage = content, (await self._store.disk_usage()).percent
+        finally:
+            self.disk_usage = usage
+
+    async def restore_referenced(self, filenames: Collection[str], moved: Collection[FileStat] = ()) -> set[str]:
+        """Restore one copy of each file whose place is free. Returns the names of the restored files.
+
+        The copy is the one that was just `moved`, or else the newest.
+        """
+        restored, kept = await self._restore_one_copy(filenames, moved)
+        for file in restored:
+            log.warning("File restored: an object refers to it", filename=escape_non_utf8(file.filename))
+        for item in kept:
+            log.warning("File not restored, though an object refers to it", filename=item.filename, reason=item.reason)
+        return {file.filename for file in restored}
+
+    async def undo_removal(self, moved: Collection[FileStat]) -> set[str]:
+        """Restore files that were just moved, because the references are unknown. Returns the names of the restored."""
+        restored, kept = await self._restore_one_copy({file.filename for file in moved}, moved)
+        if moved:
+            log.warning("Removal undone: the references cannot be read", files=len(restored), left=len(kept))
+        return {file.filename for file in restored}
+
+    async def _is_clock_reliable(self, now: int) -> bool:
+        """Return whether files may expire by this clock. Sets `expiry_blocked_reason`."""
+        is_steady = self._clock_jumps.is_steady(now / 1e9, self._clock.monotonic())
+        if not await self._is_clock_synchronized():
+            self.expiry_blocked_reason = "the clock is not synchronized"
+        elif not is_steady:
+            self.expiry_blocked_reason = "the agent started, or the clock jumped, less than an hour ago"
+        else:
+            self.expiry_blocked_reason = None
+        return self.expiry_blocked_reason is None
+
+    async def _restore_all_referenced(self) -> None:
+        """Repeat until no file comes back, because a restored text file can name further files.
+
+        A former reference restores nothing: it counts again after a restart, a clock jump or a change of `min_age`.
+        """
+        filenames = {file.filename for file in await self._store.list_trash()}
+        while restored := await self.restore_referenced(await self._references.filter_referenced(filenames)):
+            filenames -= restored
+
+    async def _restore_one_copy(self, filenames: Collection[str], moved: Collection[FileStat]) -> Results:
+        if not filenames:
+            return [], []
+        existing = {file.filename for file in await self._store.stat_files(sorted(filenames))}
+        inodes = {file.filename: file.inode for file in moved}
+        newest = {
+            file.filename: file
+            for file in await self._store.list_trash()
+            if file.filename in filenames and file.inode == inodes.get(file.filename, file.inode)
+        }
+        return await self._restore([file for name, file in sorted(newest.items()) if name not in existing])
+
+    async def _restore(self, files: Sequence[TrashedFile]) -> Results:
+        restored, kept = await _for_each_batch(files, self._store.restore)
+        self.restored.add(file.size for file in restored)
+        return restored, kept
+
+    async def _delete(self, files: Sequence[TrashedFile], *, force: bool = False) -> Results:
+        """Delete files, except those to which an object refers at this moment. `force` skips this check."""
+
+        async def delete(batch: Sequence[TrashedFile]) -> list[Text | None]:
+            needed = {} if force else await self.filter_needed(batch)
+            results = iter(await self._store.purge([file for file in batch if file.filename not in needed]))
+            return [needed[file.filename] if file.filename in needed else next(results) for file in batch]
+
+        deleted, kept = await _for_each_batch(files, delete)
+        self.purged.add(file.size for file in deleted)
+        return deleted, kept
+
+    async def _free_space(self, trash: Sequence[TrashedFile], now: int, watermark: float) -> None:
+        """Delete the oldest files until the disk is below the watermark."""
+        if not self._store.has_reliable_leases:  # A process may still read a removed file.
+            return
+        deleted: list[TrashedFile] = []
+        for file in select_for_early_removal(trash, now):
+            if (await self._store.disk_usage()).percent <= watermark:
+                break
+            deleted += (await self._delete([file]))[0]
+        if deleted:
+            log.warning(
+                "Trash deleted early: the disk is fuller than files.trash_watermark",
+                files=len(deleted),
+                bytes=_total_size(deleted),
+                todo="free space on the file store's disk, or raise files.trash_watermark",
+            )
+
+
+async def _for_each_batch(
+    files: Sequence[TrashedFile], act: Callable[[Sequence[TrashedFile]], Awaitable[Sequence[Text | None]]]
+) -> Results:
+    """Call `act` for each batch. It returns None for each file that succeeded, and a reason for the others."""
+    done: list[TrashedFile] = []
+    kept: list[KeptFile] = []
+    for batch in batches(files):
+        for file, reason in zip(batch, await act(batch), strict=True):
+            if reason is None:
+                done.append(file)
+            else:
+                kept.append(KeptFile.of(escape_non_utf8(file.filename), reason))
+    return done, kept
+
+
+def _filename_errors(filenames: Sequence[str], reason: str) -> list[FieldError]:
+    return [FieldError("filenames", f"{filename} {reason}") for filename in filenames]
+
+
+def _total_size(files: Sequence[TrashedFile]) -> int:
+    return sum(file.size for file in files)

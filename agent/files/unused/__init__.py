@@ -1,0 +1,1 @@
+"""Finds the unused files, and removes them."""

@@ -1,0 +1,309 @@
+"""Removes unused files. A removal is a rename into the trash, with the references checked before and after."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+from typing import cast
+
+import structlog
+from msgspec import structs
+
+from agent.base.advice import Message, Text, ctl, operands
+from agent.base.disk_usage import DiskUsage
+from agent.base.environment import Clock
+from agent.base.errors import AgentError, Conflict, Unavailable
+from agent.base.loops import Loops, run_periodically
+from agent.base.progress import Progress
+from agent.config import LiveConfig
+from agent.files.batches import BATCH_SIZE, batches
+from agent.files.file_store import FileStore
+from agent.files.missing_files import MissingFiles
+from agent.files.paths import escape_non_utf8, unescape_non_utf8
+from agent.files.references.service import References
+from agent.files.trash.service import FileTotals, SelectSpares, TrashService
+from agent.files.unused.disk_space import DiskSpace
+from agent.files.unused.finder import SearchResult, SearchTotals, UnusedFile, UnusedFileFinder, result_meta
+from agent.files.unused.guessed_files import GuessedFiles, describe_file
+from agent.files.unused_rules import safety_refusal
+from agent.files.wire import KeptFile, RemovalMeta, StoredFile
+from agent.records.maintenance_lock import MaintenanceLock, RenewableLock
+from agent.records.record import OBJECT_KINDS, Kind
+
+log = structlog.get_logger()
+
+SCAN_INTERVAL = 600.0
+"""Seconds between two scans. No signal says that a file is old enough or that a disk is full."""
+MAX_RETRY_DELAY = 60.0
+"""Seconds between two attempts while the store or the platform fails."""
+FILES_PER_CHECK = 10 * BATCH_SIZE
+"""Files that are removed between two checks of the references. A check reads all objects."""
+
+_REFERENCED = "an object refers to it now"
+_NOT_RECHECKED = "was put back: the references could not be checked again"
+
+
+@dataclass(slots=True)
+class RemovalResult:
+    """The files that a removal moved to the trash, or with `dry_run` would move."""
+
+    search: SearchResult
+    removed: list[StoredFile] = field(default_factory=list)
+    kept: list[KeptFile] = field(default_factory=list)
+    """Files that the search found unused and that were kept, each with the reason."""
+    refusal: str | None = None
+    """With `dry_run`: why the removal would be refused without `force`."""
+
+    @property
+    def meta(self) -> RemovalMeta:
+        """The API's `meta` beside the list of removed files."""
+        meta = cast("RemovalMeta", result_meta(self.removed, [*self.kept, *self.search.kept], self.search))
+        if self.refusal is not None:
+            meta["refused"] = self.refusal
+        return meta
+
+
+class FileService:
+    """The service behind /head/files. Methods raise Unavailable if the store or any object cannot be read."""
+
+    def __init__(
+        self,
+        store: FileStore,
+        references: References,
+        lock: MaintenanceLock,
+        live: LiveConfig,
+        loops: Loops,
+        clock: Clock,
+        is_clock_synchronized: Callable[[], Awaitable[bool]],
+        select_spares: SelectSpares,
+    ) -> None:
+        self._store = store
+        self._references = references
+        self._maintenance_lock = lock
+        self._scan_loop = loops.add("files", SCAN_INTERVAL, may_wait=True, max_retry_delay=MAX_RETRY_DELAY)
+        self._trash_loop = loops.add("trash", SCAN_INTERVAL, may_wait=True, max_retry_delay=MAX_RETRY_DELAY)
+        self._scan_wakeup, self._trash_wakeup = asyncio.Event(), asyncio.Event()
+        self.first_scan = asyncio.Event()
+        """Set when the first periodic scan has ended, with or without success."""
+        self._is_removing = False
+        self._removal_progress: Progress | None = None
+        self._has_warned = False
+        self._scan_callbacks: list[Callable[[SearchResult], Awaitable[object]]] = []
+        self.finder = UnusedFileFinder(store, references, live, clock)
+        self.removed = FileTotals()
+        self.space = DiskSpace(store, references)
+        self.missing = MissingFiles(store, references, live.config.files.root)
+        self.trash = TrashService(store, references, lock, live, clock, is_clock_synchronized, select_spares)
+
+    @property
+    def totals(self) -> SearchTotals:
+        """The counters of all searches."""
+        return self.finder.totals
+
+    @property
+    def has_reliable_leases(self) -> bool:
+        """Whether the agent could see every open file at its last use of the store."""
+        return self._store.has_reliable_leases
+
+    @property
+    def progress(self) -> Progress | None:
+        """The progress of the current removal or search, or None."""
+        return self._removal_progress or self.finder.progress
+
+    async def find_unused(self, *, ask: bool = False) -> SearchResult:
+        """Find the files that a removal would remove now. With `ask`, the other heads tell their texts afresh."""
+        return await self.finder.find(ask=ask)
+
+    async def remove(
+        self,
+        filenames: Collection[str] | None = None,
+        *,
+        modified: Mapping[str, str] | None = None,
+        dry_run: bool = False,
+        force: bool = False,
+        overrule: bool = False,
+    ) -> RemovalResult:
+        """Move the unused files to the trash, or only those that are in `filenames`.
+
+        A named file stays if `modified` has another time for it than the store. With `overrule`, no guess keeps it.
+
+        Raises Conflict before any change: `busy` during another removal, and `suspicious` without `force` if so many
+        files would go that it looks like a mistake. Conflict or Unavailable can also end a removal in the middle. Then
+        `data` has the files that were removed.
+        """
+        if dry_run:
+            search = await self._search(filenames, modified or {}, overrule=overrule)
+            refusal = None if force else _safety_refusal(search)
+            return RemovalResult(search, [file.stored_file for file in search.unused], refusal=refusal)
+        if self._is_removing:
+            raise Conflict("another removal of unused files is running. Wait until it ends", code="busy")
+        self._is_removing = True
+        try:
+            async with self._maintenance_lock.hold("remove unused files") as lock:
+                await self._store.prepare_removal()
+                search = await self._search(filenames, modified or {}, overrule=overrule)
+                refusal = _safety_refusal(search)
+                if refusal and not force:
+                    raise Conflict(refusal, code="suspicious")
+                return await self._remove(search, lock)
+        finally:
+            self._is_removing = False
+            self._removal_progress = None
+
+    async def remove_checked(
+        self, files: Sequence[UnusedFile], removal: RemovalResult, lock: RenewableLock | None = None
+    ) -> None:
+        """Move files to the trash, and add each to the removed or the kept files of `removal`.
+
+        An object can begin to refer to a file at any moment. If it does so before the move, the file stays. If it does
+        so before the second check, the file goes back to its place. If the second check fails, all files go back.
+        """
+
+        async def find_referenced(files: Sequence[UnusedFile]) -> set[str]:
+            if lock is not None:
+                await lock.renew()  # The database then answers with a state that is at least as new.
+            return set(await self._references.explain_needed([file.stat.filename for file in files]))
+
+        referenced = await find_referenced(files)
+        removal.kept += [KeptFile(escape_non_utf8(filename), _REFERENCED) for filename in sorted(referenced)]
+        moved: list[UnusedFile] = []
+        restored, reason = set[str](), _REFERENCED
+        try:
+            for batch in batches(file for file in files if file.stat.filename not in referenced):
+                results = await self._store.move_to_trash([file.stat for file in batch])
+                for file, problem in zip(batch, results, strict=True):
+                    if problem is None:
+                        moved.append(file)
+                    else:
+                        removal.kept.append(KeptFile.of(file.stored_file.filename, problem.text))
+            referenced = await find_referenced(moved)
+            restored = await self.trash.restore_referenced(referenced, [file.stat for file in moved])
+        except AgentError:
+            reason = _NOT_RECHECKED
+            restored = await self.trash.undo_removal([file.stat for file in moved])
+            raise
+        finally:
+            removal.removed += [file.stored_file for file in moved if file.stat.filename not in restored]
+            removal.kept += [KeptFile(escape_non_utf8(filename), reason) for filename in sorted(restored)]
+
+    async def disk_usage(self) -> DiskUsage:
+        """Measure the store's disk."""
+        return await self._store.disk_usage()
+
+    async def problem(self) -> Text | None:
+        """Return why files cannot be removed now, or None."""
+        try:
+            await self._store.prepare_removal()
+        except Unavailable as err:
+            return err.message
+        if self._trash_loop.failure is not None:
+            self._trash_wakeup.set()  # The loop's failure may be over, too.
+        return None
+
+    def on_change(self, kinds: frozenset[Kind]) -> None:
+        """Wake the trash loop when objects change. An object may refer to a file in the trash now."""
+        if self.trash.content.files and not kinds.isdisjoint(OBJECT_KINDS):
+            self._trash_wakeup.set()
+
+    def scan_if_outdated(self, *, is_failing: bool) -> None:
+        """Scan now if a request has had another outcome than the last periodic scan. That scan then retries."""
+        if is_failing != (self._scan_loop.failure is not None):
+            self._scan_wakeup.set()
+
+    def on_scan(self, callback: Callable[[SearchResult], Awaitable[object]]) -> None:
+        """Call `callback` with the result of each periodic scan. Its Unavailable is ignored."""
+        self._scan_callbacks.append(callback)
+
+    async def run_scans(self) -> None:
+        """Scan the store every ten minutes, for the doctor and the metrics. Never returns."""
+        await run_periodically(self._scan_loop, self._scan, wake=self._scan_wakeup)
+
+    async def run_trash(self) -> None:
+        """Maintain the trash every ten minutes, and when objects change. Never returns."""
+        await run_periodically(self._trash_loop, self._maintain_trash, wake=self._trash_wakeup)
+
+    async def _scan(self) -> None:
+        try:
+            search = await self.finder.find()
+            await self.missing.refresh(cached=True)  # The search has just asked the platform.
+        finally:
+            self.first_scan.set()
+        if await self._references.ask_other_heads():  # Not before: the doctor waits for the first scan.
+            search = await self.finder.find()
+        for callback in self._scan_callbacks:
+            with suppress(Unavailable):  # The scan itself has succeeded.
+                await callback(search)
+        if not self._store.has_reliable_leases and not self._has_warned:
+            self._has_warned = True
+            log.warning(
+                "File store is on a file system where the agent may not notice open files",
+                effect="files younger than a day are never unused, whatever files.min_age says",
+                todo="put the file store on XFS, ext4 or btrfs",
+            )
+
+    async def _maintain_trash(self) -> None:
+        await self._store.prepare_removal()
+        await self.trash.measure()
+        await self.trash.maintain()
+
+    async def _search(
+        self, filenames: Collection[str] | None, modified: Mapping[str, str], *, overrule: bool
+    ) -> SearchResult:
+        """Search the store. With `filenames`, the result has only these files, each unused or kept with a reason."""
+        search = await self.finder.find(ask=True)
+        if filenames is None:
+            return search
+        graph = search.references.graph
+        causes = await asyncio.to_thread(search.references.find_guesses, map(unescape_non_utf8, filenames))
+        if overrule:
+            await self.finder.classify(sorted(causes), search, is_overruled=True)
+        else:
+            search.kept += [_advise_overruling(describe_file(graph, name, cause)) for name, cause in causes.items()]
+        unused, kept = [], [file for file in search.kept if file.filename in filenames]
+        for file in search.unused:
+            name, time = file.stored_file.filename, file.stored_file.modified
+            if modified.get(name, time) != time:
+                kept.append(KeptFile(name, "has changed since the plan was made"))
+            elif name in filenames:
+                unused.append(file)
+        others = set(filenames) - {file.stored_file.filename for file in unused} - {file.filename for file in kept}
+        for name in sorted(others):
+            reason: Text = "is not in the store, or is not a regular file"
+            if name.startswith("/"):
+                reason = Message("is not below the file store. Use the name that `{}` shows", ctl("files", "unused"))
+            elif search.references.is_referenced(name):
+                reason = Message("an object refers to it. See: {}", ctl("files", "references", *operands(name)))
+            kept.append(KeptFile.of(name, reason))
+        return replace(search, unused=unused, kept=kept, guessed=GuessedFiles())
+
+    async def _remove(self, search: SearchResult, lock: RenewableLock) -> RemovalResult:
+        removal = RemovalResult(search)
+        guessed = await asyncio.to_thread(search.references.find_guesses, (one.stat.filename for one in search.unused))
+        filenames = {file.stored_file.filename for file in search.unused}
+        await self._references.note_removal(filenames, set(map(escape_non_utf8, guessed)))
+        try:
+            for number, files in enumerate(batches(search.unused, FILES_PER_CHECK)):
+                done = number * FILES_PER_CHECK
+                self._removal_progress = Progress(done, len(search.unused), "move files to the trash")
+                await self.remove_checked(files, removal, lock)
+        except (Unavailable, Conflict) as err:
+            raise type(err)(err.message, code=err.code, data=removal.removed) from err
+        finally:
+            self._trash_wakeup.set()  # After a failure, files may have to go back to their places.
+            self.removed.add(file.size for file in removal.removed)
+            if removal.removed:
+                size = sum(file.size for file in removal.removed)
+                log.info("Unused files removed", files=len(removal.removed), bytes=size, kept=len(removal.kept))
+        return removal
+
+
+def _advise_overruling(file: KeptFile) -> KeptFile:
+    removal = ctl("files", "rm", "--overrule", *operands(file.filename))
+    advised = KeptFile.of(file.filename, Message("{}. If that does not mean this file: {}", file.reason, removal))
+    return structs.replace(advised, kind=file.kind, uid=file.uid, name=file.name, field=file.field)
+
+
+def _safety_refusal(search: SearchResult) -> str | None:
+    return safety_refusal(len(search.unused), search.scanned, search.referenced)

@@ -1,0 +1,235 @@
+"""Searches the store for unused files. `unused_rules.py` lists the rules."""
+
+from __future__ import annotations
+
+import asyncio
+from collections import Counter
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from functools import partial
+
+import structlog
+from msgspec.structs import replace
+
+from agent.base.advice import Text
+from agent.base.environment import Clock
+from agent.base.errors import Unavailable
+from agent.base.progress import Progress
+from agent.config import LiveConfig
+from agent.files.batches import BATCH_SIZE, batches
+from agent.files.file_entries import FileInspection, FileStat, format_timestamp
+from agent.files.file_kinds import BACKING_KINDS
+from agent.files.file_store import FileStore
+from agent.files.paths import escape_non_utf8
+from agent.files.references.search import ReferenceSearch
+from agent.files.references.service import References
+from agent.files.unused.guessed_files import MAX_KEPT_LISTED, GuessedFiles, describe_guessed
+from agent.files.unused_rules import hard_link_reason, keep_reason, untraced_reason, unused_reason
+from agent.files.wire import DanglingLink, KeptFile, StoredFile, UnusedMeta
+
+log = structlog.get_logger()
+
+
+@dataclass(frozen=True, slots=True)
+class UnusedFile:
+    """An unused file. It is removed only if its `stat` is still the same."""
+
+    stat: FileStat
+    stored_file: StoredFile
+
+
+@dataclass(slots=True)
+class SearchResult:
+    """The result of one search."""
+
+    references: ReferenceSearch
+    started: float = 0.0
+    unused: list[UnusedFile] = field(default_factory=list)
+    kept: list[KeptFile] = field(default_factory=list)
+    """Unreferenced files that are not unused, each with the reason."""
+    skipped: list[KeptFile] = field(default_factory=list)
+    """Directories that the agent did not scan, each with the reason."""
+    scanned: int = 0
+    referenced: int = 0
+    """The number of files in the store to which objects refer."""
+    duration: float = 0.0
+    keep: tuple[str, ...] = ()
+    """The value of `files.keep` during the search."""
+    unmatched_keep: list[str] = field(default_factory=list)
+    """Its parts that match no file."""
+    guessed: GuessedFiles = field(default_factory=GuessedFiles)
+
+    @property
+    def meta(self) -> UnusedMeta:
+        """The API's `meta` beside the list of unused files."""
+        return result_meta([file.stored_file for file in self.unused], self.kept, self)
+
+
+def result_meta(files: Sequence[StoredFile], kept: Sequence[KeptFile], search: SearchResult) -> UnusedMeta:
+    """Return the API's `meta` beside a list of files. `bytes` is the space that the disk gets back."""
+    links = search.references.graph.index.links
+    targets = (file.filename for file in files if file.filename in links)
+    dangling = [DanglingLink(escape_non_utf8(link), target) for target in targets for link in links[target]]
+    meta: UnusedMeta = {
+        "files": len(files),
+        "bytes": sum(file.size for file in files),
+        "scanned": search.scanned,
+        "took": round(search.duration, 3),
+        "kept": [*kept[:MAX_KEPT_LISTED], *search.guessed.listed][:MAX_KEPT_LISTED],
+        "kept_total": len(kept) + search.guessed.total,
+        "skipped": search.skipped,
+        "unmatched_keep": search.unmatched_keep,
+    }
+    if search.guessed.groups:
+        meta["kept_groups"] = list(search.guessed.groups)
+    if search.references.unread:
+        meta["unread"] = list(search.references.unread[:MAX_KEPT_LISTED])
+    if search.references.unasked:
+        meta["unasked"] = list(search.references.unasked)
+    if dangling:
+        meta["dangling"] = dangling[:MAX_KEPT_LISTED]
+    return meta
+
+
+@dataclass(slots=True)
+class SearchTotals:
+    """Counters of all searches, and the numbers of the last one, for the metrics and the doctor."""
+
+    succeeded: int = 0
+    failed: int = 0
+    seconds: float = 0.0
+    last_success: float | None = None
+    """When the last successful search ended, on the monotonic clock."""
+    failure: Text | None = None
+    """Why the last search failed, or None."""
+    failure_code: str = ""
+    """The code of that error."""
+    scanned: int = 0
+    referenced: int = 0
+    unused: int = 0
+    unused_bytes: int = 0
+    kept: int = 0
+    skipped: Sequence[KeptFile] = ()
+    keep: tuple[str, ...] = ()
+    unmatched_keep: Sequence[str] = ()
+
+    def add(self, search: SearchResult) -> None:
+        """Count a successful search."""
+        self.succeeded += 1
+        self.seconds += search.duration
+        self.last_success, self.failure = search.started + search.duration, None
+        self.scanned, self.referenced = search.scanned, search.referenced
+        self.unused, self.unused_bytes = len(search.unused), sum(file.stored_file.size for file in search.unused)
+        self.kept, self.skipped = len(search.kept), search.skipped
+        self.keep, self.unmatched_keep = search.keep, search.unmatched_keep
+
+
+class UnusedFileFinder:
+    """Runs one search at a time."""
+
+    def __init__(self, store: FileStore, references: References, live: LiveConfig, clock: Clock) -> None:
+        self._store = store
+        self._references = references
+        self._live = live
+        self._clock = clock
+        self._lock = asyncio.Lock()
+        self._progress: Progress | None = None
+        self.totals = SearchTotals()
+
+    @property
+    def progress(self) -> Progress | None:
+        """The progress of the current search, or None."""
+        return self._progress if self._lock.locked() else None
+
+    async def find(self, *, ask: bool = False) -> SearchResult:
+        """Search the whole store, with `ask` after the other heads. Raises Unavailable if anything cannot be read."""
+        async with self._lock:
+            started = self._clock.monotonic()
+            try:
+                result = await self._search(ask=ask)
+            except Unavailable as err:
+                self.totals.failed += 1
+                self.totals.failure, self.totals.failure_code = err.message, err.code
+                raise
+            result.started = started
+            result.duration = self._clock.monotonic() - started
+            self.totals.add(result)
+            log.debug("File store scanned", unused=len(result.unused), scanned=result.scanned, took=result.duration)
+            return result
+
+    async def examine(self, filename: str) -> SearchResult:
+        """Apply all rules but the first to one file. Raises Unavailable."""
+        result = SearchResult(await self._references.search())
+        await self.classify([filename], result)
+        return result
+
+    async def _search(self, *, ask: bool) -> SearchResult:
+        self._progress = Progress(0, 0, "scan the store")
+        search = await self._references.search(ask=ask)
+        unreferenced, guessed = await asyncio.to_thread(search.divide)
+        result = SearchResult(search)
+        result.scanned = search.scan.file_count
+        result.referenced = search.scan.file_count - len(unreferenced)
+        result.skipped = [replace(one, filename=escape_non_utf8(one.filename)) for one in search.scan.skipped]
+        result.keep = self._live.config.files.keep
+        result.unmatched_keep = await self._references.unmatched_keep(result.keep, search.scan)
+        await self.classify(unreferenced, result)
+        result.guessed = await describe_guessed(self._store, search.graph, guessed)
+        return result
+
+    async def classify(self, filenames: Sequence[str], result: SearchResult, *, is_overruled: bool = False) -> None:
+        """Add each unreferenced file to the unused or the kept files. These are rules 2 to 7 of `unused_rules`."""
+        now, min_age = await self._store.filesystem_time(), self._references.min_age
+        released = await self._references.recently_released()
+        explain = partial(result.references.explain_released, is_overruled=is_overruled)
+        was_referenced = await asyncio.to_thread(lambda: {name: why for name in filenames if (why := explain(name))})
+        patterns = await self._references.match_keep(filenames)
+
+        def keep(file: FileStat, reason: Text) -> None:
+            result.kept.append(KeptFile.of(escape_non_utf8(file.filename), reason, file.allocated))
+
+        untraced = await self._references.find_untraced(released) if filenames else []
+        candidates: list[tuple[FileStat, FileInspection]] = []
+        for number, batch in enumerate(batches(filenames)):
+            self._progress = Progress(number * BATCH_SIZE, len(filenames), "check the files")
+            closed: list[FileStat] = []
+            for file in await self._store.stat_files(batch):
+                if not file.is_regular:
+                    continue
+                if file.filename in was_referenced:
+                    keep(file, was_referenced[file.filename])
+                elif file.filename in patterns:
+                    keep(file, f"matches `{patterns[file.filename]}` of files.keep")
+                elif reason := keep_reason(file, now, min_age):
+                    keep(file, reason)
+                else:
+                    closed.append(file)
+            for file, inspection in zip(closed, await self._store.inspect_files(closed), strict=True):
+                if inspection.obstacle:
+                    keep(file, inspection.obstacle.text)
+                elif reason := untraced_reason(file.filename, inspection.kind, untraced):
+                    keep(file, reason)
+                else:
+                    candidates.append((file, inspection))
+
+        bases = [file.filename for file, inspection in candidates if inspection.kind in BACKING_KINDS]
+        overlays = await self._store.find_overlays(bases)
+        names = Counter(file.inode for file, _ in candidates if file.filename not in overlays)
+        if any(file.link_count > 1 for file, _ in candidates):
+            names.update(file.inode for file in await self._store.list_trash())
+        counted = set[int]()
+        for file, inspection in candidates:
+            if overlay := overlays.get(file.filename):
+                keep(file, f"is the backing file of {escape_non_utf8(overlay)}")
+                continue
+            if reason := hard_link_reason(file, names[file.inode]):
+                keep(file, reason)
+                continue
+            size = 0 if file.inode in counted else max(0, file.allocated - inspection.shared_bytes)
+            counted.add(file.inode)
+            result.unused.append(UnusedFile(file, _stored_file(file, inspection.kind, size)))
+
+
+def _stored_file(file: FileStat, kind: str, size: int) -> StoredFile:
+    name = escape_non_utf8(file.filename)
+    return StoredFile(name, kind, size, format_timestamp(file.mtime), unused_reason(file.filename))

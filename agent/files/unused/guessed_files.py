@@ -1,0 +1,105 @@
+"""Describes the files that only guesses keep: each with its reason, and in groups by guess."""
+
+from __future__ import annotations
+
+import asyncio
+import heapq
+from collections.abc import Mapping, Sequence
+from typing import NamedTuple
+
+from msgspec.structs import replace
+
+from agent.files.batches import batches
+from agent.files.file_store import FileStore
+from agent.files.objects.filename_fields import is_free_text
+from agent.files.paths import escape_non_utf8
+from agent.files.references.graph import Graph, Mark, Source
+from agent.files.wire import KeptFile, KeptGroup
+
+MAX_KEPT_LISTED = 1000
+"""The number of kept files that an answer lists, and of their groups."""
+MAX_MEASURED = 20_000
+"""Files whose sizes are added up. To measure a whole mirror would take longer than the search."""
+
+
+class GuessedFiles(NamedTuple):
+    """`listed` has the first of the `total` files."""
+
+    listed: Sequence[KeptFile] = ()
+    groups: Sequence[KeptGroup] = ()
+    total: int = 0
+
+
+async def describe_guessed(store: FileStore, graph: Graph, guessed: Mapping[Mark, Sequence[str]]) -> GuessedFiles:
+    """Measure and describe the files that each guess keeps."""
+    guessed = await asyncio.to_thread(_merge_descriptions, graph, guessed)
+    first, measured = await asyncio.to_thread(_select, guessed)
+    sizes: dict[str, int] = {}
+    for batch in batches({*(name for name, _ in first), *(name for cause in measured for name in guessed[cause])}):
+        sizes |= {file.filename: file.allocated for file in await store.stat_files(sorted(batch))}
+
+    def describe() -> GuessedFiles:
+        groups = []
+        for cause, files in guessed.items():
+            size = sum(sizes.get(name, 0) for name in files) if cause in measured else None
+            word, name = escape_non_utf8(cause.spelling), escape_non_utf8(min(files))
+            place, reason = _place_of(graph, cause), _explain(graph, cause)
+            groups.append(KeptGroup(word, place, reason, len(files), size, name, cause.source.head or None))
+        groups.sort(key=lambda group: (group.bytes is not None, -(group.bytes or group.files), group.first))
+        listed = [describe_file(graph, name, cause, sizes.get(name)) for name, cause in first]
+        return GuessedFiles(listed, groups[:MAX_KEPT_LISTED], sum(group.files for group in groups))
+
+    return await asyncio.to_thread(describe)
+
+
+def describe_file(graph: Graph, filename: str, cause: Mark, size: int | None = None) -> KeptFile:
+    """Describe a file that a guess keeps."""
+    kept = KeptFile(escape_non_utf8(filename), _explain(graph, cause), size)
+    if cause.source.path:
+        return kept
+    field = graph.roots[cause.source]
+    return replace(kept, kind=field.kind, uid=field.uid, name=field.name, field=field.field)
+
+
+def _merge_descriptions(graph: Graph, guessed: Mapping[Mark, Sequence[str]]) -> dict[Mark, list[str]]:
+    """All words of one description are one guess, without a word."""
+    causes: dict[Source, Mark] = {}
+    merged: dict[Mark, list[str]] = {}
+    for cause, files in guessed.items():
+        whole = Mark(cause.source, 0, "", is_guess=True, before=None)
+        key = causes.setdefault(cause.source, whole) if _is_description(graph, cause.source) else cause
+        merged.setdefault(key, []).extend(files)
+    return merged
+
+
+def _is_description(graph: Graph, source: Source) -> bool:
+    return not source.path and is_free_text(graph.roots[source].field)
+
+
+def _select(guessed: Mapping[Mark, Sequence[str]]) -> tuple[list[tuple[str, Mark]], set[Mark]]:
+    """Return the files to list, and the groups to measure. In both, a large group must not hide the small ones."""
+    first: list[tuple[str, Mark]] = []
+    measured = set[Mark]()
+    count = 0
+    for cause in sorted(guessed, key=lambda cause: len(guessed[cause])):
+        first += [(name, cause) for name in heapq.nsmallest(MAX_KEPT_LISTED - len(first), guessed[cause])]
+        count += len(guessed[cause])
+        if count <= MAX_MEASURED:
+            measured.add(cause)
+    return first, measured
+
+
+def _place_of(graph: Graph, cause: Mark) -> str:
+    if cause.source.path:
+        return f"{escape_non_utf8(cause.source.path)}:{cause.line}"
+    field = graph.roots[cause.source]
+    return f"the field {field.field} of {field.kind} {field.name or field.uid}"
+
+
+def _explain(graph: Graph, cause: Mark) -> str:
+    source, place = cause.source, _place_of(graph, cause)
+    if _is_description(graph, source):
+        return f"only text keeps it: {place}"
+    where = " on another head" if source.head else ""
+    when = ", when that was last read" if source.is_stale else ""
+    return f'may be meant by "{escape_non_utf8(cause.spelling)}" in {place}{where}{when}'
