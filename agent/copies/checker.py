@@ -36,7 +36,7 @@ from agent.copies.copy_state import (
 from agent.copies.wire import CopyState, CopyStep, FailureCause, FileProgress
 from agent.files.disk.store_root import REMOVED_ERRORS, StoreRoot, check_path
 from agent.files.disk.stored_file import open_stored_file
-from agent.files.paths import possible_paths
+from agent.files.objects.filename_fields import possible_paths
 
 log = structlog.get_logger()
 

@@ -12,9 +12,8 @@ from msgspec.structs import asdict
 from agent.base.errors import Unavailable
 from agent.files.batches import batches
 from agent.files.file_store import FileStore, PathStatus
-from agent.files.objects.filename_fields import iter_filename_fields
+from agent.files.objects.filename_fields import iter_filename_fields, possible_paths
 from agent.files.objects.links import StoredObject, find_broken_links, label
-from agent.files.paths import possible_paths
 from agent.files.references.service import References
 from agent.files.wire import FileReferrer, MissingFile, MissingObject
 

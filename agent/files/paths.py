@@ -8,13 +8,10 @@ from itertools import islice
 
 from agent.base.advice import Part
 from agent.base.shell import shell_quote
-from agent.records.file_references import normalize_path
 
 Links = Mapping[str, Sequence[str]]
 """The symbolic links of the store, by the path to which they lead."""
 
-_MAX_PARTS = 64
-"""The most parts at the end of an absolute path that can be a path in the store."""
 _MAX_PATHS = 50
 """The paths of one file for which the agent searches links. Without a limit, a link to its own directory never ends."""
 
@@ -31,18 +28,6 @@ def escape_non_utf8(filename: str) -> str:
 def unescape_non_utf8(escaped: str) -> str:
     """Undo `escape_non_utf8`."""
     return re.sub(r"\\x([89a-f][0-9a-f])", lambda byte: chr(0xDC00 + int(byte[1], 16)), escaped)
-
-
-def possible_paths(filename: str) -> list[str]:
-    """Return the paths in the store that the value of a field `filename` can mean."""
-    plain = normalize_path(filename)
-    return list_suffixes(plain) if plain.startswith("/") else list({filename, plain})
-
-
-def list_suffixes(path: str) -> list[str]:
-    """Return the path and each of its ends, the longest first."""
-    parts = path.strip("/").split("/")[-_MAX_PARTS:]
-    return ["/".join(parts[start:]) for start in range(len(parts))]
 
 
 def quoted_path(path: str) -> Part:

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Mapping, Sequence, Set
 from dataclasses import dataclass
 
+from agent.files.objects.filename_fields import possible_paths
 from agent.files.objects.links import StoredObject, Target, targets_of
-from agent.files.paths import possible_paths
 from agent.files.platform.objects import PlatformObject
 from agent.files.references.roots import select_booted
 from agent.files.references.search import ReferenceSearch

@@ -219,7 +219,7 @@ async def test_healthy_head_is_not_told_to_follow_a_reinstalled_first_head(heads
     await wait_for(lambda: (second.records.has_quorum) == (survivors == 2))
 
     for force in (False, True):
-        await wait_for(lambda: first.database.store.has_quorum)
+        await wait_for(lambda: first.agent.database.store.has_quorum)
         with pytest.raises(Conflict, match="has lost its state") as refusal:
             await second.agent.cluster.membership.join(replace(await first.invitation(), force=force))
         assert refusal.value.code == "joined-elsewhere"

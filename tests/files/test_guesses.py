@@ -43,6 +43,7 @@ UNUSED = [
     ("network --hostname=node17\n%post --log=$file\nlog done", "ks/node17.log"),
     ("rm /var/log/*.log", "node17.log"),
     ("boot", "boot/former.img"),
+    (f"url --url={URL}/mirror/", "mirror/.big.iso.Xa81Qz"),
     ("set arch x86_64", "el7/x86_64/Packages/a.rpm"),
     ("url --url=https://example.org/rocky/$releasever/BaseOS/$basearch/os/", "el7/x86_64/os/a.rpm"),
     (f"kernel {URL}/el9/vmlinuz", "el9/vmlinuz.old"),

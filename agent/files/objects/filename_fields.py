@@ -10,14 +10,28 @@ from urllib.parse import unquote
 
 from agent.files.objects.links import StoredObject
 from agent.files.wire import FileReferrer
-from agent.records.file_references import iter_texts
+from agent.records.file_references import iter_texts, normalize_path
 
+_MAX_PARTS = 64
+"""The most parts at the end of an absolute path that can be a path in the store."""
 _FREE_TEXT_FIELD = re.compile(r"(?:name|full_name|description|parent|image|repo)(?:\[\d+\])?")
 
 
 def is_free_text(field: str) -> bool:
     """Return whether a field describes its object, or has the name of another one."""
     return _FREE_TEXT_FIELD.fullmatch(field) is not None
+
+
+def possible_paths(filename: str) -> list[str]:
+    """Return the paths in the store that the value of a field `filename` can mean."""
+    plain = normalize_path(filename)
+    return list_suffixes(plain) if plain.startswith("/") else list({filename, plain})
+
+
+def list_suffixes(path: str) -> list[str]:
+    """Return the path and each of its ends, the longest first."""
+    parts = path.strip("/").split("/")[-_MAX_PARTS:]
+    return ["/".join(parts[start:]) for start in range(len(parts))]
 
 
 def iter_filename_fields(records: Iterable[StoredObject], root: Path) -> Iterator[FileReferrer]:

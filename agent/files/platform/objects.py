@@ -24,8 +24,8 @@ from agent.base.persistent_state import PersistentState
 from agent.config import Config, LiveConfig
 from agent.files.file_entries import FileStat
 from agent.files.file_store import ObjectSource
+from agent.files.objects.filename_fields import possible_paths
 from agent.files.objects.links import find_links_without_file, hold_reason, targets_of
-from agent.files.paths import possible_paths
 from agent.files.references.released_names import find_certain_names
 from agent.files.references.remembered_names import RememberedNames, release_names
 from agent.files.unused_rules import effective_min_age

@@ -18,9 +18,9 @@ from agent.base.forms import normalize_uid
 from agent.doctor.doctor import DoctorCheckResult
 from agent.doctor.finding import Finding, failed, warning
 from agent.files.file_store import FileStore
-from agent.files.objects.filename_fields import iter_filename_fields
+from agent.files.objects.filename_fields import iter_filename_fields, list_suffixes
 from agent.files.objects.links import StoredObject, Target, iter_links, label
-from agent.files.paths import escape_non_utf8, list_suffixes, unescape_non_utf8
+from agent.files.paths import escape_non_utf8, unescape_non_utf8
 from agent.files.references.graph_builder import list_unread
 from agent.files.references.matcher import may_be_head, shorten_host
 from agent.files.references.other_heads import Hosts

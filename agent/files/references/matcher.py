@@ -12,7 +12,8 @@ from ipaddress import ip_address
 from typing import NamedTuple
 from unicodedata import normalize
 
-from agent.files.paths import list_suffixes, unescape_non_utf8
+from agent.files.objects.filename_fields import list_suffixes
+from agent.files.paths import unescape_non_utf8
 from agent.files.references.scanner import Line, Word
 from agent.files.references.store_index import StoreIndex, iter_parents, join, name_of, parent_of
 

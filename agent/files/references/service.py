@@ -15,9 +15,9 @@ from agent.base.persistent_state import PersistentState
 from agent.config import LiveConfig
 from agent.files.file_entries import FileStat
 from agent.files.file_store import REFERENCES_UNKNOWN, FileStore, ObjectSource, ScanResult
-from agent.files.objects.filename_fields import iter_filename_fields
+from agent.files.objects.filename_fields import iter_filename_fields, possible_paths
 from agent.files.objects.links import NOUNS, Link, StoredObject, find_broken_links
-from agent.files.paths import Links, add_aliases, escape_non_utf8, possible_paths, resolve_links
+from agent.files.paths import Links, add_aliases, escape_non_utf8, resolve_links
 from agent.files.references.graph_builder import GraphBuilder, Inputs
 from agent.files.references.keep_patterns import KeepPatterns, compile_keep
 from agent.files.references.other_heads import Hosts, OtherHeads

@@ -35,7 +35,9 @@ class KnownText(NamedTuple):
     is_stale: bool = False
 
 
-class _StoredText(Struct, frozen=True, omit_defaults=True):
+class StoredText(Struct, frozen=True, omit_defaults=True):
+    """A `KnownText` with its aliases among the `paths`, and the position of its scan in the table."""
+
     paths: tuple[str, ...]
     scan: int
     head: str = ""
@@ -43,7 +45,9 @@ class _StoredText(Struct, frozen=True, omit_defaults=True):
     is_stale: bool = False
 
 
-class _StoredScan(Struct, frozen=True, array_like=True):
+class StoredScan(Struct, frozen=True, array_like=True):
+    """A `Scan` with the positions of its lines in the table."""
+
     lines: tuple[int, ...]
     numbers: tuple[int, ...]
     images: tuple[str, ...]
@@ -53,26 +57,24 @@ class TextTable(Struct, frozen=True):
     """Texts as a head stores and sends them. Each different line and each different text stands once."""
 
     lines: tuple[Line, ...] = ()
-    scans: tuple[_StoredScan, ...] = ()
-    texts: tuple[_StoredText, ...] = ()
+    scans: tuple[StoredScan, ...] = ()
+    texts: tuple[StoredText, ...] = ()
 
     @classmethod
     def of(cls, texts: Iterable[KnownText]) -> TextTable:
         """Return the table of some texts."""
         lines: dict[Line, int] = {}
         by_identity: dict[int, int] = {}
-        scans: dict[_StoredScan, int] = {}
+        scans: dict[StoredScan, int] = {}
         stored = []
         for text in texts:
             for line in text.scan.lines:
                 if id(line) not in by_identity:
                     by_identity[id(line)] = lines.setdefault(line, len(lines))
             positions = tuple(by_identity[id(line)] for line in text.scan.lines)
-            scan = _StoredScan(positions, text.scan.numbers, tuple(sorted(text.scan.images)))
+            scan = StoredScan(positions, text.scan.numbers, tuple(sorted(text.scan.images)))
             paths = tuple(map(escape_non_utf8, (text.path, *text.aliases)))
-            stored.append(
-                _StoredText(paths, scans.setdefault(scan, len(scans)), text.head, text.is_root, text.is_stale)
-            )
+            stored.append(StoredText(paths, scans.setdefault(scan, len(scans)), text.head, text.is_root, text.is_stale))
         return cls(tuple(lines), tuple(scans), tuple(stored))
 
     def unpack(self) -> list[KnownText]:
@@ -89,7 +91,7 @@ class TextTable(Struct, frozen=True):
             raise Unavailable(f"the list of text files is damaged: {err}") from err
         return texts
 
-    def _unpack_scan(self, scan: _StoredScan) -> Scan:
+    def _unpack_scan(self, scan: StoredScan) -> Scan:
         lines = tuple(self.lines[position] for position, _ in zip(scan.lines, scan.numbers, strict=True))
         return Scan(lines, scan.numbers, frozenset(scan.images))
 

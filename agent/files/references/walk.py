@@ -15,6 +15,7 @@ from agent.files.references.scanner import Line, Scan, Word
 from agent.files.references.store_index import StoreIndex, iter_parents, join, name_of
 from agent.files.references.text_memory import KnownText
 from agent.files.references.text_reader import Content, TextReader, Unread, is_boot_file, refuse_search
+from agent.files.unused_rules import is_rsync_leftover
 
 MAX_DEPTH = 100
 """Text files in one chain."""
@@ -172,6 +173,7 @@ class Walk:
         for directory in index.walk(path):
             takes_all = directory == path and not is_vague
             files = [one for one in index.list_paths(directory) if not one.endswith(PACKAGES)]
+            files = [one for one in files if not is_rsync_leftover(one)]
             texts.update(one for one in files if (takes_all or is_boot_file(one)) and not index.targets_of(one))
             targets.update(target for one in index.added.get(directory, ()) for target in index.targets_of(one))
         self.graph.implied[path] = sorted(texts | targets)

@@ -14,7 +14,7 @@ from agent.copies.catalog import list_named_files
 from agent.copies.copy_inventory import CopyInventory
 from agent.copies.copy_state import Copy, Found, Measurement, NamedFile, ReadFailure, Stamp, judge
 from agent.copies.inventory import OwnFiles
-from agent.files.paths import possible_paths
+from agent.files.objects.filename_fields import possible_paths
 from agent.peers.head_status import ClusterView, HeadState, HeadStatus, QuorumState
 from agent.peers.messages import PeerResponse
 from agent.tls.cluster_members import ClusterMembers, Head
