@@ -157,8 +157,9 @@ def _iter_lines(text: str) -> Iterator[tuple[int, str]]:
     for number, block in _number_blocks(_CONTINUED_LINES, bare):
         yield from ((number, line) for one in _CONTINUATIONS for line in one.sub("", block).split("\n"))
     for number, block in _number_blocks(_BASE64, text):
-        # As a comment, since nothing says that a program decodes it.
-        yield from ((number, f"# {line}") for line in decode_base64(block).split("\n") if line)
+        if not block.islower():  # Most paths would fit, too.
+            # As a comment, since nothing says that a program decodes it.
+            yield from ((number, f"# {line}") for line in decode_base64(block).split("\n") if line)
 
 
 def _number_blocks(pattern: re.Pattern[str], text: str) -> Iterator[tuple[int, str]]:
