@@ -42,7 +42,8 @@ class PathPatterns:
 
 
 def _pieces(text: str, length: int) -> Iterator[str]:
-    return (text[start : start + length] for start in range(len(text) - length + 1))
+    """Yield from the end, where paths differ most."""
+    return (text[start : start + length] for start in range(len(text) - length, -1, -1))
 
 
 def _matches(pattern: str, path: str) -> bool:

@@ -14,6 +14,7 @@ import unicodedata
 import zlib
 from collections.abc import Callable
 from contextlib import suppress
+from functools import lru_cache
 from urllib.parse import unquote
 
 from agent.files.disk.text_encodings import HEAD_SIZE, decode_text, detect_encoding
@@ -54,6 +55,7 @@ def unquote_shape(text: str) -> str:
     return _STARS.sub("*", _QUOTES.sub("", text))
 
 
+@lru_cache(maxsize=4096)
 def fold(text: str) -> str:
     """Return the form in which words and paths are compared loosely."""
     return unquote_shape(text).casefold()

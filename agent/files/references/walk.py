@@ -151,7 +151,8 @@ class Walk:
                 continue
             self._followed.add(id(match.paths))
             for path in match.paths:
-                selected |= dict.fromkeys(self.list_texts(path, is_vague=match.is_vague) - selected.keys(), False)
+                for text in self.list_texts(path, is_vague=match.is_vague):
+                    selected.setdefault(text, False)
                 if match.is_definite and path in selected:
                     selected[path] = True
         return dict(sorted(selected.items()))
