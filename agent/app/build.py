@@ -25,9 +25,9 @@ from agent.base.errors import Unavailable
 from agent.base.loops import BackgroundTasks, Loops
 from agent.boot.build import build_boot, build_boot_disk
 from agent.cluster.build import Cluster, build_cluster
-from agent.cluster.database_manager import DatabaseManager
 from agent.cluster.lost_quorum import merge_quorum_findings
-from agent.cluster.startup import open_membership
+from agent.cluster.membership.database_manager import DatabaseManager
+from agent.cluster.membership.startup import open_membership
 from agent.compat.build import build_upgrade
 from agent.compat.finding_ids import compute_former_id
 from agent.compat.heartbeats import accept_old_head, connect_to_old_head

@@ -5,20 +5,22 @@ from __future__ import annotations
 from functools import partial
 
 from agent.base.state_directory import StateDirectory
-from agent.cluster import ca_routes, peer_routes, removal_routes
-from agent.cluster.ca_rotation import CaRotation
+from agent.cluster import removal_routes
+from agent.cluster.ca import routes as ca_routes
+from agent.cluster.ca.rotation import CaRotation
 from agent.cluster.clock_check import ClockCheck
-from agent.cluster.database_manager import DatabaseManager
-from agent.cluster.diverged_member import restart_if_diverged
-from agent.cluster.divergence_check import DivergenceCheck
 from agent.cluster.findings import cluster_checks
-from agent.cluster.interruptions import Interruptions
-from agent.cluster.join_client import JoinClient
-from agent.cluster.join_server import JoinServer
-from agent.cluster.membership_manager import MembershipManager
-from agent.cluster.metrics import member_metrics
+from agent.cluster.join.client import JoinClient
+from agent.cluster.join.server import JoinServer
+from agent.cluster.member import peer_routes
+from agent.cluster.member.divergence_check import DivergenceCheck
+from agent.cluster.member.interruptions import Interruptions
+from agent.cluster.member.metrics import member_metrics
+from agent.cluster.member.vote_keeper import VoteKeeper
+from agent.cluster.membership.database_manager import DatabaseManager
+from agent.cluster.membership.diverged_member import restart_if_diverged
+from agent.cluster.membership.manager import MembershipManager
 from agent.cluster.routes import routes
-from agent.cluster.vote_keeper import VoteKeeper
 from agent.database.backups import BackupManager
 from agent.feature import Feature, Periodic, Runtime
 from agent.heads.build import Heads

@@ -15,8 +15,8 @@ from agent.base.environment import Clock
 from agent.base.errors import Unavailable
 from agent.base.formatting import format_bytes, format_duration, rfc3339
 from agent.base.state_directory import StateDirectory
-from agent.cluster.database_manager import DatabaseManager
-from agent.cluster.interruptions import Interruptions
+from agent.cluster.member.interruptions import Interruptions
+from agent.cluster.membership.database_manager import DatabaseManager
 from agent.doctor.doctor import DoctorCheck, DoctorCheckResult
 from agent.doctor.finding import THIS_HEAD, Cause, Finding, FindingAction, failed, head_name, ok, reword, warning
 from agent.doctor.wire import DatabaseLine, DatabaseMember, MembersLine

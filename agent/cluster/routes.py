@@ -10,11 +10,11 @@ from agent import __version__
 from agent.base.disks import Disks
 from agent.base.errors import Forbidden
 from agent.base.forms import normalize_url
-from agent.cluster.join_client import JoinParameters
-from agent.cluster.join_protocol import ClusterInfo, JoinRequest, JoinResponse
-from agent.cluster.join_server import JoinServer
-from agent.cluster.member_supervisor import MemberSupervisor
-from agent.cluster.membership_manager import MembershipManager
+from agent.cluster.join.client import JoinParameters
+from agent.cluster.join.protocol import ClusterInfo, JoinRequest, JoinResponse
+from agent.cluster.join.server import JoinServer
+from agent.cluster.member.supervisor import MemberSupervisor
+from agent.cluster.membership.manager import MembershipManager
 from agent.cluster.wire import JoinBody, JoinResult, LeaveResult, MigrationResult, RecoveryPlan, RecoveryResult, Step
 from agent.config import LiveConfig
 from agent.database.backups import BackupManager

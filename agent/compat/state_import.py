@@ -18,10 +18,10 @@ from agent.base.advice import Message, Text, ctl
 from agent.base.disks import Disks
 from agent.base.durable_files import fsync_path, write_atomically
 from agent.base.errors import Unavailable
-from agent.cluster.directories import DIRECTORIES, Membership, MembershipDirectories, MembershipDirectory
-from agent.cluster.etcd_certificates import PeerTlsFiles
-from agent.cluster.etcd_unit import EtcdUnit
-from agent.cluster.unknown_state import check_no_unknown_state
+from agent.cluster.member.certificates import PeerTlsFiles
+from agent.cluster.member.unit import EtcdUnit
+from agent.cluster.state.directories import DIRECTORIES, Membership, MembershipDirectories, MembershipDirectory
+from agent.cluster.state.unknown_state import check_no_unknown_state
 from agent.compat import old_files
 from agent.compat.shared_ca import has_old_ca_file, import_ca
 from agent.config import Config, StateConfig

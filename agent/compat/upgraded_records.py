@@ -14,7 +14,7 @@ from agent.base.advice import Message, Text, command, ctl
 from agent.base.disks import Disks
 from agent.base.environment import Clock
 from agent.base.errors import AgentError, Conflict, NotFound, PreconditionFailed, Unavailable
-from agent.cluster.directories import MembershipDirectory
+from agent.cluster.state.directories import MembershipDirectory
 from agent.compat import old_files, sqlite_cluster
 from agent.compat.ignored_databases import find_ignored_databases, take_over
 from agent.compat.object_import import add_objects, read_objects

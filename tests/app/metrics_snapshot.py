@@ -18,7 +18,7 @@ from agent.base.histogram import Histogram
 from agent.base.loops import Loops
 from agent.boot.keeper import Outcome
 from agent.boot.metrics import boot_metrics
-from agent.cluster.metrics import member_metrics
+from agent.cluster.member.metrics import member_metrics
 from agent.config import Config, LiveConfig
 from agent.copies.file_view import FileView, Holding, Inventory
 from agent.copies.metrics import copy_metrics

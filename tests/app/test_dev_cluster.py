@@ -7,7 +7,7 @@ from contextlib import ExitStack
 import pytest
 
 from agent.base.errors import Conflict
-from agent.cluster.join_protocol import check_same_kind
+from agent.cluster.join.protocol import check_same_kind
 from tests.support.agents.dev_agent import TIMEOUT, find_processes, ordinary_user
 from tests.support.heads.head import wait_for
 

@@ -6,8 +6,8 @@ from datetime import UTC, datetime
 
 import pytest
 
-from agent.cluster.directories import JoinAttempt, Membership
-from agent.cluster.join_client import JoinParameters
+from agent.cluster.join.client import JoinParameters
+from agent.cluster.state.directories import JoinAttempt, Membership
 from agent.cluster.wire import JoinBody
 from agent.web.token_claims import Claims, IssuedToken
 

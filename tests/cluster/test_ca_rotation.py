@@ -9,7 +9,7 @@ from functools import partial
 
 import pytest
 
-from agent.cluster.ca_files import CaFiles
+from agent.cluster.state.ca_files import CaFiles
 from agent.tls.certificate_authority import make_ca
 from tests.support.agents.local_head import LocalHead
 from tests.support.waiting import eventually, wait_for

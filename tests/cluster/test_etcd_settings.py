@@ -8,7 +8,7 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from agent.cluster.etcd_settings import LocalMember, render_settings
+from agent.cluster.member.settings import LocalMember, render_settings
 
 STATE = Path("/var/lib/agent")
 MEMBER = LocalMember("a" * 32, "192.0.2.1", "192.0.2.1", 52391, 52392, STATE, STATE / "etcd/1")

@@ -7,8 +7,8 @@ import sys
 from pathlib import Path
 from typing import cast
 
-from agent.cluster.etcd_settings import NEW_MEMBER_FILE
-from agent.cluster.etcd_unit import EtcdUnit
+from agent.cluster.member.settings import NEW_MEMBER_FILE
+from agent.cluster.member.unit import EtcdUnit
 from agent.systemd.units import JobType, UnitManager
 from tests.support.machine.disks import DISKS
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from agent.cluster.etcd_versions import version_problem
+from agent.cluster.member.versions import version_problem
 
 
 @pytest.mark.parametrize(

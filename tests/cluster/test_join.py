@@ -13,9 +13,9 @@ from msgspec.structs import replace
 from typing_extensions import override
 
 from agent.base.errors import AgentError, Conflict, Forbidden, InvalidValue, Unavailable
-from agent.cluster.join_client import JoinClient, JoinParameters, make_join_request
-from agent.cluster.join_protocol import ClusterInfo, JoinRequest, check_clocks, check_protocol
-from agent.cluster.join_server import MAX_HEADS, JoinServer
+from agent.cluster.join.client import JoinClient, JoinParameters, make_join_request
+from agent.cluster.join.protocol import ClusterInfo, JoinRequest, check_clocks, check_protocol
+from agent.cluster.join.server import MAX_HEADS, JoinServer
 from agent.heartbeat.message import PROTOCOL
 from agent.peers.head_registry import HeadRegistry
 from agent.peers.messages import PeerResponse

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from agent.cluster.join_protocol import ClusterInfo, JoinResponse
-from agent.cluster.join_refusals import explain_joined, find_reinstalled_head
+from agent.cluster.join.protocol import ClusterInfo, JoinResponse
+from agent.cluster.join.refusals import explain_joined, find_reinstalled_head
 from agent.tls.cluster_members import Head
 from tests.support.fakes.cluster_members import CLUSTER, OTHER, members
 

@@ -6,9 +6,9 @@ import shutil
 
 import pytest
 
-from agent.cluster.etcd_settings import LocalMember
-from agent.cluster.etcd_unit import EtcdUnit
-from agent.cluster.member_checks import MemberChecks
+from agent.cluster.member.checks import MemberChecks
+from agent.cluster.member.settings import LocalMember
+from agent.cluster.member.unit import EtcdUnit
 from agent.records.etcd.log_flush import flush_log
 from agent.records.etcd.messages import EtcdResponse, StatusResponse, put_op
 from tests.support.etcd.members import client, etcd, one_etcd  # noqa: F401

@@ -11,8 +11,8 @@ import pytest
 
 from agent.base.clock import SystemClock
 from agent.base.errors import Unavailable
-from agent.cluster.member_copy import open_member_copy
-from agent.cluster.raft_log import files_since_snapshot
+from agent.cluster.member.copy import open_member_copy
+from agent.cluster.member.raft_log import files_since_snapshot
 from agent.records.etcd.log_flush import flush_log
 from agent.records.etcd.messages import EtcdResponse, put_op
 from agent.records.record import Kind

@@ -14,7 +14,7 @@ from pathlib import Path
 import aiohttp
 import pytest
 
-from agent.cluster.etcd_certificates import PEER_CERTIFICATE_FILE, RELOAD_FILE
+from agent.cluster.member.certificates import PEER_CERTIFICATE_FILE, RELOAD_FILE
 from agent.config.sections import EtcdConfig
 from agent.records.record import Kind
 from agent.records.record_store import Put

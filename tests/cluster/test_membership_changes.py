@@ -13,10 +13,10 @@ import pytest
 
 from agent.base.clock import SystemClock
 from agent.base.errors import Conflict, Forbidden, Unavailable
-from agent.cluster.directories import JoinAttempt, Membership, MembershipDirectories
-from agent.cluster.join_client import JoinClient, make_join_request
-from agent.cluster.join_protocol import HeadEndpoint
-from agent.cluster.preconditions import MembershipChecks
+from agent.cluster.join.client import JoinClient, make_join_request
+from agent.cluster.join.protocol import HeadEndpoint
+from agent.cluster.membership.preconditions import MembershipChecks
+from agent.cluster.state.directories import JoinAttempt, Membership, MembershipDirectories
 from agent.peers.pinned_ca_client import PinnedCaClient
 from agent.records.etcd.messages import EtcdResponse
 from agent.records.record import Kind

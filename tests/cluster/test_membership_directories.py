@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from agent.base.errors import Unavailable
-from agent.cluster.directories import Membership, MembershipDirectories
+from agent.cluster.state.directories import Membership, MembershipDirectories
 from agent.records.record_store import ETCD, SQLITE
 from tests.cluster.crashes import Crasher
 

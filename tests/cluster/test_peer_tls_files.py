@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 from cryptography import x509
 
-from agent.cluster.etcd_certificates import CRL_FILE, PEER_CERTIFICATE_FILE, RELOAD_FILE, PeerTlsFiles
+from agent.cluster.member.certificates import CRL_FILE, PEER_CERTIFICATE_FILE, RELOAD_FILE, PeerTlsFiles
 from agent.tls.identity_files import HeadAddresses, IdentityFiles
 from agent.tls.key_files import CA_FILE
 

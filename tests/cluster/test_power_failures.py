@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from agent.base.errors import Conflict
-from agent.cluster.etcd_settings import DATABASE_FILE
+from agent.cluster.member.settings import DATABASE_FILE
 from agent.records.record import Kind
 from agent.records.record_store import Put
 from agent.records.sqlite import archive

@@ -15,7 +15,7 @@ import pytest
 
 from agent.base.clock import SystemClock
 from agent.base.errors import NotFound, Unavailable
-from agent.cluster.directories import Membership, MembershipDirectories
+from agent.cluster.state.directories import Membership, MembershipDirectories
 from agent.compat.object_import import list_objects, plan_additions
 from agent.compat.state_import import import_old_state
 from agent.compat.upgraded_records import UpgradedRecords

@@ -15,7 +15,7 @@ from pathlib import Path
 from cryptography import x509
 
 from agent.base.errors import Unavailable
-from agent.cluster.join_client import JoinParameters
+from agent.cluster.join.client import JoinParameters
 from agent.heads.etcd_member import EtcdMemberStatus
 from agent.records.record_store import Change
 from agent.tls.peer_certificate import fingerprint

@@ -8,7 +8,7 @@ import json
 import signal
 from pathlib import Path
 
-from agent.cluster.etcd_child import EtcdChild
+from agent.cluster.member.child import EtcdChild
 from agent.systemd.units import JobType
 from tests.support.machine.disks import DISKS
 

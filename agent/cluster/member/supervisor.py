@@ -18,15 +18,15 @@ from agent.base.advice import Message, Text, command, ctl
 from agent.base.disks import Disks
 from agent.base.environment import Clock
 from agent.base.errors import AgentError, Unavailable
-from agent.cluster.cross_signatures import CrossSignatures
-from agent.cluster.directories import Membership, MembershipDirectory
-from agent.cluster.etcd_certificates import PeerTlsFiles
-from agent.cluster.etcd_settings import LocalMember, make_local_member, permanent_settings, render_settings
-from agent.cluster.etcd_unit import EtcdUnit, prepare_in_thread
-from agent.cluster.interruptions import Interruptions
-from agent.cluster.member_changer import MemberChanger
-from agent.cluster.member_checks import MemberChecks
-from agent.cluster.own_member import OwnMemberStep, next_own_member_step
+from agent.cluster.member.certificates import PeerTlsFiles
+from agent.cluster.member.changer import MemberChanger
+from agent.cluster.member.checks import MemberChecks
+from agent.cluster.member.cross_signatures import CrossSignatures
+from agent.cluster.member.interruptions import Interruptions
+from agent.cluster.member.own_member import OwnMemberStep, next_own_member_step
+from agent.cluster.member.settings import LocalMember, make_local_member, permanent_settings, render_settings
+from agent.cluster.member.unit import EtcdUnit, prepare_in_thread
+from agent.cluster.state.directories import Membership, MembershipDirectory
 from agent.config import Config
 from agent.config.system_files import ETCD_UNIT
 from agent.heads.voters import wanted_voters

@@ -10,7 +10,7 @@ from collections.abc import AsyncGenerator
 from typing import Any
 
 from agent.base.errors import Unavailable
-from agent.cluster.member_supervisor import MemberSupervisor
+from agent.cluster.member.supervisor import MemberSupervisor
 from agent.peers.messages import MAX_LIST_RESPONSE_BYTES
 from agent.records.record_store import RecordStore
 from agent.web.request_context import RequestContext, Result, read_body

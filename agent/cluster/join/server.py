@@ -13,7 +13,7 @@ from agent.base.advice import Message, ctl, head
 from agent.base.environment import Clock
 from agent.base.errors import AgentError, Conflict, Forbidden, NotFound, PreconditionFailed
 from agent.base.formatting import rfc3339
-from agent.cluster.join_protocol import JoinRequest, JoinResponse, check_clocks, check_protocol, check_same_kind
+from agent.cluster.join.protocol import JoinRequest, JoinResponse, check_clocks, check_protocol, check_same_kind
 from agent.images import compat
 from agent.peers import audit_log
 from agent.peers.head_record import HEADS

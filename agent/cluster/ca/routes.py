@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from agent.base.progress import Progress
-from agent.cluster.ca_rotation import CaRotation
+from agent.cluster.ca.rotation import CaRotation
 from agent.cluster.wire import CaState, RotationResult
 from agent.web.request_context import RequestContext, Result
 from agent.web.router import Route, RouteAccess

@@ -15,7 +15,7 @@ from msgspec.structs import replace
 
 from agent.base.environment import Clock
 from agent.base.errors import AgentError, Unavailable
-from agent.cluster.cross_signatures import CrossSignatures
+from agent.cluster.member.cross_signatures import CrossSignatures
 from agent.heads.etcd_member import EtcdMemberStatus
 from agent.heads.voters import MemberAction, MemberChange, next_member_change
 from agent.peers.head_registry import HeadRegistry

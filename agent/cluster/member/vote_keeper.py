@@ -1,4 +1,4 @@
-"""This head's vote in etcd when the head starts and when it shuts down. `agent.cluster.own_vote` has the rules."""
+"""This head's vote in etcd when the head starts and when it shuts down. `own_vote.py` has the rules."""
 
 from __future__ import annotations
 
@@ -10,8 +10,8 @@ import structlog
 
 from agent.base.advice import Message, Text, ctl
 from agent.base.errors import AgentError
-from agent.cluster.member_changer import MemberChanger
-from agent.cluster.own_vote import ShutdownStep, is_vote_due, next_shutdown_step
+from agent.cluster.member.changer import MemberChanger
+from agent.cluster.member.own_vote import ShutdownStep, is_vote_due, next_shutdown_step
 from agent.peers.head_registry import HeadRegistry
 from agent.peers.head_status import ClusterView, HeadState
 from agent.records.etcd.messages import ListedMember

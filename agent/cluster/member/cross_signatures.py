@@ -16,8 +16,8 @@ import msgspec
 from agent.base.disks import Disks
 from agent.base.durable_files import write_atomically
 from agent.base.errors import AgentError
-from agent.cluster.etcd_certificates import PeerTlsFiles
-from agent.cluster.etcd_unit import prepare_in_thread
+from agent.cluster.member.certificates import PeerTlsFiles
+from agent.cluster.member.unit import prepare_in_thread
 from agent.heartbeat.service import CONNECT_SPACING
 from agent.peers.pinned_ca_client import PinnedCaClient
 from agent.tls.cluster_members import Head

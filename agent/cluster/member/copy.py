@@ -18,10 +18,10 @@ from typing_extensions import override
 from agent.base.disks import Disks
 from agent.base.environment import Clock
 from agent.base.errors import AgentError, Unavailable
-from agent.cluster.bolt_file import read_applied_index
-from agent.cluster.etcd_child import kill_etcd, spawn_etcd
-from agent.cluster.etcd_settings import MAX_REQUEST_BYTES, MAX_TXN_OPS, QUOTA_BYTES
-from agent.cluster.raft_log import copy_without_applied, files_since_snapshot
+from agent.cluster.member.bolt_file import read_applied_index
+from agent.cluster.member.child import kill_etcd, spawn_etcd
+from agent.cluster.member.raft_log import copy_without_applied, files_since_snapshot
+from agent.cluster.member.settings import MAX_REQUEST_BYTES, MAX_TXN_OPS, QUOTA_BYTES
 from agent.records.etcd.client import RETRY_DELAY, EtcdClient
 
 START_TIMEOUT = 60.0

@@ -11,14 +11,14 @@ import structlog
 
 from agent.base.disks import Disks
 from agent.base.errors import Conflict, Unavailable
-from agent.cluster.ca_files import CaFiles
-from agent.cluster.clone_guard import CloneGuard
-from agent.cluster.database_manager import DatabaseManager
-from agent.cluster.directories import Membership, MembershipDirectories, MembershipDirectory
-from agent.cluster.etcd_certificates import PeerTlsFiles
-from agent.cluster.etcd_child import EtcdChild
-from agent.cluster.etcd_unit import EtcdUnit
-from agent.cluster.member_supervisor import MemberSupervisor
+from agent.cluster.member.certificates import PeerTlsFiles
+from agent.cluster.member.child import EtcdChild
+from agent.cluster.member.supervisor import MemberSupervisor
+from agent.cluster.member.unit import EtcdUnit
+from agent.cluster.membership.clone_guard import CloneGuard
+from agent.cluster.membership.database_manager import DatabaseManager
+from agent.cluster.state.ca_files import CaFiles
+from agent.cluster.state.directories import Membership, MembershipDirectories, MembershipDirectory
 from agent.config import Config, ConfigError
 from agent.feature import Runtime
 from agent.heads.own_certificate import CertificateService

@@ -14,8 +14,8 @@ from typing import BinaryIO
 
 from agent.base.disks import Disks
 from agent.base.errors import Unavailable
-from agent.cluster.etcd_settings import DATA_LINK, DATABASE_FILE, NEW_MEMBER_FILE, SETTINGS_FILE
-from agent.cluster.etcd_unit import prepare_in_thread
+from agent.cluster.member.settings import DATA_LINK, DATABASE_FILE, NEW_MEMBER_FILE, SETTINGS_FILE
+from agent.cluster.member.unit import prepare_in_thread
 from agent.config.mode import DEV_ETCD_LOG
 from agent.systemd.units import JobType
 

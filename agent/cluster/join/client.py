@@ -27,7 +27,7 @@ from agent.base.errors import (
     TimedOut,
     Unavailable,
 )
-from agent.cluster.join_protocol import ClusterInfo, HeadEndpoint, JoinRequest, JoinResponse, check_clocks
+from agent.cluster.join.protocol import ClusterInfo, HeadEndpoint, JoinRequest, JoinResponse, check_clocks
 from agent.heartbeat.message import PROTOCOL
 from agent.peers.messages import PeerResponse
 from agent.peers.pinned_ca_client import PinnedCaClient

@@ -29,8 +29,8 @@ from agent.base import durable_files
 from agent.base.advice import Message, command
 from agent.base.disk_usage import read_disk_usage
 from agent.base.errors import Unavailable
-from agent.cluster.join_protocol import HeadEndpoint
-from agent.cluster.unknown_state import check_no_unknown_state
+from agent.cluster.join.protocol import HeadEndpoint
+from agent.cluster.state.unknown_state import check_no_unknown_state
 from agent.records.record_store import SQLITE
 
 log = structlog.get_logger()

@@ -10,10 +10,10 @@ from msgspec.structs import replace
 from agent.base.disks import Disks
 from agent.base.environment import Clock
 from agent.base.errors import AgentError, Conflict, Unavailable
-from agent.cluster.directories import Membership, MembershipDirectory
-from agent.cluster.etcd_certificates import PeerTlsFiles
-from agent.cluster.etcd_settings import make_local_member, render_settings
-from agent.cluster.etcd_unit import EtcdUnit, prepare_in_thread
+from agent.cluster.member.certificates import PeerTlsFiles
+from agent.cluster.member.settings import make_local_member, render_settings
+from agent.cluster.member.unit import EtcdUnit, prepare_in_thread
+from agent.cluster.state.directories import Membership, MembershipDirectory
 from agent.config import Config
 from agent.records.etcd.client import EtcdClient
 from agent.records.etcd.generations import replace_all_records

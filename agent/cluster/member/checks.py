@@ -9,11 +9,11 @@ from agent.base import durable_files
 from agent.base.advice import Text
 from agent.base.disks import Disks
 from agent.base.errors import AgentError, Unavailable
-from agent.cluster.bolt_file import read_applied_index
-from agent.cluster.etcd_settings import DATABASE_FILE, LocalMember
-from agent.cluster.etcd_unit import EtcdUnit
-from agent.cluster.etcd_versions import parse_version, version_problem
-from agent.cluster.raft_log import is_raft_learner
+from agent.cluster.member.bolt_file import read_applied_index
+from agent.cluster.member.raft_log import is_raft_learner
+from agent.cluster.member.settings import DATABASE_FILE, LocalMember
+from agent.cluster.member.unit import EtcdUnit
+from agent.cluster.member.versions import parse_version, version_problem
 from agent.heads.voters import quorum_size
 from agent.records.etcd.client import EtcdClient
 from agent.records.etcd.log_flush import flush_log

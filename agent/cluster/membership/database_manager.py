@@ -11,12 +11,12 @@ from agent.base.advice import Text
 from agent.base.clock import SystemClock
 from agent.base.disks import Disks
 from agent.base.errors import AgentError
-from agent.cluster.directories import Membership, MembershipDirectories, MembershipDirectory
-from agent.cluster.etcd_bootstrap import bootstrap_etcd
-from agent.cluster.etcd_certificates import PeerTlsFiles
-from agent.cluster.etcd_unit import EtcdUnit
-from agent.cluster.member_copy import open_member_copy
-from agent.cluster.member_supervisor import MemberSupervisor
+from agent.cluster.member.bootstrap import bootstrap_etcd
+from agent.cluster.member.certificates import PeerTlsFiles
+from agent.cluster.member.copy import open_member_copy
+from agent.cluster.member.supervisor import MemberSupervisor
+from agent.cluster.member.unit import EtcdUnit
+from agent.cluster.state.directories import Membership, MembershipDirectories, MembershipDirectory
 from agent.config import Config
 from agent.heads.etcd_member import EtcdMemberStatus
 from agent.heads.wire import RecordSource

@@ -6,10 +6,10 @@ from msgspec import Struct
 
 from agent.base.advice import Message, ctl
 from agent.base.errors import Conflict, Unavailable
-from agent.cluster.database_manager import DatabaseManager
-from agent.cluster.directories import Membership
-from agent.cluster.join_protocol import ClusterInfo, JoinResponse
-from agent.cluster.join_refusals import explain_joined, explain_reinstalled, find_reinstalled_head
+from agent.cluster.join.protocol import ClusterInfo, JoinResponse
+from agent.cluster.join.refusals import explain_joined, explain_reinstalled, find_reinstalled_head
+from agent.cluster.membership.database_manager import DatabaseManager
+from agent.cluster.state.directories import Membership
 from agent.heads.voters import removal_refusal
 from agent.peers.head_registry import HeadRegistry
 from agent.records.record import OBJECT_KINDS

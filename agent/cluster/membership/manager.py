@@ -21,12 +21,12 @@ from agent.base.disks import Disks
 from agent.base.environment import Clock
 from agent.base.errors import AgentError, Conflict, Forbidden, NotFound, PreconditionFailed, TimedOut, Unavailable
 from agent.base.formatting import rfc3339
-from agent.cluster.database_manager import DatabaseManager
-from agent.cluster.directories import JoinAttempt, Membership, MembershipDirectories, MembershipDirectory
-from agent.cluster.join_client import JoinClient, JoinParameters, make_join_request
-from agent.cluster.join_protocol import JoinResponse, check_same_kind
-from agent.cluster.preconditions import MembershipChecks
-from agent.cluster.step_log import StepLog
+from agent.cluster.join.client import JoinClient, JoinParameters, make_join_request
+from agent.cluster.join.protocol import JoinResponse, check_same_kind
+from agent.cluster.membership.database_manager import DatabaseManager
+from agent.cluster.membership.preconditions import MembershipChecks
+from agent.cluster.membership.step_log import StepLog
+from agent.cluster.state.directories import JoinAttempt, Membership, MembershipDirectories, MembershipDirectory
 from agent.cluster.wire import JoinResult, LeaveResult, MigrationResult, RecoveryPlan, RecoveryResult, Step
 from agent.database.backups import BackupManager
 from agent.heads.split_clusters import standalone_cluster

@@ -9,7 +9,7 @@ from collections.abc import Sequence
 
 from agent.base.advice import Message, ctl, head
 from agent.base.formatting import join_some
-from agent.cluster.join_protocol import ClusterInfo, JoinResponse
+from agent.cluster.join.protocol import ClusterInfo, JoinResponse
 from agent.tls.cluster_members import ClusterMembers
 
 

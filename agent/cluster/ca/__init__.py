@@ -1,0 +1,1 @@
+"""This head's CA, and its rotation."""
