@@ -111,7 +111,12 @@ async def _examine_members(
 ) -> DoctorCheckResult:
     if database.etcd is None or heads.problem:
         return DoctorCheckResult([])
-    members = await database.members()
+    try:
+        members = await database.members()
+    except Unavailable:
+        if database.store.has_quorum:
+            raise
+        return DoctorCheckResult([], is_complete=False)  # The finding about the database has the reason.
     voters = [member for member in members if member.is_voter]
     line = MembersLine(
         len(voters),

@@ -44,13 +44,14 @@ class PeerClocks(Struct, frozen=True):
     async def find_wrong_clock(self) -> Finding | None:
         """Return the finding for the first silent head with a very different clock. Raises Unavailable."""
         members, detector = self.members(), self.detector
-        for uid, head in members.heads.items():
-            if head.url and uid in detector.peers and not detector.is_heard(detector.peers[uid]):
-                offsets, _ = await self.query({uid: head.url}, ())
-                (finding,) = check_clocks(members.self_uid, offsets)
-                if finding.level is Level.FAILED:
-                    return finding
-        return None
+        silent = {
+            uid: head.url
+            for uid, head in members.heads.items()
+            if head.url and uid in detector.peers and not detector.is_heard(detector.peers[uid])
+        }
+        offsets, _ = await self.query(silent, ())  # All of them: the doctor needs a majority of the clocks.
+        findings = (check_clocks(members.self_uid, {uid: offsets[uid]})[0] for uid in silent if uid in offsets)
+        return next((finding for finding in findings if finding.level is Level.FAILED), None)
 
     async def query(self, urls: Mapping[str, str], up: Sequence[str]) -> tuple[dict[str, float], dict[str, Message]]:
         """Return the offsets of the clocks of these heads in seconds, and the errors of the heads that are `up`."""

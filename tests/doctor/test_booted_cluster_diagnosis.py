@@ -53,7 +53,10 @@ def test_status_reports_stopped_members_and_wrong_clocks(three: Cluster) -> None
         assert "`journalctl -u clusterware-head-agent-etcd`" in bad[members]["todo"]
 
         second.kill_for_good(ETCD)
-        lost = finds(first, lambda bad: ("database", "etcd") in bad, "that nothing can be written")["database", "etcd"]
+        # While the head with the wrong clock is late with an answer, that clock counts as the cause.
+        late = {("heads", second.uid), ("links", second.uid)}
+        bad = finds(first, lambda bad: ("database", "etcd") in bad and not late & bad.keys(), "the lost quorum")
+        lost = bad["database", "etcd"]
         assert lost["level"] == "failed"
         assert "no quorum" in lost["detail"]
         assert "`cw-headctl database recover`" in lost["todo"]
