@@ -36,7 +36,7 @@ help:
 	@echo 'make test-without-root  for root: `make test` as an ordinary user on a minimal Debian 13'
 	@echo 'make test-unit     the tests that boot no head    (TESTS="tests/files -k name" to select)'
 	@echo 'make test-system   tests on booted heads only'
-	@echo 'make test-release  clusters, upgrades, both releases of Debian, a browser'
+	@echo 'make test-release  clusters, upgrades, both releases of Debian, a browser (ETCD=/path: with that etcd)'
 	@echo 'make record-release COMMIT=...  record the names and the state that later versions must keep'
 	@echo 'make coverage      the lines of agent/ that the tests run'
 	@echo 'make lint          ruff, mypy, import-linter'
@@ -54,7 +54,7 @@ help:
 
 setup: .venv/installed
 ifneq ($(installs),)
-setup: build/lib/installed build/kernel/vmlinuz build/promtool build/chronyd build/etcd-3.5
+setup: build/lib/installed build/kernel/vmlinuz build/promtool build/chronyd build/etcd-3.5 build/etcdctl-3.5
 endif
 
 packages: $(if $(installs),build-packages)
@@ -94,6 +94,10 @@ build/etcd-3.5: | packages
 	$(say) 'Fetching the etcd of Debian 13, for tests with two versions'
 	@packaging/fetch-package $@ trixie etcd-server /usr/bin/etcd $(or_leave_out)
 
+build/etcdctl-3.5: | packages
+	$(say) 'Fetching the etcdctl of Debian 13, which restores a database without its log'
+	@packaging/fetch-package $@ trixie etcd-client /usr/bin/etcdctl $(or_leave_out)
+
 build/nfs: | packages
 	$(say) 'Fetching the programs of NFS, for a store on it'
 	@packaging/fetch-nfs $@
@@ -112,7 +116,7 @@ build/nginx: | packages
 
 build/repository: packaging/fetch-repository | .venv/release
 	$(say) 'Fetching the packages that the manual installs'
-	@packaging/fetch-repository $@ nginx nginx-common dnsmasq ipxe etcd-server ufw
+	@packaging/fetch-repository $@ nginx nginx-common dnsmasq ipxe etcd-server ufw dbus-broker
 
 build/chronyd: | packages
 	$(say) 'Fetching chronyd, for health checks by NTP'

@@ -38,6 +38,7 @@ from agent.database.build import build_maintenance
 from agent.doctor import routes as doctor_routes
 from agent.doctor.build import build_doctor
 from agent.doctor.doctor import Doctor
+from agent.doctor.metrics import finding_metrics
 from agent.feature import Feature, Runtime
 from agent.files.build import Files, build_file_store, build_files
 from agent.files.file_store import ObjectSource
@@ -190,9 +191,10 @@ async def build_agent(
                 loops,
                 lambda: logging.lost_lines,
                 clock,
-            )
+            ),
+            partial(finding_metrics, doctor.read_last),
         ],
-        tasks=[doctor.watch_ignored],
+        tasks=[doctor.watch],
     )
 
     features = (heads, heartbeats, cluster, files, copies, boot, images, maintenance, tokens, upgrade, agent)

@@ -132,7 +132,7 @@ def build_cluster(
             *peer_routes.routes(etcd, store),
         ],
         checks=cluster_checks(database, heads.service, members, interruptions, state_disk, clock),
-        metrics=[partial(member_metrics, database.members)],
+        metrics=[partial(member_metrics, database.members, lambda: store.has_quorum)],
         tasks=[clock_check.run],
         periodic=periodic,
     )

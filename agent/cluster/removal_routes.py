@@ -78,7 +78,7 @@ async def _evict(
             raise
         if not dry_run:
             done = await membership.recover()
-            recovery["records"] = RecordSource(done.source, done.reason)
+            recovery["records"] = RecordSource(done.source, done.reason, done.unread_data)
     uids = request.audit_fields["head_uid"] = [head.uid for head in removed]
     meta = {"dry_run": dry_run, "alone": alone, **recovery, **cluster_view_meta(heads.cluster_view())}
     meta |= sole_files_meta({uid: sole for uid, sole in sole_files.items() if uid in uids})

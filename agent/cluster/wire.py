@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from typing import Annotated, Literal
+from typing import Annotated
 
 from msgspec import Meta, Struct
 from typing_extensions import override
 
+from agent.heads.wire import RecordSource
 from agent.records.wire import Backup
 
 
@@ -66,22 +67,20 @@ class LeaveResult(Struct, frozen=True):
     cluster: str
     remaining: tuple[str, ...]
     steps: list[Step]
+    records: RecordSource | None = None
+    """Null if the agent has restarted during the leave."""
 
 
-class RecoveryPlan(Struct, frozen=True):
+class RecoveryPlan(RecordSource, frozen=True, kw_only=True):
     """What this head would continue with. `copy_age` is the seconds since a quorum confirmed the copy."""
 
-    source: Literal["member", "copy"]
-    reason: str
     images: int
     copy_age: float
 
 
-class RecoveryResult(Struct, frozen=True):
+class RecoveryResult(RecordSource, frozen=True, kw_only=True):
     """This head continues alone. `others` are the other heads of its former cluster."""
 
-    source: Literal["member", "copy"]
-    reason: str
     records: int
     others: list[str]
     backup: Backup

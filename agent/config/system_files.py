@@ -16,6 +16,7 @@ from pathlib import Path
 from agent.base.advice import Command, systemctl
 from agent.base.mounts import find_missing_mount
 from agent.base.names import AGENT_UNIT as AGENT_UNIT
+from agent.base.names import ETCD_COPY_UNIT
 from agent.base.names import ETCD_UNIT as ETCD_UNIT
 from agent.base.names import SERVICE_UNIT as SERVICE_UNIT
 from agent.base.names import SOCKET_UNIT as SOCKET_UNIT
@@ -30,6 +31,8 @@ POLKIT_RULE = Path("/etc/polkit-1/rules.d/60-clusterware-head-agent.rules")
 SERVICE_DROP_IN = Path(f"/etc/systemd/system/{AGENT_UNIT}.service.d/50-config.conf")
 SOCKET_DROP_IN = Path(f"/etc/systemd/system/{AGENT_UNIT}.socket.d/50-config.conf")
 ETCD_DROP_IN = Path(f"/etc/systemd/system/{ETCD_UNIT}.d/50-config.conf")
+ETCD_COPY_DROP_IN = Path(f"/etc/systemd/system/{ETCD_COPY_UNIT}.d/50-config.conf")
+DROP_INS = (SERVICE_DROP_IN, SOCKET_DROP_IN, ETCD_DROP_IN, ETCD_COPY_DROP_IN)
 
 _HEADER = "This follows the agent's configuration. Written by `cw-headctl config apply`: change that, not this."
 """As in version 0.1: if the socket's file changes, an upgrade asks for a restart of the socket."""
@@ -52,6 +55,7 @@ def render(config: Config, store_gid: int | None = None, primaries: Sequence[str
         SERVICE_DROP_IN: _render_service_drop_in(config, _render_polkit_rule(patterns), store_gid, primaries),
         SOCKET_DROP_IN: _render_socket_drop_in(config),
         ETCD_DROP_IN: _render_etcd_drop_in(config),
+        ETCD_COPY_DROP_IN: _render_etcd_copy_drop_in(config),
     }
 
 
@@ -197,7 +201,7 @@ def _render_polkit_rule(patterns: tuple[str, ...]) -> str:
         if (unit === "{AGENT_UNIT}.service")
             return verb === "restart" || verb === "reload";
         // Its etcd runs as the same user, in the sandbox of a unit file that belongs to root.
-        if (unit === "{ETCD_UNIT}")
+        if (unit === "{ETCD_UNIT}" || unit === "{ETCD_COPY_UNIT}")
             return ["start", "stop", "restart", "reload"].indexOf(verb) >= 0;
         // One-shot units of root enable and disable a service. Their instance is the name of this service.
         var change = /^{AGENT_UNIT}-(?:enable|disable)@(.+\\.service)$/.exec(unit);
@@ -281,6 +285,17 @@ def _render_etcd_drop_in(config: Config) -> str:
     if config.etcd.peer_port != EtcdConfig().peer_port:
         own_connections = f"cgroup /system.slice/%n sport = :{config.etcd.peer_port}"
         lines += ["ExecReload=", f"ExecReload=+ss --kill --tcp --numeric --no-header {own_connections}"]
+    return "\n".join(lines) + "\n"
+
+
+def _render_etcd_copy_drop_in(config: Config) -> str:
+    directory, binary = config.state.directory, config.etcd.binary
+    lines = [f"# {_HEADER}", "[Service]"]
+    if directory != StateConfig().directory:
+        lines.append(f"WorkingDirectory={escape_specifiers(directory / 'memberships/scratch')}")
+        lines.append(f"ReadWritePaths={quote_word(f'-{directory}')}")
+    if binary != EtcdConfig().binary:
+        lines += ["ExecStart=", f"ExecStart={quote_word(str(binary))} --config-file etcd.yaml"]
     return "\n".join(lines) + "\n"
 
 

@@ -2,21 +2,23 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
-from agent.cluster.wire import RecoveryPlan, RecoveryResult
+from agent.cluster.wire import RecoveryPlan
 from agent.ctl.agent_client import AgentEndpoint, request
 from agent.ctl.display.output import format_count
 from agent.ctl.result import CliError
-
-if TYPE_CHECKING:
-    from agent.heads.wire import RecordSource
+from agent.heads.wire import RecordSource
 
 
-def describe_source(origin: RecordSource | RecoveryPlan | RecoveryResult) -> list[str]:
-    """Return a line that says which records a recovery takes. None for an agent that does not say it."""
+def describe_source(origin: RecordSource) -> list[str]:
+    """Return the lines that say which records a head continues with. None for an agent that does not say it."""
     names = {"member": "this head's member of the database", "copy": "the agent's copy"}
-    return [f"The records come from {names[origin.source]}: {origin.reason}."] if origin.reason else []
+    lines = [f"The records come from {names[origin.source]}: {origin.reason}."] if origin.reason else []
+    if origin.unread_data:
+        lines.append(
+            "Warning: the last changes of images, boot configurations and other objects may be missing. "
+            f"The member's data stay in {origin.unread_data} until you delete them."
+        )
+    return lines
 
 
 def describe_recovery(agent: AgentEndpoint) -> list[str]:

@@ -34,7 +34,7 @@ log = structlog.get_logger()
 CHECK_TIMEOUT = 2.0
 """Seconds."""
 RECHECK_INTERVAL = 60.0
-"""Seconds between two runs while a finding is ignored. They show whether it was gone in between."""
+"""Seconds between two runs while the head is scraped, or while a finding is ignored: it may be gone in between."""
 MAX_SHOWN_ITEMS = 100
 """The items of a finding in a report. Ignoring it covers all of them."""
 _TODO = Message("see `{}`", command("journalctl", "-u", "clusterware-head-agent", "-p", "warning"))
@@ -99,6 +99,9 @@ class Doctor:
         self._run_count = 0
         self._last_run: tuple[int, Report, float] | None = None
         """The number of the last run, its report, and the monotonic time at which it started."""
+        self._created = clock.monotonic()
+        self._is_wanted = False
+        self._wake = asyncio.Event()
 
     async def examine(self, *, local: bool, max_age: float = 0.0) -> Report:
         """Run all checks. The report has paths of this head only if `local`.
@@ -137,6 +140,7 @@ class Doctor:
             for source, one in named:
                 ignored = add_ignored(ignored, one, source, self._former_id(one) if self._former_id else None)
             await self._ignored.save(ignored)
+        self._request_run()
         log.info("Finding ignored", audit=1, finding=finding_id, check=finding.check, subject=finding.subject)
         return replace(finding, ignored=True), not finding.ignored
 
@@ -151,16 +155,30 @@ class Doctor:
                 reason = Message("no finding with the ID {} is ignored. Run: {}", finding_id[:20], ctl("status"))
                 raise NotFound(reason, code="not-ignored")
             await self._ignored.save(kept)
+        self._request_run()
         log.info("Finding counts again", audit=1, finding=finding_id)
 
-    async def watch_ignored(self) -> None:
-        """Run the checks periodically while a finding is ignored. Runs until cancelled."""
-        await self._ignored.load()  # Later the disk may hang, and a report must not wait for it.
-        await run_unwatched("ignored findings", RECHECK_INTERVAL, self._examine_if_ignoring, delay=RECHECK_INTERVAL)
+    def read_last(self) -> tuple[Sequence[Finding], float]:
+        """Return the findings of the last run at once, and their age. If they are old, `watch` runs the checks."""
+        age = self._clock.monotonic() - (self._last_run[2] if self._last_run else self._created)
+        if self._last_run is None or age >= RECHECK_INTERVAL:
+            self._request_run()
+        return self._last_run[1].findings if self._last_run else (), age
 
-    async def _examine_if_ignoring(self) -> None:
-        if await self._ignored.load():
+    async def watch(self) -> None:
+        """Run the checks for `read_last`, and while a finding is ignored. Runs until cancelled."""
+        ignored = await self._ignored.load()  # Later the disk may hang, and a report must not wait for it.
+        delay = RECHECK_INTERVAL if ignored else 0.0  # A finding that is absent right after the start is not gone.
+        await run_unwatched("findings", RECHECK_INTERVAL, self._recheck, wake=self._wake, delay=delay)
+
+    def _request_run(self) -> None:
+        self._is_wanted = True
+        self._wake.set()
+
+    async def _recheck(self) -> None:
+        if self._is_wanted or await self._ignored.load():
             await self.examine(local=True)
+            self._is_wanted = False
 
     def _find_named(self, finding_id: str, ignored: Mapping[str, IgnoredFinding]) -> list[tuple[str, Finding]]:
         """Return the problems that have this ID, or had it in an earlier release."""

@@ -85,6 +85,8 @@ class RecordSource(Struct, frozen=True):
 
     source: Literal["member", "copy"]
     reason: str
+    unread_data: str | None = None
+    """The directory of the member's data if they could not be read whole. Then records may be missing."""
 
 
 class EvictionMeta(ClusterViewMeta, SoleFilesMeta):

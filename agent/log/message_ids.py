@@ -45,6 +45,7 @@ MESSAGE_IDS = {
     "Database member differs from the majority: it is replaced by a new one": "e5a12937bd4144d087fdaa5280bb4944",
     "Database member given up until this head is back": "e3c9ae6e78b15f8b9179395eff755107",
     "Database member lost: it is replaced by a new one": "b65d34f036a35508a830be087d702ad3",
+    "Database member not read: its data are kept": "7c1e0b6d52a94f0c9d38e4a6b1f27c55",
     "Database member removed": "448b72e621335a2b9caa93f62b406a48",
     "Database member restarted, to end the connections of an evicted head": "5c1ef1dbc05b5560bcee0e6182797814",
     "Database member started": "973d4c11c7d550f28464355bfb66b8af",

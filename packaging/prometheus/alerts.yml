@@ -10,6 +10,16 @@ groups:
           last_over_time(clusterware_head_info[30d])
           and on (head) (clusterware_head_state{state="maintenance"} == 1)
 
+      # The name of each head. It is the description in `cw-headctl heads`, by default the host name.
+      - record: clusterware_head:name
+        expr: |
+          topk by (head) (1, group by (head, name) (
+            label_replace(clusterware_head_record_info, "name", "$1", "description", "(.*)")
+          ))
+          or on (head) group by (head) (
+            clusterware_head_state or clusterware_head_database_member_healthy or clusterware_head_heartbeat_round_trip_seconds
+          )
+
       - alert: ClusterWareHeadNotScraped
         expr: up{job="clusterware-heads"} == 0 unless on (instance, job) clusterware_head:maintenance
         for: 2m
@@ -24,20 +34,20 @@ groups:
           max by (head) (
             clusterware_head_state{state="down"}
             and on (instance, job) clusterware_head_standing{standing="minority"} == 0
-          ) == 1
+          ) * on (head) group_left (name) clusterware_head:name == 1
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "Head {{ $labels.head }} is down"
+          summary: "Head {{ or $labels.name $labels.head }} is down"
           description: "No head has received a heartbeat from it for longer than heartbeat.timeout."
           action: "`cw-headctl heads show {{ $labels.head }}` shows since when, and its last heartbeats. Start the head again. If it will not come back: `cw-headctl heads evict {{ $labels.head }}`."
 
       - alert: ClusterWareHeadsFarApart
-        expr: clusterware_head_heartbeat_round_trip_seconds > 0.25
+        expr: clusterware_head_heartbeat_round_trip_seconds * on (head) group_left (name) clusterware_head:name > 0.25
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "A heartbeat from {{ $labels.instance }} to head {{ $labels.head }} takes {{ $value | humanizeDuration }}"
+          summary: "A heartbeat from {{ $labels.instance }} to head {{ or $labels.name $labels.head }} takes {{ $value | humanizeDuration }}"
           description: "The network between the heads is slow or loses packets. Heartbeats may time out soon."
           action: "`cw-headctl heads show {{ $labels.head }}` shows its address. Look for packet loss on the path to it: `mtr`, `ethtool -S`."
 
@@ -70,12 +80,16 @@ groups:
 
       - alert: ClusterWareDatabaseMemberDown
         expr: |
-          max by (head) (clusterware_head_database_member_healthy == 0) == 0
+          max by (head) (
+            clusterware_head_database_member_healthy == 0
+            unless on (instance, job) clusterware_head_database_quorum == 0
+          ) * on (head) group_left (name) clusterware_head:name
           unless on (head) clusterware_head:maintenance
+          unless on (head) ALERTS{alertname="ClusterWareHeadDown"}
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "The etcd member on head {{ $labels.head }} does not answer"
+          summary: "The etcd member on head {{ or $labels.name $labels.head }} does not answer"
           description: "The database works, but tolerates fewer failures of other heads."
           action: "On that head: `cw-headctl doctor`, and `journalctl -u clusterware-head-agent-etcd`. If the head will not come back: `cw-headctl heads evict {{ $labels.head }}`."
 
@@ -343,3 +357,77 @@ groups:
           summary: "{{ $value | humanizePercentage }} of the requests to {{ $labels.route }} fail on {{ $labels.instance }}"
           description: "Error 500 is a bug of the agent. Errors 502 to 504 come from systemd, the database or other heads."
           action: "`cw-headctl doctor`, and `journalctl -u clusterware-head-agent -g 'Request failed'`."
+
+      # The findings of `cw-headctl status` that no alert above reports. So these rules must come last.
+      - record: clusterware_head:other_findings
+        expr: |
+          clusterware_head_findings
+          unless on (instance, job) clusterware_head:maintenance
+          unless (clusterware_head_findings{check=~"services|health checks"}
+            and on (instance, job) ALERTS{alertname=~"ClusterWare(Service.*|HealthCheckFailed|HealingPaused)"})
+          unless (clusterware_head_findings{check=~"database|database members|heads|links"}
+            and on (instance, job) ALERTS{alertname=~"ClusterWareDatabase(NoQuorum|Unusable)"})
+          unless (clusterware_head_findings{cause=~"head-(down|not-.*)|heartbeats-blocked|member-.*"}
+            and on () ALERTS{alertname=~"ClusterWare(HeadDown|DatabaseMemberDown)"})
+          unless (clusterware_head_findings{check=~"(missing|incomplete|damaged|unreadable) files|recorded checksums"}
+            and on (job) ALERTS{alertname=~"ClusterWare(Files(Missing|Damaged|InDoubt)|HeadLacksFiles)"})
+          unless (clusterware_head_findings{cause=~"disk-(nearly-)?full"}
+            and on (instance, job) sum by (instance, job) (clusterware_head_findings{check="disk"}) == 1
+            and on (instance, job) ALERTS{alertname="ClusterWareStoreFull"})
+          unless (clusterware_head_findings{cause=~"disk-(full|gone|hangs|read-only)"}
+            and on (instance, job) ALERTS{alertname=~"ClusterWare(NotReady|DatabaseUnusable)"})
+          unless (clusterware_head_findings{check="unused files"}
+            and on (instance, job) ALERTS{alertname="ClusterWareScanFailing"})
+          unless (clusterware_head_findings{check="backups"}
+            and on (instance, job) ALERTS{alertname=~"ClusterWare(BackupOld|NoBackup)"})
+          unless (clusterware_head_findings{check="boot directory"}
+            and on (instance, job) ALERTS{alertname="ClusterWareBootDirectoryBehind"})
+          unless (clusterware_head_findings{check="loops"}
+            and on (instance, job) ALERTS{alertname="ClusterWareLoopFailing"})
+          unless (clusterware_head_findings{cause="log-lines-lost"}
+            and on (instance, job) ALERTS{alertname="ClusterWareLogLinesLost"})
+          unless (clusterware_head_findings{cause=~"certificate-expir(y|ed)"}
+            and on (job) ALERTS{alertname="ClusterWareCertificateEnds"})
+          unless (clusterware_head_findings{cause=~"(version|protocol)-differs"}
+            and on () ALERTS{alertname="ClusterWareVersionSkew"})
+          unless on (instance, job, check)
+            label_replace(ALERTS{alertname="ClusterWareNotReady"}, "check", "$1", "dependency", "(.*)")
+
+      # All heads report a fault of the cluster or of its objects. It counts once, without `instance`.
+      - record: clusterware_head:shared_findings
+        expr: |
+          max by (job, cluster, check, cause, level) (
+            clusterware_head:other_findings{check=~"heads|links|cluster|clock|versions|database members|(missing|incomplete) files|missing objects|recorded checksums|(needs of )?boot configurations"}
+            * on (instance, job) group_left (cluster) clusterware_head_info
+          )
+
+      - alert: ClusterWareCheckFailed
+        expr: |
+          clusterware_head:shared_findings{level="failed"}
+          or on (job, check, cause, level) clusterware_head:other_findings{level="failed"}
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "The check `{{ $labels.check }}` fails on {{ or $labels.instance `the heads` }}: {{ $labels.cause }}"
+          description: "`cw-headctl status` has a failure that no other alert reports."
+          action: "`cw-headctl --all-heads status` shows the problem, the next command, and how to ignore it."
+
+      - alert: ClusterWareCheckWarning
+        expr: |
+          clusterware_head:shared_findings{level="warning"}
+          or on (job, check, cause, level) clusterware_head:other_findings{level="warning"}
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "The check `{{ $labels.check }}` warns on {{ or $labels.instance `the heads` }}: {{ $labels.cause }}"
+          description: "`cw-headctl status` has a warning that no other alert reports."
+          action: "`cw-headctl --all-heads status` shows the problem, the next command, and how to ignore it."
+
+      - alert: ClusterWareChecksStale
+        expr: clusterware_head_findings_age_seconds > 600
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The checks of {{ $labels.instance }} last ran {{ $value | humanizeDuration }} ago"
+          description: "They run once a minute while the head is scraped. New faults raise no alert."
+          action: "`cw-headctl status`, and `journalctl -u clusterware-head-agent -p warning`."

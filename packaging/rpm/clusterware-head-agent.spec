@@ -159,7 +159,7 @@ if [ $1 -eq 0 ]; then
             sed 's/%%%%/%%/g' | while read -r path; do rm -f "$path"; done
         rm -f /run/%{name}.sock
     fi
-    for unit in %{name}.service %{name}.socket %{name}-etcd.service; do
+    for unit in %{name}.service %{name}.socket %{name}-etcd.service %{name}-etcd-copy.service; do
         rm -f /etc/systemd/system/$unit.d/50-config.conf
         rmdir --ignore-fail-on-non-empty /etc/systemd/system/$unit.d 2> /dev/null || :
     done
@@ -188,6 +188,7 @@ fi
 /usr/lib/systemd/system/%{name}-disable@.service
 /usr/lib/systemd/system/%{name}-enable@.service
 /usr/lib/systemd/system/%{name}-etcd.service
+/usr/lib/systemd/system/%{name}-etcd-copy.service
 /usr/lib/systemd/catalog/%{name}.catalog
 /usr/lib/systemd/catalog/%{name}-resources.catalog
 /usr/lib/sysctl.d/10-%{name}.conf

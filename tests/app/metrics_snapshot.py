@@ -24,6 +24,8 @@ from agent.copies.file_view import FileView, Holding, Inventory
 from agent.copies.metrics import copy_metrics
 from agent.copies.wire import HeadAnswer
 from agent.database.metrics import database_metrics
+from agent.doctor.finding import warning
+from agent.doctor.metrics import finding_metrics
 from agent.files.metrics import file_metrics
 from agent.files.trash.service import FileTotals
 from agent.files.unused.finder import SearchTotals
@@ -132,10 +134,16 @@ def metric_sources(*, readable=True) -> dict[str, list[MetricSource]]:
             partial(copy_metrics, fetcher, reader, copy_inventory, SimpleNamespace(on_this_head=("a",), is_known=True)),
             partial(boot_metrics, keeper, clock),
         ],
-        "Database": [partial(database_metrics, store, CommitGate(), backups), partial(member_metrics, etcd)],
+        "Database": [
+            partial(database_metrics, store, CommitGate(), backups),
+            partial(member_metrics, etcd, lambda: True),
+        ],
         "HTTP": [partial(request_metrics, http_metrics(), ConnectionLimits(), ())],
         "The agent": [
-            partial(agent_metrics, DISKS, UIDS[0], members, partial(read, own), dependencies, loops, int, clock)
+            partial(agent_metrics, DISKS, UIDS[0], members, partial(read, own), dependencies, loops, int, clock),
+            partial(
+                finding_metrics, lambda: ([warning("disk", "file store", "", None, cause="disk-nearly-full")], 1.0)
+            ),
         ],
     }
 

@@ -10,6 +10,7 @@ from uuid import uuid4
 
 import pytest
 
+from agent.base.names import ETCD_COPY_UNIT
 from tests.support.heads import Head, Heads
 from tests.support.heads.cluster import ETCD, ETCD_PORT, STATE, wait_for_etcd
 from tests.support.heads.head import UNIT, wait_for
@@ -120,6 +121,37 @@ def test_a_configuration_that_contradicts_the_membership_is_refused_with_the_way
     assert _store(formed) == "etcd"
 
 
+def test_a_long_log_is_read_in_a_unit_without_a_network_that_stops_with_the_agent(formed: Head) -> None:
+    wal = f"{STATE}/current/etcd/*/member/wal/*.wal"
+    assert formed.api("POST", "/repos", {"name": "long"}).status == 201
+    while len(formed.run("sh", "-c", f"ls {wal}").stdout.split()) < 2:
+        formed.api("PATCH", "/repo/long", {"keys": [uuid4().hex * 94 for _ in range(300)]})
+    assert formed.api("DELETE", "/repo/long").status == 200
+    formed.kill_for_good(ETCD)
+    wait_for(lambda: not _takes_changes(formed), "the quorum to be gone")
+
+    plan = formed.api("GET", "/database/recover", timeout=120).data
+    assert (plan["unread_data"], plan["images"]) == (None, 20)
+    assert f"Started {ETCD_COPY_UNIT}" in formed.journal(ETCD_COPY_UNIT)
+    assert formed.show(ETCD_COPY_UNIT, "ActiveState") == "inactive"
+
+    settings = (
+        '{"listen-client-urls": "unix://c:1", "advertise-client-urls": "unix://c:1", "listen-peer-urls": "unix://p:1"}'
+    )
+    scratch = f"{STATE}/memberships/scratch"
+    formed.run("install", "-d", "-o", "clusterware-agent", scratch)
+    formed.write(f"{scratch}/etcd.yaml", settings)
+    formed.systemctl("start", ETCD_COPY_UNIT)
+    pid = formed.show(ETCD_COPY_UNIT, "MainPID")
+    assert formed.run("stat", "-c", "%U", f"/proc/{pid}").stdout.strip() == "clusterware-agent"
+    assert "eth" not in formed.run("cat", f"/proc/{pid}/net/dev").stdout
+    formed.signal(signal.SIGKILL)
+    wait_for(lambda: formed.show(ETCD_COPY_UNIT, "ActiveState") == "inactive", "the unit to stop")
+
+    formed.revive(ETCD)
+    wait_for(lambda: _takes_changes(formed), "the database to be back", 60)
+
+
 def test_a_head_whose_etcd_is_damaged_answers_and_recovers(formed: Head) -> None:
     refused = formed.run("cw-headctl", "database", "recover", "--yes", check=False)
     assert "the database has its quorum" in refused.stderr
@@ -132,8 +164,9 @@ def test_a_head_whose_etcd_is_damaged_answers_and_recovers(formed: Head) -> None
     wait_for(lambda: not _takes_changes(formed), "the quorum to be gone")
     assert _records(formed) == before
 
-    formed.run("cw-headctl", "database", "recover", "--yes")
+    output = formed.run("cw-headctl", "database", "recover", "--yes").stdout
 
+    assert "may be missing" in output
     assert _store(formed) == "sqlite"
     assert _records(formed) == before
     assert _takes_changes(formed)

@@ -10,10 +10,12 @@ from agent.cluster.member.checks import MemberChecks
 from agent.cluster.member.settings import LocalMember
 from agent.cluster.member.unit import EtcdUnit
 from agent.records.etcd.log_flush import flush_log
-from agent.records.etcd.messages import EtcdResponse, StatusResponse, put_op
+from agent.records.etcd.messages import EtcdResponse, ListedMember, StatusResponse, put_op
 from tests.support.etcd.members import client, etcd, one_etcd  # noqa: F401
 from tests.support.etcd.unit import EtcdProcess
 from tests.support.machine.disks import DISKS
+
+ADD_VOTER, ADD_LEARNER = 0, 3
 
 
 def install(directory, version):
@@ -48,6 +50,29 @@ async def test_data_of_3_5_16_need_a_later_3_5_before_3_6(tmp_path, member, new_
     assert await checks.running_member_problem(member, "3.5", StatusResponse(version="3.5.26")) is None
     install(tmp_path, "3.6.4")
     assert await new_checks().start_problem(member, "3.5") is None
+
+
+@pytest.mark.parametrize(
+    ("version", "is_read"), [("3.4.23", True), ("3.5.30", True), ("3.5.31", False), ("3.6.11", True), ("3.7.1", False)]
+)
+async def test_the_log_is_read_once_for_each_peer_url_and_only_on_affected_versions(
+    tmp_path, member, new_checks, version, is_read
+):
+    def write_log(change):
+        entry = b"\x08\x01\x18\x01\x22\x04\x10%c\x18\x07" % change
+        record = b"\x08\x02\x1a%c%b" % (len(entry), entry)
+        (tmp_path / "member/wal/0-0.wal").write_bytes(len(record).to_bytes(8, "little") + record)
+
+    async def lacks_vote(url):
+        own = ListedMember(id=7, name=member.uid, peer_urls=(url,))
+        return await new_checks().lacks_listed_vote(lambda: member, own, StatusResponse(version=version, raft_index=1))
+
+    (tmp_path / "member/wal").mkdir(parents=True)
+    write_log(ADD_VOTER)
+    assert not await lacks_vote("https://first")
+    write_log(ADD_LEARNER)
+    assert not await lacks_vote("https://first")
+    assert await lacks_vote("https://second") is is_read
 
 
 async def test_a_member_that_has_applied_more_than_the_cluster_is_ahead(tmp_path, member, new_checks, client):  # noqa: F811

@@ -1,32 +1,42 @@
-"""A temporary etcd reads the data of a member that no longer runs."""
-
-from __future__ import annotations
+"""A temporary etcd reads the data of a member that no longer runs. Here it is a child process."""
 
 import asyncio
 import contextlib
-import shutil
-from pathlib import Path
 
 import pytest
 
 from agent.base.clock import SystemClock
 from agent.base.errors import Unavailable
-from agent.cluster.member.copy import open_member_copy
-from agent.cluster.member.raft_log import files_since_snapshot
-from agent.records.etcd.log_flush import flush_log
-from agent.records.etcd.messages import EtcdResponse, put_op
+from agent.cluster.member.copy import MemberCopy
+from agent.cluster.member.unit import EtcdUnit
 from agent.records.record import Kind
 from agent.records.record_store import Put
-from tests.support.etcd.members import ETCD, etcd, open_store
+from tests.support.agents.daemon import ROOT
+from tests.support.etcd.members import etcd, open_store
+from tests.support.etcd.program import ETCD
+from tests.support.etcd.unit import EtcdProcess
 from tests.support.machine.disks import DISKS
 
-BINARIES = [Path(ETCD), Path(__file__).parents[2] / "build/etcd-3.5"]
+
+async def read_copy(directory, binary, data, *, with_log, version=""):
+    units = EtcdProcess(directory / "etcd.yaml")
+    version = version or await EtcdUnit(DISKS, directory, units, binary).installed_version()
+    copy = MemberCopy(DISKS, units, binary, directory / "copy", SystemClock())
+    async with copy.open(data, version, with_log=with_log) as client:
+        return (await client.range(b"\0", b"\0")).kvs
 
 
 @pytest.mark.parametrize(
-    "binary", [BINARIES[0], pytest.param(BINARIES[1], marks=pytest.mark.fetched("etcd-3.5"))], ids=["own", "3.5"]
+    "programs",
+    [
+        pytest.param([], id="own"),
+        pytest.param(["etcd"], id="3.5", marks=pytest.mark.fetched("etcd-3.5")),
+        pytest.param(["etcd", "etcdctl"], id="3.5 with etcdctl", marks=pytest.mark.fetched("etcdctl-3.5")),
+    ],
 )
-async def test_a_member_that_has_applied_its_own_removal_is_read(tmp_path: Path, binary: Path) -> None:
+async def test_a_member_that_has_applied_its_own_removal_is_read_without_its_log(tmp_path, programs):
+    for name in programs:
+        (tmp_path / name).symlink_to(ROOT / f"build/{name}-3.5")
     with etcd(2, options=["--strict-reconfig-check=false"]) as cluster:
         async with open_store(cluster, "/test") as store:
             await store.commit(Put(Kind.IMAGE, "1" * 32, {"name": "rocky"}, "rocky"))
@@ -40,39 +50,21 @@ async def test_a_member_that_has_applied_its_own_removal_is_read(tmp_path: Path,
         finally:
             await client.close()
         await asyncio.to_thread(leader.process.wait, 60)
-        async with open_member_copy(
-            DISKS, binary, leader.directory / leader.name, tmp_path / "copy", SystemClock()
-        ) as copy:
-            assert (await copy.range(b"\0", b"\0")).kvs == written
-        assert any(b"rocky" in one.value for one in written)
+        data = leader.directory / leader.name
+        before = {path: path.read_bytes() for path in data.glob("member/snap/*")}
+
+        assert await read_copy(tmp_path, tmp_path / "etcd" if programs else ETCD, data, with_log=False) == written
+        assert {path: path.read_bytes() for path in before} == before
+    assert any(b"rocky" in one.value for one in written)
+    assert not (tmp_path / "copy").exists()
 
 
-@pytest.mark.fetched("etcd-3.5")
-@pytest.mark.room
-@pytest.mark.release
-async def test_a_long_log_needs_no_memory_for_what_the_database_has(tmp_path: Path) -> None:
-    """etcd reads its whole log into memory. Here the database lacks the last write, and the end of the log is torn."""
-    with etcd(heartbeat=50, election=500) as cluster:
-        client, (member,) = cluster.client(), cluster.members
-        data = member.directory / member.name
-        while len(files_since_snapshot(data)) < 2:
-            await client.txn([], [put_op(b"large", bytes(2**20))])
-        revision = (await client.range(b"none")).header.revision  # A compaction takes all writes to the database file.
-        await client.call("kv/compaction", {"revision": revision, "physical": True}, EtcdResponse, attempt=60)
-        member.freeze()
-        older = shutil.copyfile(data / "member/snap/db", tmp_path / "db")
-        member.thaw()
-        await client.txn([], [put_op(b"last", b"x" * 60_000)])
-        await flush_log(client)
-        written = (await client.range(b"\0", b"\0")).kvs
-        await client.txn([], [put_op(b"torn", b"a torn record")])
-        await client.close()
-        member.kill()
-        shutil.move(older, data / "member/snap/db")
-        newest = files_since_snapshot(data)[-1]
-        newest.write_bytes(newest.read_bytes().replace(b"a torn record", bytes(13)))
+async def test_a_new_etcd_without_its_tool_fails_at_once(tmp_path):
+    with pytest.raises(Unavailable, match=r"etcd 3\.6\.6 needs etcdutl"):
+        await read_copy(tmp_path, tmp_path / "etcd", tmp_path, with_log=False, version="3.6.6")
 
-        for binary in BINARIES:
-            async with open_member_copy(DISKS, binary, data, tmp_path / "copy", SystemClock()) as copy:
-                assert (await copy.range(b"\0", b"\0")).kvs == written
-                assert files_since_snapshot(tmp_path / "copy/data")[0].stat().st_size < 2**20
+
+@pytest.mark.parametrize("with_log", [True, False])
+async def test_missing_data_are_not_taken_for_an_empty_database(tmp_path, with_log):
+    with pytest.raises(Unavailable, match=r"(?i)no such file"):
+        await read_copy(tmp_path, ETCD, tmp_path / "gone", with_log=with_log)

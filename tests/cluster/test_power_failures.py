@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import re
 import signal
 from collections.abc import AsyncIterator
 from dataclasses import replace
@@ -94,7 +95,44 @@ async def test_recovery_takes_the_copy_if_the_member_is_not_better(pair: list[Cl
     await left.restarted(starts)
 
     assert (result.source, await count_images(left)) == ("copy", 1)
-    assert "cannot be read: etcd ends with status" in result.reason
+    assert re.search(r"cannot be read: etcd\w* ends with status", result.reason)
+
+    (left.state / "former").unlink()  # As after the next join, or on a full disk.
+    left.restart()
+    await left.restarted(starts + 1)
+    assert Path(result.unread_data, DATABASE_FILE).read_bytes().startswith(b"damaged")
+
+
+async def test_with_a_corrupt_log_the_database_file_counts_and_the_result_warns(pair: list[ClusterHead]) -> None:
+    lost, left = pair
+    await lag_behind_the_member(lost, left)
+    next(left.state.glob("etcd.data/member/wal/*.wal")).write_bytes(b"corrupt" * 4096)
+
+    plan = await left.agent.cluster.membership.plan_recovery()
+
+    assert plan.reason.startswith("the log of this head's member may have newer records, but cannot be read")
+    assert plan.unread_data
+
+
+async def test_an_evicted_head_leaves_with_what_only_its_member_got(tmp_path: Path) -> None:
+    async with cluster_heads(tmp_path, 3) as heads:
+        evicted, *others = heads  # The leader, which applies its own removal.
+        await evicted.form()
+        for other in others:
+            await other.join(evicted)
+        await evicted.wait_for_voters(*heads)
+        starts = evicted.starts
+        async with evicted.agent_stopped():
+            await others[0].write(image(0))
+            await others[0].agent.heads.service.remove(evicted.uid, None)
+            await asyncio.wait_for(evicted.etcd.process.wait(), 120)
+        await evicted.restarted(starts)
+        await wait_for(lambda: evicted.agent.registry.problem, seconds=60)
+
+        result = await evicted.agent.cluster.membership.leave()
+        await evicted.restarted(starts + 1)
+
+        assert (result.records.unread_data, await count_images(evicted)) == (None, 1)
 
 
 async def test_new_voter_and_an_old_one_have_a_quorum_after_a_power_failure(tmp_path: Path) -> None:

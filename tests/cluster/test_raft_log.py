@@ -63,5 +63,14 @@ async def test_only_a_promotion_gives_a_learner_its_vote(cluster, change):
     assert is_raft_learner(data, member, 0) is None
 
 
+def test_an_entry_may_omit_its_type(tmp_path):
+    """etcd 3.7 omits each field that is 0."""
+    entry = b"\x10\x01\x18\x01"
+    record = b"\x08\x02\x1a%c%b" % (len(entry), entry)
+    (tmp_path / "member/wal").mkdir(parents=True)
+    (tmp_path / "member/wal/0-0.wal").write_bytes(len(record).to_bytes(8, "little") + record)
+    assert is_raft_learner(tmp_path, 1, 1) is False
+
+
 def test_missing_files_prove_nothing(tmp_path):
     assert is_raft_learner(tmp_path / "gone", 1, 1) is None

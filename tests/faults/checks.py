@@ -9,6 +9,7 @@ from contextlib import asynccontextmanager
 from typing import Any
 
 from tests.faults.heads import Head, Usage
+from tests.support.web.exposition import PROMTOOL
 
 MINUTE = 60
 """Seconds of the agent's time within which it reports a fault, and its end."""
@@ -25,12 +26,15 @@ Findings = list[dict[str, Any]]
 
 
 async def is_named(head: Head, part: str, advice: str) -> dict[str, Any]:
-    """Check 1: within a minute `status` has a finding that matches both regular expressions. Returns it."""
+    """Check 1: within a minute `status` has a finding that matches both patterns, and an alert fires. Returns it."""
 
     def matching(problems: Findings) -> Findings:
         return [one for one in problems if re.search(part, one["detail"]) and re.search(advice, one["todo"] or "")]
 
-    return matching(await _wait_for_status(head, lambda problems: bool(matching(problems))))[0]
+    finding = matching(await _wait_for_status(head, lambda problems: bool(matching(problems))))[0]
+    if PROMTOOL.exists():
+        assert await head.alerts(), finding
+    return finding
 
 
 async def rest_works(head: Head, works: Sequence[Work], suffers: Sequence[Work] = (), *, pause: float = 5) -> None:

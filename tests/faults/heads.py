@@ -22,6 +22,7 @@ from tests.support.agents.daemon import Daemon, configure, started
 from tests.support.systemd.fake_systemd import FakeSystemd
 from tests.support.systemd.private_bus import PrivateBus
 from tests.support.systemd.unit_specs import Spec
+from tests.support.web.exposition import Scraped, list_firing
 from tests.support.web.http import client
 
 SERVICE = "httpd"
@@ -91,6 +92,13 @@ class Head:
         """A scrape works."""
         async with client(self.daemon.unix) as http, http.get("/metrics") as answer:
             assert answer.status == 200
+
+    async def alerts(self) -> list[dict[str, str]]:
+        """Return the alerts that fire if this state lasts."""
+        async with client(self.daemon.unix) as http, http.get("/metrics") as answer:
+            scraped = Scraped.of(await answer.text())
+        firing = await asyncio.to_thread(list_firing, scraped)
+        return [one for one in firing if one.get("check") != _NOT_INSTALLED]
 
     async def metric(self, name: str) -> list[str]:
         """Return the lines of a metric, by the end of its name."""

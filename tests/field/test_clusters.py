@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 import platform
 import time
 from collections.abc import Iterator
@@ -209,6 +210,7 @@ def test_one_head_tells_the_others_that_they_were_removed(cluster: Cluster) -> N
 
 
 @pytest.mark.skipif(platform.freedesktop_os_release().get("VERSION_ID") != "12", reason="need the etcd of Debian 12")
+@pytest.mark.skipif("ETCD" in os.environ, reason="begins with the etcd of Debian 12")
 @pytest.mark.fetched("etcd-3.5")
 def test_two_versions_of_etcd(cluster: Cluster) -> None:
     """Debian 12 has 3.4, Debian 13 has 3.5. They work together. Once all members are new, no old one can come back."""

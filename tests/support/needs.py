@@ -23,6 +23,7 @@ import pytest
 
 from agent.systemd.bus import IMPORT_ERROR
 from tests.support.agents.dev_agent import AS_USER, CHECKOUT
+from tests.support.etcd.program import ETCD
 
 _HELPERS = {
     "booted": {"tests.support.booted.fixtures.heads", "tests.support.heads.run.Heads", "tests.packaging.conftest.bare"},
@@ -87,7 +88,7 @@ _MARKS: dict[str, tuple[str, Callable[..., str | None]]] = {
     "root": ("root, on a machine that `make setup` has prepared", _missing_for_root),
     "unprivileged": ("a user other than root", _missing_for_dropping_root),
     "bus": ("a dbus-daemon and PyGObject", lambda: "PyGObject" if IMPORT_ERROR else _missing_program("dbus-daemon")),
-    "etcd": ("etcd", lambda: None if shutil.which("/usr/bin/etcd") else "etcd"),
+    "etcd": ("etcd", lambda: None if shutil.which(ETCD) else "etcd"),
     "room": ("more space than the /dev/shm of a container has", _missing_room),
     "fetched": ("the file of build/ that it names", _missing_download),
     "programs": ("the programs that it names, and starts through a shell", _missing_program),

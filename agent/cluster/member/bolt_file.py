@@ -38,7 +38,7 @@ def read_applied_index(path: Path) -> int:
             (root,) = _BUCKET.unpack(read(_BUCKET.size, bucket))
             value = _find_value(read, page_size, root * page_size or bucket + _BUCKET.size, b"consistent_index")
         except (struct.error, LookupError, ValueError, OverflowError) as err:
-            raise ValueError("the database file of etcd is damaged") from err
+            raise ValueError("the database file of etcd has an unknown format") from err
         return int.from_bytes(read(8, value), "big")
 
 

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import contextlib
+from collections import Counter
 from collections.abc import Callable, Sequence
+from pathlib import Path
 
 from agent.base import durable_files
 from agent.base.advice import Text
@@ -13,7 +15,7 @@ from agent.cluster.member.bolt_file import read_applied_index
 from agent.cluster.member.raft_log import is_raft_learner
 from agent.cluster.member.settings import DATABASE_FILE, LocalMember
 from agent.cluster.member.unit import EtcdUnit
-from agent.cluster.member.versions import parse_version, version_problem
+from agent.cluster.member.versions import may_list_false_voter, parse_version, version_problem
 from agent.heads.voters import quorum_size
 from agent.records.etcd.client import EtcdClient
 from agent.records.etcd.log_flush import flush_log
@@ -21,6 +23,10 @@ from agent.records.etcd.messages import ListedMember, StatusResponse
 
 VERSION_FILE = "last-version"
 """A file in the data directory with the release of etcd that last ran on it. etcd itself saves only major and minor."""
+VOTER_FILE = "voter"
+"""A file in the data directory with the peer URLs at which the log has shown that the member is a voter."""
+_MAX_LOG_READS = 3
+"""For one member. Each takes seconds, and a log of an unknown format never gives a result."""
 
 
 class MemberChecks:
@@ -32,7 +38,7 @@ class MemberChecks:
         self._unit = unit
         self._saved_version: tuple[LocalMember, str] | None = None
         self._lacks_vote: dict[ListedMember, bool] = {}
-        """The result for this head's member as etcd lists it now."""
+        self._log_reads = Counter[ListedMember]()
 
     async def new_member_problem(self, member: LocalMember, listed: Sequence[ListedMember]) -> Text | None:
         """Return why a new member could not run. It may get its data from any other member."""
@@ -84,9 +90,22 @@ class MemberChecks:
         """Return whether etcd lists this head's member as a voter although it is a learner. Only a new member helps."""
         if own is None or own.learner:
             return False
-        if own not in self._lacks_vote and status is not None and not status.learner:
-            is_learner = await self._disks.state.run(
-                is_raft_learner, member().data_directory, own.id, status.raft_index
-            )
+        is_due = own not in self._lacks_vote and self._log_reads[own] < _MAX_LOG_READS
+        if is_due and status is not None and not status.learner and may_list_false_voter(status.version):
+            self._log_reads[own] += 1
+            is_learner = await self._disks.state.run(_is_learner, member().data_directory, own, status.raft_index)
             self._lacks_vote = {} if is_learner is None else {own: is_learner}
         return self._lacks_vote.get(own, False)
+
+
+def _is_learner(data: Path, own: ListedMember, index: int) -> bool | None:
+    """Read the log only once for each peer URL of a member, also across restarts."""
+    urls = " ".join(own.peer_urls).encode()
+    with contextlib.suppress(OSError):
+        if (data / VOTER_FILE).read_bytes() == urls:
+            return False
+    is_learner = is_raft_learner(data, own.id, index)
+    if is_learner is False:
+        with contextlib.suppress(Unavailable):
+            durable_files.write_atomically(data / VOTER_FILE, urls)
+    return is_learner

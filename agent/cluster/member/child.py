@@ -13,7 +13,8 @@ from pathlib import Path
 from typing import BinaryIO
 
 from agent.base.disks import Disks
-from agent.base.errors import Unavailable
+from agent.base.errors import NotFound, Unavailable
+from agent.base.names import ETCD_UNIT
 from agent.cluster.member.settings import DATA_LINK, DATABASE_FILE, NEW_MEMBER_FILE, SETTINGS_FILE
 from agent.cluster.member.unit import prepare_in_thread
 from agent.config.mode import DEV_ETCD_LOG
@@ -36,10 +37,12 @@ class EtcdChild:
         self.process: Process | None = None
 
     async def run_job(self, verb: JobType, unit: str, timeout: float) -> str:
-        """Start or stop the process. Raises Unavailable.
+        """Start or stop the process. Raises Unavailable, and NotFound for any other unit.
 
         A reload does nothing, because only root can close the connections of a process. `EtcdUnit` then restarts it.
         """
+        if unit != ETCD_UNIT:
+            raise NotFound(f"there is no unit {unit}")
         if verb is JobType.START:
             await self._start()
         elif verb is JobType.STOP:

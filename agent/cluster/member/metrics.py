@@ -14,7 +14,9 @@ from agent.records.etcd.progress import STATUS_TIMEOUT
 from agent.web.exposition import gauge
 
 
-async def member_metrics(list_members: Callable[[], Awaitable[Sequence[EtcdMemberStatus]]]) -> AsyncIterator[Metric]:
+async def member_metrics(
+    list_members: Callable[[], Awaitable[Sequence[EtcdMemberStatus]]], has_quorum: Callable[[], bool]
+) -> AsyncIterator[Metric]:
     """Ask the members of etcd for their status, and yield it."""
     members: dict[str, EtcdMemberStatus] = {}
     with contextlib.suppress(AgentError, TimeoutError):
@@ -23,7 +25,7 @@ async def member_metrics(list_members: Callable[[], Awaitable[Sequence[EtcdMembe
     yield gauge(
         "database_member_healthy",
         "1 if the etcd member on a head answers and does not lag. Without a quorum there are no series.",
-        {uid: bool(member.healthy) for uid, member in members.items()},
+        {uid: bool(member.healthy) for uid, member in members.items()} if has_quorum() else None,
         "head",
     )
     yield gauge(

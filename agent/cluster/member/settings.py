@@ -36,6 +36,18 @@ MAX_TXN_OPS = 4096
 """A commit of many records, with their names, is one transaction."""
 MAX_REQUEST_BYTES = 8 * 2**20
 """A commit may have several records, and the body of each may have 1 MiB (`api.max_body`)."""
+COMMON_SETTINGS: Mapping[str, object] = {
+    # With a configuration file, etcd 3.4 disables the JSON gateway by default.
+    "enable-grpc-gateway": True,
+    "quota-backend-bytes": QUOTA_BYTES,
+    "max-txn-ops": MAX_TXN_OPS,
+    "max-request-bytes": MAX_REQUEST_BYTES,
+    "logger": "zap",
+    "log-outputs": ["stderr"],
+    # etcd 3.4 logs a warning for each JSON request whose certificate has no common name.
+    "log-level": "error",
+}
+"""Of the member, and of the temporary etcd on a copy of its data."""
 
 
 class LocalMember(Struct, frozen=True):
@@ -115,21 +127,13 @@ def render_settings(member: LocalMember, token: str, peers: Mapping[str, str] | 
         "peer-transport-security": tls(PEER_CERTIFICATE_FILE, CA_FILE),
         # The configuration file has no documented key for the revocation list. This is the field of embed.Config.
         "PeerTLSInfo": {"CRLFile": str(member.state_directory / CRL_FILE)},
-        # With a configuration file, etcd 3.4 disables the JSON gateway by default.
-        "enable-grpc-gateway": True,
         "pre-vote": True,
         "strict-reconfig-check": True,
         "heartbeat-interval": HEARTBEAT_INTERVAL,
         "election-timeout": ELECTION_TIMEOUT,
-        "quota-backend-bytes": QUOTA_BYTES,
         "auto-compaction-mode": "periodic",
         "auto-compaction-retention": COMPACTION_RETENTION,
-        "max-txn-ops": MAX_TXN_OPS,
-        "max-request-bytes": MAX_REQUEST_BYTES,
-        "logger": "zap",
-        "log-outputs": ["stderr"],
-        # etcd 3.4 logs a warning for each JSON request whose certificate has no common name.
-        "log-level": "error",
+        **COMMON_SETTINGS,
     }
     # YAML refuses the surrogate pairs with which JSON escapes some characters.
     return msgspec.json.format(json.dumps(settings, ensure_ascii=False), indent=1) + "\n"

@@ -100,7 +100,7 @@ class MemberSupervisor:
         self._clock = clock
         self._is_leaving = False
         """This head gives up its member."""
-        self._is_removed = False
+        self.is_removed = False
         """There is no quorum, and the other heads say that they removed this one."""
         self._unresponsive_since: float | None = None
         self._quick_passes_left = MAX_QUICK_PASSES
@@ -212,7 +212,7 @@ class MemberSupervisor:
             heads = self._registry.members.heads
         except Unavailable:
             heads = {}
-        if self._is_removed:  # The others would refuse every request.
+        if self.is_removed:  # The others would refuse every request.
             heads = {}
         self._client.endpoints.replace(preferred_urls(self._uid, self._client_url, heads, self.cluster.listed))
 
@@ -234,9 +234,9 @@ class MemberSupervisor:
     async def _check_removed(self) -> None:
         """If there is no quorum, ask the other heads whether they removed this one. Then raise Unavailable."""
         is_denied = not self._store.has_quorum and not await self.is_listed()
-        self._is_removed = is_denied and not self._store.has_quorum  # A head that was silent may have started since.
-        self._registry.set_evicted_by_peers(is_denied=self._is_removed)
-        if self._is_removed:
+        self.is_removed = is_denied and not self._store.has_quorum  # A head that was silent may have started since.
+        self._registry.set_evicted_by_peers(is_denied=self.is_removed)
+        if self.is_removed:
             await self._unit.stop()
             self._update_endpoints()
             raise Unavailable(REMOVED_MESSAGE, code="removed")

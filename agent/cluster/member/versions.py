@@ -16,6 +16,15 @@ _FIRST_UPGRADABLE: dict[tuple[int, ...], tuple[int, ...]] = {(3, 5): (3, 5, 20),
 """
 
 
+_FIRST_WITHOUT_FALSE_VOTERS: dict[tuple[int, ...], tuple[int, ...]] = {(3, 5): (3, 5, 31), (3, 6): (3, 6, 12)}
+
+
+def may_list_false_voter(version: str) -> bool:
+    """Return whether an update of a learner's peer URL makes this etcd list a voter that raft does not count."""
+    numbers = parse_version(version)
+    return numbers < _FIRST_WITHOUT_FALSE_VOTERS.get(numbers[:2], (3, 7))
+
+
 def parse_version(text: str) -> tuple[int, ...]:
     """Return the numbers of the first version in a text, such as (3, 5) or (3, 5, 16). Empty if it has none."""
     found = re.search(r"\d+\.\d+(\.\d+)?", text)

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from pathlib import Path
+from typing import Literal
 
 from agent.base.advice import Text
 from agent.base.clock import SystemClock
@@ -13,7 +13,7 @@ from agent.base.disks import Disks
 from agent.base.errors import AgentError
 from agent.cluster.member.bootstrap import bootstrap_etcd
 from agent.cluster.member.certificates import PeerTlsFiles
-from agent.cluster.member.copy import open_member_copy
+from agent.cluster.member.copy import MemberCopy
 from agent.cluster.member.supervisor import MemberSupervisor
 from agent.cluster.member.unit import EtcdUnit
 from agent.cluster.state.directories import Membership, MembershipDirectories, MembershipDirectory
@@ -48,7 +48,7 @@ class DatabaseManager:
     """None with SQLite."""
     etcd: MemberSupervisor | None
     """The etcd that the agents run. None with SQLite, and if the site runs the etcd."""
-    _scratch_lock: asyncio.Lock = field(default_factory=asyncio.Lock)
+    member_copy: MemberCopy
     _member_revision: int | None = None
     """The revision of the records that the store last got from a copy of this head's member."""
 
@@ -97,20 +97,37 @@ class DatabaseManager:
         data, store = self.etcd.data_directory if self.etcd is not None else None, self.store
         if data is None or not isinstance(store, EtcdStore):
             return RecordSource("copy", "this head has no member of the database")
-        reason = "this head's member of the database has no newer records"
-        if not store.has_quorum:
-            copy = open_member_copy(
-                self.disks, self.config.etcd.binary, data, self.memberships.scratch_path, self.clock
-            )
+        problem = None if store.has_quorum else await self._load_member(store, data)
+        is_from_member = self._member_revision == store.revision
+        source: Literal["member", "copy"] = "member" if is_from_member else "copy"
+        if problem:
+            return RecordSource(source, problem, unread_data=str(data))
+        if is_from_member:
+            return RecordSource(source, "it has newer records than the agent's copy")
+        return RecordSource(source, "this head's member of the database has no newer records")
+
+    async def _load_member(self, store: EtcdStore, data: Path) -> str | None:
+        """Return why the store may still lack records that the member has."""
+        version = await self.etcd_unit.installed_version()
+
+        async def load(*, with_log: bool) -> str | None:
             try:
-                async with self._scratch_lock, copy as client:
+                async with self.member_copy.open(data, version, with_log=with_log) as client:
                     if await store.load_if_newer(client):
                         self._member_revision = store.revision
             except AgentError as err:
-                reason = f"this head's member of the database may have newer records, but cannot be read: {err.reason}"
-        if self._member_revision == store.revision:
-            return RecordSource("member", "it has newer records than the agent's copy")
-        return RecordSource("copy", reason)
+                return err.reason
+            return None
+
+        log_problem = await load(with_log=True)
+        if log_problem is None:
+            return None
+        if problem := await load(with_log=False):
+            return f"this head's member of the database may have newer records, but cannot be read: {problem}"
+        # etcd does not start on a log in which its member was removed. It has applied all entries before that one.
+        if self.etcd is not None and self.etcd.is_removed:
+            return None
+        return f"the log of this head's member may have newer records, but cannot be read: {log_problem}"
 
     async def remove_own_member(self) -> None:
         """Remove this head's member from etcd."""

@@ -15,6 +15,7 @@ from uuid import uuid4
 
 import msgspec
 import structlog
+from msgspec.structs import asdict, replace
 
 from agent.base.advice import Message, ctl
 from agent.base.disks import Disks
@@ -252,11 +253,12 @@ class MembershipManager:
             await self._checks.check_leave()
         steps = StepLog()
         with steps.record("back up the database"):
-            await self.load_newest_records()
+            origin = await self.load_newest_records()
             await self._backups.create()
+        await self._keep_unread_data(origin)
         directory = await self._disks.state.run(self._directories.create, Membership(leaving=True))
         await self._disks.state.run(self._directories.begin_change, directory)
-        return await self._run_in_background(self._finish_leave(directory, steps), steps)
+        return replace(await self._run_in_background(self._finish_leave(directory, steps), steps), records=origin)
 
     async def _finish_leave(self, directory: MembershipDirectory, steps: StepLog) -> LeaveResult:
         """Give up the vote, copy the records, delete this head's record, and switch to the new directory."""
@@ -301,7 +303,7 @@ class MembershipManager:
         self._checks.check_recovery()
         origin = await self.load_newest_records()
         images = len(await self._store.list_records(Kind.IMAGE))
-        return RecoveryPlan(origin.source, origin.reason, images, round(self._store.staleness or 0.0, 1))
+        return RecoveryPlan(**asdict(origin), images=images, copy_age=round(self._store.staleness or 0.0, 1))
 
     async def recover(self) -> RecoveryResult:
         """Continue alone with this head's newest records, after the other heads are lost.
@@ -317,6 +319,7 @@ class MembershipManager:
             directory = await self._disks.state.run(self._directories.create, Membership())
             count = await self._copy_records(directory, uuid4().hex, lost=others)
             self._checks.check_recovery()  # If the quorum is back, the copy lacks what was acknowledged meanwhile.
+            await self._keep_unread_data(origin)
             await self._abort_change()  # A leave would wait for the quorum for ever.
             await self._disks.state.run(self._directories.switch, directory)
             await self._database.pause_writes("this head continues alone: try again in a few seconds")
@@ -330,7 +333,12 @@ class MembershipManager:
             todo="make new tokens (cw-headctl token). If another head returns, join it again with --force",
         )
         self._restart()
-        return RecoveryResult(origin.source, origin.reason, count, others, backup)
+        return RecoveryResult(**asdict(origin), records=count, others=others, backup=backup)
+
+    async def _keep_unread_data(self, origin: RecordSource) -> None:
+        if origin.unread_data:
+            await self._disks.state.run(self._database.membership_directory.keep)
+            log.warning("Database member not read: its data are kept", reason=origin.reason, file=origin.unread_data)
 
     async def _complete(
         self, directory: MembershipDirectory, membership: Membership, records: Sequence[Record] = ()

@@ -13,6 +13,7 @@ from agent.base.disks import Disks
 from agent.base.errors import Conflict, Unavailable
 from agent.cluster.member.certificates import PeerTlsFiles
 from agent.cluster.member.child import EtcdChild
+from agent.cluster.member.copy import MemberCopy
 from agent.cluster.member.supervisor import MemberSupervisor
 from agent.cluster.member.unit import EtcdUnit
 from agent.cluster.membership.clone_guard import CloneGuard
@@ -115,6 +116,7 @@ async def open_membership(
         clock,
         client,
         etcd,
+        MemberCopy(runtime.disks, units, config.etcd.binary, memberships.scratch_path, clock),
     )
     return database, registry, server_tls
 

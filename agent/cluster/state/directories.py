@@ -100,6 +100,8 @@ class MembershipDirectory:
         """With SQLite the database itself, with etcd a copy that is readable without a quorum."""
         self.own_objects_path = path / "own-objects.db"
         """The objects that this head had before it joined, until it has added them to the cluster."""
+        self.keep_path = path / "keep"
+        """With this file, only an administrator deletes the directory."""
 
     @_raises_unavailable
     def read(self) -> Membership:
@@ -124,6 +126,10 @@ class MembershipDirectory:
     def write(self, membership: Membership) -> None:
         """Replace `membership.json`."""
         durable_files.write_atomically(self.path / "membership.json", msgspec.json.encode(membership))
+
+    def keep(self) -> None:
+        """Protect the directory from `remove_unused`."""
+        durable_files.write_atomically(self.keep_path, b"")
 
     @_raises_unavailable
     def remove_member_data(self) -> None:
@@ -224,7 +230,7 @@ class MembershipDirectories:
         links = [self._state / name for name in (CURRENT, NEXT, FORMER)]
         in_use = {link.resolve() for link in links if link.is_symlink()}
         for path in (self._state / DIRECTORIES).glob("*"):
-            if path.resolve() not in in_use:
+            if path.resolve() not in in_use and not MembershipDirectory(path).keep_path.exists():
                 shutil.rmtree(path)
                 log.info("Old membership directory removed", file=str(path))
 

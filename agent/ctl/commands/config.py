@@ -173,7 +173,7 @@ def write_files(config: Config) -> WrittenFiles:
     if done:
         log.info("Configuration applied", audit=1, result="done", head_uid=config.head.uid, done=done)
     units = [unit for path, unit in _DROP_IN_UNITS.items() if path in changed]
-    if units:
+    if changed.keys() & system_files.DROP_INS:
         _reload_units()
     return WrittenFiles(done, units, has_new_code=bool(taken_over))
 

@@ -12,6 +12,7 @@ from agent.ctl.display.output import confirm, format_count
 from agent.ctl.head_lookup import with_witnesses
 from agent.ctl.images.sole_files import KEEP_ITS_DISK, as_field, describe_sole_files, request_sole_files
 from agent.ctl.parser import set_command
+from agent.ctl.recovery import describe_source
 from agent.ctl.result import CliError, CommandResult, ExitStatus
 from agent.ctl.screen import Line
 
@@ -40,6 +41,8 @@ def leave(arguments: Namespace) -> CommandResult:
     lines: list[Line] = [f"{step.step}: {step.result}" for step in left.steps]
     remaining = format_count(len(left.remaining), "other head")
     lines.append(Message("{} has left {}, and continues alone.", head(left.left, "Head "), remaining))
+    if left.records and left.records.unread_data:
+        lines += describe_source(left.records)
     lines += describe_sole_files(sole_files, KEEP_ITS_DISK)
     return CommandResult(data, lines=lines, changed=True)
 

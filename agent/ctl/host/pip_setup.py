@@ -85,10 +85,9 @@ def remove(socket: Path) -> list[Path]:
         _remove_files(path for path in {socket, Path(f"/run/{AGENT_UNIT}.sock")} if path.is_socket())
         shutil.rmtree(f"/run/{AGENT_UNIT}", ignore_errors=True)
     _try("systemctl", "disable", "--quiet", "--no-reload", SOCKET_UNIT, SERVICE_UNIT)
-    drop_ins = (system_files.SERVICE_DROP_IN, system_files.SOCKET_DROP_IN, system_files.ETCD_DROP_IN)
-    files = [*filter(os.path.lexists, (system_files.POLKIT_RULE, *drop_ins)), *pip_files.read_written()]
+    files = [*filter(os.path.lexists, (system_files.POLKIT_RULE, *system_files.DROP_INS)), *pip_files.read_written()]
     _remove_files(files)
-    for drop_in in drop_ins:
+    for drop_in in system_files.DROP_INS:
         with suppress(OSError):  # It has drop-ins of the administrator.
             drop_in.parent.rmdir()
     _load_files()

@@ -20,6 +20,7 @@ from agent.heads.etcd_member import EtcdMemberStatus
 from agent.records.record_store import Change
 from agent.tls.peer_certificate import fingerprint
 from tests.support.agents.local_head import LocalHead
+from tests.support.etcd.program import ETCD
 from tests.support.etcd.unit import EtcdProcess
 from tests.support.machine.private_network import private_network
 from tests.support.waiting import wait_for
@@ -37,7 +38,7 @@ class ClusterHead(LocalHead):
         # On one machine a connection comes from the address that it goes to, and etcd looks for that in certificates.
         named = (own, *(address for address in addresses if address != own))
         listener = socket.create_server((own, PORT))
-        super().__init__(directory, number, addresses=named, listener=listener)
+        super().__init__(directory, number, f"[etcd]\nbinary = {ETCD}\n", addresses=named, listener=listener)
         listener.close()  # Each run of the agent has its own.
         self.etcd = EtcdProcess(self.state / "etcd.yaml")
         self.starts = 0

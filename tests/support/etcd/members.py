@@ -28,10 +28,10 @@ from agent.base.clock import SystemClock
 from agent.records.etcd.client import EtcdClient
 from agent.records.etcd.store import EtcdStore
 from agent.records.etcd.tls import TlsOptions
+from tests.support.etcd.program import ETCD
 from tests.support.keys.pki import Holder, around_now, authority, client_context
 from tests.support.machine.disks import DISKS
 
-ETCD = "/usr/bin/etcd"
 _numbers = itertools.count(1)
 _START = 15.0
 """Seconds until a member must answer."""

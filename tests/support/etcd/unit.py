@@ -8,8 +8,10 @@ import json
 import signal
 from pathlib import Path
 
+from agent.base.names import ETCD_UNIT
 from agent.cluster.member.child import EtcdChild
 from agent.systemd.units import JobType
+from tests.support.etcd.program import ETCD
 from tests.support.machine.disks import DISKS
 
 
@@ -17,7 +19,7 @@ class EtcdProcess(EtcdChild):
     """`settings` is the configuration file of the unit."""
 
     def __init__(self, settings: Path) -> None:
-        super().__init__(DISKS, settings.parent, Path("/usr/bin/etcd"))
+        super().__init__(DISKS, settings.parent, ETCD)
         self.settings = settings
         self.has_power = True
         """False: nothing starts the process."""
@@ -27,7 +29,7 @@ class EtcdProcess(EtcdChild):
         if verb is JobType.RELOAD:  # With the address, because the members of a test share one network.
             source = json.loads(self.settings.read_text())["listen-peer-urls"].removeprefix("https://")
             await (await asyncio.create_subprocess_exec("ss", "--kill", "--tcp", "--numeric", "src", source)).wait()
-        if verb is JobType.START and not self.has_power:
+        if verb is JobType.START and unit == ETCD_UNIT and not self.has_power:
             return "done"
         return await super().run_job(verb, unit, timeout)
 

@@ -11,6 +11,8 @@ from collections.abc import Sequence
 from pathlib import Path
 from uuid import uuid4
 
+from tests.support.etcd.program import ETCD, SYSTEM_ETCD
+
 CHECKOUT = Path(__file__).parents[3]
 
 _CACHE = CHECKOUT / "build/installed-for-heads"
@@ -98,6 +100,11 @@ def host_layer(layer: Path, system: Path) -> None:
         if os.path.lexists(system / name):
             (layer / name).parent.mkdir(parents=True, exist_ok=True)
             os.mknod(layer / name, stat.S_IFCHR, os.makedev(0, 0))  # A deleted file in overlayfs.
+    if system == Path("/") and ETCD != SYSTEM_ETCD:
+        (layer / "usr/bin").mkdir(parents=True, exist_ok=True)
+        shutil.copy(ETCD, layer / "usr/bin/etcd")
+        for tool in ETCD.parent.glob("etcd[cu]tl"):
+            shutil.copy(tool, layer / "usr/bin")
     (layer / "etc/systemd/system").mkdir(parents=True, exist_ok=True)
     for unit in _MASKED:
         (layer / "etc/systemd/system" / unit).symlink_to("/dev/null")

@@ -2,7 +2,11 @@
 
 from __future__ import annotations
 
+import json
 import re
+import subprocess
+import tempfile
+import time
 from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
@@ -53,6 +57,27 @@ class Scraped:
     def labels(self, name: str, label: str) -> set[str]:
         """All values of a label."""
         return {dict(has)[label] for found, has in self.series if found == name}
+
+
+def list_firing(*scrapes: Scraped) -> list[dict[str, str]]:
+    """The labels of the alerts that fire if the heads give these answers for 20 minutes."""
+    inputs = []
+    for number, scraped in enumerate(scrapes, start=1):
+        for (name, labels), value in {**scraped.series, ("up", frozenset()): 1}.items():
+            pairs = {"job": "clusterware-heads", "instance": f"h{number}", **dict(labels)}
+            selector = ",".join(f"{label}={json.dumps(text)}" for label, text in pairs.items())
+            offset = time.time() if name.endswith("timestamp_seconds") else 0  # promtool's clock begins at 0.
+            if not name.endswith("_bucket"):
+                inputs.append({"series": f"{name}{{{selector}}}", "values": f"{value - offset:f}+0x20"})
+    query = {"expr": 'ALERTS{alertstate="firing"}', "eval_time": "20m"}
+    test = {"interval": "1m", "input_series": inputs, "promql_expr_test": [query]}
+    with tempfile.NamedTemporaryFile("w", suffix=".yml") as file:
+        json.dump({"rule_files": [str(RULES)], "tests": [test]}, file)
+        file.flush()
+        done = subprocess.run([PROMTOOL, "test", "rules", file.name], capture_output=True, text=True, check=False)
+    output = done.stdout + done.stderr
+    assert done.returncode == 0 or "got:" in output, output
+    return [dict(re.findall(r'(\w+)="([^"]*)"', one)) for one in re.findall(r'alertname="[^}]*', output)]
 
 
 def asked_for(promql: str) -> Iterator[tuple[str, set[str]]]:

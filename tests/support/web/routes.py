@@ -17,7 +17,7 @@ _MODULES = (
     "heads.routes",
     "cluster.removal_routes",
     "cluster.routes",
-    "cluster.ca_routes",
+    "cluster.ca.routes",
     "services.routes",
     "services.inspection_routes",
     "files.routes",
@@ -34,7 +34,7 @@ _MODULES = (
     "copies.holder_routes",
     "copies.routes",
     "boot.routes",
-    "cluster.peer_routes",
+    "cluster.member.peer_routes",
 )
 
 
