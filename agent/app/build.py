@@ -158,6 +158,7 @@ async def build_agent(
         *tokens.checks,
         *files.checks,
         *copies.checks,
+        *images.checks,
         *boot.checks,
         *maintenance.checks,
         *agent_checks(disks, loops, lambda: [files.service.totals.failure, registry.problem], config_path, live, clock),

@@ -21,6 +21,16 @@ _MAX_NAME_BYTES = 255
 _OWN_ID = "\0" * ID_LENGTH
 """Stands for the ID of a set in its script, of which that ID is a digest."""
 _IMAGE_URL = "${image-url}"
+_RETRY = """\
+exit
+:failed
+echo Attempt ${attempt} of 5 has failed.
+sleep 5
+inc attempt
+iseq ${attempt} 6 || goto load
+reboot
+"""
+"""After the reboot, the node asks DHCP again, and gets the newest script."""
 
 
 class Cause(StrEnum):
@@ -110,13 +120,15 @@ def _check_cmdline(cmdline: str, parts: Container[str], url: str) -> Problem | N
 def render_set(name: str, cmdline: str, targets: Mapping[str, str], url: str) -> tuple[str, str]:
     """Return the ID and the script of the set with these links."""
     base = _set_url(url)
-    lines = ["#!ipxe", "imgfree"]  # The kernel would also get the files of an attempt that has failed.
+    # Without `imgfree`, the kernel would also get the files of an attempt that has failed.
+    lines = ["#!ipxe", "set attempt:int32 1", ":load", "imgfree"]
     if "image" in targets:
         lines.append(f"set image-url {base}/image")
-    lines.append(" ".join(["kernel", f"{base}/kernel", *_kernel_words(cmdline, targets)]))
+    steps = [" ".join(["kernel", f"{base}/kernel", *_kernel_words(cmdline, targets)])]
     if "initramfs" in targets:
-        lines.append(f"initrd {base}/initramfs")
-    script = "\n".join([*lines, "boot", ""])
+        steps.append(f"initrd {base}/initramfs")
+    lines += [f"{step} || goto failed" for step in (*steps, "boot")]
+    script = "\n".join([*lines, _RETRY])
     set_id = compute_tag(name) + _digest(script, targets)[TAG_LENGTH:]
     return set_id, script.replace(_OWN_ID, set_id)
 

@@ -4,16 +4,15 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Mapping
-from urllib.parse import quote
 
 import msgspec
 
 from agent.base.errors import AgentError
 from agent.boot.keeper import BootKeeper, read_plans
-from agent.boot.layout import SCRIPT
 from agent.boot.plan import Cause, Plan, Problem
 from agent.boot.wire import ServedSet, ServedSets, SetHeads
 from agent.config import LiveConfig
+from agent.images.change_warnings import script_url
 from agent.peers.head_status import ClusterView, HeadState
 from agent.peers.messages import PeerClient
 from agent.records.record_store import RecordStore
@@ -27,7 +26,7 @@ _MAX_ANSWER_BYTES = 2**24
 
 def count_heads(plan: Plan, answers: Mapping[str, ServedSets]) -> SetHeads:
     """Compare a plan with the answers of the heads, by uid. The URL is that of the first one that has a directory."""
-    url = next((f"{one.url}/{quote(plan.name, safe='')}/{SCRIPT}" for one in answers.values() if one.url), None)
+    url = next((script_url(one.url, plan.name) for one in answers.values() if one.url), None)
     result = SetHeads(plan.uid, plan.name, url, plan.problem is not None, [], {}, [])
     for uid, answer in answers.items():
         served = answer.sets.get(plan.uid)

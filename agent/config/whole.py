@@ -70,6 +70,11 @@ class Config:
         return None if self.store_from_platform else self.boot.directory
 
     @property
+    def boot_url(self) -> str | None:
+        """`boot.url`, if this head has a boot directory."""
+        return self.boot.url if self.boot_directory else None
+
+    @property
     def verify_interval(self) -> float:
         """`files.verify_every` in seconds, or its default for this store."""
         if self.files.verify_every is None:

@@ -53,7 +53,9 @@ def build_maintenance(
     schemas = {Kind.HEAD: HEADS, **object_schemas}
     backups = BackupManager(runtime.disks, store, state / "backups", live, clock, registry.load)
     cleaner = DatabaseCleaner(store, LeftoverCleaner(files), backups, lock, live, clock)
-    transfer = RecordTransfer(store, schemas, backups, registry.self_uid, clock, files.missing)
+    transfer = RecordTransfer(
+        store, schemas, backups, registry.self_uid, clock, files.missing, lambda: live.config.boot_url
+    )
 
     periodic = [Periodic("backups", BACKUP_INTERVAL, backups.create_daily, delay=FIRST_BACKUP_DELAY)]
     if isinstance(store, SqliteStore):

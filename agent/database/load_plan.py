@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import hashlib
 from collections import Counter
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from datetime import datetime
 from itertools import islice
 
@@ -20,6 +20,7 @@ from agent.database.wire import LoadPlan, SavedRecord, SavedRecords
 from agent.files.objects.links import Target, pin_links
 from agent.images.change_warnings import RelatedObjects, warn_about_change
 from agent.images.image_uses import build_change_traces
+from agent.images.rollback_points import build_point
 from agent.records.record import OBJECT_KINDS, Kind, Record
 from agent.records.record_collection import build_put
 from agent.records.record_schema import RecordSchema, summarize_faults
@@ -37,7 +38,7 @@ Change = tuple[Record | None, Record]
 
 
 def plan_load(
-    saved: SavedRecords, present: Sequence[Record], schemas: Schemas, now: datetime
+    saved: SavedRecords, present: Sequence[Record], schemas: Schemas, now: datetime, boot_url: str | None = None
 ) -> tuple[LoadPlan, list[list[Put]], list[Change]]:
     """Return the plan, the commits that perform it, and its changes. Raises InvalidValue with all faults."""
     if (saved.format, saved.version) != (FORMAT, VERSION):
@@ -66,7 +67,10 @@ def plan_load(
     ]
     for old, new in changes:
         puts.append(build_put(schemas[new.kind], new.uid, new.body, old.revision if old else ABSENT))
-        releases |= {put.uid: put for put in build_change_traces(old, new.body, now)} if old else {}
+        if old:
+            image = before.get((Kind.IMAGE, str(old.body.get("image"))))
+            traces = (*build_change_traces(old, new.body, now), *build_point(old, new.body, image, now))
+            releases |= {put.uid: put for put in traces}
     content = msgspec.json.encode([(put.kind, put.uid, put.expect, put.body) for put in puts], order="deterministic")
     plan = LoadPlan(
         hashlib.sha256(content).hexdigest()[:16],
@@ -74,7 +78,7 @@ def plan_load(
         comparison.same,
         len(comparison.removals),
         dict(Counter(record.kind[:60] for record in saved.records if record.kind not in OBJECT_KINDS)),
-        list(islice(_warnings(changes, after.values(), schemas), _MAX_ERRORS)),
+        list(islice(_warnings(changes, RelatedObjects(after.values(), boot_url), schemas), _MAX_ERRORS)),
     )
     # Renames come last, so that a load that fails halfway has broken no link.
     puts.sort(key=lambda put: put.expect != ABSENT and put.name != before[put.kind, put.uid].name)
@@ -175,8 +179,7 @@ def _name_errors(objects: Mapping[tuple[Kind, str], Record]) -> Iterator[FieldEr
             yield FieldError(f"{record.kind} {record.uid}", f"the name {record.name!r} is taken by {holder}")
 
 
-def _warnings(changes: Sequence[Change], after: Iterable[Record], schemas: Schemas) -> Iterator[str]:
-    related = RelatedObjects(after)
+def _warnings(changes: Sequence[Change], related: RelatedObjects, schemas: Schemas) -> Iterator[str]:
     for old, new in changes:
         if unknown := sorted(new.body.keys() - schemas[new.kind].fields.keys()):
             yield f"{new.kind} {new.name} has fields that this agent does not know: {', '.join(unknown)[:200]}"

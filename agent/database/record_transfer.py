@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 
 import structlog
 from msgspec.structs import replace
@@ -39,6 +39,7 @@ class RecordTransfer:
         head: str,
         clock: Clock,
         missing_files: MissingFiles | None = None,
+        boot_url: Callable[[], str | None] = lambda: None,
     ) -> None:
         self._store = store
         self._schemas = schemas
@@ -46,6 +47,7 @@ class RecordTransfer:
         self._head = head
         self._clock = clock
         self._missing_files = missing_files
+        self._boot_url = boot_url
 
     async def save(self) -> SavedRecords:
         """Return the cluster, its heads and all objects. Tokens and short-lived records are left out."""
@@ -94,7 +96,9 @@ class RecordTransfer:
 
     async def _plan(self, saved: SavedRecords) -> tuple[LoadPlan, list[list[Put]]]:
         present = await read_objects(self._store)
-        plan, commits, changes = await asyncio.to_thread(plan_load, saved, present, self._schemas, self._clock.now())
+        plan, commits, changes = await asyncio.to_thread(
+            plan_load, saved, present, self._schemas, self._clock.now(), self._boot_url()
+        )
         for before, after in changes:
             if after.kind is Kind.REPO:  # It refuses what an older head cannot read.
                 await self._schemas[after.kind].normalize(self._store, before.body if before else {}, after.body)

@@ -7,11 +7,13 @@ from functools import partial
 
 from agent.base.state_file import JsonStateFile
 from agent.copies.build import Copies
+from agent.doctor.doctor import DoctorCheck
 from agent.feature import Feature, Periodic, Runtime
 from agent.files.build import Files
 from agent.heads.build import Heads
-from agent.images import content_routes, image_watch, modification_dates, pruned_records, usage_routes
+from agent.images import content_routes, image_watch, modification_dates, pruned_records, rollback, usage_routes
 from agent.images.dead_uploads import DeadUploads
+from agent.images.file_roles import CHECK, RoleCheck
 from agent.images.image_peers import ask_needed_images
 from agent.images.image_usage import UsageService
 from agent.images.metrics import image_metrics
@@ -86,7 +88,9 @@ def build_images(
                 runtime.disks, objects, uploads, copies.own, registrations, dates, files.service, live
             ),
             *usage_routes.routes(usage, pruner),
+            *rollback.routes(rollback.Rollbacks(runtime.disks, store, objects, files.service, live)),
         ],
+        checks=[DoctorCheck(CHECK, RoleCheck(runtime.disks, store, files.references, live.config.files.root).examine)],
         metrics=[partial(image_metrics, watch, usage)],
         periodic=[
             Periodic(

@@ -11,6 +11,7 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 from typing import Any
+from urllib.parse import quote
 
 from agent.base.checksums import parse_checksum
 from agent.base.formatting import join_some
@@ -31,13 +32,23 @@ _WORD_FIELDS = ("cmdline", "urls", "mirrors")
 """The fields that a program splits into words, so that a stray character becomes a part of one."""
 _STRAY = re.compile("[\0-\x08\n-\x1f\x7f-\xa0\xad\u2000-\u201f\u2028-\u202f\u2212\ufeff]")
 """Control characters, and the spaces, dashes and quotes of a word processor."""
+_EXPANDED_BY_SHELL = re.compile(r"(?<!\S)(?:\S+[=:]url|root=(?:live:)?|\S*\b(?:https?|tftp)://(?:server)?/\S*)(?!\S)")
+"""A shell makes `url` of `${image-url}`, `server` of `${next-server}`, and nothing of any other variable."""
+_MISSPELLED = (
+    (re.compile(r"(?i)(?:\$[{(]?|\{)image[-_.]?ur[il]\b(?!:)[})]?|\$\{image\}"), "${image-url}"),
+    (re.compile(r"(?i)(?:\$[{(]?|\{)next[-_.]?server\b(?!:)[})]?"), "${next-server}"),
+)
 _CONTROL_NAMES = {"\r": "carriage return", "\n": "line feed"}
 
 
 class RelatedObjects:
-    """The objects after a change: at least those that a changed one names, and those that may name it."""
+    """The objects after a change: at least those that a changed one names, and those that may name it.
 
-    def __init__(self, records: Iterable[Record]) -> None:
+    `boot_url` is that of the boot directory, if this head has one.
+    """
+
+    def __init__(self, records: Iterable[Record], boot_url: str | None = None) -> None:
+        self.boot_url = boot_url
         records = list(records)
         self._targets = {target for record in records for target in targets_of(record)}
         self.bootconfigs = [record for record in records if record.kind is Kind.BOOTCONFIG]
@@ -63,6 +74,8 @@ def warn_about_change(before: Record | None, after: Record | None, related: Rela
         warnings += [*_warn_about_links(after, changed, related), *_warn_about_values(changed)]
     if before is not None and before.kind is not Kind.BOOTCONFIG:
         warnings += _warn_about_users(before, after, related.links_to(before))
+    if before is not None and before.kind is Kind.BOOTCONFIG:
+        warnings += _warn_about_url(before, after, related)
     if before is not None and after is not None:
         warnings += [*_warn_about_losses(before, after, related), *_warn_about_checksums(before, after)]
     return warnings
@@ -103,11 +116,40 @@ def _warn_about_values(changed: dict[str, Any]) -> Iterator[str]:
         if field in _WORD_FIELDS and (found := _STRAY.search(text)):
             name = _CONTROL_NAMES.get(found[0]) or unicodedata.name(found[0], "control character").lower()
             yield f"its {field} has a {name} (U+{ord(found[0]):04X}), which is kept. Set it again without that."
+        if field == "cmdline":
+            yield from _warn_about_variables(text)
         chksum = value.get("chksum") if field in FILE_FIELDS and isinstance(value, dict) else None
         if chksum and parse_checksum(chksum) is None:
             yield f"the chksum of its {field} is not one SHA-256 or SHA-1, so the file is never compared with it."
         elif (checksum := parse_checksum(chksum)) and contradicts_name(str(value.get("filename")), checksum):
             yield f"the chksum of its {field} is not the one in the name of that uploaded file."
+
+
+def _warn_about_variables(cmdline: str) -> Iterator[str]:
+    if found := _EXPANDED_BY_SHELL.search(cmdline):
+        yield (
+            f"its cmdline has {found[0][:100]}. The shell may have replaced a variable of iPXE, such as "
+            "${image-url}, because it was in double quotes. Set the cmdline again, in single quotes."
+        )
+    for pattern, variable in _MISSPELLED:
+        if wrong := next((one for one in pattern.findall(cmdline) if one != variable), None):
+            yield f"its cmdline has {wrong}, which iPXE does not fill in. Write {variable}, in single quotes."
+
+
+def _warn_about_url(before: Record, after: Record | None, related: RelatedObjects) -> Iterator[str]:
+    """Warn if nodes no longer find a script under the former name."""
+    if related.boot_url is None or not _filename(before, "kernel"):
+        return
+    successors = [one for one in (after, *related.bootconfigs) if one and _filename(one, "kernel")]
+    if all(one.name != before.name for one in successors):
+        old = script_url(related.boot_url, label(before))
+        new = f" The new URL is {script_url(related.boot_url, label(after))}." if after and after in successors else ""
+        yield f"nodes that ask for {old} get nothing any more. Change that URL in the DHCP server's configuration.{new}"
+
+
+def script_url(boot_url: str, name: str) -> str:
+    """Return where nodes find the script of a boot configuration."""
+    return f"{boot_url}/{quote(name, safe='')}/boot.ipxe"
 
 
 def _warn_about_users(before: Record, after: Record | None, links: Sequence[Link]) -> list[str]:

@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import os
 from collections.abc import AsyncIterator, Mapping
-from contextlib import asynccontextmanager, suppress
+from contextlib import asynccontextmanager
 from dataclasses import dataclass, replace
 from functools import partial
 from typing import Any
 
+from agent.base.advice import Message, command
 from agent.base.disks import Disks
-from agent.base.errors import InvalidValue, NotFound, PreconditionFailed
+from agent.base.errors import InvalidValue, NotFound, PreconditionFailed, Unavailable
 from agent.config import LiveConfig
 from agent.copies.own_copies import OwnCopies
 from agent.files.disk.stored_file import OpenFile, open_stored_file
@@ -194,11 +195,20 @@ async def find_in_store(request: RequestContext, disks: Disks, uploads: Uploads,
         check_filename(filename)
     except ValueError:
         return Result(None)
-    with request.transfers.admit(local=True), suppress(NotFound):
-        async with open_stored_file(disks, root, filename) as file:
-            path, mtime = os.path.join(root, filename), format_timestamp(file.status.st_mtime_ns)
-            return Result(FileInStore(filename, path, file.status.st_ino, file.size, mtime))
-    return Result(None)
+    path = os.path.join(root, filename)
+    try:
+        with request.transfers.admit(local=True):
+            async with open_stored_file(disks, root, filename) as file:
+                mtime = format_timestamp(file.status.st_mtime_ns)
+                return Result(FileInStore(filename, path, file.status.st_ino, file.size, mtime))
+    except NotFound:
+        return Result(None)
+    except Unavailable as err:
+        if err.code != "unreadable" or not live.config.boot_directory:
+            raise
+        fix = command("chmod", "a+r", path, root=True)
+        reason = Message("{} is not readable for the agent and the web server. Run: {}", filename, fix)
+        raise Unavailable(reason, code=err.code) from err
 
 
 def _routes_of_field(handlers: _FileField, schema: RecordSchema, permission: str, what: str) -> list[Route]:

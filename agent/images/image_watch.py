@@ -23,6 +23,7 @@ from agent.files.references.service import References
 from agent.files.unused.finder import SearchTotals
 from agent.images.image_urls import ImagesByKey, UrlsInFiles, find_named_in_files
 from agent.images.image_uses import ALL_IMAGES, build_mark, mark_uid
+from agent.images.rollback_points import point_uid
 from agent.images.unused_ages import ImageInStore, Observation, UnusedAges, advance
 from agent.images.unused_images import content_of, find_booted_by_file, find_unused, key_of
 from agent.images.wire import ImageKey
@@ -209,12 +210,15 @@ class ImageWatch:
             self._is_saved = True
 
     async def _delete_marks(self, objects: Sequence[StoredObject], releases: Sequence[ReleasedNames]) -> None:
-        """Delete the marks for images that do not exist."""
+        """Delete the marks for images that do not exist, and the rollback points of deleted boot configurations."""
         marked = {release.name for release in releases if release.why == USE and release.name} - {ALL_IMAGES}
-        if not marked:
-            return
-        gone = marked - await asyncio.to_thread(lambda: {key for one in objects for _, key in targets_of(one)})
-        marks = [mark for key in gone if (mark := await self._store.get(Kind.RELEASE, mark_uid(key)))]
+        if marked:
+            marked -= await asyncio.to_thread(lambda: {key for one in objects for _, key in targets_of(one)})
+        gone = [mark_uid(key) for key in marked]
+        for release in releases:
+            if release.why == USE and release.uid and not await self._store.get(Kind.BOOTCONFIG, release.uid):
+                gone.append(point_uid(release.uid))
+        marks = [mark for uid in gone if (mark := await self._store.get(Kind.RELEASE, uid))]
         with suppress(AgentError):  # Another head has done it, or the next observation does.
             for batch in split_into_commits(Delete(mark.kind, mark.uid, mark.revision) for mark in marks):
                 await self._store.commit(*batch)

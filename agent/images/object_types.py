@@ -16,6 +16,7 @@ from agent.files.objects.links import LINK_FIELDS, pin_links
 from agent.files.references.released_names import build_change_releases
 from agent.images import compat
 from agent.images.image_uses import build_change_traces
+from agent.images.rollback_points import build_point
 from agent.records.record import Kind, Record
 from agent.records.record_collection import RecordCollection, build_put, find_record
 from agent.records.record_schema import Body, RecordSchema, invalid_body, is_uid
@@ -207,10 +208,17 @@ async def _pin_links_to(store: RecordStore, renamed: Record) -> list[Put]:
     return await asyncio.to_thread(lambda: list(iter_writes())) if renamed.name else []
 
 
+async def _list_related_writes(store: RecordStore, before: Record, after: Body) -> list[Put]:
+    links = await _pin_links_to(store, before) if after.get("name") != before.name else []
+    key = before.body.get("image")
+    image = await find_record(store, Kind.IMAGE, key) if isinstance(key, str) else None
+    return [*links, *build_point(before, after, image, datetime.now(UTC))]
+
+
 def object_records(store: RecordStore) -> Mapping[Kind, RecordCollection]:
     """Return the record collection of each kind of object."""
-    link_updates = partial(_pin_links_to, store)
+    related_writes = partial(_list_related_writes, store)
     return {
-        spec.kind: RecordCollection(store, spec, implied=build_change_traces, link_updates=link_updates)
+        spec.kind: RecordCollection(store, spec, implied=build_change_traces, related_writes=related_writes)
         for spec in _SCHEMAS
     }

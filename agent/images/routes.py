@@ -15,8 +15,6 @@ from agent.base.disks import Disks
 from agent.base.errors import NotFound, Unavailable
 from agent.config import LiveConfig
 from agent.copies.platform_commands import PLATFORM_COMMANDS, help_command
-from agent.files.disk.stored_file import open_stored_file
-from agent.files.file_kinds import DECLARED_SIZE_BYTES
 from agent.files.objects.links import iter_links
 from agent.files.unused.file_service import FileService
 from agent.images.change_warnings import (
@@ -26,6 +24,7 @@ from agent.images.change_warnings import (
     warn_about_file,
     warn_about_length,
 )
+from agent.images.file_roles import Role, detect_kind_of, iter_roles, read_start
 from agent.images.image_uses import iter_image_links
 from agent.images.object_types import BOOTCONFIGS, IMAGES, REPOS
 from agent.images.registrations import Registrations
@@ -197,13 +196,15 @@ async def describe_change(
     warnings = list(known)
     try:
         related = await _read_related(objects, before, after)
-        warnings += await asyncio.to_thread(lambda: warn_about_change(before, after, RelatedObjects(related)))
+        warnings += await asyncio.to_thread(
+            lambda: warn_about_change(before, after, RelatedObjects(related, live.config.boot_url))
+        )
         root = live.config.files.root
-        if after and (named := await asyncio.to_thread(new_files, before, after, root)):
-            if files:
-                warnings += map(warn_about_file, await files.missing.check(named, for_operator=request.caller.local))
-            for filename in dict.fromkeys(use.filename for use in named):
-                warnings += await _check_header(disks, root, filename)
+        if after and files and (named := await asyncio.to_thread(new_files, before, after, root)):
+            warnings += map(warn_about_file, await files.missing.check(named, for_operator=request.caller.local))
+        for role in iter_roles([after] if after else []):
+            if before is None or before.body.get(role.field) != role.record.body[role.field]:
+                warnings += await _check_header(disks, root, role)
     except Unavailable as err:
         failure = Message("the agent could not check what this change breaks: {}", err)
         warnings.append(str(failure))
@@ -212,11 +213,12 @@ async def describe_change(
     return {"warnings": warnings} if warnings else None
 
 
-async def _check_header(disks: Disks, root: Path, filename: str) -> list[str]:
+async def _check_header(disks: Disks, root: Path, role: Role) -> list[str]:
     with suppress(NotFound, Unavailable):  # Such a file has a warning or a finding of its own.
-        async with open_stored_file(disks, root, filename) as file:
-            start = b"".join([block async for block in file.blocks(0, min(file.size, DECLARED_SIZE_BYTES))])
-            return warn_about_length(filename, start, file.size)
+        start, size = await read_start(disks, root, role.filename)
+        misfit = role.describe_misfit(detect_kind_of(start))
+        wrong_kind = [f"{misfit}. Nodes may not boot. Check that no two files were swapped."] if misfit else []
+        return [*wrong_kind, *warn_about_length(role.filename, start, size)]
     return []
 
 

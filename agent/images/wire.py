@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Literal, NotRequired, TypedDict
+from typing import Any, Literal, NotRequired, TypedDict
 
 from msgspec import Struct
 
@@ -157,6 +157,21 @@ class ChangeMeta(TypedDict):
     """Only of the routes `.../upload`. False if the object and this head's copies were already as the request asks."""
     warnings: NotRequired[list[str]]
     warning_steps: NotRequired[dict[str, tuple[AdviceStep, ...]]]
+
+
+FILE_GONE = "file-gone"
+"""The code of a rollback that lacks a former file on this head. Another head may have it."""
+
+
+class Rollback(Struct, frozen=True):
+    """What a rollback did, or with `dry_run` would do."""
+
+    uid: str
+    name: str
+    fields: dict[str, Any]
+    """The former values of the fields that change."""
+    restored: list[str]
+    """The files that come back from this head's trash."""
 
 
 class ListMeta(TypedDict):

@@ -21,8 +21,8 @@ ChangeCallback = Callable[[Record, Record], None]
 """Gets a record before and after a change, once the change is committed."""
 ImpliedChanges = Callable[[Record, Body | None, datetime], Sequence[Put]]
 """Gets a record, its new body (None to delete it) and the time. Returns further records to write. Runs in a thread."""
-LinkUpdates = Callable[[Record], Awaitable[Sequence[Put]]]
-"""Gets a record that is about to be renamed. Returns the writes that keep the links of other records to it."""
+RelatedWrites = Callable[[Record, Body], Awaitable[Sequence[Put]]]
+"""Gets a record and its new body. Returns further writes that depend on other records, such as their links to it."""
 
 _ATTEMPTS = 50
 """Attempts of one change. Each failed attempt means that another change succeeded."""
@@ -82,13 +82,13 @@ class RecordCollection:
         on_change: ChangeCallback | None = None,
         *,
         implied: ImpliedChanges,
-        link_updates: LinkUpdates | None = None,
+        related_writes: RelatedWrites | None = None,
     ) -> None:
         self.schema = schema
         self._store = store
         self._on_change = on_change
         self._implied = implied
-        self._link_updates = link_updates
+        self._related_writes = related_writes
         self._write_lock = asyncio.Lock()
         """Lets concurrent changes wait for each other. Without it they would have to repeat."""
 
@@ -171,11 +171,11 @@ class RecordCollection:
                     self._implied(record, body, datetime.now(UTC)),
                 )
             )
-            links = await self._link_updates(record) if self._link_updates and put.name != record.name else ()
+            related = await self._related_writes(record, body) if self._related_writes else ()
             try:
-                revision = await commit_with_implied(self._store, put, [*implied, *links])
+                revision = await commit_with_implied(self._store, put, [*implied, *related])
             except (NotFound, PreconditionFailed) as err:
-                if links:
+                if related:
                     raise _StaleLink(err.message) from err
                 raise
             written = _committed_record(put, revision)

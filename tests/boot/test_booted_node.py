@@ -1,4 +1,4 @@
-"""A real iPXE boots from the second head what was uploaded to the first."""
+"""A real iPXE boots from the second head what was uploaded to the first: with BIOS, and with UEFI after a rollback."""
 
 import hashlib
 import os
@@ -6,7 +6,14 @@ import re
 
 import pytest
 
-from tests.support.booted.qemu_node import HEAD_ADDRESS, KERNEL, boot_node, make_initramfs, serve_nodes
+from tests.support.booted.qemu_node import (
+    HEAD_ADDRESS,
+    KERNEL,
+    boot_node,
+    make_initramfs,
+    refuse_one_download,
+    serve_nodes,
+)
 from tests.support.heads.cluster import Cluster
 from tests.support.heads.head import wait_for
 
@@ -36,16 +43,23 @@ def test_a_node_boots_the_upload_and_then_the_new_image_without_the_first_head(h
         added = first.run("cw-headctl", "bootconfigs", "add", "compute", *parts, "--cmdline", CMDLINE, "--wait")
         assert "The current set of compute is in force on 2 heads." in added.stdout
 
+        refuse_one_download(second)
         node = boot_node(network)
+        assert not second.path("/run/outage").exists()
         assert node["image"] == hashlib.sha256(images[0]).hexdigest()
         url = re.search(rf"http://{HEAD_ADDRESS}/boot/\S+/image", node["cmdline"])[0]
         assert node["cmdline"] == f"initrd=initramfs {CMDLINE}".replace("${image-url}", url)
 
         first.run("cw-headctl", "images", "set", "compute", "--content", "/root/1", "--wait")
+        first.run("cw-headctl", "images", "add", "other", "/root/0")
+        swapped = ("--image", "other", "--kernel", "/root/initramfs", "--initramfs", "/root/kernel", "--wait")
+        assert "Nodes may not boot" in first.run("cw-headctl", "bootconfigs", "set", "compute", *swapped).stdout
+        second.run("sh", "-c", f"rm $(grep -lF HdrS {second.store}/compute.kernel.*)")  # Only the first head has it.
+        second.run("cw-headctl", "bootconfigs", "rollback", "compute", "--wait")
         heads.power_off(first)
         second.run("sh", "-c", "rm -r /srv/boot/compute /srv/boot/.sets")  # The repair needs no quorum.
         assert "1 of 2" in second.run("cw-headctl", "bootconfigs").stdout
-        assert boot_node(network)["image"] == hashlib.sha256(images[1]).hexdigest()
+        assert boot_node(network, uefi=True)["image"] == hashlib.sha256(images[1]).hexdigest()
 
         second.run("rm", "-r", "/srv/boot")
         (finding,) = boot_findings(second)

@@ -47,11 +47,20 @@ def test_the_script_names_only_the_files_of_its_own_set():
     base = f"{URL}/.sets/{set_id}"
     assert script.splitlines() == [
         "#!ipxe",
+        "set attempt:int32 1",
+        ":load",
         "imgfree",
         f"set image-url {base}/image",
-        f"kernel {base}/kernel initrd=initramfs root=live:${{image-url}} -- single",
-        f"initrd {base}/initramfs",
-        "boot",
+        f"kernel {base}/kernel initrd=initramfs root=live:${{image-url}} -- single || goto failed",
+        f"initrd {base}/initramfs || goto failed",
+        "boot || goto failed",
+        "exit",
+        ":failed",
+        "echo Attempt ${attempt} of 5 has failed.",
+        "sleep 5",
+        "inc attempt",
+        "iseq ${attempt} 6 || goto load",
+        "reboot",
     ]
     assert is_as_written(set_id, script, targets)
     assert not is_as_written(set_id, script.replace("single", "multi"), targets)

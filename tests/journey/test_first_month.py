@@ -216,12 +216,15 @@ class Month:
             she.types("restart dnsmasq", head)
         she.types("images add compute ")
         assert "in force on 3 heads" in she.types("bootconfigs add")
+        for head in self.all:
+            she.edits(head, page.file("[check"))
+            she.types("setup --services", head)
         assert boot_node(self.run.host(two.name))["image"] == checksum(one, f"{WORK}/compute.squashfs")
         she.types("cw-headctl status", two)
         assert "/boot/compute/boot.ipxe" in she.types("access.log", two)
         assert "DHCPACK" in she.types("journalctl", two)
         she.types("images add compute-2")
-        for words, image in (("--image compute-2", "compute-2"), ("--image compute --wait", "compute")):
+        for words, image in (("--image compute-2", "compute-2"), ("rollback", "compute")):
             she.types(words)
             assert {checksum(head, "/srv/boot/compute/image") for head in self.all} == {
                 checksum(one, f"{WORK}/{image}.squashfs")
@@ -231,8 +234,6 @@ class Month:
     def services(self, page: Page) -> None:
         she = self.she
         one = self.one
-        for head in self.all:
-            she.types("setup --services", head)
         one.systemctl("stop", "dnsmasq")
         assert "stopped" in she.types("cw-headctl services", status=3)
         assert "done" in she.types("services start")
@@ -244,9 +245,7 @@ class Month:
         assert all(head.show("nginx", "MainPID") != pid for head, pid in zip(self.all, before, strict=True))
         she.types("services pause")
         she.types("services resume")
-        for head in self.all:
-            she.edits(head, page.file("[check"))
-            she.types("cw-headctl setup", head)
+        she.types("cw-headctl setup")
         she.looks_at_the_heads()
         assert "passes its health check" in she.runs("cw-headctl services status dnsmasq", one)
 

@@ -9,6 +9,7 @@ from agent.ctl.images.file_sizes import FileSizes
 from agent.ctl.images.object_changes import add_checksum_option
 from agent.ctl.images.object_commands import FILE_HELP, add_commands, add_field, add_flag
 from agent.ctl.images.objects import BOOTCONFIG, IMAGE, format_size, list_objects, list_with_remark
+from agent.ctl.images.rollback import roll_back
 from agent.ctl.parser import add_command, add_subcommands, set_command
 from agent.ctl.result import CommandResult
 from agent.ctl.screen import Extra
@@ -23,6 +24,11 @@ def add_arguments(parser: ArgumentParser) -> None:
     commands = add_subcommands(parser, required=False)
     add_command(commands, "ls", list_bootconfigs, "List the boot configurations", scope="one head")
     add_checksum_option(*add_commands(commands, BOOTCONFIG, _add_fields))
+    summary = "Restore the kernel, initramfs, image and cmdline from before the last change; again to undo that"
+    rollback = add_command(commands, "rollback", roll_back, summary, scope="one head")
+    rollback.add_argument("name", metavar="BOOTCONFIG", help="its name or its uid")
+    rollback.add_argument("--dry-run", action="store_true", help="only show what would change")
+    rollback.add_argument("--wait", action="store_true", help="end when all heads serve the former files")
 
 
 def _add_fields(parser: ArgumentParser) -> None:

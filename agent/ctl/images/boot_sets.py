@@ -58,6 +58,8 @@ def wait_for_sets(agent: AgentEndpoint, stored: StoredObject, began: float, pati
 
     Raises CliError if the heads get no further, or `agent.timeout` after the monotonic time `began`.
     """
+    if stored.kind is BOOTCONFIG and not stored.fields.get("kernel"):
+        return ["It has no kernel, so nodes get nothing from a boot directory. Set one with --kernel."]
     uids = [stored.uid] if stored.kind is BOOTCONFIG else []
     if stored.kind is IMAGE and list_sets(agent):
         uids = [one["uid"] for one in list_objects(agent, BOOTCONFIG) if one.get("image") == stored.uid]

@@ -17,11 +17,21 @@ from agent.ctl.images.content_client import stored_checksum
 from agent.ctl.images.copy_wait import count_copies, name_files, wait_for_copies
 from agent.ctl.images.local_file import STANDARD_INPUT, InputFile, open_local_file
 from agent.ctl.images.object_edit import Edit, write_object
-from agent.ctl.images.objects import IMAGE, Fields, StoredObject, get_object, list_objects, report_change
+from agent.ctl.images.objects import (
+    BOOTCONFIG,
+    IMAGE,
+    Fields,
+    ObjectKind,
+    StoredObject,
+    get_object,
+    list_objects,
+    report_change,
+)
 from agent.ctl.result import CliError, CommandResult, ExitStatus, after_changes
 
 FIELD_PREFIX = "field:"
 """The beginning of the `dest` of each argument that sets a field."""
+_ROLLED_BACK = ("kernel", "initramfs", "image", "cmdline")
 
 
 def add_checksum_option(*parsers: ArgumentParser) -> None:
@@ -48,14 +58,20 @@ def set_object(arguments: Namespace) -> CommandResult:
 
 def _follow_copies(arguments: Namespace, result: CommandResult) -> CommandResult:
     """Add to the result how many heads have the given files, or wait until all have the object's."""
+    if arguments.wait:
+        return wait_for_heads(arguments.agent, arguments.kind, result)
     stored = StoredObject(arguments.kind, result.data, None)
-    if not arguments.wait:
-        given = [field for field in stored.kind.files if getattr(arguments, FIELD_PREFIX + field) is not None]
-        return replace(result, lines=[*result.lines, *count_copies(arguments.agent, name_files(stored, given))])
+    given = [field for field in stored.kind.files if getattr(arguments, FIELD_PREFIX + field) is not None]
+    return replace(result, lines=[*result.lines, *count_copies(arguments.agent, name_files(stored, given))])
+
+
+def wait_for_heads(agent: AgentEndpoint, kind: ObjectKind, result: CommandResult) -> CommandResult:
+    """Wait until all heads have the files and the sets of the object in the result."""
+    stored = StoredObject(kind, result.data, None)
     try:
         with after_changes(result.changed):
-            began, copies = time.monotonic(), wait_for_copies(arguments.agent, stored)
-            return replace(result, lines=[*result.lines, copies, *wait_for_sets(arguments.agent, stored, began)])
+            began, copies = time.monotonic(), wait_for_copies(agent, stored)
+            return replace(result, lines=[*result.lines, copies, *wait_for_sets(agent, stored, began)])
     except (CliError, KeyboardInterrupt):
         for line in result.lines:  # What was done, and its warnings.
             eprint(line)
@@ -111,7 +127,11 @@ def _set(arguments: Namespace) -> CommandResult:
             edit = write_object(agent, kind, before, fields, files, doing)
     if not edit.changed:
         return _report(edit._replace(lines=[]), f"Nothing changed: {before.label} has these values already.")
-    return _report(edit, f"Changed {before.label}: {', '.join([*files, *fields])}.")
+    result = _report(edit, f"Changed {before.label}: {', '.join([*files, *fields])}.")
+    if kind is BOOTCONFIG and any(before.fields.get(name) != edit.after.fields.get(name) for name in _ROLLED_BACK):
+        rollback = ctl(kind.plural, "rollback", edit.after.argument)
+        result.lines = [*result.lines, Message("To go back: {}", rollback)]
+    return result
 
 
 def _read_arguments(arguments: Namespace, stack: ExitStack, doing: str) -> tuple[Fields, dict[str, InputFile]]:

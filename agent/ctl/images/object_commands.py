@@ -162,6 +162,9 @@ def _plan_removal(arguments: Namespace, stored: StoredObject) -> CommandResult:
     lines = [f"This removes {stored.label} from the records of all heads."]
     for file in _files_of(stored.kind, FileSizes(arguments.agent, stored.kind).complete(stored.fields)):
         lines.append(f"Its file {file['filename']} ({format_size(file)}) stays until it is unused.")
+    if stored.kind is BOOTCONFIG:
+        sets = add_sets(arguments.agent, [{**stored.fields}]).values()
+        lines += [f"Warning: nodes that ask for {one.url} get nothing afterwards." for one in sets]
     lines += [f"Warning: boot configuration {name} boots it." for name in _check_not_booted(arguments, stored)]
     return CommandResult({**stored.fields, "warnings": []}, lines=lines)
 

@@ -30,6 +30,19 @@ echo "NODE cmdline $(cat /proc/cmdline)"
 echo "NODE image $(wget -qO- "$image" | sha256sum | cut -c 1-64)"
 poweroff -f
 """
+_NGINX = f"""events {{}} http {{ server {{
+    include {EXAMPLES}/nginx-boot.conf;
+    set $state up;
+    if (-f /run/outage) {{ set $state down$uri; }}
+    if ($state ~ ^down.*/initramfs$) {{ return 503; }}
+}} }}"""
+
+
+def refuse_one_download(head: Head) -> None:
+    """Let the nginx of `serve_nodes` refuse the initramfs, until a node has asked for it."""
+    head.write("/run/outage", "")
+    script = "until grep -q ' 503 ' /var/log/nginx/access.log; do sleep 1; done; rm /run/outage"
+    head.run("systemd-run", "timeout", "300", "sh", "-c", script)
 
 
 def make_initramfs(place: Path) -> bytes:
@@ -59,30 +72,25 @@ def serve_nodes(head: Head, network: Host) -> None:
     """Give a head a port for one node, and start nginx and dnsmasq in it."""
     add_port(network)
     head.write("/usr/local/sbin/nginx", (CHECKOUT / "build/nginx").read_bytes(), 0o755)
-    head.write("/etc/test-nginx.conf", f"events {{}} http {{ server {{ include {EXAMPLES}/nginx-boot.conf; }} }}")
+    head.write("/etc/test-nginx.conf", _NGINX)
+    (ipxe,) = (CHECKOUT / "build/repository").glob("ipxe_*.deb")
+    head.write("/root/ipxe.deb", ipxe.read_bytes())
+    head.run("dpkg-deb", "--extract", "/root/ipxe.deb", "/")
     head.run("mkdir", "-p", "/var/lib/nginx", "/var/log/nginx", "/var/lib/misc")
     start = ("systemd-run", "--service-type=forking")
     head.run(*start, "/usr/local/sbin/nginx", "-c", "/etc/test-nginx.conf")
     head.run(*start, "dnsmasq", f"--conf-file={EXAMPLES}/dnsmasq-boot.conf", "--no-ping")
 
 
-def boot_node(network: Host, *options: str) -> dict[str, str]:
-    """Boot the node until it switches itself off. Returns its `cmdline`, and the checksum of its `image`."""
-    card = ("-netdev", "tap,id=n,ifname=node,script=no,downscript=no", "-device", "virtio-net-pci,netdev=n")
-    qemu = (
-        "qemu-system-x86_64",
-        "-accel",
-        "tcg",
-        "-m",
-        "256",
-        "-nographic",
-        "-vga",
-        "none",
-        "-no-reboot",
-        "-boot",
-        "n",
-    )
-    argv = network.argv("timeout", "240", *qemu, *card, *options)
+def boot_node(network: Host, *options: str, uefi: bool = False) -> dict[str, str]:
+    """Boot the node until it switches itself off. Returns its `cmdline`, and the checksum of its `image`.
+
+    With UEFI the card has no iPXE of its own, so the firmware loads the one that dnsmasq names.
+    """
+    machine = "qemu-system-x86_64 -accel tcg -m 256 -nographic -vga none -no-reboot -boot n"
+    card = "-netdev tap,id=n,ifname=node,script=no,downscript=no -device virtio-net-pci,netdev=n"
+    firmware = ",bootindex=1,romfile= -bios /usr/share/ovmf/OVMF.fd -device virtio-rng-pci" if uefi else ""
+    argv = network.argv("timeout", "240", *f"{machine} {card}{firmware}".split(), *options)
     done = subprocess.run(argv, stdin=subprocess.DEVNULL, capture_output=True, errors="replace", check=False)
     lines = [line.partition("NODE ")[2].partition(" ") for line in done.stdout.splitlines() if "NODE " in line]
     assert len(lines) == 2, done.stdout + done.stderr

@@ -30,6 +30,7 @@ _MODULES = (
     "heartbeat.routes",
     "images.routes",
     "images.usage_routes",
+    "images.rollback",
     "images.content_routes",
     "copies.holder_routes",
     "copies.routes",
