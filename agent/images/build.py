@@ -14,7 +14,8 @@ from agent.heads.build import Heads
 from agent.images import content_routes, image_watch, modification_dates, pruned_records, rollback, usage_routes
 from agent.images.dead_uploads import DeadUploads
 from agent.images.file_roles import CHECK, RoleCheck
-from agent.images.image_peers import ask_needed_images
+from agent.images.former_files import FormerFiles
+from agent.images.image_peers import ask_needed_images, list_other_stores
 from agent.images.image_usage import UsageService
 from agent.images.metrics import image_metrics
 from agent.images.object_types import object_records
@@ -79,6 +80,8 @@ def build_images(
         live,
         ask,
     )
+    others = partial(list_other_stores, lambda: registry.members, heads.peer_status)
+    former = FormerFiles(runtime.disks, live.config.files.root, files.service, peers, others)
     return Images(
         schemas={kind: records.schema for kind, records in objects.items()},
         watch=watch,
@@ -88,7 +91,7 @@ def build_images(
                 runtime.disks, objects, uploads, copies.own, registrations, dates, files.service, live
             ),
             *usage_routes.routes(usage, pruner),
-            *rollback.routes(rollback.Rollbacks(runtime.disks, store, objects, files.service, live)),
+            *rollback.routes(rollback.Rollbacks(runtime.disks, store, objects, files.service, former, live), former),
         ],
         checks=[DoctorCheck(CHECK, RoleCheck(runtime.disks, store, files.references, live.config.files.root).examine)],
         metrics=[partial(image_metrics, watch, usage)],

@@ -21,6 +21,13 @@ AskOtherHeads = Callable[[], Awaitable[Mapping[str, str]]]
 """Returns why other heads need images, by the uid of the image."""
 
 
+def list_other_stores(members: Callable[[], ClusterMembers], status: PeerStatus) -> list[str]:
+    """Return the uids of the other heads that have a store and may answer."""
+    cluster = members()
+    others = (uid for uid, one in cluster.heads.items() if uid != cluster.self_uid and one.url and not one.witness)
+    return [uid for uid in others if not status.is_gone(uid)]
+
+
 async def ask_needed_images(
     peers: PeerClient, members: Callable[[], ClusterMembers], status: PeerStatus
 ) -> dict[str, str]:
@@ -40,7 +47,5 @@ async def ask_needed_images(
             raise Unavailable(Message("{} does not tell which images it needs. Run: {}", head(uid), status_there))
         return {}
 
-    cluster = members()
-    others = [uid for uid, one in cluster.heads.items() if uid != cluster.self_uid and one.url and not one.witness]
-    answers = await asyncio.gather(*(ask(uid) for uid in others if not status.is_gone(uid)))
+    answers = await asyncio.gather(*map(ask, list_other_stores(members, status)))
     return {uid: f"{reason} on another head" for answer in answers for uid, reason in answer.items()}

@@ -3,21 +3,20 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from contextlib import suppress
 from typing import Any
 
 from agent.base.advice import Message, Text, ctl, operands
 from agent.base.checksums import parse_checksum
 from agent.base.disks import Disks
-from agent.base.errors import Conflict, NotFound, Unavailable
+from agent.base.errors import Conflict, InvalidValue, Unavailable
 from agent.config import LiveConfig
-from agent.files.disk.stored_file import open_stored_file
-from agent.files.objects.filename_fields import iter_filename_fields
 from agent.files.objects.links import label
 from agent.files.unused.file_service import FileService
+from agent.images.former_files import FIND_PATH, FormerFiles
+from agent.images.object_types import FileReference, check_filename
 from agent.images.rollback_points import FILE_FIELDS, RollbackPoint, compute_digest, list_changed, read_point
 from agent.images.routes import describe_change
-from agent.images.wire import FILE_GONE, ChangeMeta, Rollback
+from agent.images.wire import ChangeMeta, Rollback
 from agent.records.record import Kind, Record
 from agent.records.record_collection import RecordCollection, find_record
 from agent.records.record_schema import Body
@@ -35,12 +34,14 @@ class Rollbacks:
         store: RecordStore,
         objects: Mapping[Kind, RecordCollection],
         files: FileService,
+        former: FormerFiles,
         live: LiveConfig,
     ) -> None:
         self._disks = disks
         self._store = store
         self._objects = objects
         self._files = files
+        self._former = former
         self._live = live
 
     async def roll_back(self, request: RequestContext) -> Result:
@@ -65,7 +66,7 @@ class Rollbacks:
         for filename, slot in trashed.items():
             _, kept = await self._files.trash.restore([filename], slot)
             if kept:
-                raise _refuse(before, f"{filename} cannot leave the trash: {kept[0].reason}", FILE_GONE)
+                raise _refuse(before, f"{filename} cannot leave the trash: {kept[0].reason}", "file-gone")
         after = await bootconfigs.patch(before.uid, result.fields, before.revision)
         meta = await describe_change(self._disks, self._objects, self._files, self._live, request, before, after)
         return Result(result, revision=after.revision, meta=meta)
@@ -93,30 +94,19 @@ class Rollbacks:
             reason = f"image {label(image)} has other content by now. Its file was {former}"
             raise _refuse(bootconfig, reason, "image-changed")
 
-    async def _locate(self, bootconfig: Record, part: str, file: Body) -> str | None:
-        """Return the slot of the trash that has a former file. None if the store has it."""
-        filename = file["filename"]
-        holder = Record(Kind.IMAGE, bootconfig.uid, 0, {"content": file})
-        uses = list(iter_filename_fields([holder], self._live.config.files.root))
-        missing = await self._files.missing.check(uses, for_operator=True)
-        if missing and missing[0].found is None:
-            for trashed in reversed(await self._files.trash.list_files()):
-                if trashed.filename == filename and (part == "image" or await self._matches(file, trashed.slot)):
-                    return trashed.slot
-            raise _refuse(bootconfig, f"its former {part} {filename} is in neither the store nor the trash", FILE_GONE)
-        # An image is too large to read here. Its record names the file, so each head verifies its copy.
-        if missing or not (part == "image" or await self._matches(file, None)):
-            raise _refuse(bootconfig, f"its former {part} {filename} has other content by now", FILE_GONE)
+    async def _locate(self, bootconfig: Record, part: str, reference: Body) -> str | None:
+        """Return the slot of this head's trash from which a former file must come. None if it need not."""
+        # An image is too large to read now. Its record names the file, so each head verifies its copy.
+        checksum = None if part == "image" else reference.get("chksum")
+        file = FileReference(reference["filename"], checksum, reference.get("size"))
+        if (place := await self._former.find_here(file)) is not None:
+            return place or None
+        if await self._former.is_name_taken(file):
+            raise _refuse(bootconfig, f"its former {part} {file.filename} has other content by now", "file-gone")
+        if not await self._former.is_elsewhere(file):
+            reason = f"its former {part} {file.filename} is in neither the store nor the trash of a head that answers"
+            raise _refuse(bootconfig, reason, "file-gone")
         return None
-
-    async def _matches(self, file: Body, slot: str | None) -> bool:
-        checksum = parse_checksum(file.get("chksum"))
-        with suppress(NotFound):  # A file behind a link out of the store is never read.
-            async with open_stored_file(self._disks, self._live.config.files.root, file["filename"], slot) as stored:
-                if checksum is None:
-                    return file.get("size") in (None, stored.size)
-                return await stored.checksum(checksum.algorithm) == checksum
-        return slot is None
 
 
 def _is_same_content(former: dict[str, Any], present: dict[str, Any]) -> bool:
@@ -146,6 +136,17 @@ async def roll_back(request: RequestContext, rollbacks: Rollbacks) -> Result:
     return await rollbacks.roll_back(request)
 
 
-def routes(rollbacks: Rollbacks) -> list[Route]:
-    """Return the route of the rollback."""
-    return [roll_back.bind(rollbacks)]
+@Route("POST", FIND_PATH, RouteAccess.OTHER_HEAD, body=FileReference, data=bool, read_only=True)
+async def find_file(request: RequestContext, former: FormerFiles) -> Result:
+    """Tell another head whether this head has a file with this content, in its store or its trash."""
+    file = await request.body_as(FileReference)
+    try:
+        check_filename(file.filename)
+    except ValueError as err:
+        raise InvalidValue(str(err)) from err
+    return Result(await former.find_here(file) is not None)
+
+
+def routes(rollbacks: Rollbacks, former: FormerFiles) -> list[Route]:
+    """Return the routes of the rollback."""
+    return [roll_back.bind(rollbacks), find_file.bind(former)]

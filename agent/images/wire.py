@@ -159,10 +159,6 @@ class ChangeMeta(TypedDict):
     warning_steps: NotRequired[dict[str, tuple[AdviceStep, ...]]]
 
 
-FILE_GONE = "file-gone"
-"""The code of a rollback that lacks a former file on this head. Another head may have it."""
-
-
 class Rollback(Struct, frozen=True):
     """What a rollback did, or with `dry_run` would do."""
 

@@ -125,7 +125,7 @@ def test_a_long_log_is_read_in_a_unit_without_a_network_that_stops_with_the_agen
     wal = f"{STATE}/current/etcd/*/member/wal/*.wal"
     assert formed.api("POST", "/repos", {"name": "long"}).status == 201
     while len(formed.run("sh", "-c", f"ls {wal}").stdout.split()) < 2:
-        formed.api("PATCH", "/repo/long", {"keys": [uuid4().hex * 94 for _ in range(300)]})
+        formed.api("PATCH", "/repo/long", {"keys": [uuid4().hex * 94 for _ in range(330)]})
     assert formed.api("DELETE", "/repo/long").status == 200
     formed.kill_for_good(ETCD)
     wait_for(lambda: not _takes_changes(formed), "the quorum to be gone")

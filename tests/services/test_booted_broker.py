@@ -33,6 +33,6 @@ def test_services_are_followed_changed_and_restarted_after_a_crash(heads):
     wait_for(lambda: head.show(SERVICE, "MainPID") not in ("0", crashed), "the agent to restart it", 60)
 
     head.run("cw-headctl", "services", "stop", SERVICE)
-    assert head.api("GET", f"/head/service/{SERVICE}").data == "down"
+    assert head.api("GET", f"/head/service/{SERVICE}").data["service"]["status"] == "down"
     assert head.show(UNIT, "NRestarts") == "0"
     heads.shut_down(head)

@@ -1,0 +1,73 @@
+"""Finds a file that no object names any more: in the store, in the trash, or on another head."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from contextlib import suppress
+from pathlib import Path
+
+import msgspec
+
+from agent.base.checksums import parse_checksum
+from agent.base.disks import Disks
+from agent.base.errors import AgentError, NotFound
+from agent.files.disk.stored_file import open_stored_file
+from agent.files.unused.file_service import FileService
+from agent.files.wire import FileReferrer
+from agent.images.object_types import FileReference
+from agent.peers.messages import PeerClient
+
+FIND_PATH = "/head/files/find"
+IN_STORE = ""
+_TIMEOUT = 30.0
+"""Seconds for another head to read a kernel or an initramfs."""
+
+
+class FormerFiles:
+    """`list_others` returns the uids of the other heads that may answer."""
+
+    def __init__(
+        self, disks: Disks, root: Path, files: FileService, peers: PeerClient, list_others: Callable[[], list[str]]
+    ) -> None:
+        self._disks = disks
+        self._root = root
+        self._files = files
+        self._peers = peers
+        self._list_others = list_others
+
+    async def is_name_taken(self, file: FileReference) -> bool:
+        """Return whether this head's store has any file with that name."""
+        missing = await self._files.missing.check([FileReferrer(file.filename, "", "", None, "")], for_operator=True)
+        return not missing or missing[0].found is not None
+
+    async def find_here(self, file: FileReference) -> str | None:
+        """Return `IN_STORE`, the slot of the trash that has this content, or None. Raises Unavailable."""
+        if await self.is_name_taken(file):
+            return IN_STORE if await self._matches(file, None) else None
+        for trashed in reversed(await self._files.trash.list_files()):
+            if trashed.filename == file.filename and await self._matches(file, trashed.slot):
+                return trashed.slot
+        return None
+
+    async def is_elsewhere(self, file: FileReference) -> bool:
+        """Return whether another head has it. That head takes it from its trash as soon as an object names it."""
+
+        async def ask(uid: str) -> bool:
+            with suppress(AgentError):
+                response = await self._peers.request(
+                    uid, "POST", FIND_PATH, msgspec.to_builtins(file), timeout=_TIMEOUT
+                )
+                return response.status == 200 and response.data is True
+            return False
+
+        return any(await asyncio.gather(*map(ask, self._list_others())))
+
+    async def _matches(self, file: FileReference, slot: str | None) -> bool:
+        checksum = parse_checksum(file.chksum)
+        with suppress(NotFound):  # A file behind a link out of the store is never read.
+            async with open_stored_file(self._disks, self._root, file.filename, slot) as stored:
+                if checksum is None:
+                    return stored.size >= (file.size or 1)
+                return await stored.checksum(checksum.algorithm) == checksum
+        return slot is None
