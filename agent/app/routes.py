@@ -2,14 +2,15 @@
 
 from __future__ import annotations
 
+from agent.app.wire import SHOW_CONFIG
 from agent.config import LiveConfig
 from agent.config.description import Setting, describe
 from agent.web.request_context import RequestContext, Result
 from agent.web.router import Route, RouteAccess
 
 
-@Route("GET", "/head/config", RouteAccess.LOCAL, data=list[Setting])
-async def show_config(request: RequestContext, live: LiveConfig) -> Result:
+@Route(SHOW_CONFIG, RouteAccess.LOCAL)
+async def show_config(request: RequestContext, live: LiveConfig) -> Result[list[Setting]]:
     """List the values that this agent uses, and where each comes from."""
     return Result(describe(live.config))
 

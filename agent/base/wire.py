@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from enum import StrEnum
-from typing import Self
+from typing import Self, TypedDict
 
 from agent.base.advice import AdviceStep, Command, Message, Text
 
@@ -22,3 +22,9 @@ class OpenEnum(StrEnum):
         member = str.__new__(cls, value)
         member._name_ = member._value_ = str(value)
         return member
+
+
+class Changed(TypedDict):
+    """`changed` is false if everything already was as the request asks."""
+
+    changed: bool

@@ -2,20 +2,20 @@
 
 from __future__ import annotations
 
-from agent.boot.survey import SERVED_PATH, SetSurvey
-from agent.boot.wire import ServedSets, SetHeads
+from agent.boot.survey import SetSurvey
+from agent.boot.wire import LIST_SETS, SERVED_SETS, ServedSets, SetHeads
 from agent.web.request_context import RequestContext, Result
 from agent.web.router import Route, RouteAccess
 
 
-@Route("GET", SERVED_PATH, RouteAccess.OTHER_HEAD, data=ServedSets, has_transient_refusals=True)
-async def read_served(request: RequestContext, survey: SetSurvey) -> Result:
+@Route(SERVED_SETS, RouteAccess.OTHER_HEAD, has_transient_refusals=True)
+async def read_served(request: RequestContext, survey: SetSurvey) -> Result[ServedSets]:
     """Tell another head which sets are in force in this head's boot directory."""
     return Result(await survey.look_here())
 
 
-@Route("GET", "/bootconfigs/sets", RouteAccess.TOKEN, "BootConfigsRead", data=list[SetHeads])
-async def list_sets(request: RequestContext, survey: SetSurvey) -> Result:
+@Route(LIST_SETS, RouteAccess.TOKEN, "BootConfigsRead")
+async def list_sets(request: RequestContext, survey: SetSurvey) -> Result[list[SetHeads]]:
     """List the boot configurations that have a kernel, each with the heads on which its current set is in force."""
     return Result(await survey.survey())
 

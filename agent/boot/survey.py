@@ -10,7 +10,7 @@ import msgspec
 from agent.base.errors import AgentError
 from agent.boot.keeper import BootKeeper, read_plans
 from agent.boot.plan import Cause, Plan, Problem
-from agent.boot.wire import ServedSet, ServedSets, SetHeads
+from agent.boot.wire import SERVED_SETS, ServedSet, ServedSets, SetHeads
 from agent.config import LiveConfig
 from agent.images.change_warnings import script_url
 from agent.peers.head_status import ClusterView, HeadState
@@ -18,7 +18,6 @@ from agent.peers.messages import PeerClient
 from agent.records.record_store import RecordStore
 from agent.tls.cluster_members import ClusterMembers
 
-SERVED_PATH = "/head/files/boot-sets"
 TIMEOUT = 2.0
 """Seconds for one head to look into its directory. The request to another head may take one more."""
 _MAX_ANSWER_BYTES = 2**24
@@ -101,12 +100,12 @@ class SetSurvey:
             return ServedSets(reason="it is down")
         try:
             response = await self._peers.request(
-                uid, "GET", SERVED_PATH, timeout=TIMEOUT + 1, largest=_MAX_ANSWER_BYTES
+                uid, SERVED_SETS.method, SERVED_SETS.path, timeout=TIMEOUT + 1, largest=_MAX_ANSWER_BYTES
             )
             if response.status == 404:  # Its agent knows no boot directory.
                 return ServedSets()
             if response.status != 200:
                 return ServedSets(reason=f"it answered with the error {response.code or response.status}")
-            return msgspec.convert(response.data, ServedSets)
+            return SERVED_SETS.decode(response.data)
         except (AgentError, msgspec.ValidationError):
             return ServedSets(reason="it did not answer")

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from msgspec import Struct
 
+from agent.base.endpoint import Endpoint
+
 
 class ServedSet(Struct, frozen=True, omit_defaults=True):
     """A boot configuration on one head. Without a `reason`, the set for the records of this `version` is in force."""
@@ -35,3 +37,7 @@ class SetHeads(Struct, frozen=True):
     """The other heads, each with the reason."""
     awaiting: list[str]
     """Those of them that fetch or verify its files."""
+
+
+SERVED_SETS = Endpoint("GET", "/head/files/boot-sets", ServedSets)
+LIST_SETS = Endpoint("GET", "/bootconfigs/sets", list[SetHeads])

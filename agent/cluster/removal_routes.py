@@ -10,26 +10,27 @@ from agent.base.errors import Conflict, Forbidden
 from agent.cluster.membership.manager import MembershipManager
 from agent.heads.routes import cluster_view_meta
 from agent.heads.service import HeadService
-from agent.heads.sole_files import FindSoleFiles, SoleFiles, SoleFilesMeta, sole_files_meta, try_find_sole_files
-from agent.heads.wire import DownHead, EvictionMeta, EvictionRequest, KeptHead, RecordSource, StopCheck
+from agent.heads.sole_files import FindSoleFiles, SoleFiles, sole_files_meta, try_find_sole_files
+from agent.heads.wire import (
+    CHECK_STOP,
+    EVICT_DOWN,
+    EVICT_HEAD,
+    EVICT_PLANNED,
+    LIST_SOLE_FILES,
+    DownHead,
+    KeptHead,
+    RecordSource,
+    StopCheck,
+)
 from agent.web.plans import plan_meta
 from agent.web.request_context import RequestContext, Result
 from agent.web.router import Route, RouteAccess
 
 
-@Route(
-    "DELETE",
-    "/heads/down",
-    RouteAccess.TOKEN,
-    "HeadsWrite",
-    flags=("dry_run", "force"),
-    data=list[DownHead],
-    meta=EvictionMeta,
-    extra_fields={"kept": list[KeptHead]},
-)
+@Route(EVICT_DOWN, RouteAccess.TOKEN, "HeadsWrite", flags=("dry_run", "force"), extra_fields={"kept": list[KeptHead]})
 async def delete_down_heads(
     request: RequestContext, heads: HeadService, membership: MembershipManager, find: FindSoleFiles
-) -> Result:
+) -> Result[list[DownHead]]:
     """Remove the heads that are down from the cluster.
 
     In a cluster of two whose other head is down, `force` makes this head continue alone. The agent restarts for this.
@@ -37,22 +38,12 @@ async def delete_down_heads(
     return await _evict(request, heads, membership, find, None)
 
 
-@Route(
-    "POST",
-    "/heads/evict",
-    RouteAccess.TOKEN,
-    "HeadsWrite",
-    flags=("force",),
-    body=EvictionRequest,
-    data=list[DownHead],
-    meta=EvictionMeta,
-    extra_fields={"kept": list[KeptHead]},
-)
+@Route(EVICT_PLANNED, RouteAccess.TOKEN, "HeadsWrite", flags=("force",), extra_fields={"kept": list[KeptHead]})
 async def evict_planned(
     request: RequestContext, heads: HeadService, membership: MembershipManager, find: FindSoleFiles
-) -> Result:
+) -> Result[list[DownHead]]:
     """Remove only those heads that a plan names, if they are still down."""
-    return await _evict(request, heads, membership, find, (await request.body_as(EvictionRequest)).plan)
+    return await _evict(request, heads, membership, find, (await request.body_as(EVICT_PLANNED.body)).plan)
 
 
 async def _evict(
@@ -85,26 +76,28 @@ async def _evict(
     return Result(removed, extra_fields={"kept": kept}, meta={**meta, **(plan_meta(request) if dry_run else {})})
 
 
-@Route("DELETE", "/head/{uid}", RouteAccess.TOKEN, "HeadsWrite", data=str, meta=SoleFilesMeta, has_etag=True)
-async def delete_head(request: RequestContext, heads: HeadService, find: FindSoleFiles) -> Result:
+@Route(EVICT_HEAD, RouteAccess.TOKEN, "HeadsWrite", has_etag=True)
+async def delete_head(request: RequestContext, heads: HeadService, find: FindSoleFiles) -> Result[str]:
     """Remove another head from the cluster, whether it is up or down."""
     uid, expect = heads.resolve_uid(request.path_param("uid")), request.if_match
     sole_files = await try_find_sole_files(find, [uid])
     return Result((await heads.remove(uid, expect)).uid, meta=sole_files_meta(sole_files) or None)
 
 
-@Route("GET", "/head/{uid}/ok-to-stop", RouteAccess.TOKEN, "HeadsRead", data=StopCheck)
-async def check_stop(request: RequestContext, heads: HeadService, find: FindSoleFiles) -> Result:
+@Route(CHECK_STOP, RouteAccess.TOKEN, "HeadsRead")
+async def check_stop(request: RequestContext, heads: HeadService, find: FindSoleFiles) -> Result[StopCheck]:
     """Tell whether the other heads still accept changes if this head is shut down now."""
     uid = heads.resolve_uid(request.path_param("uid"))
     sole_files = await try_find_sole_files(find, [uid])  # First, because it takes time and the verdict must be current.
     return Result(replace(await heads.check_stop(uid), sole_files=sole_files[uid]))
 
 
-@Route("GET", "/head/{uid}/sole-files", RouteAccess.TOKEN, "HeadsRead", data=dict[str, SoleFiles])
-async def list_sole_files(request: RequestContext, heads: HeadService, find: FindSoleFiles) -> Result:
+@Route(LIST_SOLE_FILES, RouteAccess.TOKEN, "HeadsRead")
+async def list_sole_files(
+    request: RequestContext, heads: HeadService, find: FindSoleFiles
+) -> Result[dict[str, SoleFiles]]:
     """List the files that objects name and that only this head has."""
-    return Result(await try_find_sole_files(find, [(await heads.get(request.path_param("uid"))).uid]))
+    return Result(dict(await try_find_sole_files(find, [(await heads.get(request.path_param("uid"))).uid])))
 
 
 def routes(heads: HeadService, membership: MembershipManager, find_sole_files: FindSoleFiles) -> list[Route]:

@@ -5,21 +5,38 @@ from __future__ import annotations
 from collections.abc import Callable
 
 import msgspec.structs
+from msgspec.structs import replace
 
 from agent import __version__
 from agent.base.disks import Disks
 from agent.base.errors import Forbidden
 from agent.base.forms import normalize_url
 from agent.cluster.join.client import JoinParameters
-from agent.cluster.join.protocol import ClusterInfo, JoinRequest, JoinResponse
+from agent.cluster.join.protocol import ADD_HEAD, SHOW_CLUSTER, ClusterInfo, JoinResponse
 from agent.cluster.join.server import JoinServer
 from agent.cluster.member.supervisor import MemberSupervisor
 from agent.cluster.membership.manager import MembershipManager
-from agent.cluster.wire import JoinBody, JoinResult, LeaveResult, MigrationResult, RecoveryPlan, RecoveryResult, Step
+from agent.cluster.wire import (
+    ABORT_JOIN,
+    DESCRIBE_AGENT,
+    FORM_CLUSTER,
+    JOIN,
+    JOIN_PROGRESS,
+    LEAVE,
+    PLAN_RECOVERY,
+    RECOVER,
+    JoinResult,
+    LeaveResult,
+    MigrationResult,
+    RecoveryPlan,
+    RecoveryResult,
+    Step,
+)
 from agent.config import LiveConfig
 from agent.database.backups import BackupManager
+from agent.database.wire import MAKE_BACKUP
 from agent.heads.service import HeadService
-from agent.heads.sole_files import FindSoleFiles, SoleFilesMeta, sole_files_meta, try_find_sole_files
+from agent.heads.sole_files import FindSoleFiles, sole_files_meta, try_find_sole_files
 from agent.records.record_store import RecordStore
 from agent.records.wire import Backup
 from agent.tls.cluster_members import ClusterMembers
@@ -28,7 +45,7 @@ from agent.web.request_context import RequestContext, Result, invalid_field
 from agent.web.router import Route, RouteAccess
 
 
-@Route("GET", "/head/peerurl", RouteAccess.PUBLIC, parameters=("uid",), data=ClusterInfo)
+@Route(replace(DESCRIBE_AGENT, data=ClusterInfo), RouteAccess.PUBLIC, parameters=("uid",))
 async def show_cluster_info(
     request: RequestContext,
     disks: Disks,
@@ -62,26 +79,26 @@ async def show_cluster_info(
     )
 
 
-@Route("GET", "/heads/join", RouteAccess.TOKEN, "HeadsJoin", data=JoinResponse)
-async def show_join_info(request: RequestContext, join_server: JoinServer) -> Result:
+@Route(SHOW_CLUSTER, RouteAccess.TOKEN, "HeadsJoin")
+async def show_join_info(request: RequestContext, join_server: JoinServer) -> Result[JoinResponse]:
     """List the heads of the cluster, for a head that is about to join."""
     return Result(join_server.describe_cluster())
 
 
-@Route("POST", "/heads/join", RouteAccess.TOKEN, "HeadsJoin", body=JoinRequest, data=JoinResponse)
-async def add_head(request: RequestContext, join_server: JoinServer) -> Result:
+@Route(ADD_HEAD, RouteAccess.TOKEN, "HeadsJoin")
+async def add_head(request: RequestContext, join_server: JoinServer) -> Result[JoinResponse]:
     """Add a head to the cluster. The same request again returns the same answer."""
     if request.caller.local and not request.caller.has_root_rights:  # The new head's keys open every head.
         raise Forbidden(f"only root may add a head, not uid {request.caller.uid}. Use sudo", code="root-only")
-    body = await request.body_as(JoinRequest)
+    body = await request.body_as(ADD_HEAD.body)
     request.audit_fields["head_uid"] = body.uid
     return Result(await join_server.add_head(body, request.caller.claims))
 
 
-@Route("POST", "/head/join", RouteAccess.ROOT, body=JoinBody, data=JoinResult)
-async def join(request: RequestContext, membership: MembershipManager) -> Result:
+@Route(JOIN, RouteAccess.ROOT)
+async def join(request: RequestContext, membership: MembershipManager) -> Result[JoinResult]:
     """Join a cluster. If this fails, nothing is changed."""
-    body = await request.body_as(JoinBody)
+    body = await request.body_as(JOIN.body)
     body = msgspec.structs.replace(body, url=normalize_url(body.url))
     if not body.url.startswith("https://"):
         raise invalid_field("url", "must be the URL of a head of the cluster, such as https://10.0.0.1:52390")
@@ -90,49 +107,49 @@ async def join(request: RequestContext, membership: MembershipManager) -> Result
     return Result(await membership.join(JoinParameters(**msgspec.structs.asdict(body))))
 
 
-@Route("GET", "/head/join", RouteAccess.LOCAL, data=list[Step] | None)
-async def show_join_progress(request: RequestContext, membership: MembershipManager) -> Result:
+@Route(JOIN_PROGRESS, RouteAccess.LOCAL)
+async def show_join_progress(request: RequestContext, membership: MembershipManager) -> Result[list[Step] | None]:
     """Show the steps of a running join, or null."""
     return Result(membership.steps)
 
 
-@Route("DELETE", "/head/join", RouteAccess.ROOT, data=bool)
-async def abort_join(request: RequestContext, membership: MembershipManager) -> Result:
+@Route(ABORT_JOIN, RouteAccess.ROOT)
+async def abort_join(request: RequestContext, membership: MembershipManager) -> Result[bool]:
     """Abort a join that has no answer yet."""
     return Result(await membership.abort_join())
 
 
-@Route("POST", "/database/leave", RouteAccess.KNOWN_HEAD, data=LeaveResult, meta=SoleFilesMeta)
+@Route(LEAVE, RouteAccess.KNOWN_HEAD)
 async def leave(
     request: RequestContext, membership: MembershipManager, heads: HeadService, find: FindSoleFiles
-) -> Result:
+) -> Result[LeaveResult]:
     """Leave the cluster. This head continues alone with a copy of the records."""
     sole_files = await try_find_sole_files(find, [heads.self_uid])
     return Result(await membership.leave(), meta=sole_files_meta(sole_files) or None)
 
 
-@Route("POST", "/database/migrate", RouteAccess.ROOT, data=MigrationResult)
-async def migrate(request: RequestContext, membership: MembershipManager) -> Result:
+@Route(FORM_CLUSTER, RouteAccess.ROOT)
+async def migrate(request: RequestContext, membership: MembershipManager) -> Result[MigrationResult]:
     """Form a cluster: move the records of a single head from SQLite to etcd. Writes a backup first."""
     return Result(await membership.form_cluster())
 
 
-@Route("GET", "/database/recover", RouteAccess.ROOT, data=RecoveryPlan)
-async def plan_recovery(request: RequestContext, membership: MembershipManager) -> Result:
+@Route(PLAN_RECOVERY, RouteAccess.ROOT)
+async def plan_recovery(request: RequestContext, membership: MembershipManager) -> Result[RecoveryPlan]:
     """Show whether this head would continue with the records of its etcd member, or with the agent's copy."""
     return Result(await membership.plan_recovery())
 
 
-@Route("POST", "/database/recover", RouteAccess.ROOT, data=RecoveryResult)
-async def recover(request: RequestContext, membership: MembershipManager) -> Result:
+@Route(RECOVER, RouteAccess.ROOT)
+async def recover(request: RequestContext, membership: MembershipManager) -> Result[RecoveryResult]:
     """Continue alone with this head's newest records after the other heads are lost. Writes a backup first."""
     return Result(await membership.recover())
 
 
-@Route("POST", "/database/backups", RouteAccess.LOCAL, data=Backup, status=201)
+@Route(MAKE_BACKUP, RouteAccess.LOCAL, status=201)
 async def make_backup(
     request: RequestContext, backups: BackupManager, membership: MembershipManager, store: RecordStore
-) -> Result:
+) -> Result[Backup]:
     """Make a backup."""
     if not store.has_quorum:
         await membership.load_newest_records()

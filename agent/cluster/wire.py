@@ -7,6 +7,9 @@ from typing import Annotated
 from msgspec import Meta, Struct
 from typing_extensions import override
 
+from agent.base.endpoint import Endpoint
+from agent.base.progress import Progress
+from agent.heads.sole_files import SoleFilesMeta
 from agent.heads.wire import RecordSource
 from agent.records.wire import Backup
 
@@ -20,7 +23,7 @@ class AgentSummary(Struct, frozen=True):
     run: str | None = None
 
 
-class JoinBody(Struct, frozen=True, forbid_unknown_fields=True):
+class JoinBody(Struct, frozen=True, forbid_unknown_fields=True, omit_defaults=True):  # 0.2.0 refuses `witness`.
     """The output of `cw-headctl token --join` on a head of the cluster."""
 
     url: Annotated[str, Meta(max_length=2048, description="URL of a head of the cluster")]
@@ -104,3 +107,16 @@ class RotationResult(Struct, frozen=True):
     ca_sha256: str
     heads: list[str]
     steps: list[str]
+
+
+SHOW_CA = Endpoint("GET", "/head/ca", CaState)
+ROTATE_CA = Endpoint("POST", "/heads/ca/rotate", RotationResult)
+ROTATION_PROGRESS = Endpoint("GET", "/heads/ca/rotate", Progress | None)
+DESCRIBE_AGENT = Endpoint("GET", "/head/peerurl", AgentSummary)
+JOIN = Endpoint("POST", "/head/join", JoinResult, body=JoinBody)
+JOIN_PROGRESS = Endpoint("GET", "/head/join", list[Step] | None)
+ABORT_JOIN = Endpoint("DELETE", "/head/join", bool)
+LEAVE = Endpoint("POST", "/database/leave", LeaveResult, meta=SoleFilesMeta)
+FORM_CLUSTER = Endpoint("POST", "/database/migrate", MigrationResult)
+PLAN_RECOVERY = Endpoint("GET", "/database/recover", RecoveryPlan)
+RECOVER = Endpoint("POST", "/database/recover", RecoveryResult)

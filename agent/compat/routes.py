@@ -9,14 +9,17 @@ from typing import Annotated, Any, TypedDict
 
 import msgspec
 from msgspec import Meta, Struct
+from msgspec.structs import replace
 from typing_extensions import override
 
 from agent.base.advice import Message, ctl
+from agent.base.endpoint import Endpoint
 from agent.base.errors import Conflict, InvalidValue
 from agent.compat.shared_ca import is_shared_ca
 from agent.files.references.service import References
 from agent.files.wire import FileReferrer, KeptFile
-from agent.heads.routes import HEADS_BY_UID, WarningsMeta
+from agent.heads.routes import HEADS_BY_UID
+from agent.heads.wire import WarningsMeta
 from agent.peers.head_record import HEADS
 from agent.tls.cluster_members import ClusterMembers, Head
 from agent.web.request_context import RequestContext, Result
@@ -51,14 +54,16 @@ def with_old_names(
     }
     extended = []
     for route in routes:
-        if route.data == HEADS_BY_UID:
+        if route.endpoint.data == HEADS_BY_UID:
             route = _with_head_constants(members, route)
         extend = extensions.get((route.method, route.path))
         extended.append(extend(route) if extend else route)
     return [*extended, filter_referenced.bind(references)]
 
 
-@Route("POST", "/head/files/references", RouteAccess.KNOWN_HEAD, body=FilenamesRequest, data=list[str], read_only=True)
+@Route(
+    Endpoint("POST", "/head/files/references", list[str], body=FilenamesRequest), RouteAccess.KNOWN_HEAD, read_only=True
+)
 async def filter_referenced(request: RequestContext, references: References) -> Result:
     """List those of some files to which an object refers. Deprecated: use GET with `filename`."""
     body = await request.body_as(FilenamesRequest)
@@ -77,9 +82,8 @@ def _with_pages_of_names(route: Route) -> Route:
         return Result(names, meta=PageMeta(files=len(names)))
 
     parameters = (*route.parameters, "after", "limit")
-    return dataclasses.replace(
-        route, parameters=parameters, data=list[FileReferrer | str], meta=PageMeta, handler=handler
-    )
+    endpoint = replace(route.endpoint, data=list[FileReferrer | str], meta=PageMeta)
+    return dataclasses.replace(route, endpoint=endpoint, parameters=parameters, handler=handler)
 
 
 def _with_kept(route: Route) -> Route:
@@ -102,7 +106,7 @@ def _with_head_constants(members: Callable[[], ClusterMembers], route: Route) ->
             result.data = {uid: {**head, **_HEAD_CONSTANTS} for uid, head in result.data.items()}
         return result
 
-    return dataclasses.replace(route, data=_heads_with_constants(), handler=handler)
+    return dataclasses.replace(route, endpoint=replace(route.endpoint, data=_heads_with_constants()), handler=handler)
 
 
 def _refuses_constants(head: Head) -> bool:
@@ -152,11 +156,13 @@ def _with_ignored_head_fields(route: Route) -> Route:
             result.meta = {**meta, **WarningsMeta(warnings=[*meta.get("warnings", ()), _PEER_URL_IGNORED])}
         return result
 
-    assert route.body is not None
+    assert route.endpoint.body is not None
     field = ("peer_url", Annotated[str | None, _DEPRECATED], None)
-    namespace = {"__doc__": route.body.__doc__}
-    body = msgspec.defstruct(route.body.__name__, [field], bases=(route.body,), namespace=namespace, kw_only=True)
-    return dataclasses.replace(route, body=body, handler=handler)
+    namespace = {"__doc__": route.endpoint.body.__doc__}
+    body = msgspec.defstruct(
+        route.endpoint.body.__name__, [field], bases=(route.endpoint.body,), namespace=namespace, kw_only=True
+    )
+    return dataclasses.replace(route, endpoint=replace(route.endpoint, body=body), handler=handler)
 
 
 def _with_tombstone_count(route: Route) -> Route:

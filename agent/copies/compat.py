@@ -8,6 +8,7 @@ from contextlib import suppress
 
 from agent.base.advice import Message
 from agent.base.errors import AgentError
+from agent.copies.wire import LIST_MISSING
 from agent.peers.messages import MAX_LIST_RESPONSE_BYTES, PeerClient
 from agent.tls.cluster_members import Head
 
@@ -36,7 +37,7 @@ async def ask_missing_files(peers: PeerClient, uids: Sequence[str], timeout: flo
 
     async def ask(uid: str) -> None:
         with suppress(AgentError):
-            path = "/head/files/missing"
+            path = LIST_MISSING.path
             response = await peers.request(uid, "GET", path, timeout=timeout, largest=MAX_LIST_RESPONSE_BYTES)
             if response.status == 200 and isinstance(response.data, list):
                 lacking[uid] = {str(missing["filename"]) for missing in response.data}

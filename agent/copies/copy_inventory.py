@@ -7,7 +7,6 @@ from collections import Counter
 from collections.abc import Callable, Collection, Mapping
 from contextlib import suppress
 from datetime import datetime, timedelta
-from urllib.parse import urlencode
 
 import msgspec
 from msgspec import Struct
@@ -20,7 +19,7 @@ from agent.base.persistent_state import PersistentState
 from agent.config import LiveConfig
 from agent.copies import compat
 from agent.copies.file_view import FileView, Holding, Inventory
-from agent.copies.inventory import MAX_INVENTORY_BYTES, InventoryAnswer, OwnFiles
+from agent.copies.inventory import MAX_INVENTORY_BYTES, READ_INVENTORY, OwnFiles
 from agent.copies.wire import HeadAnswer
 from agent.heads.sole_files import SoleFiles
 from agent.peers.head_status import ClusterView, HeadState
@@ -29,7 +28,6 @@ from agent.records.record import OBJECT_KINDS, Kind
 from agent.tls.cluster_members import ClusterMembers, Head
 
 STATE_FILE = "holders.json"
-INVENTORY_PATH = "/head/files/inventory"
 QUICK_TIMEOUT, PATIENT_TIMEOUT = 1.2, 5.0
 """Seconds for the answers of the heads: for a report or a list, and before a head goes."""
 INTERVAL = 60.0
@@ -212,7 +210,7 @@ class CopyInventory:
         if compat.runs_0_2(head):
             return compat.TOO_OLD
         last = self._remembered.get(uid)
-        path = f"{INVENTORY_PATH}?{urlencode({'known': last.digest})}" if last else INVENTORY_PATH
+        path = READ_INVENTORY.query(known=last.digest if last else None).path
         try:
             response = await self._peers.request(uid, "GET", path, timeout=timeout, largest=MAX_INVENTORY_BYTES)
         except AgentError:
@@ -220,7 +218,7 @@ class CopyInventory:
         if response.status != 200:
             return f"it answered with the error {response.code or response.status}"
         with suppress(msgspec.ValidationError):
-            answer = await asyncio.to_thread(msgspec.convert, response.data, InventoryAnswer)
+            answer = await asyncio.to_thread(READ_INVENTORY.decode, response.data)
             inventory = last.inventory if last and last.digest == answer.digest else answer.inventory
             if inventory is not None:
                 self._remembered[uid] = Remembered(answer.digest[:64], inventory, self._clock.now())

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import asyncio
 
-from agent.copies.copy_inventory import INVENTORY_PATH, CopyInventory
-from agent.copies.inventory import InventoryAnswer, OwnFiles
-from agent.copies.wire import FileHolders, HoldersMeta
+from agent.copies.copy_inventory import CopyInventory
+from agent.copies.inventory import READ_INVENTORY, InventoryAnswer, OwnFiles
+from agent.copies.wire import LIST_HOLDERS, LIST_MISSING, FileHolders, HoldersMeta
 from agent.files.missing_files import MissingFiles
 from agent.files.wire import MissingFile, MissingMeta
 from agent.web.forwarding import OPERATOR_HEADER
@@ -14,21 +14,14 @@ from agent.web.request_context import RequestContext, Result
 from agent.web.router import Route, RouteAccess
 
 
-@Route(
-    "GET",
-    INVENTORY_PATH,
-    RouteAccess.OTHER_HEAD,
-    parameters=("known",),
-    data=InventoryAnswer,
-    has_transient_refusals=True,
-)
-async def read_inventory(request: RequestContext, own: OwnFiles) -> Result:
+@Route(READ_INVENTORY, RouteAccess.OTHER_HEAD, parameters=("known",), has_transient_refusals=True)
+async def read_inventory(request: RequestContext, own: OwnFiles) -> Result[InventoryAnswer]:
     """Tell another head which of the files that objects name this head has."""
     return Result(await own.answer(request.query_param("known")))
 
 
-@Route("GET", "/images/holders", RouteAccess.TOKEN, "ImagesRead", data=list[FileHolders], meta=HoldersMeta)
-async def list_holders(request: RequestContext, copy_inventory: CopyInventory) -> Result:
+@Route(LIST_HOLDERS, RouteAccess.TOKEN, "ImagesRead")
+async def list_holders(request: RequestContext, copy_inventory: CopyInventory) -> Result[list[FileHolders]]:
     """List the files that objects name, each with the heads that have it, lack it, or could not be asked."""
     view = await copy_inventory.survey()
     if not request.caller.local and request.caller.authenticated_by != "certificate":
@@ -36,8 +29,10 @@ async def list_holders(request: RequestContext, copy_inventory: CopyInventory) -
     return Result(await asyncio.to_thread(list, view), meta=HoldersMeta(self=view.self_uid, heads=dict(view.heads)))
 
 
-@Route("GET", "/head/files/missing", RouteAccess.KNOWN_HEAD, data=list[MissingFile], meta=MissingMeta)
-async def list_missing(request: RequestContext, missing: MissingFiles, copy_inventory: CopyInventory) -> Result:
+@Route(LIST_MISSING, RouteAccess.KNOWN_HEAD)
+async def list_missing(
+    request: RequestContext, missing: MissingFiles, copy_inventory: CopyInventory
+) -> Result[list[MissingFile]]:
     """List the files that objects name and that are not in this head's store, or are incomplete."""
     is_operator = request.caller.local or OPERATOR_HEADER in request.http.headers
     # Other agents call this route to compare, at each check of their status.
@@ -56,7 +51,7 @@ async def list_missing(request: RequestContext, missing: MissingFiles, copy_inve
         meta["unknown_elsewhere"] = unknown
     if is_operator and (damaged := await copy_inventory.list_damaged()):
         meta["damaged"] = sorted(damaged)
-    return Result(missing.uses, meta=meta)
+    return Result(list(missing.uses), meta=meta)
 
 
 def routes(own: OwnFiles, copy_inventory: CopyInventory, missing: MissingFiles) -> list[Route]:

@@ -11,6 +11,7 @@ import msgspec
 from msgspec import Struct
 
 from agent.base.advice import Text
+from agent.base.endpoint import Endpoint
 from agent.base.wire import steps_of
 from agent.copies.copy_state import Copy, NamedFile
 from agent.copies.file_view import Doubt, Holding, Inventory
@@ -97,3 +98,6 @@ def _find_doubt(copy: Copy) -> Doubt | None:
     if copy.state is CopyState.UNKNOWN:
         return Doubt.DISPUTED if copy.cause is FailureCause.AMBIGUOUS else Doubt.UNREADABLE
     return Doubt.UNREAD if copy.state is CopyState.UNREAD else None
+
+
+READ_INVENTORY = Endpoint("GET", "/head/files/inventory", InventoryAnswer)

@@ -7,9 +7,17 @@ from agent.config.values import duration
 from agent.copies.jobs import DEFAULT_WAIT, Jobs
 from agent.copies.own_copies import OwnCopies
 from agent.copies.service import CopyService
-from agent.copies.sources import CONTENT_PATH, JOBS_PATH, SPARES_PATH, VERIFY_PATH
 from agent.copies.spares import Spares
-from agent.copies.wire import JobStatus, SpareCopy, SyncRequest, VerifyRequest
+from agent.copies.wire import (
+    CANCEL_JOB,
+    LIST_SPARES,
+    READ_CONTENT,
+    SHOW_JOB,
+    SYNC,
+    VERIFY,
+    JobStatus,
+    SpareCopy,
+)
 from agent.web.file_response import FILE_TYPE, send_file
 from agent.web.request_context import RequestContext, Result, invalid_field, parse_duration
 from agent.web.router import Route, RouteAccess
@@ -18,11 +26,9 @@ WAIT = duration(0, 20)
 
 
 @Route(
-    "GET",
-    CONTENT_PATH,
+    READ_CONTENT,
     RouteAccess.OTHER_HEAD,
     parameters=("filename", "spare"),
-    data=bytes,
     media_types=(FILE_TYPE,),
     has_transient_refusals=True,
 )
@@ -37,41 +43,25 @@ async def send_copy(request: RequestContext, copies: CopyService, own: OwnCopies
         return await send_file(request, file, int(file.status.st_ctime))  # Unlike the mtime, it never goes back.
 
 
-@Route(
-    "GET",
-    SPARES_PATH,
-    RouteAccess.OTHER_HEAD,
-    parameters=("filename",),
-    data=list[SpareCopy],
-    has_transient_refusals=True,
-)
-async def list_spares(request: RequestContext, copies: CopyService, spares: Spares) -> Result:
+@Route(LIST_SPARES, RouteAccess.OTHER_HEAD, parameters=("filename",), has_transient_refusals=True)
+async def list_spares(request: RequestContext, copies: CopyService, spares: Spares) -> Result[list[SpareCopy]]:
     """Tell another head which files, also in the trash, may have the bytes of a file that an object names."""
     copies.check_has_store()
     return Result(await spares.list_copies(request.query_param("filename")))
 
 
-@Route("POST", VERIFY_PATH, RouteAccess.KNOWN_HEAD, body=VerifyRequest, body_optional=True, data=JobStatus, status=202)
-async def start_verify(request: RequestContext, copies: CopyService, jobs: Jobs) -> Result:
+@Route(VERIFY, RouteAccess.KNOWN_HEAD, body_optional=True, status=202)
+async def start_verify(request: RequestContext, copies: CopyService, jobs: Jobs) -> Result[JobStatus]:
     """Start a job that compares this head's files with their recorded checksums."""
-    body = await request.body_as(VerifyRequest, optional=True)
+    body = await request.body_as(VERIFY.body, optional=True)
     job = await copies.verify_job(body.filenames, body.read)
     return Result(await jobs.start(job), status=202)
 
 
-@Route(
-    "POST",
-    "/head/files/sync",
-    RouteAccess.KNOWN_HEAD,
-    flags=("dry_run",),
-    body=SyncRequest,
-    body_optional=True,
-    data=JobStatus,
-    status=202,
-)
-async def start_sync(request: RequestContext, copies: CopyService, jobs: Jobs) -> Result:
+@Route(SYNC, RouteAccess.KNOWN_HEAD, flags=("dry_run",), body_optional=True, status=202)
+async def start_sync(request: RequestContext, copies: CopyService, jobs: Jobs) -> Result[JobStatus]:
     """Start a job that fetches missing files from other heads, and repairs the named ones."""
-    body = await request.body_as(SyncRequest, optional=True)
+    body = await request.body_as(SYNC.body, optional=True)
     if body.rate and body.rate < MIN_RATE:
         raise invalid_field("rate", f"must be at least {MIN_RATE} bytes a second, or 0 for no limit")
     if body.repair:
@@ -80,15 +70,15 @@ async def start_sync(request: RequestContext, copies: CopyService, jobs: Jobs) -
     return Result(await jobs.start(job), status=202)
 
 
-@Route("GET", JOBS_PATH + "/{job}", RouteAccess.KNOWN_HEAD, parameters=("wait",), data=JobStatus)
-async def show_job(request: RequestContext, jobs: Jobs) -> Result:
+@Route(SHOW_JOB, RouteAccess.KNOWN_HEAD, parameters=("wait",))
+async def show_job(request: RequestContext, jobs: Jobs) -> Result[JobStatus]:
     """Show the progress or the result of a sync or a verification, at its end or after `wait` seconds."""
     wait = parse_duration("wait", request.query_param("wait") or DEFAULT_WAIT, WAIT)
     return Result(await jobs.status(request.path_param("job"), wait))
 
 
-@Route("DELETE", JOBS_PATH + "/{job}", RouteAccess.KNOWN_HEAD, data=JobStatus)
-async def cancel_job(request: RequestContext, jobs: Jobs) -> Result:
+@Route(CANCEL_JOB, RouteAccess.KNOWN_HEAD)
+async def cancel_job(request: RequestContext, jobs: Jobs) -> Result[JobStatus]:
     """End a sync or a verification. A later sync continues its transfer."""
     return Result(await jobs.cancel(request.path_param("job")))
 

@@ -5,22 +5,21 @@ from __future__ import annotations
 import random
 from collections.abc import AsyncGenerator, Callable, Mapping
 from contextlib import suppress
-from urllib.parse import quote, urlencode
+from typing import Any
 
 import msgspec
 
 from agent.base.checksums import Checksum, parse_checksum
+from agent.base.endpoint import Endpoint
 from agent.base.errors import AgentError, NotFound, Unavailable
 from agent.copies import compat
 from agent.copies.spares import MAX_SPARES
-from agent.copies.wire import CopyState, JobStatus, SpareCopy
+from agent.copies.wire import LIST_SPARES, READ_CONTENT, SHOW_JOB, VERIFY, CopyState, JobStatus, SpareCopy
 from agent.peers.client import HttpPeerClient
 from agent.peers.head_status import ClusterView, HeadState, HeadStatus
 from agent.peers.messages import PeerResponse
 from agent.tls.cluster_members import ClusterMembers
 
-CONTENT_PATH, VERIFY_PATH, JOBS_PATH = "/head/files/content", "/head/files/verify", "/head/files/jobs"
-SPARES_PATH = "/head/files/spares"
 _BUFFER_BYTES = 2**20
 _MAX_IDLE_POLLS = 60
 """Answers in a row without progress, after which a head that reads its copy has stalled."""
@@ -70,13 +69,13 @@ class Sources:
         """Return a head's spare copies of a file. One that does not answer has none."""
         with suppress(AgentError, msgspec.ValidationError):
             if (head := self._members().heads.get(uid)) and compat.offers_spares(head):
-                response = await self._peers.request(uid, "GET", f"{SPARES_PATH}?{urlencode({'filename': filename})}")
-                return msgspec.convert(response.data, list[SpareCopy])[:MAX_SPARES]
+                response = await self._peers.request(uid, "GET", LIST_SPARES.query(filename=filename).path)
+                return LIST_SPARES.decode(response.data)[:MAX_SPARES]
         return []
 
     async def read(self, uid: str, filename: str, spare_id: str | None, offset: int) -> AsyncGenerator[bytes, None]:
         """Yield the bytes of a head's copy, or of its spare one, from `offset` on."""
-        path = f"{CONTENT_PATH}?{urlencode({'filename': filename} | ({'spare': spare_id} if spare_id else {}))}"
+        path = READ_CONTENT.query(filename=filename, spare=spare_id or None).path
         headers = {"Range": f"bytes={offset}-"} if offset else {}
         try:
             async with self._peers.stream(uid, path, headers, buffer=_BUFFER_BYTES) as answer:
@@ -89,10 +88,10 @@ class Sources:
 
     async def measure(self, uid: str, filename: str) -> tuple[Checksum, int]:
         """Let a head read its copy. Returns the checksum and the size. A head with a damaged copy learns of it so."""
-        job = await self._ask_job(uid, "POST", VERIFY_PATH, {"filenames": [filename], "read": "all"})
+        job = await self._ask_job(uid, VERIFY, {"filenames": [filename], "read": "all"})
         idle = 0
         while job.running:
-            before, job = job.progress, await self._ask_job(uid, "GET", f"{JOBS_PATH}/{quote(job.id, safe='')}")
+            before, job = job.progress, await self._ask_job(uid, SHOW_JOB.at(job.id))
             idle = idle + 1 if job.progress == before else 0
             if idle == _MAX_IDLE_POLLS:
                 raise Unavailable("it has stalled while it read its copy")
@@ -107,15 +106,15 @@ class Sources:
                 return checksum, copy.size
         raise Unavailable("it cannot read its copy, or that is not a regular file in its store")
 
-    async def _ask_job(self, uid: str, method: str, path: str, body: object = None) -> JobStatus:
+    async def _ask_job(self, uid: str, endpoint: Endpoint[JobStatus, Any], body: object = None) -> JobStatus:
         try:
-            response = await self._peers.request(uid, method, path, body)
+            response = await self._peers.request(uid, endpoint.method, endpoint.path, body)
         except NotFound as err:
             raise Unavailable(err.reason) from err
         if response.status >= 400:
             raise _refusal(response)
         try:
-            return msgspec.convert(response.data, JobStatus)
+            return endpoint.decode(response.data)
         except msgspec.ValidationError as err:
             raise Unavailable(f"its answer has an unknown form: {err}") from err
 

@@ -9,7 +9,9 @@ from msgspec import Meta, Struct
 from msgspec.structs import replace
 
 from agent.base.advice import AdviceStep, Message, Text
+from agent.base.endpoint import Endpoint
 from agent.base.wire import OpenEnum, steps_of
+from agent.files.wire import MissingFile, MissingMeta
 
 
 class HeadAnswer(Struct, frozen=True):
@@ -165,3 +167,13 @@ class SyncRequest(Struct, frozen=True, forbid_unknown_fields=True):
     filenames: Filenames = ()
     repair: tuple[str, ...] = ()
     rate: Annotated[int, Meta(ge=0, le=2**60)] | None = None
+
+
+LIST_HOLDERS = Endpoint("GET", "/images/holders", list[FileHolders], meta=HoldersMeta)
+LIST_MISSING = Endpoint("GET", "/head/files/missing", list[MissingFile], meta=MissingMeta)
+READ_CONTENT = Endpoint("GET", "/head/files/content", bytes)
+LIST_SPARES = Endpoint("GET", "/head/files/spares", list[SpareCopy])
+VERIFY = Endpoint("POST", "/head/files/verify", JobStatus, body=VerifyRequest)
+SYNC = Endpoint("POST", "/head/files/sync", JobStatus, body=SyncRequest)
+SHOW_JOB = Endpoint("GET", "/head/files/jobs/{job}", JobStatus)
+CANCEL_JOB = Endpoint("DELETE", "/head/files/jobs/{job}", JobStatus)

@@ -10,7 +10,7 @@ import sys
 import time
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field, replace
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any, Generic, TypeVar
 
 from agent.base.advice import CTL, Message, Part, Text, command, ctl, head, read_steps
 from agent.base.unix_socket import call_with_address
@@ -18,10 +18,16 @@ from agent.ctl.compat import add_missing_fields
 from agent.ctl.display.output import print_error
 from agent.ctl.result import CliError, ExitStatus, after_changes
 
-if TYPE_CHECKING:
+if TYPE_CHECKING:  # `doctor` needs no msgspec.
+    from typing_extensions import TypeForm
+
+    from agent.base.endpoint import Endpoint
     from agent.cluster.wire import AgentSummary
 
 T = TypeVar("T")
+Data = TypeVar("Data")
+Body = TypeVar("Body")
+Meta = TypeVar("Meta")
 
 DEFAULT_TIMEOUT = 300.0
 """Seconds for an answer, unless the command or --timeout sets another time."""
@@ -81,33 +87,39 @@ class AgentEndpoint:
         return Message.of(head(self.head, "head ")) if self.head else "this head"
 
 
-class ApiResponse:
-    """A successful answer of the agent."""
+class ApiResponse(Generic[Data, Meta]):
+    """A successful answer. `raw_data` and `raw_meta` are for --json: they have the fields of a newer agent, too."""
 
-    def __init__(self, envelope: dict[str, Any], response: http.client.HTTPResponse) -> None:
-        self.data: Any = envelope.get("data")
+    def __init__(
+        self, endpoint: Endpoint[Data, Any, Meta], envelope: dict[str, Any], response: http.client.HTTPResponse
+    ) -> None:
+        self._endpoint = endpoint
         self.envelope = envelope
-        self.meta: dict[str, Any] = envelope.get("meta") or {}
-        self.changed = bool(self.meta.get("changed", True))
+        self.raw_data: Any = envelope.get("data")
+        self.raw_meta: dict[str, Any] = envelope.get("meta") or {}
+        self.changed = bool(self.raw_meta.get("changed", True))
         """False if the agent says that the request had nothing to change."""
         self.etag = response.getheader("ETag")
         self.stale_seconds = float(stale) if (stale := response.getheader("X-Stale")) else None
         """The age of the data if the database has no quorum."""
 
-    def data_as(self, kind: type[T]) -> T:
-        """Return `data` as the type of its route. Raises ValueError if it has another form."""
-        return decode(self.data, kind)
+    @property
+    def data(self) -> Data:
+        """Raises ValueError if the answer has another form."""
+        return self._endpoint.decode(self.raw_data)
 
-    def meta_as(self, kind: type[T]) -> T:
-        """Return `meta` as the type of its route. Raises ValueError if it has another form."""
-        return decode(self.meta, kind)
+    @property
+    def meta(self) -> Meta:
+        """Raises ValueError if the answer has another form."""
+        return decode(self.raw_meta, self._endpoint.meta)
 
 
-def decode(value: Any, kind: type[T]) -> T:
+def decode(value: Any, kind: TypeForm[T]) -> T:
     """Return JSON of the agent as a type of a feature's `wire.py`. Raises ValueError if it has another form."""
     import msgspec  # `doctor` decodes nothing, so it works where the libraries are broken.
 
-    return msgspec.convert(value, kind)
+    decoded: T = msgspec.convert(value, kind)
+    return decoded
 
 
 def _encode(body: Any) -> bytes:
@@ -116,29 +128,48 @@ def _encode(body: Any) -> bytes:
     def from_struct(value: Any) -> Any:
         import msgspec
 
-        return msgspec.to_builtins(value)
+        return msgspec.to_builtins(value, order="deterministic")
 
     return json.dumps(body, default=from_struct).encode()
 
 
 def request(
     agent: AgentEndpoint,
-    method: str,
-    route: str,
-    body: Any = None,
+    endpoint: Endpoint[Data, Body, Meta],
+    body: Body | bytes | None = None,
     *,
     doing: Text,
     timeout: float = DEFAULT_TIMEOUT,
     partial: Collection[int] = (),
     if_match: str | None = None,
-) -> ApiResponse:
+) -> ApiResponse[Data, Meta]:
     """Send a request to the agent. Raises CliError, in which `doing` completes "cannot ...".
 
     An error with one of the HTTP statuses in `partial` is an answer if it has a list of results.
     """
+    content: object = {} if body is None and endpoint.method == "POST" else body  # An agent of 0.2.0 needs a body.
+    headers = {"If-Match": if_match} if if_match else {}
+    answer = _exchange(agent, endpoint.method, endpoint.path, content, headers, doing, timeout, partial)
+    return ApiResponse(endpoint, *answer)
+
+
+def get_json(agent: AgentEndpoint, path: str, *, doing: Text, timeout: float = DEFAULT_TIMEOUT) -> dict[str, Any]:
+    """Return the undecoded envelope of a GET. For code that must run without msgspec, such as `doctor`."""
+    return _exchange(agent, "GET", path, None, {}, doing, timeout, ())[0]
+
+
+def _exchange(
+    agent: AgentEndpoint,
+    method: str,
+    route: str,
+    body: object,
+    headers: Mapping[str, str],
+    doing: Text,
+    timeout: float,
+    partial: Collection[int],
+) -> tuple[dict[str, Any], http.client.HTTPResponse]:
     connection = http.client.HTTPConnection("localhost")
     try:
-        headers = {"If-Match": if_match} if if_match else {}
         begin_request(connection, agent, method, route, body, timeout=timeout, headers=headers)
         response = connection.getresponse()
         text = response.read()
@@ -155,7 +186,7 @@ def request(
         raise CliError(f"cannot {doing} of another head: {_OBJECTS_HINT}", ExitStatus.DENIED)
     envelope = parse_envelope(response.status, text, agent, doing, partial)
     add_missing_fields(route, envelope)
-    return ApiResponse(envelope, response)
+    return envelope, response
 
 
 def send_request(
@@ -246,14 +277,16 @@ def _with_action(reason: Message, doing: Text) -> Message:
 
 def get_cluster_info(agent: AgentEndpoint, doing: Text) -> AgentSummary:
     """Return the database, the CA, the version and the `run` of the agent. Raises CliError."""
-    from agent.cluster.wire import AgentSummary  # `doctor` needs no msgspec.
+    from agent.cluster.wire import DESCRIBE_AGENT  # `doctor` needs no msgspec.
 
-    return request(agent, "GET", "/head/peerurl", doing=doing, timeout=10.0).data_as(AgentSummary)
+    return request(agent, DESCRIBE_AGENT, doing=doing, timeout=10.0).data
 
 
 @after_changes()
 def wait_for_restart(agent: AgentEndpoint, run: str | None, doing: Text) -> None:
     """Wait until the agent has another `run` and can write. Raises CliError after 90 s, or if the head is removed."""
+    from agent.heads.wire import LIST_HEADS  # `doctor` needs no msgspec.
+
     if run is None:  # An agent without this id makes its changes without a restart.
         return
     end = deadline = time.monotonic() + _RESTART_TIMEOUT
@@ -261,8 +294,8 @@ def wait_for_restart(agent: AgentEndpoint, run: str | None, doing: Text) -> None
     while time.monotonic() < end:
         try:
             if get_cluster_info(agent, doing).run != run:
-                reply = request(agent, "GET", "/heads", doing=doing, timeout=10.0)
-                is_removed = bool(reply.meta.get("problem"))
+                reply = request(agent, LIST_HEADS, doing=doing, timeout=10.0)
+                is_removed = bool(reply.raw_meta.get("problem"))
                 if reply.stale_seconds is None and not is_removed:
                     return
                 end = min(end, time.monotonic() + _REMOVED_TIMEOUT) if is_removed else deadline
@@ -272,7 +305,7 @@ def wait_for_restart(agent: AgentEndpoint, run: str | None, doing: Text) -> None
         time.sleep(0.2)
     if reply is not None:
         waiting = Message("the database has no quorum. The agent continues when it is back. Run: {}", ctl("status"))
-        raise CliError(Message("cannot {}: {}", doing, reply.meta.get("problem") or waiting))
+        raise CliError(Message("cannot {}: {}", doing, reply.raw_meta.get("problem") or waiting))
     raise CliError(
         Message(
             "cannot {}: the agent did not return within {} s. Run: {}",
@@ -286,4 +319,4 @@ def wait_for_restart(agent: AgentEndpoint, run: str | None, doing: Text) -> None
 
 def get_doctor_report(agent: AgentEndpoint, doing: Text) -> dict[str, Any]:
     """Return the agent's report on its head. Raises CliError."""
-    return dict(request(agent, "GET", "/head/doctor", doing=doing, timeout=DOCTOR_TIMEOUT).data)
+    return dict(get_json(agent, "/head/doctor", doing=doing, timeout=DOCTOR_TIMEOUT)["data"])

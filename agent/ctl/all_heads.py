@@ -16,6 +16,7 @@ from agent.ctl.display.output import confirm, eprint_result, format_count, print
 from agent.ctl.head_lookup import head_label
 from agent.ctl.result import CliError, CommandResult, ExitStatus, degraded_if
 from agent.ctl.screen import Column, Line, Table, Variant, in_pipe, on_screen
+from agent.heads.wire import LIST_HEADS
 
 Outcome = CommandResult | CliError
 Run = Callable[[Namespace, AgentEndpoint], CommandResult | None]
@@ -23,11 +24,11 @@ Run = Callable[[Namespace, AgentEndpoint], CommandResult | None]
 
 def run_on_all_heads(arguments: Namespace, agent: AgentEndpoint, run_on_head: Run) -> CommandResult:
     """Run a command on all heads: at the same time if it only reads, otherwise one after the other. Raises CliError."""
-    reply = request(agent, "GET", "/heads", doing="list the heads")
-    labels = {uid: head_label(uid, reply.data) for uid in sorted(reply.data)}
+    reply = request(agent, LIST_HEADS, doing="list the heads")
+    labels = {uid: head_label(uid, reply.raw_data) for uid in sorted(reply.raw_data)}
 
     def run(uid: str, **options: object) -> Outcome:
-        endpoint = agent.on(None if uid == reply.meta["self"] else uid)
+        endpoint = agent.on(None if uid == reply.raw_meta["self"] else uid)
         try:
             return run_on_head(Namespace(**vars(arguments) | options), endpoint) or CommandResult(None)
         except CliError as err:

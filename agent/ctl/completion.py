@@ -10,7 +10,7 @@ from argcomplete.completers import BaseCompleter
 from typing_extensions import override
 
 from agent.base.options import ACTIONS
-from agent.ctl.agent_client import AgentEndpoint, request
+from agent.ctl.agent_client import AgentEndpoint, get_json
 from agent.ctl.command_tree import common_arguments, subcommands, synonyms_of
 from agent.ctl.head_lookup import find_head, name_heads
 from agent.ctl.help import common_options
@@ -27,7 +27,10 @@ _LISTS = {
     "cw-headctl files rm": ("/head/files/unused", "filename"),
     "cw-headctl files restore": ("/head/files/trash", "filename"),
 }
-"""The route that lists the values, and their field: by the argument's metavar, or by the command."""
+"""The route that lists the values, and their field: by the argument's metavar, or by the command.
+
+To import the declarations of all these features would delay each completion.
+"""
 
 
 def complete() -> None:
@@ -81,7 +84,7 @@ def _list_values(options: Mapping[str, str], command: str, metavar: str) -> list
     """Ask the agent for the values of an argument, or of an option if `command` is empty. Raises CliError."""
     agent = AgentEndpoint(options.get("socket", DEFAULT_SOCKET), timeout=_TIMEOUT)
     if metavar == "HEAD":
-        heads = request(agent, "GET", "/heads", doing="list the heads").data
+        heads = get_json(agent, "/heads", doing="list the heads")["data"]
         return list(dict.fromkeys([*heads, *name_heads(heads).values()]))
     key = command if metavar == "FILE" else metavar
     if key not in _LISTS:
@@ -89,5 +92,5 @@ def _list_values(options: Mapping[str, str], command: str, metavar: str) -> list
     if "head" in options:
         agent = agent.on(find_head(agent, options["head"]))
     route, field = _LISTS[key]
-    rows = request(agent, "GET", route, doing="list the values").data
+    rows = get_json(agent, route, doing="list the values")["data"]
     return [row[field] for row in (rows.values() if isinstance(rows, dict) else rows)]

@@ -18,9 +18,9 @@ from agent.ctl.display.output import eprint, format_count, print_error
 from agent.ctl.head_lookup import with_witnesses
 from agent.ctl.result import CliError, CommandResult, ExitStatus, after_changes, degraded_if
 from agent.ctl.screen import Line, sanitize
-from agent.heads.wire import HeadsMeta, HeadSummary
+from agent.heads.wire import EVICT_HEAD, LIST_HEADS, HeadSummary
 from agent.log.message_ids import MESSAGE_IDS
-from agent.tokens.wire import TokenRecord
+from agent.tokens.wire import LIST_TOKENS, REVOKE_TOKEN
 
 _KEY_CHANGED_EVENT = "Head key changed"
 """Every agent logs this event if a head's record gets other keys."""
@@ -44,7 +44,7 @@ def evict_compromised(arguments: Namespace, uid: str, joined: str | None) -> Com
     """
     is_removed_now = False
     try:
-        request(arguments.agent, "DELETE", f"/head/{uid}", doing=Message("remove {}", head(uid, "head ")))
+        request(arguments.agent, EVICT_HEAD.at(uid), doing=Message("remove {}", head(uid, "head ")))
         eprint(Message("Removed {}", head(uid)))
         is_removed_now = True
     except CliError as err:
@@ -85,14 +85,14 @@ def _revoke_tokens(arguments: Namespace, uid: str) -> tuple[list[str], list[str]
     Return the revoked ones, the failed ones, and whether one was valid until now.
     """
     revoked, failed, has_revoked = [], [], False
-    reply = request(arguments.agent, "GET", "/tokens", doing="list the tokens")
-    for token_id, token in reply.data_as(dict[str, TokenRecord]).items():
+    reply = request(arguments.agent, LIST_TOKENS, doing="list the tokens")
+    for token_id, token in reply.data.items():
         unused_join = "HeadsJoin" in token.permissions and not (token.head or token.revoked)
         if token.issuer != uid and not unused_join:
             continue
         try:
             if not token.revoked:  # The removal has revoked the tokens of the head.
-                request(arguments.agent, "DELETE", f"/token/{token_id}", doing=f"revoke token {token_id}")
+                request(arguments.agent, REVOKE_TOKEN.at(token_id), doing=f"revoke token {token_id}")
                 has_revoked = True
             revoked.append(token_id)
         except CliError as err:
@@ -107,9 +107,9 @@ def _confirm_changed_heads(arguments: Namespace, since: str) -> Iterator[str]:
     Off a terminal, none is confirmed.
     """
     changed = _heads_with_changed_keys(since)
-    reply = request(arguments.agent, "GET", "/heads", doing="list the heads")
-    for uid, one in decode(with_witnesses(reply), dict[str, HeadSummary]).items():
-        if uid == reply.meta_as(HeadsMeta)["self"]:
+    reply = request(arguments.agent, LIST_HEADS, doing="list the heads")
+    for uid, one in decode(with_witnesses(reply.envelope), dict[str, HeadSummary]).items():
+        if uid == reply.meta["self"]:
             if changed and uid in changed:
                 eprint(
                     Message(

@@ -4,25 +4,32 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterator, Sequence
+from typing import Any
 
+from agent.base.endpoint import Data, Endpoint, Meta
 from agent.ctl.agent_client import AgentEndpoint, ApiResponse, request
 from agent.ctl.result import after_changes
 
 
-def accepts_plan(shown: ApiResponse) -> bool:
+def accepts_plan(shown: ApiResponse[Any, Any]) -> bool:
     """Return whether the agent that has shown this plan takes it back. One of 0.3.0 does not."""
-    return "max_plan_bytes" in shown.meta
+    return "max_plan_bytes" in shown.raw_meta
 
 
 def send_plan(
-    agent: AgentEndpoint, route: str, shown: ApiResponse, keys: Sequence[str], *, doing: str
-) -> list[ApiResponse]:
+    agent: AgentEndpoint,
+    endpoint: Endpoint[Data, Any, Meta],
+    shown: ApiResponse[Any, Any],
+    keys: Sequence[str],
+    *,
+    doing: str,
+) -> list[ApiResponse[Data, Meta]]:
     """Post the fields `keys` of the items that were shown, in as many requests as they need. Raises CliError."""
-    items = [{key: item[key] for key in keys} for item in shown.data]
-    replies: list[ApiResponse] = []
-    for part in _split(items, shown.meta["max_plan_bytes"]):
-        with after_changes(any(reply.data for reply in replies)):
-            replies.append(request(agent, "POST", route, {"plan": part}, doing=doing))
+    items = [{key: item[key] for key in keys} for item in shown.raw_data]
+    replies: list[ApiResponse[Data, Meta]] = []
+    for part in _split(items, shown.raw_meta["max_plan_bytes"]):
+        with after_changes(any(reply.raw_data for reply in replies)):
+            replies.append(request(agent, endpoint, {"plan": part}, doing=doing))
     return replies
 
 

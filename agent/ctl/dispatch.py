@@ -14,7 +14,7 @@ from agent.base.advice import Message, ctl, head
 from agent.base.forms import FormError
 from agent.base.names import DEV_MARKER
 from agent.base.token_file import MAX_BYTES, find_token
-from agent.ctl.agent_client import AgentEndpoint, request
+from agent.ctl.agent_client import AgentEndpoint, get_json
 from agent.ctl.all_heads import run_on_all_heads
 from agent.ctl.display.json_output import with_changed
 from agent.ctl.display.output import print_result, set_head_namer
@@ -105,15 +105,15 @@ def _select_head(arguments: Namespace, agent: AgentEndpoint) -> AgentEndpoint:
     if arguments.scope != "this head":
         return agent.on(find_head(agent, arguments.head))
     with contextlib.suppress(CliError):
-        if find_head(agent, arguments.head) == request(agent, "GET", "/heads", doing="find this head").meta["self"]:
+        if find_head(agent, arguments.head) == get_json(agent, "/heads", doing="find this head")["meta"]["self"]:
             return agent
     raise CliError(f"--head does not work with `{arguments.command}`. Run it on that head", ExitStatus.USAGE)
 
 
 def _check_same_version(agent: AgentEndpoint, command: str) -> None:
     """Raise CliError if this head's agent has another version than this command."""
-    reply = request(agent, "GET", "/head/peerurl", doing=f"run `{command}`", timeout=10.0)
-    version = reply.data.get("version", __version__)  # Not decoded: this answer may have an unknown form, too.
+    reply = get_json(agent, "/head/peerurl", doing=f"run `{command}`", timeout=10.0)
+    version = reply["data"].get("version", __version__)  # Not decoded: this answer may have an unknown form, too.
     if version != __version__:
         raise CliError(
             Message(

@@ -12,7 +12,7 @@ from urllib.parse import urlsplit
 
 from agent.base.advice import Message, ctl
 from agent.base.forms import normalize_uid
-from agent.ctl.agent_client import AgentEndpoint, ApiResponse, request
+from agent.ctl.agent_client import AgentEndpoint, get_json
 from agent.ctl.result import CliError, ExitStatus
 
 if TYPE_CHECKING:  # `doctor` needs no msgspec.
@@ -28,12 +28,12 @@ def find_head(agent: AgentEndpoint, name: str) -> str:
     """Return the uid of the head with that uid, beginning of a uid, description or host name. Raises CliError."""
     if re.fullmatch(r"[a-z0-9]{32}", name):
         return name
-    return select_head(with_witnesses(request(agent, "GET", "/heads", doing=f"find head {name}")), name)
+    return select_head(with_witnesses(get_json(agent, "/heads", doing=f"find head {name}")), name)
 
 
-def with_witnesses(reply: ApiResponse) -> dict[str, Any]:
+def with_witnesses(envelope: Mapping[str, Any]) -> dict[str, Any]:
     """Return the heads and the witnesses in the response to GET /heads, by uid."""
-    return {**reply.data, **reply.meta.get("witnesses", {})}
+    return {**envelope["data"], **(envelope.get("meta") or {}).get("witnesses", {})}
 
 
 def select_head(heads: Mapping[str, Mapping[str, Any]], name: str) -> str:
@@ -118,7 +118,7 @@ class HeadNamer:
         """Return the name of a head. Any other text is returned as it is."""
         if re.fullmatch(r"[a-z0-9]{32}", uid) and time.monotonic() - self._asked > _NAMES_TIMEOUT:
             with contextlib.suppress(CliError):
-                reply = request(self._agent, "GET", "/heads", doing="list the heads", timeout=_NAMES_TIMEOUT)
+                reply = get_json(self._agent, "/heads", doing="list the heads", timeout=_NAMES_TIMEOUT)
                 self._names |= name_heads(with_witnesses(reply))
             self._asked = time.monotonic()
         return self._names.get(uid, uid)

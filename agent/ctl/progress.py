@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
 from agent.base.advice import Message
-from agent.ctl.agent_client import AgentEndpoint, decode, request
+from agent.ctl.agent_client import AgentEndpoint, decode, get_json
 from agent.ctl.display.output import can_redraw, open_terminal
 from agent.ctl.result import CliError
 from agent.ctl.screen import sanitize
@@ -107,7 +107,7 @@ def _draw(console: Console, agent: AgentEndpoint, route: str, doing: Message | s
         stack.callback(live.stop)
         while not ended.wait(_INTERVAL):
             try:
-                data = request(agent, "GET", route, doing="get the progress", timeout=5.0).data
+                data = get_json(agent, route, doing="get the progress", timeout=5.0)["data"]
                 if isinstance(data, list):  # The steps of a join, which count nothing.
                     data = data and {"done": 0, "total": 0, **data[-1]}
                 progress = decode(data, Progress) if data else Progress(0, 0)

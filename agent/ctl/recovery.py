@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from agent.cluster.wire import RecoveryPlan
+from agent.cluster.wire import PLAN_RECOVERY
 from agent.ctl.agent_client import AgentEndpoint, request
 from agent.ctl.display.output import format_count
 from agent.ctl.result import CliError
 from agent.heads.wire import RecordSource
+from agent.images.wire import ObjectEndpoints
 
 
 def describe_source(origin: RecordSource) -> list[str]:
@@ -24,10 +25,10 @@ def describe_source(origin: RecordSource) -> list[str]:
 def describe_recovery(agent: AgentEndpoint) -> list[str]:
     """Return what this head keeps if it continues alone. A head that was off, or has just joined, can lack much."""
     try:
-        reply = request(agent, "GET", "/database/recover", doing="plan the recovery")
+        reply = request(agent, PLAN_RECOVERY, doing="plan the recovery")
     except CliError:  # Agents before 0.3.0 lack this route, and take their copy.
         return [_describe_copy(agent)]
-    plan = reply.data_as(RecoveryPlan)
+    plan = reply.data
     if plan.source == "member":
         content = f"The member has {format_count(plan.images, 'image')}. Changes that it did not get are lost."
     else:
@@ -37,10 +38,10 @@ def describe_recovery(agent: AgentEndpoint) -> list[str]:
 
 def _describe_copy(agent: AgentEndpoint) -> str:
     try:
-        reply = request(agent, "GET", "/images", doing="list the images")
+        reply = request(agent, ObjectEndpoints("image").list_all, doing="list the images")
     except CliError:
         return "Changes that only the other heads know are lost."
-    return _copy_line(len(reply.data), reply.stale_seconds or 0)
+    return _copy_line(len(reply.raw_data), reply.stale_seconds or 0)
 
 
 def _copy_line(images: int, age: float) -> str:

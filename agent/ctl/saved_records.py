@@ -12,11 +12,11 @@ from typing import Any
 
 from agent.base.advice import Message, ctl, operands
 from agent.base.formatting import format_bytes
-from agent.ctl.agent_client import decode, request
+from agent.ctl.agent_client import request
 from agent.ctl.display.output import confirm, format_count
 from agent.ctl.result import CliError, CommandResult, ExitStatus
 from agent.ctl.screen import Prose
-from agent.database.wire import LoadPlan, LoadResult, ObjectChange
+from agent.database.wire import LOAD_RECORDS, PLAN_LOAD, SAVE_RECORDS, ObjectChange
 
 _TIMEOUT = 900.0
 
@@ -26,7 +26,7 @@ def save(arguments: Namespace) -> CommandResult | None:
     path = arguments.file
     if path != "-" and os.path.lexists(path) and not arguments.force:
         raise CliError(f"cannot save to {path}: it exists. Name another file, or add --force", ExitStatus.USAGE)
-    data = request(arguments.agent, "GET", "/database/records", doing="save the records", timeout=_TIMEOUT).data
+    data = request(arguments.agent, SAVE_RECORDS, doing="save the records", timeout=_TIMEOUT).raw_data
     text = json.dumps(data, indent=1) + "\n"
     if path == "-":
         sys.stdout.write(text)
@@ -40,8 +40,10 @@ def save(arguments: Namespace) -> CommandResult | None:
 def load(arguments: Namespace) -> CommandResult:
     """Add and change objects as a file has them."""
     agent, doing, body = arguments.agent, f"load {arguments.file}", {"saved": _read(arguments.file)}
-    data = request(agent, "POST", "/database/load?dry_run=1", body, doing=doing, timeout=_TIMEOUT).data
-    planned = decode(data, LoadPlan)
+    # The document is sent as it is: the agent names its faults.
+    reply = request(agent, PLAN_LOAD, json.dumps(body).encode(), doing=doing, timeout=_TIMEOUT)
+    data = reply.raw_data
+    planned = reply.data
     lines = [f"Warning: {warning}" for warning in planned.warnings]
     if planned.ignored:
         lines.append(f"Not loaded, because only objects are: {_format_amounts(planned.ignored)}.")
@@ -58,8 +60,10 @@ def load(arguments: Namespace) -> CommandResult:
     if arguments.dry_run:
         return plan
     confirm(arguments, doing, plan, word="load")
-    data = request(agent, "POST", "/database/load", {**body, "plan": planned.plan}, doing=doing, timeout=_TIMEOUT).data
-    done = decode(data, LoadResult)
+    content = json.dumps({**body, "plan": planned.plan}).encode()
+    loaded = request(agent, LOAD_RECORDS, content, doing=doing, timeout=_TIMEOUT)
+    data = loaded.raw_data
+    done = loaded.data
     backup = f"; the backup is {done.backup.name}" if done.backup else ""
     line = f"Loaded {format_count(done.written, 'record')}{backup}."
     return CommandResult(data, lines=[line], changed=bool(done.written))

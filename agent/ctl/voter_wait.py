@@ -8,7 +8,7 @@ from agent.base.advice import Message, Text, ctl
 from agent.ctl.agent_client import AgentEndpoint, request
 from agent.ctl.display.output import eprint
 from agent.ctl.result import CliError
-from agent.heads.wire import StopCheck, StopObstacle
+from agent.heads.wire import CHECK_STOP, StopObstacle
 
 _POLL_INTERVAL = 1.0
 """Seconds."""
@@ -32,7 +32,7 @@ def wait_for_other_voters(agent: AgentEndpoint, seconds: float, uid: str = "self
 
 def _find_obstacle(agent: AgentEndpoint, uid: str, *, had_quorum: bool) -> Text | None:
     try:
-        check = request(agent, "GET", f"/head/{uid}/ok-to-stop", doing="check the voters").data_as(StopCheck)
+        check = request(agent, CHECK_STOP.at(uid), doing="check the voters").data
     except CliError as err:
         return err.message if had_quorum and err.http_status != 404 else None  # Agents before 0.3.0 lack the route.
     if check.obstacle is StopObstacle.NO_QUORUM:

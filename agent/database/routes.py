@@ -13,16 +13,23 @@ from agent.database.checker import DatabaseChecker
 from agent.database.cleaner import DatabaseCleaner
 from agent.database.record_transfer import RecordTransfer
 from agent.database.wire import (
+    CHECK_DATABASE,
+    CLEAN,
+    CLEAN_PROGRESS,
+    DELETE_BACKUP,
+    LIST_BACKUPS,
+    LOAD_RECORDS,
+    PLAN_CLEAN,
+    PLAN_LOAD,
+    PLAN_RESTORE_BACKUP,
+    PLAN_RESTORE_UPLOAD,
+    RESTORE_BACKUP,
+    RESTORE_UPLOAD,
+    SAVE_RECORDS,
     CheckResult,
     CleanPlan,
-    CleanRequest,
     CleanResult,
-    LoadPlan,
     LoadRequest,
-    LoadResult,
-    RestoreBackupRequest,
-    RestorePlan,
-    RestoreResult,
     SavedRecords,
 )
 from agent.peers.messages import MAX_LIST_RESPONSE_BYTES
@@ -31,74 +38,56 @@ from agent.web.request_context import RequestContext, Result, convert_body, pars
 from agent.web.router import Route, RouteAccess
 
 
-@Route("GET", "/database/clean", RouteAccess.TOKEN, "HeadsRead", data=CleanPlan)
-async def plan_clean(request: RequestContext, cleaner: DatabaseCleaner) -> Result:
+@Route(PLAN_CLEAN, RouteAccess.TOKEN, "HeadsRead")
+async def plan_clean(request: RequestContext, cleaner: DatabaseCleaner) -> Result[CleanPlan]:
     """Show what a clean of the database would do. Nothing is changed."""
     return Result(await cleaner.plan())
 
 
-@Route(
-    "POST", "/database/clean", RouteAccess.TOKEN, "HeadsWrite", body=CleanRequest, body_optional=True, data=CleanResult
-)
-async def clean(request: RequestContext, cleaner: DatabaseCleaner) -> Result:
+@Route(CLEAN, RouteAccess.TOKEN, "HeadsWrite", body_optional=True)
+async def clean(request: RequestContext, cleaner: DatabaseCleaner) -> Result[CleanResult]:
     """Clean the database. With `plan`, nothing is changed if the plan is no longer the same."""
-    body = await request.body_as(CleanRequest, optional=True)
+    body = await request.body_as(CLEAN.body, optional=True)
     result = await cleaner.clean(body.plan)
     if result.backup is not None and not request.caller.local:  # Only the Unix socket shows paths.
         result = replace(result, backup=replace(result.backup, path=""))
     return Result(result)
 
 
-@Route("GET", "/database/check", RouteAccess.LOCAL, data=CheckResult)
-async def check(request: RequestContext, checker: DatabaseChecker) -> Result:
+@Route(CHECK_DATABASE, RouteAccess.LOCAL)
+async def check(request: RequestContext, checker: DatabaseChecker) -> Result[CheckResult]:
     """Check the database engine, every record and its references. Nothing is changed."""
     return Result(await checker.check())
 
 
-@Route("GET", "/database/progress", RouteAccess.LOCAL, data=Progress | None)
-async def show_progress(request: RequestContext, cleaner: DatabaseCleaner) -> Result:
+@Route(CLEAN_PROGRESS, RouteAccess.LOCAL)
+async def show_progress(request: RequestContext, cleaner: DatabaseCleaner) -> Result[Progress | None]:
     """Show the progress of a running clean, or null."""
     return Result(cleaner.progress)
 
 
-@Route("GET", "/database/backups", RouteAccess.LOCAL, data=list[Backup])
-async def list_backups(request: RequestContext, backups: BackupManager) -> Result:
+@Route(LIST_BACKUPS, RouteAccess.LOCAL)
+async def list_backups(request: RequestContext, backups: BackupManager) -> Result[list[Backup]]:
     """List the backups, the newest first."""
     return Result(await backups.list_backups())
 
 
-@Route("DELETE", "/database/backups/{name}", RouteAccess.LOCAL, flags=("force",), data=Backup)
-async def remove_backup(request: RequestContext, backups: BackupManager) -> Result:
+@Route(DELETE_BACKUP, RouteAccess.LOCAL, flags=("force",))
+async def remove_backup(request: RequestContext, backups: BackupManager) -> Result[Backup]:
     """Remove a backup. `force` also removes the only valid one."""
     name = request.path_param("name")
     request.audit_fields["backup"] = name
     return Result(await backups.remove(name, force=request.flag("force")))
 
 
-@Route(
-    "POST",
-    "/database/restore",
-    RouteAccess.ROOT,
-    flags=("dry_run",),
-    body=RestoreBackupRequest,
-    data=RestoreResult,
-    dry_run_data=RestorePlan,
-)
+@Route(RESTORE_BACKUP, RouteAccess.ROOT, flags=("dry_run",), dry_run_data=PLAN_RESTORE_BACKUP.data)
 async def restore_backup(request: RequestContext, backups: BackupManager) -> Result:
     """Replace the database, which may be damaged, by a backup. The replaced database is kept beside it."""
-    body = await request.body_as(RestoreBackupRequest)
+    body = await request.body_as(RESTORE_BACKUP.body)
     return await _restore(request, backups, body.name, None)
 
 
-@Route(
-    "PUT",
-    "/database/restore/{name}",
-    RouteAccess.ROOT,
-    flags=("dry_run",),
-    body=bytes,
-    data=RestoreResult,
-    dry_run_data=RestorePlan,
-)
+@Route(RESTORE_UPLOAD, RouteAccess.ROOT, flags=("dry_run",), dry_run_data=PLAN_RESTORE_UPLOAD.data)
 async def restore_uploaded_backup(request: RequestContext, backups: BackupManager) -> Result:
     """Replace the database by the backup file in the body."""
     content = await read_body(request.http, MAX_LIST_RESPONSE_BYTES, "the limit for backups")
@@ -110,22 +99,14 @@ async def _restore(request: RequestContext, backups: BackupManager, name: str, c
     return Result(await (backups.plan_restore if request.flag("dry_run") else backups.restore)(name, content))
 
 
-@Route("GET", "/database/records", RouteAccess.LOCAL, data=SavedRecords)
-async def save_records(request: RequestContext, transfer: RecordTransfer) -> Result:
+@Route(SAVE_RECORDS, RouteAccess.LOCAL)
+async def save_records(request: RequestContext, transfer: RecordTransfer) -> Result[SavedRecords]:
     """Show the cluster, its heads and all objects as one document."""
     saved = await transfer.save()
     return Result(body=await asyncio.to_thread(msgspec.json.encode, {"success": True, "data": saved}))
 
 
-@Route(
-    "POST",
-    "/database/load",
-    RouteAccess.ROOT,
-    flags=("dry_run",),
-    body=LoadRequest,
-    data=LoadResult,
-    dry_run_data=LoadPlan,
-)
+@Route(LOAD_RECORDS, RouteAccess.ROOT, flags=("dry_run",), dry_run_data=PLAN_LOAD.data)
 async def load_records(request: RequestContext, transfer: RecordTransfer) -> Result:
     """Add and change objects as such a document has them. None is removed. Writes a backup first."""
     raw = await read_body(request.http, MAX_LIST_RESPONSE_BYTES, "the limit for saved records")

@@ -7,6 +7,8 @@ from typing import Any, Literal
 from msgspec import Struct
 
 from agent.base.advice import AdviceStep
+from agent.base.endpoint import Endpoint
+from agent.base.progress import Progress
 from agent.records.record import RecordFinding
 from agent.records.wire import Backup
 
@@ -165,3 +167,19 @@ class LoadRequest(Struct, frozen=True, forbid_unknown_fields=True):
 
     saved: SavedRecords
     plan: str | None = None
+
+
+MAKE_BACKUP = Endpoint("POST", "/database/backups", Backup)
+PLAN_CLEAN = Endpoint("GET", "/database/clean", CleanPlan)
+CLEAN = Endpoint("POST", "/database/clean", CleanResult, body=CleanRequest)
+CHECK_DATABASE = Endpoint("GET", "/database/check", CheckResult)
+CLEAN_PROGRESS = Endpoint("GET", "/database/progress", Progress | None)
+LIST_BACKUPS = Endpoint("GET", "/database/backups", list[Backup])
+DELETE_BACKUP = Endpoint("DELETE", "/database/backups/{name}", Backup)
+RESTORE_BACKUP = Endpoint("POST", "/database/restore", RestoreResult, body=RestoreBackupRequest)
+RESTORE_UPLOAD = Endpoint("PUT", "/database/restore/{name}", RestoreResult, body=bytes)
+SAVE_RECORDS = Endpoint("GET", "/database/records", SavedRecords)
+LOAD_RECORDS = Endpoint("POST", "/database/load", LoadResult, body=LoadRequest)
+PLAN_RESTORE_BACKUP = Endpoint("POST", RESTORE_BACKUP.path, RestorePlan, RestoreBackupRequest).query(dry_run=True)
+PLAN_RESTORE_UPLOAD = Endpoint("PUT", RESTORE_UPLOAD.path, RestorePlan, bytes).query(dry_run=True)
+PLAN_LOAD = Endpoint("POST", LOAD_RECORDS.path, LoadPlan, LoadRequest).query(dry_run=True)

@@ -8,25 +8,34 @@ from pathlib import Path
 from msgspec import structs
 
 from agent.base.threads import JOURNAL_READER
+from agent.base.wire import Changed
 from agent.doctor import support_data
 from agent.doctor.doctor import Doctor
 from agent.doctor.finding import Finding, redact_paths
-from agent.doctor.wire import Report, without_measurements
+from agent.doctor.wire import (
+    COLLECT_SUPPORT_FILES,
+    FOLLOW_REPORT,
+    IGNORE_FINDING,
+    SHOW_REPORT,
+    UNIGNORE_FINDING,
+    Report,
+    without_measurements,
+)
 from agent.web.event_streams import EVENT_STREAM_TYPE, snapshot_stream
-from agent.web.request_context import Changed, RequestContext, Result
+from agent.web.request_context import RequestContext, Result
 from agent.web.router import Route, RouteAccess
 
 MAX_REPORT_AGE = 5.0
 """Seconds for which all event streams share one report."""
 
 
-@Route("GET", "/head/doctor", RouteAccess.KNOWN_HEAD, data=Report)
-async def show_report(request: RequestContext, doctor: Doctor) -> Result:
+@Route(SHOW_REPORT, RouteAccess.KNOWN_HEAD)
+async def show_report(request: RequestContext, doctor: Doctor) -> Result[Report]:
     """Show the findings and measurements of this head. Only the Unix socket shows paths."""
     return Result(_for_caller(request, await doctor.examine(local=request.caller.local)))
 
 
-@Route("GET", "/head/doctor/events", RouteAccess.KNOWN_HEAD, media_types=(EVENT_STREAM_TYPE,))
+@Route(FOLLOW_REPORT, RouteAccess.KNOWN_HEAD, media_types=(EVENT_STREAM_TYPE,))
 async def follow_report(request: RequestContext, doctor: Doctor) -> Result:
     """Follow the same report as Server-Sent Events: the whole report first, and again after each change."""
 
@@ -37,8 +46,8 @@ async def follow_report(request: RequestContext, doctor: Doctor) -> Result:
     return await request.stream(snapshot_stream("report", read))
 
 
-@Route("PUT", "/head/doctor/ignored/{id}", RouteAccess.KNOWN_HEAD, data=Finding, meta=Changed)
-async def ignore_finding(request: RequestContext, doctor: Doctor) -> Result:
+@Route(IGNORE_FINDING, RouteAccess.KNOWN_HEAD)
+async def ignore_finding(request: RequestContext, doctor: Doctor) -> Result[Finding]:
     """Ignore a finding of GET /head/doctor, by its `id`, until it gets worse or comes back."""
     request.audit_fields["finding"] = request.path_param("id")
     finding, changed = await doctor.ignore(request.path_param("id"))
@@ -47,16 +56,16 @@ async def ignore_finding(request: RequestContext, doctor: Doctor) -> Result:
     return Result(replace(finding, journal=()), meta=Changed(changed=changed))
 
 
-@Route("DELETE", "/head/doctor/ignored/{id}", RouteAccess.KNOWN_HEAD, data=str)
-async def unignore_finding(request: RequestContext, doctor: Doctor) -> Result:
+@Route(UNIGNORE_FINDING, RouteAccess.KNOWN_HEAD)
+async def unignore_finding(request: RequestContext, doctor: Doctor) -> Result[str]:
     """Count an ignored finding again."""
     request.audit_fields["finding"] = request.path_param("id")
     await doctor.unignore(request.path_param("id"))
     return Result(request.path_param("id"))
 
 
-@Route("POST", "/head/report", RouteAccess.KNOWN_HEAD, data=dict[str, str])
-async def collect_support_files(request: RequestContext, config_path: Path) -> Result:
+@Route(COLLECT_SUPPORT_FILES, RouteAccess.KNOWN_HEAD)
+async def collect_support_files(request: RequestContext, config_path: Path) -> Result[dict[str, str]]:
     """Collect this head's configuration and journal for support, by file name. Secrets are masked."""
     return Result(await JOURNAL_READER.run(support_data.collect_files, config_path))
 

@@ -7,6 +7,8 @@ from typing import Any
 from msgspec import Struct
 from msgspec.structs import replace
 
+from agent.base.endpoint import Endpoint
+from agent.base.wire import Changed
 from agent.doctor.finding import Finding, Level
 
 
@@ -139,3 +141,10 @@ def without_measurements(report: Report) -> Report:
 
 ReportFields = dict[str, Any]
 """Fields of Report, by name."""
+
+
+SHOW_REPORT = Endpoint("GET", "/head/doctor", Report)
+FOLLOW_REPORT = Endpoint("GET", "/head/doctor/events")
+IGNORE_FINDING = Endpoint("PUT", "/head/doctor/ignored/{id}", Finding, meta=Changed)
+UNIGNORE_FINDING = Endpoint("DELETE", "/head/doctor/ignored/{id}", str)
+COLLECT_SUPPORT_FILES = Endpoint("POST", "/head/report", dict[str, str])

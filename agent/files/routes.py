@@ -9,69 +9,58 @@ from msgspec import UNSET
 from agent.base.disks import Disks
 from agent.base.errors import FieldError, InvalidValue
 from agent.base.progress import Progress
+from agent.base.wire import Changed
 from agent.config import LiveConfig
 from agent.files.file_entries import TrashedFile, format_timestamp
 from agent.files.paths import escape_non_utf8
 from agent.files.platform.objects import COLLECTION_NAMES, PlatformObjects
-from agent.files.references.other_heads import TEXTS_PATH
 from agent.files.references.service import References
-from agent.files.references.text_memory import TextsAnswer
+from agent.files.references.text_memory import READ_TEXTS, TextsAnswer
 from agent.files.typed_names import resolve_typed_names
 from agent.files.unused.file_service import FileService
 from agent.files.wire import (
-    AcceptEmptyRequest,
-    EmptyTrashRequest,
+    ACCEPT_EMPTY,
+    EMPTY_TRASH,
+    EMPTY_TRASH_PLANNED,
+    LIST_REFERENCES,
+    LIST_TRASH,
+    LIST_UNUSED,
+    REMOVE_FILES,
+    REMOVE_UNUSED,
+    RESTORE_FILES,
+    SEARCH_PROGRESS,
     FileReferrer,
     KeptFile,
-    RemovalMeta,
-    RemoveFilesRequest,
-    RestoreFilesRequest,
     StoredFile,
     Totals,
     TrashEntry,
-    TrashMeta,
-    UnusedMeta,
 )
 from agent.web.plans import plan_meta
-from agent.web.request_context import Changed, RequestContext, Result, invalid_field
+from agent.web.request_context import RequestContext, Result, invalid_field
 from agent.web.router import SCOPE, Route, RouteAccess
 
 _KIND_BY_COLLECTION = {name: kind for kind, name in COLLECTION_NAMES.items()}
 
 
-@Route("GET", "/head/files/unused", RouteAccess.KNOWN_HEAD, parameters=(SCOPE,), data=list[StoredFile], meta=UnusedMeta)
-async def list_unused(request: RequestContext, files: FileService) -> Result:
+@Route(LIST_UNUSED, RouteAccess.KNOWN_HEAD, parameters=(SCOPE,))
+async def list_unused(request: RequestContext, files: FileService) -> Result[list[StoredFile]]:
     """List the files that no object refers to and no process uses."""
     scan = await files.find_unused(ask=True)
     return Result([candidate.stored_file for candidate in scan.unused], meta=scan.meta)
 
 
-@Route(
-    "DELETE",
-    "/head/files/unused",
-    RouteAccess.KNOWN_HEAD,
-    flags=("dry_run", "force"),
-    parameters=(SCOPE,),
-    data=list[StoredFile],
-    meta=RemovalMeta,
-)
-async def remove_unused(request: RequestContext, files: FileService) -> Result:
+@Route(REMOVE_UNUSED, RouteAccess.KNOWN_HEAD, flags=("dry_run", "force"), parameters=(SCOPE,))
+async def remove_unused(request: RequestContext, files: FileService) -> Result[list[StoredFile]]:
     """Move the unused files to the trash. `force` allows a removal that is so large that it looks like a mistake."""
     return await _remove(request, files, None)
 
 
-@Route(
-    "POST",
-    "/head/files/remove",
-    RouteAccess.KNOWN_HEAD,
-    flags=("dry_run", "force", "overrule"),
-    body=RemoveFilesRequest,
-    data=list[StoredFile],
-    meta=RemovalMeta,
-)
-async def remove_named(request: RequestContext, disks: Disks, files: FileService, live: LiveConfig) -> Result:
+@Route(REMOVE_FILES, RouteAccess.KNOWN_HEAD, flags=("dry_run", "force", "overrule"))
+async def remove_named(
+    request: RequestContext, disks: Disks, files: FileService, live: LiveConfig
+) -> Result[list[StoredFile]]:
     """Move some of the unused files to the trash, by name. With `overrule`, also those that only a guess keeps."""
-    body = await request.body_as(RemoveFilesRequest)
+    body = await request.body_as(REMOVE_FILES.body)
     if body.plan is not UNSET:
         if body.filenames is not UNSET:
             raise invalid_field("plan", "cannot be sent together with filenames")
@@ -103,37 +92,31 @@ async def _remove(
     return Result(removal.removed, meta={**removal.meta, **(plan_meta(request) if dry_run else {})})
 
 
-@Route("GET", "/head/files/progress", RouteAccess.KNOWN_HEAD, data=Progress | None)
-async def show_progress(request: RequestContext, files: FileService) -> Result:
+@Route(SEARCH_PROGRESS, RouteAccess.KNOWN_HEAD)
+async def show_progress(request: RequestContext, files: FileService) -> Result[Progress | None]:
     """Show the progress of a running search or removal of unused files, or null."""
     return Result(files.progress)
 
 
-@Route("GET", "/head/files/references", RouteAccess.KNOWN_HEAD, parameters=("filename",), data=list[FileReferrer])
-async def list_references(request: RequestContext, disks: Disks, references: References, live: LiveConfig) -> Result:
+@Route(LIST_REFERENCES, RouteAccess.KNOWN_HEAD, parameters=("filename",))
+async def list_references(
+    request: RequestContext, disks: Disks, references: References, live: LiveConfig
+) -> Result[list[FileReferrer]]:
     """List the fields of objects that name files. With `filename`, list every field that means this file."""
     (filename,) = await _names_in_store(disks, live, [request.query_param("filename")])
     return Result(await references.uses(filename))
 
 
-@Route(
-    "GET",
-    TEXTS_PATH,
-    RouteAccess.OTHER_HEAD,
-    parameters=("known",),
-    flags=("fresh",),
-    data=TextsAnswer,
-    has_transient_refusals=True,
-)
-async def tell_texts(request: RequestContext, references: References) -> Result:
+@Route(READ_TEXTS, RouteAccess.OTHER_HEAD, parameters=("known",), flags=("fresh",), has_transient_refusals=True)
+async def tell_texts(request: RequestContext, references: References) -> Result[TextsAnswer]:
     """Tell another head the words of the text files that are needed here. With `fresh`, after a new search."""
     return Result(await references.tell_texts(request.query_param("known"), fresh=request.flag("fresh")))
 
 
-@Route("POST", "/head/files/accept-empty", RouteAccess.ROOT, body=AcceptEmptyRequest, data=str, meta=Changed)
-async def accept_empty(request: RequestContext, platform: PlatformObjects, live: LiveConfig) -> Result:
+@Route(ACCEPT_EMPTY, RouteAccess.ROOT)
+async def accept_empty(request: RequestContext, platform: PlatformObjects, live: LiveConfig) -> Result[str]:
     """Confirm that the platform has no file of one kind on purpose. This ends when it has one again."""
-    body = await request.body_as(AcceptEmptyRequest)
+    body = await request.body_as(ACCEPT_EMPTY.body)
     request.audit_fields["object"] = body.kind
     if not live.config.files.platform_url:
         raise InvalidValue("files.platform_url is not set, so there is nothing to confirm", code="no-platform")
@@ -141,25 +124,19 @@ async def accept_empty(request: RequestContext, platform: PlatformObjects, live:
     return Result(body.kind, meta=Changed(changed=changed))
 
 
-@Route("GET", "/head/files/trash", RouteAccess.KNOWN_HEAD, parameters=(SCOPE,), data=list[TrashEntry], meta=TrashMeta)
-async def list_trash(request: RequestContext, files: FileService) -> Result:
+@Route(LIST_TRASH, RouteAccess.KNOWN_HEAD, parameters=(SCOPE,))
+async def list_trash(request: RequestContext, files: FileService) -> Result[list[TrashEntry]]:
     """List the files in the trash, the oldest first."""
     trash = await files.trash.list_files()
     return Result([_trash_entry(file) for file in trash], meta={**_totals(trash), **plan_meta(request)})
 
 
-@Route(
-    "POST",
-    "/head/files/restore",
-    RouteAccess.KNOWN_HEAD,
-    body=RestoreFilesRequest,
-    data=list[TrashEntry],
-    meta=Totals,
-    extra_fields={"kept": list[KeptFile], "other_copies": list[TrashEntry]},
-)
-async def restore_files(request: RequestContext, disks: Disks, files: FileService, live: LiveConfig) -> Result:
+@Route(RESTORE_FILES, RouteAccess.KNOWN_HEAD, extra_fields={"kept": list[KeptFile], "other_copies": list[TrashEntry]})
+async def restore_files(
+    request: RequestContext, disks: Disks, files: FileService, live: LiveConfig
+) -> Result[list[TrashEntry]]:
     """Restore files from the trash: all named files, or none. Never replaces another file."""
-    body = await request.body_as(RestoreFilesRequest)
+    body = await request.body_as(RESTORE_FILES.body)
     request.audit_fields["filename"] = filenames = await _names_in_store(disks, live, body.filenames)
     restored, kept = await files.trash.restore(filenames, body.slot)
     names = {file.filename for file in restored}
@@ -167,33 +144,16 @@ async def restore_files(request: RequestContext, disks: Disks, files: FileServic
     return _trash_result(restored, kept, other_copies=others)
 
 
-@Route(
-    "DELETE",
-    "/head/files/trash",
-    RouteAccess.LOCAL,
-    flags=("force",),
-    data=list[TrashEntry],
-    meta=Totals,
-    extra_fields={"kept": list[KeptFile]},
-)
-async def empty_trash(request: RequestContext, files: FileService) -> Result:
+@Route(EMPTY_TRASH, RouteAccess.LOCAL, flags=("force",), extra_fields={"kept": list[KeptFile]})
+async def empty_trash(request: RequestContext, files: FileService) -> Result[list[TrashEntry]]:
     """Delete all files in the trash. `force` does not check whether an object refers to them."""
     return await _empty(request, files, None)
 
 
-@Route(
-    "POST",
-    "/head/files/empty-trash",
-    RouteAccess.LOCAL,
-    flags=("force",),
-    body=EmptyTrashRequest,
-    data=list[TrashEntry],
-    meta=Totals,
-    extra_fields={"kept": list[KeptFile]},
-)
-async def delete_planned(request: RequestContext, files: FileService) -> Result:
+@Route(EMPTY_TRASH_PLANNED, RouteAccess.LOCAL, flags=("force",), extra_fields={"kept": list[KeptFile]})
+async def delete_planned(request: RequestContext, files: FileService) -> Result[list[TrashEntry]]:
     """Delete only those files in the trash that a plan names."""
-    body = await request.body_as(EmptyTrashRequest)
+    body = await request.body_as(EMPTY_TRASH_PLANNED.body)
     return await _empty(request, files, {(file.filename, file.slot) for file in body.plan})
 
 

@@ -7,7 +7,9 @@ from typing import Literal, NotRequired, TypedDict
 from msgspec import UNSET, Struct, UnsetType
 
 from agent.base.advice import AdviceStep, Message, Text
-from agent.base.wire import steps_of
+from agent.base.endpoint import Endpoint
+from agent.base.progress import Progress
+from agent.base.wire import Changed, steps_of
 
 
 class StoredFile(Struct, frozen=True):
@@ -246,3 +248,15 @@ class MissingMeta(TypedDict):
     missing_objects: list[MissingObject]
     damaged: NotRequired[list[str]]
     """The files whose copy on this head is known to be damaged, if there are any."""
+
+
+LIST_UNUSED = Endpoint("GET", "/head/files/unused", list[StoredFile], meta=UnusedMeta)
+REMOVE_UNUSED = Endpoint("DELETE", "/head/files/unused", list[StoredFile], meta=RemovalMeta)
+REMOVE_FILES = Endpoint("POST", "/head/files/remove", list[StoredFile], body=RemoveFilesRequest, meta=RemovalMeta)
+SEARCH_PROGRESS = Endpoint("GET", "/head/files/progress", Progress | None)
+LIST_REFERENCES = Endpoint("GET", "/head/files/references", list[FileReferrer])
+ACCEPT_EMPTY = Endpoint("POST", "/head/files/accept-empty", str, body=AcceptEmptyRequest, meta=Changed)
+LIST_TRASH = Endpoint("GET", "/head/files/trash", list[TrashEntry], meta=TrashMeta)
+RESTORE_FILES = Endpoint("POST", "/head/files/restore", list[TrashEntry], body=RestoreFilesRequest, meta=Totals)
+EMPTY_TRASH = Endpoint("DELETE", "/head/files/trash", list[TrashEntry], meta=Totals)
+EMPTY_TRASH_PLANNED = Endpoint("POST", "/head/files/empty-trash", list[TrashEntry], body=EmptyTrashRequest, meta=Totals)

@@ -19,6 +19,7 @@ from agent.peers.client import HttpPeerClient
 from agent.peers.messages import PeerResponse
 from agent.peers.pinned_ca_client import PinnedCaClient
 from agent.tls.cluster_members import ClusterMembers
+from agent.web.wire import HEALTH
 
 PEER_TIMEOUT = 1.5
 """Seconds. A whole check has 2 s."""
@@ -63,7 +64,7 @@ class PeerClocks(Struct, frozen=True):
             deadline = asyncio.get_running_loop().time() + PEER_TIMEOUT
             if uid in up:
                 try:
-                    response = await self.peers.request(uid, "GET", "/healthz", timeout=PEER_TIMEOUT)
+                    response = await self.peers.request(uid, "GET", HEALTH.path, timeout=PEER_TIMEOUT)
                 except AgentError as err:
                     errors[uid] = err.message
             response = response or await self._probe(uid, urls[uid], deadline)

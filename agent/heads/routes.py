@@ -2,33 +2,41 @@
 
 from __future__ import annotations
 
-from typing import Any, NotRequired, TypedDict
+from typing import Any
 
+from msgspec.structs import replace
+
+from agent.base.endpoint import Endpoint
+from agent.base.wire import Changed
 from agent.config import LiveConfig
 from agent.config.values import duration
 from agent.heads.service import HeadService
-from agent.heads.wire import ClusterViewMeta, DownHead, HeadsMeta, Maintenance, MaintenanceRequest
+from agent.heads.wire import (
+    BEGIN_MAINTENANCE,
+    DESCRIBE_FIELDS,
+    END_MAINTENANCE,
+    FOLLOW_HEADS,
+    LIST_DOWN,
+    LIST_HEADS,
+    SHOW_HEAD,
+    DownHead,
+    Maintenance,
+    WarningsMeta,
+)
 from agent.peers.head_record import HEADS, HeadNew, check_identity_unchanged
 from agent.peers.head_status import ClusterView, HeadState
 from agent.records.record import Record
 from agent.records.record_schema import Guard, allow_change
 from agent.web.event_streams import EVENT_STREAM_TYPE, snapshot_stream
-from agent.web.request_context import Changed, RequestContext, Result, parse_duration
+from agent.web.request_context import RequestContext, Result, parse_duration
 from agent.web.router import Route, RouteAccess
-
-
-class WarningsMeta(TypedDict):
-    """Problems of a record that was accepted."""
-
-    warnings: NotRequired[list[str]]
-
 
 HEADS_BY_UID: Any = dict[str, HEADS.response_type]  # type: ignore[name-defined]  # The schema makes this type.
 _WITNESS_FIELDS = ("description", "state", "url", "joined", "ca_pem")
 MAINTENANCE_DURATION = duration(1, 31 * 86400)
 
 
-@Route("GET", "/heads", RouteAccess.TOKEN, "HeadsRead", data=HEADS_BY_UID, meta=HeadsMeta)
+@Route(replace(LIST_HEADS, data=HEADS_BY_UID), RouteAccess.TOKEN, "HeadsRead")
 async def list_heads(request: RequestContext, heads: HeadService, live: LiveConfig) -> Result:
     """List the heads by uid, with their states."""
     data, meta = await _read_heads(heads, live)
@@ -36,13 +44,9 @@ async def list_heads(request: RequestContext, heads: HeadService, live: LiveConf
 
 
 @Route(
-    "POST",
-    "/heads",
+    Endpoint("POST", "/heads", str, body=HeadNew, meta=WarningsMeta),
     RouteAccess.TOKEN,
     "HeadsWrite",
-    body=HeadNew,
-    data=str,
-    meta=WarningsMeta,
     status=201,
     has_etag=True,
 )
@@ -59,7 +63,7 @@ async def create_head(request: RequestContext, heads: HeadService) -> Result:
     )
 
 
-@Route("GET", "/heads/events", RouteAccess.TOKEN, "HeadsRead", media_types=(EVENT_STREAM_TYPE,))
+@Route(FOLLOW_HEADS, RouteAccess.TOKEN, "HeadsRead", media_types=(EVENT_STREAM_TYPE,))
 async def follow_heads(request: RequestContext, heads: HeadService, live: LiveConfig) -> Result:
     """Follow the heads as Server-Sent Events: all heads first, and again after each change."""
 
@@ -71,41 +75,28 @@ async def follow_heads(request: RequestContext, heads: HeadService, live: LiveCo
     return await request.stream(snapshot_stream("heads", read))
 
 
-@Route("GET", "/heads/meta", RouteAccess.TOKEN, "HeadsRead", data=dict[str, dict[str, Any]])
-async def describe_heads(request: RequestContext) -> Result:
+@Route(DESCRIBE_FIELDS, RouteAccess.TOKEN, "HeadsRead")
+async def describe_heads(request: RequestContext) -> Result[dict[str, dict[str, Any]]]:
     """Describe the fields of a head."""
     return Result(HEADS.describe_fields())
 
 
-@Route("GET", "/heads/down", RouteAccess.TOKEN, "HeadsRead", data=list[DownHead], meta=ClusterViewMeta)
-async def list_down_heads(request: RequestContext, heads: HeadService) -> Result:
+@Route(LIST_DOWN, RouteAccess.TOKEN, "HeadsRead")
+async def list_down_heads(request: RequestContext, heads: HeadService) -> Result[list[DownHead]]:
     """List the heads that are down."""
     return Result(heads.list_down(), meta=cluster_view_meta(heads.cluster_view()))
 
 
-@Route(
-    "GET",
-    "/head/{uid}",
-    RouteAccess.TOKEN,
-    "HeadsRead",
-    data=HEADS_BY_UID,
-    meta=WarningsMeta,
-    extra_fields={"self": str},
-    has_etag=True,
-)
+@Route(replace(SHOW_HEAD, data=HEADS_BY_UID), RouteAccess.TOKEN, "HeadsRead", extra_fields={"self": str}, has_etag=True)
 async def read_head(request: RequestContext, heads: HeadService) -> Result:
     """Read a head. `self` is the head that answers."""
     return _head_result(heads, await heads.get(request.path_param("uid")))
 
 
 @Route(
-    "PATCH",
-    "/head/{uid}",
+    Endpoint("PATCH", "/head/{uid}", HEADS_BY_UID, body=HEADS.patch_body_type, meta=WarningsMeta),
     RouteAccess.TOKEN,
     "HeadsWrite",
-    body=HEADS.patch_body_type,
-    data=HEADS_BY_UID,
-    meta=WarningsMeta,
     extra_fields={"self": str},
     has_etag=True,
 )
@@ -118,13 +109,9 @@ async def patch_head(request: RequestContext, heads: HeadService) -> Result:
 
 
 @Route(
-    "PUT",
-    "/head/{uid}",
+    Endpoint("PUT", "/head/{uid}", HEADS_BY_UID, body=HEADS.full_body_type, meta=WarningsMeta),
     RouteAccess.TOKEN,
     "HeadsWrite",
-    body=HEADS.full_body_type,
-    data=HEADS_BY_UID,
-    meta=WarningsMeta,
     extra_fields={"self": str},
     has_etag=True,
 )
@@ -136,23 +123,15 @@ async def replace_head(request: RequestContext, heads: HeadService) -> Result:
     return _head_result(heads, record)
 
 
-@Route(
-    "PUT",
-    "/head/{uid}/maintenance",
-    RouteAccess.TOKEN,
-    "HeadsWrite",
-    body=MaintenanceRequest,
-    data=Maintenance,
-    meta=Changed,
-)
-async def begin_maintenance(request: RequestContext, heads: HeadService) -> Result:
+@Route(BEGIN_MAINTENANCE, RouteAccess.TOKEN, "HeadsWrite")
+async def begin_maintenance(request: RequestContext, heads: HeadService) -> Result[Maintenance]:
     """Begin a head's maintenance. Until its end, the head is not removed as down, and no service is restarted."""
-    body = await request.body_as(MaintenanceRequest)
+    body = await request.body_as(BEGIN_MAINTENANCE.body)
     return await _set_maintenance(request, heads, parse_duration("duration", body.duration, MAINTENANCE_DURATION))
 
 
-@Route("DELETE", "/head/{uid}/maintenance", RouteAccess.TOKEN, "HeadsWrite", data=Maintenance, meta=Changed)
-async def end_maintenance(request: RequestContext, heads: HeadService) -> Result:
+@Route(END_MAINTENANCE, RouteAccess.TOKEN, "HeadsWrite")
+async def end_maintenance(request: RequestContext, heads: HeadService) -> Result[Maintenance]:
     """End a head's maintenance."""
     return await _set_maintenance(request, heads, 0.0)
 

@@ -7,7 +7,8 @@ from typing import Any, Literal, NotRequired, TypedDict
 from msgspec import Struct
 
 from agent.base.advice import AdviceStep, Text
-from agent.base.wire import OpenEnum, steps_of
+from agent.base.endpoint import Endpoint
+from agent.base.wire import Changed, OpenEnum, steps_of
 from agent.heads.sole_files import SoleFiles, SoleFilesMeta
 from agent.peers.head_status import HeadState, QuorumState
 
@@ -89,6 +90,12 @@ class RecordSource(Struct, frozen=True):
     """The directory of the member's data if they could not be read whole. Then records may be missing."""
 
 
+class WarningsMeta(TypedDict):
+    """Problems of a record that was accepted."""
+
+    warnings: NotRequired[list[str]]
+
+
 class EvictionMeta(ClusterViewMeta, SoleFilesMeta):
     """`alone` is true if this head left the other one of a cluster of two. `records` then says what it kept.
 
@@ -128,3 +135,17 @@ class StopCheck(Struct, frozen=True):
     obstacle: StopObstacle | None
     reason: str
     sole_files: SoleFiles = SoleFiles()
+
+
+EVICT_DOWN = Endpoint("DELETE", "/heads/down", list[DownHead], meta=EvictionMeta)
+EVICT_PLANNED = Endpoint("POST", "/heads/evict", list[DownHead], body=EvictionRequest, meta=EvictionMeta)
+EVICT_HEAD = Endpoint("DELETE", "/head/{uid}", str, meta=SoleFilesMeta)
+CHECK_STOP = Endpoint("GET", "/head/{uid}/ok-to-stop", StopCheck)
+LIST_SOLE_FILES = Endpoint("GET", "/head/{uid}/sole-files", dict[str, SoleFiles])
+LIST_HEADS = Endpoint("GET", "/heads", dict[str, HeadSummary], meta=HeadsMeta)
+FOLLOW_HEADS = Endpoint("GET", "/heads/events")
+DESCRIBE_FIELDS = Endpoint("GET", "/heads/meta", dict[str, dict[str, Any]])
+LIST_DOWN = Endpoint("GET", "/heads/down", list[DownHead], meta=ClusterViewMeta)
+SHOW_HEAD = Endpoint("GET", "/head/{uid}", dict[str, HeadSummary], meta=WarningsMeta)
+BEGIN_MAINTENANCE = Endpoint("PUT", "/head/{uid}/maintenance", Maintenance, body=MaintenanceRequest, meta=Changed)
+END_MAINTENANCE = Endpoint("DELETE", "/head/{uid}/maintenance", Maintenance, meta=Changed)

@@ -12,6 +12,7 @@ from agent.heartbeat.failure_detector import FailureDetector
 from agent.heartbeat.monitored_peer import MonitoredPeer
 from agent.peers.head_status import HeadState
 from agent.peers.messages import PeerClient
+from agent.web.wire import HEALTH
 
 log = structlog.get_logger()
 
@@ -36,7 +37,7 @@ class FirewallCheck:
         if self._receives_heartbeats:
             return False
         try:
-            await self._peers.request(uid, "GET", "/healthz", timeout=_TIMEOUT)
+            await self._peers.request(uid, "GET", HEALTH.path, timeout=_TIMEOUT)
         except AgentError:
             return False
         return True

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+from agent.base.endpoint import Endpoint
 from agent.heartbeat.channel import HEARTBEAT_PATH
 from agent.heartbeat.receiver import HeartbeatConnections
 from agent.web.request_context import RequestContext, Result
 from agent.web.router import Route, RouteAccess
 
 
-@Route("GET", HEARTBEAT_PATH, RouteAccess.OTHER_HEAD, status=101, has_transient_refusals=True)
+@Route(Endpoint("GET", HEARTBEAT_PATH), RouteAccess.OTHER_HEAD, status=101, has_transient_refusals=True)
 async def receive_heartbeats(request: RequestContext, connections: HeartbeatConnections) -> Result:
     """Receive another head's heartbeats, after an HTTP upgrade."""
     response, read = await connections.accept(request.http, lambda: request.authorize().head_uid)

@@ -9,8 +9,11 @@ from dataclasses import dataclass, replace
 from functools import partial
 from typing import Any
 
+from msgspec import structs
+
 from agent.base.advice import Message, command
 from agent.base.disks import Disks
+from agent.base.endpoint import AnyEndpoint
 from agent.base.errors import InvalidValue, NotFound, PreconditionFailed, Unavailable
 from agent.config import LiveConfig
 from agent.copies.own_copies import OwnCopies
@@ -19,11 +22,11 @@ from agent.files.file_entries import format_timestamp
 from agent.files.typed_names import resolve_typed_names
 from agent.files.unused.file_service import FileService
 from agent.images.modification_dates import ModificationDates
-from agent.images.object_types import BOOTCONFIGS, IMAGES, REPOS, FileReference, check_filename
+from agent.images.object_types import BOOTCONFIGS, IMAGES, REPOS, check_filename
 from agent.images.registrations import Registrations
 from agent.images.routes import describe_change
 from agent.images.uploads import Uploads, UploadTarget
-from agent.images.wire import ChangeMeta, FileInStore
+from agent.images.wire import FIND_IN_STORE, FileInStore, FileReference, ObjectEndpoints
 from agent.records.record import Kind, Record
 from agent.records.record_collection import RecordCollection
 from agent.records.record_schema import Body, RecordSchema, allow_change
@@ -182,8 +185,10 @@ class _WholeObject:
         return Result({after.uid: records.schema.view(after)}, revision=after.revision, meta=meta)
 
 
-@Route("GET", "/head/files/stat", RouteAccess.LOCAL, parameters=("filename",), data=FileInStore | None)
-async def find_in_store(request: RequestContext, disks: Disks, uploads: Uploads, live: LiveConfig) -> Result:
+@Route(FIND_IN_STORE, RouteAccess.LOCAL, parameters=("filename",))
+async def find_in_store(
+    request: RequestContext, disks: Disks, uploads: Uploads, live: LiveConfig
+) -> Result[FileInStore | None]:
     """Describe a file that an object can name, by its name in the store or its absolute path.
 
     The answer for any other path is null, and no error: `cw-headctl` asks before each upload.
@@ -212,30 +217,32 @@ async def find_in_store(request: RequestContext, disks: Disks, uploads: Uploads,
 
 
 def _routes_of_field(handlers: _FileField, schema: RecordSchema, permission: str, what: str) -> list[Route]:
-    path, file = f"/{schema.kind}/{{uid}}/{handlers.field}", f"{what} of {schema.noun}"
-    by_uid: Any = dict[str, schema.response_type]  # type: ignore[name-defined]  # The schema makes this type.
-    read = partial(Route, "GET", access=RouteAccess.TOKEN, permission=f"{permission}Read")
-    write = partial(
-        Route, access=RouteAccess.TOKEN, permission=f"{permission}Write", data=by_uid, meta=ChangeMeta, has_etag=True
-    )
+    endpoints, field, file = ObjectEndpoints(schema.kind), handlers.field, f"{what} of {schema.noun}"
+    read = partial(Route, access=RouteAccess.TOKEN, permission=f"{permission}Read")
+    write = partial(_make_write_route, schema, permission)
     return [
-        read(path, summary=f"Download {file}", data=bytes, media_types=(FILE_TYPE,), handler=handlers.download),
-        write("PUT", path, summary=f"Upload {file}. The body is the file", body=bytes, handler=handlers.upload),
-        write("DELETE", path, summary=f"Unset {file}. The file stays", handler=handlers.delete),
-        read(f"{path}/stat", summary=f"Describe {file}", data=FileReference, handler=handlers.stat),
+        read(
+            endpoints.download(field), summary=f"Download {file}", media_types=(FILE_TYPE,), handler=handlers.download
+        ),
+        write(endpoints.upload(field), summary=f"Upload {file}. The body is the file", handler=handlers.upload),
+        write(endpoints.unset(field), summary=f"Unset {file}. The file stays", handler=handlers.delete),
+        read(endpoints.stat(field), summary=f"Describe {file}", handler=handlers.stat),
     ]
 
 
 def _routes_of_object(handlers: _WholeObject, schema: RecordSchema, permission: str) -> list[Route]:
-    by_uid: Any = dict[str, schema.response_type]  # type: ignore[name-defined]  # The schema makes this type.
-    write = partial(Route, body=bytes, file_parts=handlers.fields, data=by_uid, meta=ChangeMeta, has_etag=True)
-    access, what = (RouteAccess.TOKEN, f"{permission}Write"), f"{schema.noun} and upload its files, all or nothing"
+    endpoints, what = ObjectEndpoints(schema.kind), f"{schema.noun} and upload its files, all or nothing"
+    write = partial(_make_write_route, schema, permission, file_parts=handlers.fields)
     return [
-        write(
-            "POST", f"/{schema.kind}s/upload", *access, summary=f"Create {what}", status=201, handler=handlers.create
-        ),
-        write("PATCH", f"/{schema.kind}/{{uid}}/upload", *access, summary=f"Change {what}", handler=handlers.change),
+        write(endpoints.create_with_files, summary=f"Create {what}", status=201, handler=handlers.create),
+        write(endpoints.patch_with_files, summary=f"Change {what}", handler=handlers.change),
     ]
+
+
+def _make_write_route(schema: RecordSchema, permission: str, endpoint: AnyEndpoint, **options: Any) -> Route:
+    by_uid: Any = dict[str, schema.response_type]  # type: ignore[name-defined]  # The schema makes this type.
+    described = structs.replace(endpoint, data=by_uid)
+    return Route(described, RouteAccess.TOKEN, f"{permission}Write", has_etag=True, **options)
 
 
 def routes(

@@ -15,10 +15,9 @@ from agent.base.errors import AgentError, NotFound
 from agent.files.disk.stored_file import open_stored_file
 from agent.files.unused.file_service import FileService
 from agent.files.wire import FileReferrer
-from agent.images.object_types import FileReference
+from agent.images.wire import FIND_FILE, FileReference
 from agent.peers.messages import PeerClient
 
-FIND_PATH = "/head/files/find"
 IN_STORE = ""
 _TIMEOUT = 30.0
 """Seconds for another head to read a kernel or an initramfs."""
@@ -56,7 +55,7 @@ class FormerFiles:
         async def ask(uid: str) -> bool:
             with suppress(AgentError):
                 response = await self._peers.request(
-                    uid, "POST", FIND_PATH, msgspec.to_builtins(file), timeout=_TIMEOUT
+                    uid, FIND_FILE.method, FIND_FILE.path, msgspec.to_builtins(file), timeout=_TIMEOUT
                 )
                 return response.status == 200 and response.data is True
             return False

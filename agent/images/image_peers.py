@@ -10,10 +10,10 @@ import msgspec
 from agent.base.advice import Message, ctl, head
 from agent.base.errors import AgentError, Unavailable
 from agent.heads.peer_status import PeerStatus
+from agent.images.wire import LIST_NEEDED
 from agent.peers.messages import MAX_LIST_RESPONSE_BYTES, PeerClient
 from agent.tls.cluster_members import ClusterMembers
 
-NEEDED_PATH = "/head/images/needed"
 _TIMEOUT = 30.0
 """Seconds for a scan of the other head's store. The lock of the prune lasts twice as long."""
 
@@ -35,9 +35,11 @@ async def ask_needed_images(
 
     async def ask(uid: str) -> dict[str, str]:
         try:
-            response = await peers.request(uid, "GET", NEEDED_PATH, timeout=_TIMEOUT, largest=MAX_LIST_RESPONSE_BYTES)
+            response = await peers.request(
+                uid, LIST_NEEDED.method, LIST_NEEDED.path, timeout=_TIMEOUT, largest=MAX_LIST_RESPONSE_BYTES
+            )
             if response.status == 200:
-                return msgspec.convert(response.data, dict[str, str])
+                return LIST_NEEDED.decode(response.data)
             if response.status == 404:  # An earlier release.
                 return {}
         except (AgentError, msgspec.ValidationError):

@@ -17,6 +17,7 @@ from agent.files.references.released_names import build_change_releases
 from agent.images import compat
 from agent.images.image_uses import build_change_traces
 from agent.images.rollback_points import build_point
+from agent.images.wire import FileReference
 from agent.records.record import Kind, Record
 from agent.records.record_collection import RecordCollection, build_put, find_record
 from agent.records.record_schema import Body, RecordSchema, invalid_body, is_uid
@@ -33,15 +34,6 @@ MAX_LIST_LENGTH = 50_000
 Name = Annotated[str, Meta(min_length=1, max_length=MAX_NAME_LENGTH, description="Unique among its kind")]
 Text = Annotated[str, Meta(max_length=MAX_TEXT_LENGTH)]
 Frozen = Annotated[bool, Meta(description="Guards against change and deletion; only unfreezing is allowed then")]
-
-
-class FileReference(Struct, frozen=True, forbid_unknown_fields=True):
-    """An object's reference to a file. `filename` is relative to the store's root, `size` is in bytes."""
-
-    filename: str
-    chksum: str | None = None
-    size: int | None = None
-    mtime: str | None = None
 
 
 File = FileReference | None

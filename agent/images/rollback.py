@@ -12,11 +12,11 @@ from agent.base.errors import Conflict, InvalidValue, Unavailable
 from agent.config import LiveConfig
 from agent.files.objects.links import label
 from agent.files.unused.file_service import FileService
-from agent.images.former_files import FIND_PATH, FormerFiles
-from agent.images.object_types import FileReference, check_filename
+from agent.images.former_files import FormerFiles
+from agent.images.object_types import check_filename
 from agent.images.rollback_points import FILE_FIELDS, RollbackPoint, compute_digest, list_changed, read_point
 from agent.images.routes import describe_change
-from agent.images.wire import ChangeMeta, Rollback
+from agent.images.wire import FIND_FILE, ROLL_BACK, FileReference, Rollback
 from agent.records.record import Kind, Record
 from agent.records.record_collection import RecordCollection, find_record
 from agent.records.record_schema import Body
@@ -121,25 +121,16 @@ def _refuse(bootconfig: Record, reason: Text, code: str) -> Conflict:
     return Conflict(Message("cannot roll back boot configuration {}: {}", label(bootconfig), reason), code=code)
 
 
-@Route(
-    "POST",
-    "/bootconfig/{uid}/rollback",
-    RouteAccess.TOKEN,
-    "BootConfigsWrite",
-    flags=("dry_run",),
-    data=Rollback,
-    meta=ChangeMeta,
-    has_etag=True,
-)
-async def roll_back(request: RequestContext, rollbacks: Rollbacks) -> Result:
+@Route(ROLL_BACK, RouteAccess.TOKEN, "BootConfigsWrite", flags=("dry_run",), has_etag=True)
+async def roll_back(request: RequestContext, rollbacks: Rollbacks) -> Result[Rollback]:
     """Restore the kernel, initramfs, image and cmdline from before the last change of a boot configuration."""
     return await rollbacks.roll_back(request)
 
 
-@Route("POST", FIND_PATH, RouteAccess.OTHER_HEAD, body=FileReference, data=bool, read_only=True)
-async def find_file(request: RequestContext, former: FormerFiles) -> Result:
+@Route(FIND_FILE, RouteAccess.OTHER_HEAD, read_only=True)
+async def find_file(request: RequestContext, former: FormerFiles) -> Result[bool]:
     """Tell another head whether this head has a file with this content, in its store or its trash."""
-    file = await request.body_as(FileReference)
+    file = await request.body_as(FIND_FILE.body)
     try:
         check_filename(file.filename)
     except ValueError as err:

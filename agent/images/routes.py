@@ -10,6 +10,8 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
+from msgspec import structs
+
 from agent.base.advice import Message
 from agent.base.disks import Disks
 from agent.base.errors import NotFound, Unavailable
@@ -28,7 +30,7 @@ from agent.images.file_roles import Role, detect_kind_of, iter_roles, read_start
 from agent.images.image_uses import iter_image_links
 from agent.images.object_types import BOOTCONFIGS, IMAGES, REPOS
 from agent.images.registrations import Registrations
-from agent.images.wire import ChangeMeta, ListMeta
+from agent.images.wire import ObjectEndpoints
 from agent.records.record import Kind, Record
 from agent.records.record_collection import RecordCollection
 from agent.records.record_schema import Body, Guard, RecordSchema
@@ -42,8 +44,6 @@ _ChangeMetaOf = Callable[
 
 def _routes_of_kind(
     schema: RecordSchema,
-    plural: str,
-    singular: str,
     permission: str,
     objects: Mapping[Kind, RecordCollection],
     change_meta: _ChangeMetaOf,
@@ -52,7 +52,7 @@ def _routes_of_kind(
 ) -> list[Route]:
     """Return the routes of one kind. The names of its permissions begin with `permission`."""
     access, read, write = RouteAccess.TOKEN, f"{permission}Read", f"{permission}Write"
-    path, noun = singular + "/{uid}", schema.noun
+    endpoints, noun = ObjectEndpoints(schema.kind), schema.noun
     by_uid: Any = dict[str, schema.response_type]  # type: ignore[name-defined]  # The schema makes this type.
 
     def record_result(record: Record, meta: dict[str, Any] | None = None) -> Result:
@@ -75,20 +75,16 @@ def _routes_of_kind(
         before = Record(after.kind, after.uid, 0, replaced[-1], replaced[-1].get("name"))
         return record_result(after, await change_meta(request, before, after, warnings))
 
-    @Route("GET", plural, access, read, summary=f"List the {plural[1:]} by uid", data=by_uid, meta=ListMeta)
+    @Route(structs.replace(endpoints.list_all, data=by_uid), access, read, summary=f"List the {schema.kind}s by uid")
     async def list_all(request: RequestContext) -> Result:
         meta = {"platform_command": PLATFORM_COMMANDS[schema.kind]} if _has_platform(live) else None
         return Result(await objects[schema.kind].list_all(), meta=meta)
 
     @Route(
-        "POST",
-        plural,
+        structs.replace(endpoints.create, body=schema.full_body_type),
         access,
         write,
         summary=f"Create {noun}",
-        body=schema.full_body_type,
-        data=str,
-        meta=ChangeMeta,
         status=201,
         has_etag=True,
     )
@@ -96,63 +92,45 @@ def _routes_of_kind(
         warnings = await check_files(None, body := await request.body())
         record = await objects[schema.kind].create(body)
         request.audit_fields["object"] = record.uid
-        location = f"/api/v1{singular}/{record.uid}"
+        location = f"/api/v1{endpoints.read.at(record.uid).path}"
         meta = await change_meta(request, None, record, warnings)
         return Result(record.uid, status=201, revision=record.revision, headers={"Location": location}, meta=meta)
 
-    @Route(
-        "GET",
-        f"{plural}/meta",
-        access,
-        read,
-        summary=f"Describe the fields of {noun}",
-        data=dict[str, dict[str, Any]],
-    )
+    @Route(endpoints.describe, access, read, summary=f"Describe the fields of {noun}")
     async def describe(request: RequestContext) -> Result:
         return Result(schema.describe_fields())
 
-    @Route("GET", path, access, read, summary=f"Read {noun}, by uid or name", data=by_uid, has_etag=True)
+    @Route(
+        structs.replace(endpoints.read, data=by_uid),
+        access,
+        read,
+        summary=f"Read {noun}, by uid or name",
+        has_etag=True,
+    )
     async def read_one(request: RequestContext) -> Result:
         return record_result(await objects[schema.kind].get(request.path_param("uid")))
 
     @Route(
-        "PATCH",
-        path,
+        structs.replace(endpoints.patch, data=by_uid, body=schema.patch_body_type),
         access,
         write,
         summary=f"Change some fields of {noun}. null resets a field to its default",
-        body=schema.patch_body_type,
-        data=by_uid,
-        meta=ChangeMeta,
         has_etag=True,
     )
     async def patch(request: RequestContext) -> Result:
         return await change(request, objects[schema.kind].patch)
 
     @Route(
-        "PUT",
-        path,
+        structs.replace(endpoints.replace, data=by_uid, body=schema.full_body_type),
         access,
         write,
         summary=f"Change all fields of {noun}",
-        body=schema.full_body_type,
-        data=by_uid,
-        meta=ChangeMeta,
         has_etag=True,
     )
     async def replace(request: RequestContext) -> Result:
         return await change(request, objects[schema.kind].replace)
 
-    @Route(
-        "DELETE",
-        path,
-        access,
-        write,
-        summary=f"Delete {noun}, but not its files",
-        data=str,
-        meta=ChangeMeta,
-        has_etag=True,
-    )
+    @Route(endpoints.delete, access, write, summary=f"Delete {noun}, but not its files", has_etag=True)
     async def delete(request: RequestContext) -> Result:
         record = await objects[schema.kind].delete(request.path_param("uid"), request.if_match)
         return Result(record.uid, meta=await change_meta(request, record, None, ()))
@@ -247,9 +225,7 @@ def routes(
     """Return the routes of all kinds."""
     change_meta = partial(describe_change, disks, objects, files, live)
     return [
-        *_routes_of_kind(IMAGES, "/images", "/image", "Images", objects, change_meta, registrations, live),
-        *_routes_of_kind(
-            BOOTCONFIGS, "/bootconfigs", "/bootconfig", "BootConfigs", objects, change_meta, registrations, live
-        ),
-        *_routes_of_kind(REPOS, "/repos", "/repo", "Repos", objects, change_meta, registrations, live),
+        *_routes_of_kind(IMAGES, "Images", objects, change_meta, registrations, live),
+        *_routes_of_kind(BOOTCONFIGS, "BootConfigs", objects, change_meta, registrations, live),
+        *_routes_of_kind(REPOS, "Repos", objects, change_meta, registrations, live),
     ]

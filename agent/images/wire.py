@@ -7,11 +7,21 @@ from typing import Any, Literal, NotRequired, TypedDict
 from msgspec import Struct
 
 from agent.base.advice import AdviceStep
+from agent.base.endpoint import Endpoint
 from agent.files.wire import UnaskedHead
 
 Source = Literal["agent", "platform"]
 ImageKey = str
 """The source and the uid, such as `agent/UID`. An image that was copied from the platform has the same uid in both."""
+
+
+class FileReference(Struct, frozen=True, forbid_unknown_fields=True):
+    """An object's reference to a file. `filename` is relative to the store's root, `size` is in bytes."""
+
+    filename: str
+    chksum: str | None = None
+    size: int | None = None
+    mtime: str | None = None
 
 
 class ImageUser(Struct, frozen=True):
@@ -184,3 +194,51 @@ class FileInStore(Struct, frozen=True):
     inode: int
     size: int
     mtime: str
+
+
+FIND_IN_STORE = Endpoint("GET", "/head/files/stat", FileInStore | None)
+FIND_FILE = Endpoint("POST", "/head/files/find", bool, body=FileReference)
+ROLL_BACK = Endpoint("POST", "/bootconfig/{uid}/rollback", Rollback, meta=ChangeMeta)
+LIST_USAGE = Endpoint("GET", "/images/usage", list[ImageUsage])
+LIST_UNUSED_IMAGES = Endpoint("GET", "/images/unused", list[ImageUsage], meta=UnusedImagesMeta)
+PRUNE = Endpoint("POST", "/images/prune", PruneResult, body=PruneRequest)
+UNDO_PRUNE = Endpoint("POST", "/images/restore", UndoResult, body=RestoreImagesRequest)
+LIST_NEEDED = Endpoint("GET", "/head/images/needed", dict[str, str])
+MEASURE_STORE = Endpoint("GET", "/head/files/usage", StoreUsage)
+
+
+Fields = dict[str, Any]
+"""The fields of an object. Their schema, which also describes them in OpenAPI, is in `object_types.py`."""
+
+
+class ObjectEndpoints:
+    """The endpoints of one kind of object. An answer has the objects by their uid."""
+
+    def __init__(self, kind: str) -> None:
+        many = f"/{kind}s"
+        one = self._one = f"/{kind}/{{uid}}"
+        self.list_all = Endpoint("GET", many, dict[str, Fields], meta=ListMeta)
+        self.describe = Endpoint("GET", f"{many}/meta", dict[str, dict[str, Any]])
+        self.create = Endpoint("POST", many, str, Fields, ChangeMeta)
+        self.read = Endpoint("GET", one, dict[str, Fields])
+        self.patch = Endpoint("PATCH", one, dict[str, Fields], Fields, ChangeMeta)
+        self.replace = Endpoint("PUT", one, dict[str, Fields], Fields, ChangeMeta)
+        self.delete = Endpoint("DELETE", one, str, meta=ChangeMeta)
+        self.create_with_files = Endpoint("POST", f"{many}/upload", dict[str, Fields], bytes, ChangeMeta)
+        self.patch_with_files = Endpoint("PATCH", f"{one}/upload", dict[str, Fields], bytes, ChangeMeta)
+
+    def download(self, field: str) -> Endpoint[bytes]:
+        """The file of a field."""
+        return Endpoint("GET", f"{self._one}/{field}", bytes)
+
+    def upload(self, field: str) -> Endpoint[dict[str, Fields], bytes, ChangeMeta]:
+        """Replaces the file of a field."""
+        return Endpoint("PUT", f"{self._one}/{field}", dict[str, Fields], bytes, ChangeMeta)
+
+    def unset(self, field: str) -> Endpoint[dict[str, Fields], None, ChangeMeta]:
+        """Empties a field."""
+        return Endpoint("DELETE", f"{self._one}/{field}", dict[str, Fields], meta=ChangeMeta)
+
+    def stat(self, field: str) -> Endpoint[FileReference]:
+        """Describes this head's copy of the file of a field."""
+        return Endpoint("GET", f"{self._one}/{field}/stat", FileReference)

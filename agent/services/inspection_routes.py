@@ -8,15 +8,17 @@ from agent.log.journal_query import DEFAULT_LINES, is_line_count
 from agent.services.health_checker import HealthChecker
 from agent.services.journal_stream import JournalStreams
 from agent.services.supervisor import Supervisor
-from agent.services.wire import CheckAttempt
+from agent.services.wire import CHECK_SERVICE, READ_JOURNAL, CheckAttempt
 from agent.systemd.units import Unit
 from agent.web.event_streams import EVENT_STREAM_TYPE
 from agent.web.request_context import RequestContext, Result
 from agent.web.router import Route, RouteAccess
 
 
-@Route("POST", "/head/service/{name}/check", RouteAccess.KNOWN_HEAD, data=CheckAttempt, read_only=True)
-async def check_service(request: RequestContext, supervisor: Supervisor, health_checker: HealthChecker) -> Result:
+@Route(CHECK_SERVICE, RouteAccess.KNOWN_HEAD, read_only=True)
+async def check_service(
+    request: RequestContext, supervisor: Supervisor, health_checker: HealthChecker
+) -> Result[CheckAttempt]:
     """Try the health check of a service now, also during a pause. The attempt does not count for its state."""
     name = await supervisor.table.find_unit(request.path_param("name"))
     attempt = await health_checker.try_now(supervisor.unit(name) or Unit(name))
@@ -24,8 +26,7 @@ async def check_service(request: RequestContext, supervisor: Supervisor, health_
 
 
 @Route(
-    "GET",
-    "/head/services/journal",
+    READ_JOURNAL,
     RouteAccess.KNOWN_HEAD,
     flags=("follow",),
     parameters=("services", "lines", "since"),

@@ -6,35 +6,37 @@ import msgspec
 
 from agent.base.errors import DependencyFailed, TimedOut
 from agent.base.formatting import join_some
-from agent.base.wire import steps_of
+from agent.base.wire import Changed, steps_of
 from agent.config.values import duration
 from agent.services.supervisor import Supervisor
 from agent.services.unit_status import is_up
 from agent.services.wire import (
+    CHANGE_SERVICES,
+    FOLLOW_SERVICES,
+    LIST_SERVICES,
+    PAUSE_RESTARTS,
+    RESUME_RESTARTS,
+    SHOW_SERVICE,
     ActionStatus,
-    PauseRequest,
-    ResumeRequest,
-    Service,
     ServiceDetails,
     ServiceResult,
-    ServicesRequest,
 )
 from agent.systemd.units import Unit
 from agent.web.event_streams import EVENT_STREAM_TYPE, encode_event, event_stream
-from agent.web.request_context import Changed, RequestContext, Result, parse_duration
+from agent.web.request_context import RequestContext, Result, parse_duration
 from agent.web.router import Route, RouteAccess
 
 PAUSE_DURATION = duration(1, 31 * 86400)
 
 
-@Route("GET", "/head/services", RouteAccess.KNOWN_HEAD, data=list[Service])
+@Route(LIST_SERVICES, RouteAccess.KNOWN_HEAD)
 async def list_services(request: RequestContext, supervisor: Supervisor) -> Result:
     """List the services of this head, each up or down, with its state and the next command."""
     await supervisor.table.wait_until_current()
     return Result(msgspec.Raw(supervisor.table_json))
 
 
-@Route("GET", "/head/services/events", RouteAccess.KNOWN_HEAD, media_types=(EVENT_STREAM_TYPE,))
+@Route(FOLLOW_SERVICES, RouteAccess.KNOWN_HEAD, media_types=(EVENT_STREAM_TYPE,))
 async def follow_services(request: RequestContext, supervisor: Supervisor) -> Result:
     """Follow the services as Server-Sent Events: the whole table first, and then each change."""
     await supervisor.table.wait_until_current(ask_systemd=True)
@@ -51,8 +53,8 @@ async def follow_services(request: RequestContext, supervisor: Supervisor) -> Re
         reader.close()
 
 
-@Route("POST", "/head/services", RouteAccess.KNOWN_HEAD, body=ServicesRequest, data=list[ServiceResult])
-async def act_on_services(request: RequestContext, supervisor: Supervisor) -> Result:
+@Route(CHANGE_SERVICES, RouteAccess.KNOWN_HEAD)
+async def act_on_services(request: RequestContext, supervisor: Supervisor) -> Result[list[ServiceResult]]:
     """Start, stop, restart, reload, enable or disable services."""
     actions = await supervisor.parse_request(await request.body())
     request.audit_fields |= {"unit": list(actions.units), "action": [str(action) for action in actions.actions]}
@@ -65,8 +67,8 @@ async def act_on_services(request: RequestContext, supervisor: Supervisor) -> Re
     return Result(results, after_response=act_on_agent if actions.includes_agent else None)
 
 
-@Route("GET", "/head/service/{name}", RouteAccess.KNOWN_HEAD, data=ServiceDetails)
-async def show_service(request: RequestContext, supervisor: Supervisor) -> Result:
+@Route(SHOW_SERVICE, RouteAccess.KNOWN_HEAD)
+async def show_service(request: RequestContext, supervisor: Supervisor) -> Result[ServiceDetails]:
     """Show a service with the reasons for its state, and the decision of the restart policy."""
     unit_name = await supervisor.table.find_unit(request.path_param("name"))
     details = await supervisor.details(unit_name)
@@ -96,19 +98,19 @@ async def show_service(request: RequestContext, supervisor: Supervisor) -> Resul
     )
 
 
-@Route("POST", "/head/services/pause", RouteAccess.KNOWN_HEAD, body=PauseRequest, data=dict[str, str], meta=Changed)
-async def pause_restarts(request: RequestContext, supervisor: Supervisor) -> Result:
+@Route(PAUSE_RESTARTS, RouteAccess.KNOWN_HEAD)
+async def pause_restarts(request: RequestContext, supervisor: Supervisor) -> Result[dict[str, str]]:
     """Pause the restart policy for some services, or for all."""
-    body = await request.body_as(PauseRequest)
+    body = await request.body_as(PAUSE_RESTARTS.body)
     return await _set_pause(
         request, supervisor, body.services, parse_duration("duration", body.duration, PAUSE_DURATION)
     )
 
 
-@Route("POST", "/head/services/resume", RouteAccess.KNOWN_HEAD, body=ResumeRequest, data=dict[str, str], meta=Changed)
-async def resume_restarts(request: RequestContext, supervisor: Supervisor) -> Result:
+@Route(RESUME_RESTARTS, RouteAccess.KNOWN_HEAD)
+async def resume_restarts(request: RequestContext, supervisor: Supervisor) -> Result[dict[str, str]]:
     """End the pause of the restart policy for some services, or for all."""
-    return await _set_pause(request, supervisor, (await request.body_as(ResumeRequest)).services, 0.0)
+    return await _set_pause(request, supervisor, (await request.body_as(RESUME_RESTARTS.body)).services, 0.0)
 
 
 async def _set_pause(request: RequestContext, supervisor: Supervisor, services: list[str], seconds: float) -> Result:

@@ -7,7 +7,8 @@ from enum import StrEnum
 from msgspec import Struct
 
 from agent.base.advice import AdviceStep, Command, Message
-from agent.base.wire import OpenEnum
+from agent.base.endpoint import Endpoint
+from agent.base.wire import Changed, OpenEnum
 from agent.doctor.finding import Level
 
 
@@ -194,3 +195,13 @@ class CheckAttempt(Struct, frozen=True):
     has_check: bool
     error: str | None
     """Null if the service answered, or has no check."""
+
+
+CHECK_SERVICE = Endpoint("POST", "/head/service/{name}/check", CheckAttempt)
+READ_JOURNAL = Endpoint("GET", "/head/services/journal")
+LIST_SERVICES = Endpoint("GET", "/head/services", list[Service])
+FOLLOW_SERVICES = Endpoint("GET", "/head/services/events")
+CHANGE_SERVICES = Endpoint("POST", "/head/services", list[ServiceResult], body=ServicesRequest)
+SHOW_SERVICE = Endpoint("GET", "/head/service/{name}", ServiceDetails)
+PAUSE_RESTARTS = Endpoint("POST", "/head/services/pause", dict[str, str], body=PauseRequest, meta=Changed)
+RESUME_RESTARTS = Endpoint("POST", "/head/services/resume", dict[str, str], body=ResumeRequest, meta=Changed)

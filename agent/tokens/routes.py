@@ -9,11 +9,12 @@ from datetime import timedelta
 import structlog
 
 from agent.base.formatting import rfc3339
+from agent.base.wire import Changed
 from agent.config.values import duration
 from agent.tokens.jwt import JwtMaker
 from agent.tokens.store import TokenStore
-from agent.tokens.wire import Token, TokenListMeta, TokenRecord, TokenRequest
-from agent.web.request_context import Changed, RequestContext, Result, invalid_field, parse_duration
+from agent.tokens.wire import LIST_TOKENS, MAKE_TOKEN, REVOKE_TOKEN, Token, TokenRecord
+from agent.web.request_context import RequestContext, Result, invalid_field, parse_duration
 from agent.web.router import Route, RouteAccess
 from agent.web.token_claims import JOIN_PERMISSION, PERMISSIONS, is_valid_subject
 
@@ -24,10 +25,10 @@ MAX_JOIN_LIFESPAN = timedelta(hours=12)
 """The longest lifespan of a token that adds a head."""
 
 
-@Route("POST", "/head/token", RouteAccess.ROOT, body=TokenRequest, data=Token, status=201)
-async def make_token(request: RequestContext, token_maker: JwtMaker, token_store: TokenStore) -> Result:
+@Route(MAKE_TOKEN, RouteAccess.ROOT, status=201)
+async def make_token(request: RequestContext, token_maker: JwtMaker, token_store: TokenStore) -> Result[Token]:
     """Make a token. Nothing else contains it: the audit has only its id."""
-    body = await request.body_as(TokenRequest)
+    body = await request.body_as(MAKE_TOKEN.body)
     permissions = _parse_permissions(body.permissions)
     if not is_valid_subject(body.subject):
         raise invalid_field(
@@ -53,15 +54,15 @@ async def make_token(request: RequestContext, token_maker: JwtMaker, token_store
     return Result(data, status=201, headers={"Cache-Control": "no-store"})
 
 
-@Route("GET", "/tokens", RouteAccess.LOCAL, data=dict[str, TokenRecord], meta=TokenListMeta)
-async def list_tokens(request: RequestContext, token_store: TokenStore) -> Result:
+@Route(LIST_TOKENS, RouteAccess.LOCAL)
+async def list_tokens(request: RequestContext, token_store: TokenStore) -> Result[dict[str, TokenRecord]]:
     """List the tokens by id, without expired ones."""
     until = token_store.unlisted_until
     return Result(await token_store.all(), meta={"unlisted_until": until} if until else {})
 
 
-@Route("DELETE", "/token/{id}", RouteAccess.ROOT, data=TokenRecord, meta=Changed)
-async def revoke_token(request: RequestContext, token_store: TokenStore) -> Result:
+@Route(REVOKE_TOKEN, RouteAccess.ROOT)
+async def revoke_token(request: RequestContext, token_store: TokenStore) -> Result[TokenRecord]:
     """Revoke a token on all heads."""
     token_id = request.path_param("id")
     request.audit_fields["token_id"] = token_id

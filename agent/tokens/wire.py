@@ -6,6 +6,9 @@ from typing import Annotated, TypedDict
 
 from msgspec import Meta, Struct
 
+from agent.base.endpoint import Endpoint
+from agent.base.wire import Changed
+
 
 class TokenRequest(Struct, frozen=True, forbid_unknown_fields=True):
     """`lifespan` is seconds, or text such as "7d"."""
@@ -41,3 +44,8 @@ class TokenRecord(Struct, frozen=True, omit_defaults=True):
     revoked: bool = False
     head: str | None = None
     """The head that joined with it."""
+
+
+MAKE_TOKEN = Endpoint("POST", "/head/token", Token, body=TokenRequest)
+LIST_TOKENS = Endpoint("GET", "/tokens", dict[str, TokenRecord], meta=TokenListMeta)
+REVOKE_TOKEN = Endpoint("DELETE", "/token/{id}", TokenRecord, meta=Changed)

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Sequence
-from typing import NotRequired, TypedDict
 
 from agent.base.advice import Text
 from agent.base.disks import Disks
@@ -13,27 +12,14 @@ from agent.base.errors import AgentError, Unavailable
 from agent.base.loops import Loops
 from agent.web.request_context import RequestContext, Result
 from agent.web.router import Route, RouteAccess
+from agent.web.wire import HEALTH, READINESS, DependencyStatus, RunningLoops
 
 DEPENDENCY_TIMEOUT = 2.0
 """Seconds within which a dependency must answer."""
 
 
-class RunningLoops(TypedDict):
-    """The names of the loops."""
-
-    loops: list[str]
-
-
-class DependencyStatus(TypedDict):
-    """Tells whether a dependency is usable. Only the Unix socket shows `problem`."""
-
-    name: str
-    ready: bool
-    problem: NotRequired[str]
-
-
-@Route("GET", "/healthz", RouteAccess.PUBLIC, data=RunningLoops)
-async def healthz(request: RequestContext, loops: Loops) -> Result:
+@Route(HEALTH, RouteAccess.PUBLIC)
+async def healthz(request: RequestContext, loops: Loops) -> Result[RunningLoops]:
     """Check that all loops of the agent run. If this fails, restart the agent."""
     now = asyncio.get_running_loop().time()
     if stuck := loops.stuck_names(now):
@@ -41,8 +27,10 @@ async def healthz(request: RequestContext, loops: Loops) -> Result:
     return Result({"loops": [loop.name for loop in loops.all]})
 
 
-@Route("GET", "/readyz", RouteAccess.PUBLIC, data=list[DependencyStatus])
-async def readyz(request: RequestContext, disks: Disks, dependencies: Sequence[Dependency]) -> Result:
+@Route(READINESS, RouteAccess.PUBLIC)
+async def readyz(
+    request: RequestContext, disks: Disks, dependencies: Sequence[Dependency]
+) -> Result[list[DependencyStatus]]:
     """Check that all dependencies of the agent are usable."""
     statuses: list[DependencyStatus] = []
     for dependency, problem in await check_dependencies(disks, dependencies):

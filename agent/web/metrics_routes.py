@@ -5,17 +5,16 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Sequence
 
+from agent.base.endpoint import Endpoint
 from agent.web.exposition import MetricSource, collect_metrics, encode_metrics
 from agent.web.request_context import RequestContext, Result
 from agent.web.router import Route, RouteAccess
 
 
 @Route(
-    "GET",
-    "/metrics",
+    Endpoint("GET", "/metrics", str),
     RouteAccess.TOKEN,
     "HeadsRead",
-    data=str,
     media_types=("text/plain", "application/openmetrics-text"),
 )
 async def get_metrics(request: RequestContext, sources: Sequence[MetricSource]) -> Result:

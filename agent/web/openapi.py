@@ -12,6 +12,7 @@ import msgspec
 
 from agent import __version__
 from agent.base.advice import AdviceStep
+from agent.base.endpoint import Endpoint
 from agent.web.cluster_scope import SCOPES, ClusterScopeMeta
 from agent.web.error_codes import ERROR_CODES
 from agent.web.file_response import FILE_TYPE
@@ -128,7 +129,7 @@ _COMPONENTS: dict[str, Any] = {
 }
 
 
-@Route("GET", "/openapi.json", RouteAccess.PUBLIC, data=dict[str, Any], media_types=("application/json",))
+@Route(Endpoint("GET", "/openapi.json", dict[str, Any]), RouteAccess.PUBLIC, media_types=("application/json",))
 async def show_openapi(request: RequestContext, document: Callable[[], bytes]) -> Result:
     """Describe this API in OpenAPI 3.1."""
     return Result(body=document())
@@ -149,7 +150,13 @@ def build_document(routes: Sequence[Route]) -> dict[str, Any]:
     types = [
         kind
         for route in routes
-        for kind in (route.body, route.data, route.dry_run_data, route.meta, *route.extra_fields.values())
+        for kind in (
+            route.endpoint.body,
+            route.endpoint.data,
+            route.dry_run_data,
+            route.endpoint.meta,
+            *route.extra_fields.values(),
+        )
         if kind is not None
     ]
     types += [ClusterScopeMeta, AdviceStep]
@@ -195,10 +202,10 @@ def _operation(route: Route, schema_of: dict[Any, Any]) -> dict[str, Any]:
         limits = {"required": ["fields"], "minProperties": 2, "additionalProperties": False}
         form = {"schema": {"type": "object", "properties": parts, **limits}}
         operation["requestBody"] = {"required": True, "content": {"multipart/form-data": form}}
-    elif route.body is bytes:
+    elif route.endpoint.body is bytes:
         operation["requestBody"] = {"required": True, "content": _FILE_CONTENT}
-    elif route.body:
-        content = {"application/json": {"schema": schema_of[route.body]}}
+    elif route.endpoint.body:
+        content = {"application/json": {"schema": schema_of[route.endpoint.body]}}
         operation["requestBody"] = {"required": not route.body_optional, "content": content}
     return operation
 
@@ -210,7 +217,7 @@ def _parameters(route: Route) -> list[dict[str, Any]]:
     headers = ["RequestId", "IfMatch"] if route.accepts_if_match else ["RequestId"]
     if FILE_TYPE in route.media_types:
         headers += _DOWNLOAD_HEADERS
-    if route.body is bytes and not route.file_parts:
+    if route.endpoint.body is bytes and not route.file_parts:
         headers.append("Repr-Digest")
     return [
         *(
@@ -238,7 +245,9 @@ def _success_response(route: Route, schema_of: dict[Any, Any]) -> dict[str, Any]
     headers = ["X-Request-Id"]
     if route.method == "GET":
         headers.append("X-Stale")
-    if route.has_etag and not (route.method == "DELETE" and route.data is str):  # A deleted record has only its uid.
+    if route.has_etag and not (
+        route.method == "DELETE" and route.endpoint.data is str
+    ):  # A deleted record has only its uid.
         headers.append("ETag")
     if route.has_etag and route.method == "POST":
         headers.append("Location")
@@ -247,15 +256,15 @@ def _success_response(route: Route, schema_of: dict[Any, Any]) -> dict[str, Any]
         "headers": {name: {"$ref": f"#/components/headers/{name}"} for name in headers},
     }
     if route.media_types:
-        response["content"] = {media: {"schema": schema_of[route.data]} for media in route.media_types}
+        response["content"] = {media: {"schema": schema_of[route.endpoint.data]} for media in route.media_types}
     elif route.status >= 200:
-        fields = {"data": route.data, **route.extra_fields}
+        fields = {"data": route.endpoint.data, **route.extra_fields}
         properties = {"success": {"const": True}, **{name: schema_of[kind] for name, kind in fields.items()}}
         if route.dry_run_data is not None:
             properties["data"] = {"anyOf": [properties["data"], schema_of[route.dry_run_data]]}
         envelope = {"type": "object", "required": list(properties), "properties": properties}
-        if route.meta is not None:
-            envelope["properties"] = {**properties, "meta": schema_of[route.meta]}
+        if route.endpoint.meta is not None:
+            envelope["properties"] = {**properties, "meta": schema_of[route.endpoint.meta]}
         if SCOPE in route.parameters:
             envelope = _with_cluster_scope(envelope, schema_of[ClusterScopeMeta])
         response["content"] = {"application/json": {"schema": envelope}}

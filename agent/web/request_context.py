@@ -8,11 +8,12 @@ import re
 from collections.abc import AsyncGenerator, Awaitable, Callable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass, field
-from typing import Any, TypedDict, TypeVar
+from typing import Any, Generic, TypeVar, cast
 
 import msgspec
 from aiohttp import web
 
+from agent.base.endpoint import Data
 from agent.base.errors import (
     AgentError,
     BadRequest,
@@ -149,10 +150,10 @@ class RequestContext:
 
 
 @dataclass(slots=True)
-class Result:
+class Result(Generic[Data]):
     """The result of a handler: the fields of the envelope, or a response that is already encoded or sent."""
 
-    data: Any = None
+    data: Data = cast("Any", None)  # noqa: RUF009
     status: int = 200
     meta: Mapping[str, Any] | None = None
     extra_fields: Mapping[str, Any] = field(default_factory=dict)
@@ -166,12 +167,6 @@ class Result:
     """A stream that has ended, or the response to an upgrade."""
     after_response: Callable[[], Awaitable[object]] | None = None
     """Called when the response is sent, for example to restart this agent, or to read after an upgrade."""
-
-
-class Changed(TypedDict):
-    """`changed` is false if everything already was as the request asks."""
-
-    changed: bool
 
 
 async def read_body(request: web.Request, limit: int, limit_name: str = "api.max_body") -> bytes:

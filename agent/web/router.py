@@ -10,6 +10,7 @@ from typing import Any, Concatenate, Generic, ParamSpec
 
 from aiohttp import web
 
+from agent.base.endpoint import Data, Endpoint
 from agent.base.errors import MethodNotAllowed, NotFound
 from agent.web.event_streams import EVENT_STREAM_TYPE
 from agent.web.request_context import RequestContext, Result
@@ -41,14 +42,10 @@ class RouteAccess(StrEnum):
 
 
 @dataclass(slots=True, eq=False)
-class Route:
-    """One method of one path. A route is the decorator of its handler, which it replaces by an `UnboundRoute`.
+class Route(Generic[Data]):
+    """An endpoint, and who may call it. A route decorates its handler, which it replaces by an `UnboundRoute`."""
 
-    The types of bodies and responses are for GET /openapi.json.
-    """
-
-    method: str
-    path: str
+    endpoint: Endpoint[Data, Any, Any]
     access: RouteAccess
     permission: str | None = None
     """The permission that a token must have, with `RouteAccess.TOKEN`."""
@@ -59,17 +56,12 @@ class Route:
     """Query parameters that are 0 or 1, such as `dry_run`."""
     parameters: tuple[str, ...] = ()
     """Query parameters with a text."""
-    body: type[Any] | None = None
-    """The type of the JSON body, or bytes."""
     file_parts: tuple[str, ...] = ()
-    """With bytes: the body is multipart, and can have these files after its `fields`."""
+    """With a body of bytes: it is multipart, and can have these files after its `fields`."""
     body_optional: bool = False
     """An empty body counts as {}."""
-    data: Any = Any
-    """The type of `data` in the response, or of the whole response with `media_types`."""
     dry_run_data: Any = None
     """The type of `data` with `?dry_run=1`, if it is another one."""
-    meta: Any = None
     extra_fields: Mapping[str, Any] = field(default_factory=dict)
     """The types of further fields beside `data`."""
     status: int = 200
@@ -83,10 +75,20 @@ class Route:
     """Heads repeat the request, and are denied while they join, leave or restart. Only lasting denials are logged."""
     handler: Handler = _no_handler
 
-    def __call__(self, handler: Callable[Concatenate[RequestContext, P], Awaitable[Result]]) -> UnboundRoute[P]:
+    def __call__(self, handler: Callable[Concatenate[RequestContext, P], Awaitable[Result[Data]]]) -> UnboundRoute[P]:
         """Take the handler. Its parameters after the request are the objects that it uses."""
         summary = self.summary or " ".join((handler.__doc__ or "").partition("\n\n")[0].split()).removesuffix(".")
         return UnboundRoute(replace(self, summary=summary), handler)
+
+    @property
+    def method(self) -> str:
+        """The method of its endpoint."""
+        return self.endpoint.method
+
+    @property
+    def path(self) -> str:
+        """The path of its endpoint."""
+        return self.endpoint.path
 
     @property
     def is_write(self) -> bool:
@@ -102,7 +104,7 @@ class Route:
     def is_forwardable(self) -> bool:
         """Return whether a request with X-Head can ask another head for this route."""
         is_open_to_clients = self.access in (RouteAccess.PUBLIC, RouteAccess.TOKEN, RouteAccess.KNOWN_HEAD)
-        has_json_body = self.body is not bytes
+        has_json_body = self.endpoint.body is not bytes
         return (
             is_open_to_clients
             and has_json_body

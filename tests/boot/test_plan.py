@@ -5,8 +5,8 @@ import re
 import pytest
 
 from agent.boot.plan import Cause, is_as_written, plan_sets, render_set
-from agent.boot.survey import SERVED_PATH, count_heads
-from agent.boot.wire import ServedSet, ServedSets
+from agent.boot.survey import count_heads
+from agent.boot.wire import SERVED_SETS, ServedSet, ServedSets
 from agent.records.record import Kind, Record
 from tests.releases.surface import RELEASES
 
@@ -88,4 +88,4 @@ def test_a_release_before_boot_sets_takes_the_question_for_none_of_its_routes():
     surfaces = [(RELEASES / commit / "surface/api.txt").read_text() for commit in ("674b54b", "c16ca8e", "842a7bb6")]
     paths = {line.split()[1] for surface in surfaces for line in surface.splitlines()}
     assert "/head/{uid}" in paths
-    assert [path for path in paths if re.fullmatch(re.sub(r"\{\w+\}", "[^/]+", path), SERVED_PATH)] == []
+    assert [path for path in paths if re.fullmatch(re.sub(r"\{\w+\}", "[^/]+", path), SERVED_SETS.path)] == []

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from agent.files.references.other_heads import TEXTS_PATH
+from agent.files.references.text_memory import READ_TEXTS
 from agent.records.record import Kind
 from agent.records.record_store import Delete
 from tests.support.agents.image_site import DAY, ImageSite, image_site
@@ -99,4 +99,4 @@ async def test_the_text_of_a_head_that_has_left_is_lost(heads) -> None:
 
 
 async def test_only_a_head_gets_the_words_of_the_texts(heads) -> None:
-    assert (await heads[1].ask("GET", TEXTS_PATH))[0] == 403
+    assert (await heads[1].ask("GET", READ_TEXTS.path))[0] == 403

@@ -57,9 +57,9 @@ def over_socket(running: Daemon) -> aiohttp.ClientSession:
 
 def fields(route: Route) -> list[str]:
     """The fields of the body that a route takes."""
-    if route.body is None or route.body is bytes:
+    if route.endpoint.body is None or route.endpoint.body is bytes:
         return []
-    return [field.encode_name for field in msgspec.structs.fields(route.body)]
+    return [field.encode_name for field in msgspec.structs.fields(route.endpoint.body)]
 
 
 def bodies(route: Route, secret: str) -> list[bytes]:

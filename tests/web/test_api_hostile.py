@@ -49,9 +49,9 @@ WITH_PATHS = ("/database/backups", "/database/clean", "/head/config", "/head/doc
 
 def fields(route: Route) -> Sequence[str]:
     """The fields of the body that a route takes, where its shape says them."""
-    if route.body is None or not issubclass(route.body, msgspec.Struct):
+    if route.endpoint.body is None or not issubclass(route.endpoint.body, msgspec.Struct):
         return ()
-    return [info.encode_name for info in msgspec.structs.fields(route.body)]
+    return [info.encode_name for info in msgspec.structs.fields(route.endpoint.body)]
 
 
 async def storm(agent: Daemon, data: Sequence[bytes], *, tells_paths: bool = False) -> list[str]:

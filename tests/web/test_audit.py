@@ -14,6 +14,7 @@ from typing import Any
 import aiohttp
 import pytest
 
+from agent.base.endpoint import Endpoint
 from agent.base.errors import Conflict, Unavailable
 from agent.log.setup import CALLER
 from agent.web.request_context import RequestContext, Result
@@ -46,11 +47,11 @@ async def _nothing(call: RequestContext) -> Result:
 
 
 ROUTES = (
-    Route("POST", "/act", RouteAccess.LOCAL, handler=_act),
-    Route("POST", "/look", RouteAccess.LOCAL, read_only=True, handler=_nothing),
-    Route("DELETE", "/act", RouteAccess.LOCAL, flags=("dry_run",), handler=_nothing),
-    Route("GET", "/act", RouteAccess.LOCAL, handler=_nothing),
-    Route("DELETE", "/image/{uid}", RouteAccess.LOCAL, handler=_nothing),
+    Route(Endpoint("POST", "/act"), RouteAccess.LOCAL, handler=_act),
+    Route(Endpoint("POST", "/look"), RouteAccess.LOCAL, read_only=True, handler=_nothing),
+    Route(Endpoint("DELETE", "/act"), RouteAccess.LOCAL, flags=("dry_run",), handler=_nothing),
+    Route(Endpoint("GET", "/act"), RouteAccess.LOCAL, handler=_nothing),
+    Route(Endpoint("DELETE", "/image/{uid}"), RouteAccess.LOCAL, handler=_nothing),
 )
 
 
@@ -98,7 +99,7 @@ async def test_an_interrupted_change_is_audited(tmp_path: Path) -> None:
         await asyncio.Event().wait()
         return Result()
 
-    path, route = tmp_path / "socket", Route("POST", "/act", RouteAccess.LOCAL, handler=wait)
+    path, route = tmp_path / "socket", Route(Endpoint("POST", "/act"), RouteAccess.LOCAL, handler=wait)
     with log_lines() as lines:
         async with served(path, [route]), client(path) as session:
             with pytest.raises(aiohttp.ServerDisconnectedError):

@@ -13,6 +13,7 @@ import pytest
 from aiohttp import web
 from multidict import CIMultiDict
 
+from agent.base.endpoint import Endpoint
 from agent.base.errors import Forbidden, Unauthorized, Unavailable
 from agent.config import AccessConfig as AccessConfig
 from agent.config import Config, LiveConfig
@@ -77,7 +78,7 @@ class AuthorizerSetup:
         self, access: RouteAccess, request: Request, permission: str | None = None, method: str = "GET"
     ) -> Any:
         """Authorize a request."""
-        route = Route(method, "/x", access, permission, handler=_nothing)
+        route = Route(Endpoint(method, "/x"), access, permission, handler=_nothing)
         return self.authorizer.bind(route, cast("web.BaseRequest", request))()
 
     def token(self, **changes: Any) -> str:

@@ -6,6 +6,7 @@ import os
 
 import pytest
 
+from agent.base.endpoint import Endpoint
 from agent.web.request_context import Caller, Result
 from agent.web.router import SCOPE, Route, RouteAccess
 from tests.support.agents.local_head import LocalHead
@@ -83,7 +84,7 @@ class AdmittedByAddress(AllowAll):
 async def test_an_address_does_not_get_the_rights_of_this_heads_certificate(tmp_path):
     removals = []
 
-    @Route("DELETE", UNUSED, RouteAccess.KNOWN_HEAD, parameters=(SCOPE,), data=list[str])
+    @Route(Endpoint("DELETE", UNUSED, list[str]), RouteAccess.KNOWN_HEAD, parameters=(SCOPE,))
     async def remove(request):
         """Remove nothing."""
         removals.append(request.query_param(SCOPE))

@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from agent.base.endpoint import Endpoint
 from agent.web.request_context import RequestContext, Result
 from agent.web.router import Route, RouteAccess
 from tests.support.web.http import client, served
@@ -15,7 +16,7 @@ async def _done(call: RequestContext) -> Result:
     return Result("done")
 
 
-ROWS = [Route(method, "/x", RouteAccess.LOCAL, handler=_done) for method in ("GET", "POST", "DELETE")]
+ROWS = [Route(Endpoint(method, "/x"), RouteAccess.LOCAL, handler=_done) for method in ("GET", "POST", "DELETE")]
 
 
 @pytest.mark.parametrize(

@@ -12,6 +12,7 @@ from pathlib import Path
 import aiohttp
 import pytest
 
+from agent.base.endpoint import Endpoint
 from agent.base.errors import Conflict, FieldError, InvalidValue
 from agent.log.setup import REQUEST_ID
 from agent.web.request_context import RequestContext, Result
@@ -53,7 +54,7 @@ class Slow:
 
 
 def row(method: str, path: str, handler: object, *switches: str) -> Route:
-    return Route(method, path, RouteAccess.PUBLIC, flags=switches, handler=handler)  # type: ignore[arg-type]
+    return Route(Endpoint(method, path), RouteAccess.PUBLIC, flags=switches, handler=handler)  # type: ignore[arg-type]
 
 
 ROWS = [

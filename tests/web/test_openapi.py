@@ -9,6 +9,7 @@ import msgspec
 import pytest
 from openapi_spec_validator import OpenAPIV31SpecValidator, validate
 
+from agent.base.endpoint import Endpoint
 from agent.web.openapi import build_document, cached_document
 from agent.web.router import Route, RouteAccess
 from tests.releases.surface import error_codes
@@ -46,7 +47,7 @@ def test_every_route_is_described(route: Route) -> None:
     }
     assert ({"$ref": "#/components/parameters/IfMatch"} in operation["parameters"]) == route.accepts_if_match
     assert operation["x-forwarded"] == route.is_forwardable
-    assert ("requestBody" in operation) == (route.body is not None)
+    assert ("requestBody" in operation) == (route.endpoint.body is not None)
 
 
 def test_only_routes_are_described() -> None:
@@ -84,7 +85,7 @@ def test_a_body_is_described_with_its_fields() -> None:
 
         services: list[str]
 
-    made = build_document([Route("POST", "/x/{uid}", RouteAccess.PUBLIC, body=Shape, handler=handler)])
+    made = build_document([Route(Endpoint("POST", "/x/{uid}", body=Shape), RouteAccess.PUBLIC, handler=handler)])
     assert made["paths"]["/x/{uid}"]["post"]["requestBody"]["content"]["application/json"]["schema"] == {
         "$ref": "#/components/schemas/Shape"
     }

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from agent.base.endpoint import Endpoint
 from agent.base.errors import MethodNotAllowed, NotFound
 from agent.web.request_context import RequestContext, Result
 from agent.web.router import Route, RouteAccess
@@ -15,7 +16,7 @@ async def handler(call: RequestContext) -> Result:
 
 
 def row(method: str, path: str) -> Route:
-    return Route(method, path, RouteAccess.PUBLIC, handler=handler)
+    return Route(Endpoint(method, path), RouteAccess.PUBLIC, handler=handler)
 
 
 ROWS = [

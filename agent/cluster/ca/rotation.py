@@ -25,7 +25,7 @@ from agent.cluster.member.vote_keeper import VoteKeeper
 from agent.cluster.membership.database_manager import DatabaseManager
 from agent.cluster.membership.step_log import StepLog
 from agent.cluster.state.ca_files import CaFiles
-from agent.cluster.wire import CaState, RotationResult, Step
+from agent.cluster.wire import DESCRIBE_AGENT, CaState, RotationResult, Step
 from agent.database.backups import BackupManager
 from agent.heads.etcd_member import EtcdMemberStatus
 from agent.heads.voters import wanted_voters
@@ -217,7 +217,7 @@ class CaRotation:
 
     async def _signs(self, uid: str, head: Head) -> bool:
         """Return whether another head signs CAs. Without that, its member would refuse this head's."""
-        path = f"/head/peerurl?uid={self._uid}"
+        path = DESCRIBE_AGENT.query(uid=self._uid).path
         try:
             answer = await self._peers.request(
                 head.url or "", head.ca_pem or "", None, "GET", path, head=uid, timeout=PEER_TIMEOUT

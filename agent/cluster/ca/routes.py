@@ -4,25 +4,25 @@ from __future__ import annotations
 
 from agent.base.progress import Progress
 from agent.cluster.ca.rotation import CaRotation
-from agent.cluster.wire import CaState, RotationResult
+from agent.cluster.wire import ROTATE_CA, ROTATION_PROGRESS, SHOW_CA, CaState, RotationResult
 from agent.web.request_context import RequestContext, Result
 from agent.web.router import Route, RouteAccess
 
 
-@Route("GET", "/head/ca", RouteAccess.KNOWN_HEAD, data=CaState)
-async def show_ca(request: RequestContext, ca: CaRotation) -> Result:
+@Route(SHOW_CA, RouteAccess.KNOWN_HEAD)
+async def show_ca(request: RequestContext, ca: CaRotation) -> Result[CaState]:
     """Show the hashes of this head's CA, and of the CAs that it trusts."""
     return Result(await ca.state())
 
 
-@Route("POST", "/heads/ca/rotate", RouteAccess.ROOT, data=RotationResult)
-async def rotate_ca(request: RequestContext, ca: CaRotation) -> Result:
+@Route(ROTATE_CA, RouteAccess.ROOT)
+async def rotate_ca(request: RequestContext, ca: CaRotation) -> Result[RotationResult]:
     """Give this head a new CA of its own. The agent restarts."""
     return Result(await ca.rotate())
 
 
-@Route("GET", "/heads/ca/rotate", RouteAccess.LOCAL, data=Progress | None)
-async def show_rotation_progress(request: RequestContext, ca: CaRotation) -> Result:
+@Route(ROTATION_PROGRESS, RouteAccess.LOCAL)
+async def show_rotation_progress(request: RequestContext, ca: CaRotation) -> Result[Progress | None]:
     """Show the progress of a running rotation of this head's CA, or null."""
     steps = await ca.progress()
     return Result(None if steps is None else Progress(max(0, len(steps) - 1), 0, steps[-1].step if steps else ""))

@@ -27,7 +27,16 @@ from agent.base.errors import (
     TimedOut,
     Unavailable,
 )
-from agent.cluster.join.protocol import ClusterInfo, HeadEndpoint, JoinRequest, JoinResponse, check_clocks
+from agent.cluster.join.protocol import (
+    ADD_HEAD,
+    SHOW_CLUSTER,
+    ClusterInfo,
+    HeadEndpoint,
+    JoinRequest,
+    JoinResponse,
+    check_clocks,
+)
+from agent.cluster.wire import DESCRIBE_AGENT
 from agent.heartbeat.message import PROTOCOL
 from agent.peers.messages import PeerResponse
 from agent.peers.pinned_ca_client import PinnedCaClient
@@ -90,12 +99,12 @@ class JoinClient:
         endpoint = HeadEndpoint(parameters.url, _find_ca(_decode_answer(answer, ClusterInfo, error).ca_pem, ca_sha256))
         if time is not None:
             check_clocks(self._clock.now(), time)
-        answer = await self._client.request(endpoint.url, endpoint.ca_pem, None, "GET", "/head/peerurl")
+        answer = await self._client.request(endpoint.url, endpoint.ca_pem, None, "GET", DESCRIBE_AGENT.path)
         return _decode_answer(answer, ClusterInfo, error), endpoint
 
     async def fetch_heads(self, endpoint: HeadEndpoint, token: str) -> JoinResponse:
         """Fetch the list of heads. Raises the error of the cluster if it refuses the token."""
-        answer = await self._client.request(endpoint.url, endpoint.ca_pem, token, "GET", "/heads/join")
+        answer = await self._client.request(endpoint.url, endpoint.ca_pem, token, "GET", SHOW_CLUSTER.path)
         return _decode_answer(answer, JoinResponse, "the cluster's answer is invalid")
 
     async def join(
@@ -103,7 +112,7 @@ class JoinClient:
     ) -> JoinResponse:
         """Ask a head of the cluster to add this one. Raises the error of the cluster if it refuses."""
         answer = await self._client.request(
-            endpoint.url, endpoint.ca_pem, token, "POST", "/heads/join", request, head=uid
+            endpoint.url, endpoint.ca_pem, token, "POST", ADD_HEAD.path, request, head=uid
         )
         return _decode_answer(answer, JoinResponse, "the cluster's answer is invalid")
 

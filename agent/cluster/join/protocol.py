@@ -14,6 +14,7 @@ from urllib.parse import urlsplit
 from msgspec import Meta, Struct
 
 from agent.base.advice import Message, command
+from agent.base.endpoint import Endpoint
 from agent.base.errors import Conflict
 from agent.base.formatting import rfc3339
 from agent.config.mode import DEV_ADDRESS
@@ -128,3 +129,7 @@ def check_clocks(joining_head: datetime, cluster: datetime) -> None:
             ),
             code="clock",
         )
+
+
+SHOW_CLUSTER = Endpoint("GET", "/heads/join", JoinResponse)
+ADD_HEAD = Endpoint("POST", "/heads/join", JoinResponse, body=JoinRequest)

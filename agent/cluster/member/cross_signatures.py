@@ -18,6 +18,7 @@ from agent.base.durable_files import write_atomically
 from agent.base.errors import AgentError
 from agent.cluster.member.certificates import PeerTlsFiles
 from agent.cluster.member.unit import prepare_in_thread
+from agent.cluster.wire import DESCRIBE_AGENT
 from agent.heartbeat.service import CONNECT_SPACING
 from agent.peers.pinned_ca_client import PinnedCaClient
 from agent.tls.cluster_members import Head
@@ -97,7 +98,7 @@ class CrossSignatures:
         if not head.url:
             return {}
         await asyncio.sleep(delay)
-        path = f"/head/peerurl?uid={self._self_uid}"
+        path = DESCRIBE_AGENT.query(uid=self._self_uid).path
         try:
             answer = await self._peers.request(
                 head.url, head.ca_pem or "", None, "GET", path, head=uid, timeout=PEER_TIMEOUT

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import AsyncGenerator
 from typing import Any
 
+from agent.base.endpoint import Endpoint
 from agent.base.errors import Unavailable
 from agent.cluster.member.supervisor import MemberSupervisor
 from agent.peers.messages import MAX_LIST_RESPONSE_BYTES
@@ -52,10 +53,8 @@ async def forward_to_etcd(request: RequestContext, etcd: MemberSupervisor | None
 def _etcd_route(path: str, etcd: MemberSupervisor | None, store: RecordStore) -> Route:
     # The other head logs what it changed, and for whom. So this head does not log the request as a change.
     route = Route(
-        "POST",
-        f"{ETCD_PREFIX}/{path}",
+        Endpoint("POST", f"{ETCD_PREFIX}/{path}", dict[str, Any]),
         RouteAccess.OTHER_HEAD,
-        data=dict[str, Any],
         media_types=("application/json",),
         read_only=True,
         has_transient_refusals=True,

@@ -6,7 +6,7 @@ import time
 from argparse import ArgumentParser, Namespace
 
 from agent.base.advice import Message, Text, ctl
-from agent.cluster.wire import CaState, RotationResult
+from agent.cluster.wire import ROTATE_CA, ROTATION_PROGRESS, SHOW_CA, CaState
 from agent.ctl.agent_client import AgentEndpoint, decode, get_cluster_info, request, wait_for_restart
 from agent.ctl.commands.token import read_ca_sha256
 from agent.ctl.head_lookup import with_witnesses
@@ -14,7 +14,7 @@ from agent.ctl.parser import add_command, add_subcommands, set_command
 from agent.ctl.progress import show_progress
 from agent.ctl.result import CliError, CommandResult, ExitStatus, after_changes
 from agent.ctl.screen import Verbatim
-from agent.heads.wire import HeadSummary
+from agent.heads.wire import LIST_HEADS, HeadSummary
 
 ROTATION_TIMEOUT = 120.0
 """Seconds for the request, and again for the return of this head's member of the database."""
@@ -34,8 +34,8 @@ def show_cas(arguments: Namespace) -> CommandResult:
         return show_hashes(arguments)
     from agent.tls.ca_certificates import select_trusted_cas  # cryptography would slow down each shell completion.
 
-    reply = request(arguments.agent, "GET", "/heads", doing="read the CAs of the heads")
-    heads = decode(with_witnesses(reply), dict[str, HeadSummary])
+    reply = request(arguments.agent, LIST_HEADS, doing="read the CAs of the heads")
+    heads = decode(with_witnesses(reply.envelope), dict[str, HeadSummary])
     trusted = select_trusted_cas((uid, head.ca_pem or "") for uid, head in heads.items())
     cas = [ca.strip() for ca in sorted(trusted)]
     return CommandResult(cas, lines=[Verbatim(line) for line in "\n".join(cas).splitlines()])
@@ -44,7 +44,7 @@ def show_cas(arguments: Namespace) -> CommandResult:
 def show_hashes(arguments: Namespace) -> CommandResult:
     """Show the CA that has issued this head's certificate, and during a rotation the next or the former one."""
     try:
-        found = request(arguments.agent, "GET", "/head/ca", doing="show the CA").data_as(CaState)
+        found = request(arguments.agent, SHOW_CA, doing="show the CA").data
     except CliError as err:
         # An earlier agent, which never rotates, takes `ca` for the uid of a head. For that, other heads need a token.
         if err.http_status != 404 and not (arguments.agent.head and err.exit_status is ExitStatus.DENIED):
@@ -56,23 +56,23 @@ def show_hashes(arguments: Namespace) -> CommandResult:
 
 def rotate(arguments: Namespace) -> CommandResult:
     """Rotate the CA, and wait until the next head can do the same."""
-    agent, doing, path = arguments.agent, "rotate the CA", "/heads/ca/rotate"
+    agent, doing = arguments.agent, "rotate the CA"
     run = get_cluster_info(agent, doing).run
-    with show_progress(agent, path, "rotate"):
-        reply = request(agent, "POST", path, doing=doing, timeout=ROTATION_TIMEOUT)
+    with show_progress(agent, ROTATION_PROGRESS.path, "rotate"):
+        reply = request(agent, ROTATE_CA, doing=doing, timeout=ROTATION_TIMEOUT)
     wait_for_restart(agent, run, doing)
-    _wait_for_member(agent, path, doing)
+    _wait_for_member(agent, doing)
     lines: list[Text] = [
-        f"This head has a new CA: {reply.data_as(RotationResult).ca_sha256}",
+        f"This head has a new CA: {reply.data.ca_sha256}",
         Message("Clients that check its certificate need the new one. To print the CAs of all heads: {}", ctl("ca")),
     ]
-    return CommandResult(reply.data, lines=lines, changed=True)
+    return CommandResult(reply.raw_data, lines=lines, changed=True)
 
 
 @after_changes()
-def _wait_for_member(agent: AgentEndpoint, path: str, doing: str) -> None:
+def _wait_for_member(agent: AgentEndpoint, doing: str) -> None:
     deadline = time.monotonic() + ROTATION_TIMEOUT
-    while request(agent, "GET", path, doing=doing).data is not None:
+    while request(agent, ROTATION_PROGRESS, doing=doing).raw_data is not None:
         if time.monotonic() > deadline:
             raise CliError(
                 Message(

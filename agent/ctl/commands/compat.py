@@ -5,7 +5,7 @@ from __future__ import annotations
 from argparse import Namespace
 
 from agent.base.advice import Message, Text, ctl
-from agent.cluster.wire import MigrationResult
+from agent.cluster.wire import FORM_CLUSTER, MigrationResult
 from agent.ctl.agent_client import decode, get_cluster_info, request
 from agent.ctl.result import CommandResult
 
@@ -16,7 +16,7 @@ def migrate_database(arguments: Namespace) -> CommandResult:
 
     info = get_cluster_info(arguments.agent, "migrate the database")
     if info.store == "etcd":
-        data = request(arguments.agent, "POST", "/database/migrate", {}, doing="migrate the database").data
+        data = request(arguments.agent, FORM_CLUSTER, doing="migrate the database").raw_data
         return CommandResult(data, lines=["Nothing to do: the records are in etcd."], changed=False)
     data = form_cluster(arguments, info.run)
     backup = decode(data, MigrationResult).backup

@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from agent import __version__
+from agent.app.wire import SHOW_CONFIG
 from agent.base.advice import Command, Message, Text, ctl, systemctl
 from agent.base.durable_files import write_atomically
 from agent.base.errors import Unavailable
@@ -75,7 +76,7 @@ def show(arguments: Namespace) -> CommandResult:
     lines: list[Text] = []
     if arguments.config == DEFAULT_CONFIG or path.parent == arguments.dev_directory:
         try:
-            settings = request(arguments.agent, "GET", "/head/config", doing="ask the agent").data_as(list[Setting])
+            settings = request(arguments.agent, SHOW_CONFIG, doing="ask the agent").data
             lines = _describe_pending(path, settings)
         except CliError as err:
             lines = [Message("These are the values of {}. A running agent may use others: {}", path, err)]

@@ -5,14 +5,13 @@ from __future__ import annotations
 import os
 from argparse import ArgumentParser, Namespace
 from collections import Counter
-from functools import partial
-from urllib.parse import quote
 
 from msgspec.structs import asdict
 
 from agent.base.advice import Message, Text, ctl, head, moment
+from agent.base.endpoint import Data, Endpoint
 from agent.base.formatting import format_bytes, join_some
-from agent.cluster.wire import RecoveryResult
+from agent.cluster.wire import RECOVER
 from agent.ctl import saved_records
 from agent.ctl.agent_client import AgentEndpoint, ApiResponse, get_cluster_info, request, wait_for_restart
 from agent.ctl.commands.compat import migrate_database
@@ -23,15 +22,23 @@ from agent.ctl.recovery import describe_recovery, describe_source
 from agent.ctl.result import CliError, CommandResult, degraded_if
 from agent.ctl.screen import Prose, Table, Variant, Verbatim, age
 from agent.database.wire import (
-    CheckResult,
+    CHECK_DATABASE,
+    CLEAN,
+    CLEAN_PROGRESS,
+    DELETE_BACKUP,
+    LIST_BACKUPS,
+    MAKE_BACKUP,
+    PLAN_CLEAN,
+    PLAN_RESTORE_BACKUP,
+    PLAN_RESTORE_UPLOAD,
+    RESTORE_BACKUP,
+    RESTORE_UPLOAD,
     CleanAction,
-    CleanPlan,
     CleanRequest,
-    CleanResult,
     RestoreBackupRequest,
     RestorePlan,
-    RestoreResult,
 )
+from agent.heads.wire import LIST_HEADS
 from agent.records.wire import Backup
 
 _CLEAN_TIMEOUT = 900.0
@@ -77,8 +84,8 @@ def add_arguments(parser: ArgumentParser) -> None:
 
 def list_backups(arguments: Namespace) -> CommandResult:
     """List the backups."""
-    reply = request(arguments.agent, "GET", "/database/backups", doing="list the backups")
-    data = reply.data_as(list[Backup])
+    reply = request(arguments.agent, LIST_BACKUPS, doing="list the backups")
+    data = reply.data
     rows = [(backup.path, format_bytes(backup.bytes), backup.made, backup.kept_until) for backup in data]
     empty = Message(
         "There are no backups yet. The agent makes one a day. To make one now: {}", ctl("database", "backup")
@@ -89,14 +96,14 @@ def list_backups(arguments: Namespace) -> CommandResult:
     )
     places = sorted({os.path.dirname(backup.path) for backup in data} - {""})
     lines = [Variant(None, *(f"They are in {place}" for place in places))] if rows else [empty]
-    return CommandResult(reply.data, ("file", "size", "made", "kept until"), rows, lines, screen=screen)
+    return CommandResult(reply.raw_data, ("file", "size", "made", "kept until"), rows, lines, screen=screen)
 
 
 def make_backup(arguments: Namespace) -> CommandResult:
     """Make a backup now."""
-    reply = request(arguments.agent, "POST", "/database/backups", {}, doing="make a backup")
-    data = reply.data_as(Backup)
-    return CommandResult(reply.data, lines=[Verbatim(data.path)], changed=True)
+    reply = request(arguments.agent, MAKE_BACKUP, doing="make a backup")
+    data = reply.data
+    return CommandResult(reply.raw_data, lines=[Verbatim(data.path)], changed=True)
 
 
 def remove_backup(arguments: Namespace) -> CommandResult:
@@ -109,15 +116,14 @@ def remove_backup(arguments: Namespace) -> CommandResult:
         )
     line = f"Removes the backup of {backup.made}, {format_bytes(backup.bytes)}, permanently."
     confirm(arguments, doing, CommandResult(asdict(backup), lines=[line]))
-    query = "?force=1" if arguments.force else ""
-    reply = request(arguments.agent, "DELETE", f"/database/backups/{quote(backup.name)}{query}", doing=doing)
-    data = reply.data_as(Backup)
-    return CommandResult(reply.data, lines=[f"Removed {data.name}, {format_bytes(data.bytes)}."], changed=True)
+    reply = request(arguments.agent, DELETE_BACKUP.at(backup.name).query(force=arguments.force), doing=doing)
+    data = reply.data
+    return CommandResult(reply.raw_data, lines=[f"Removed {data.name}, {format_bytes(data.bytes)}."], changed=True)
 
 
 def _find_backup(agent: AgentEndpoint, file: str) -> Backup | None:
     """Return the agent's backup with this name or path. None if there is none."""
-    backups = request(agent, "GET", "/database/backups", doing="list the backups").data_as(list[Backup])
+    backups = request(agent, LIST_BACKUPS, doing="list the backups").data
     return next((one for one in backups if file == one.name or os.path.abspath(file) == one.path), None)
 
 
@@ -129,10 +135,14 @@ def restore(arguments: Namespace) -> CommandResult:
     content = None if backup else _read_backup(arguments.file, doing)
     name = backup.name if backup else os.path.basename(arguments.file)
     size = format_bytes(backup.bytes if backup else len(content or b""))
-    method, path = ("POST", "/database/restore") if content is None else ("PUT", f"/database/restore/{quote(name)}")
-    send = partial(request, agent, method, body=RestoreBackupRequest(name) if content is None else content, doing=doing)
+
+    def send(own: Endpoint[Data, RestoreBackupRequest], other: Endpoint[Data, bytes]) -> ApiResponse[Data, None]:
+        if content is None:
+            return request(agent, own, RestoreBackupRequest(name), doing=doing)
+        return request(agent, other.at(name), content, doing=doing)
+
     try:
-        plan = _describe_restore(send(f"{path}?dry_run=1"))
+        plan = _describe_restore(send(PLAN_RESTORE_BACKUP, PLAN_RESTORE_UPLOAD))
     except CliError as err:
         if arguments.dry_run or err.code != "unknown-parameter":
             raise
@@ -146,8 +156,8 @@ def restore(arguments: Namespace) -> CommandResult:
         "The present database is kept until the next restore.",
     ]
     confirm(arguments, doing, plan, word="restore")
-    reply = send(path)
-    data = reply.data_as(RestoreResult)
+    reply = send(RESTORE_BACKUP, RESTORE_UPLOAD)
+    data = reply.data
     lines: list[Text] = [f"Restored {arguments.file}; the former database is kept as {data.replaced}."]
     if data.everything:
         lines.append(
@@ -162,17 +172,17 @@ def restore(arguments: Namespace) -> CommandResult:
                 moment(data.until, "until "),
             )
         )
-    return CommandResult(reply.data, lines=lines, changed=True)
+    return CommandResult(reply.raw_data, lines=lines, changed=True)
 
 
-def _describe_restore(reply: ApiResponse) -> CommandResult:
-    plan = reply.data_as(RestorePlan)
+def _describe_restore(reply: ApiResponse[RestorePlan, None]) -> CommandResult:
+    plan = reply.data
     actions = Counter(step.action for step in plan.steps)
     amounts = ", ".join(f"{actions[action]} to {action}" for action in ("add", "change", "remove"))
     line = f"{amounts}, {plan.same} the same."
     if plan.unreadable:
         line = f"These are the objects of the backup. The present ones are not known: {plan.unreadable}"
-    return saved_records.show_changes(reply.data, plan.steps, [line])
+    return saved_records.show_changes(reply.raw_data, plan.steps, [line])
 
 
 def _read_backup(path: str, doing: str) -> bytes:
@@ -188,8 +198,8 @@ def _read_backup(path: str, doing: str) -> bytes:
 
 def check(arguments: Namespace) -> CommandResult:
     """Check every record. Degraded if something is wrong."""
-    reply = request(arguments.agent, "GET", "/database/check", doing="check the database")
-    data = reply.data_as(CheckResult)
+    reply = request(arguments.agent, CHECK_DATABASE, doing="check the database")
+    data = reply.data
     rows = [
         (finding.kind, finding.uid, finding.field, finding.target or None, finding.reason) for finding in data.findings
     ]
@@ -199,15 +209,15 @@ def check(arguments: Namespace) -> CommandResult:
     lines.append(f"Records in {data.engine}: {amounts}. {format_count(data.total, 'finding')}.")
     problem = data.total or data.problems
     return CommandResult(
-        reply.data, ("kind", "uid", "field", "target", Prose("finding")), rows, lines, degraded_if(problem)
+        reply.raw_data, ("kind", "uid", "field", "target", Prose("finding")), rows, lines, degraded_if(problem)
     )
 
 
 def clean(arguments: Namespace) -> CommandResult:
     """Clean the database as planned. Degraded if some actions were skipped."""
     agent, doing = arguments.agent, "clean the database"
-    reply = request(agent, "GET", "/database/clean", doing=doing)
-    data = reply.data_as(CleanPlan)
+    reply = request(agent, PLAN_CLEAN, doing=doing)
+    data = reply.data
     lines: list[Text] = [
         f"Finding: {finding.kind} {finding.uid}: {finding.field} {finding.target}: {finding.reason}"
         for finding in data.findings[:_MAX_LINES]
@@ -216,10 +226,12 @@ def clean(arguments: Namespace) -> CommandResult:
         lines.append(Message("and {} more findings. To list them: {}", more, ctl("database", "check")))
     if not data.actions:
         lines.append("Nothing to do: the database is clean.")
-        return CommandResult({**reply.data, "performed": [], "skipped": [], "backup": None}, lines=lines, changed=False)
+        return CommandResult(
+            {**reply.raw_data, "performed": [], "skipped": [], "backup": None}, lines=lines, changed=False
+        )
     lines.append(f"{_format_actions(data.actions)}, in this order, after a backup.")
     plan = CommandResult(
-        reply.data,
+        reply.raw_data,
         ("action", "kind", "target", "size", Prose("reason")),
         [
             (
@@ -237,15 +249,18 @@ def clean(arguments: Namespace) -> CommandResult:
     if arguments.dry_run:
         return plan
     confirm(arguments, doing, plan)
-    with show_progress(agent, "/database/progress", doing):
+    with show_progress(agent, CLEAN_PROGRESS.path, doing):
         body = CleanRequest(data.plan)
-        reply = request(agent, "POST", "/database/clean", body, doing=doing, timeout=_CLEAN_TIMEOUT)
-    done = reply.data_as(CleanResult)
+        cleaned = request(agent, CLEAN, body, doing=doing, timeout=_CLEAN_TIMEOUT)
+    done = cleaned.data
     lines = [f"Skipped: {skip.action} {skip.target}: {skip.reason}" for skip in done.skipped]
     backup = f"; the backup is {done.backup.name}" if done.backup else ""
     lines.append(f"Done: {_format_actions(done.performed)}{backup}.")
     return CommandResult(
-        reply.data, lines=lines, exit_status=degraded_if(done.skipped), changed=bool(done.performed or done.backup)
+        cleaned.raw_data,
+        lines=lines,
+        exit_status=degraded_if(done.skipped),
+        changed=bool(done.performed or done.backup),
     )
 
 
@@ -255,7 +270,7 @@ def _format_actions(actions: list[CleanAction]) -> str:
 
 def _has_quorum(agent: AgentEndpoint) -> bool:
     try:
-        return request(agent, "GET", "/heads", doing="list the heads").stale_seconds is None
+        return request(agent, LIST_HEADS, doing="list the heads").stale_seconds is None
     except CliError:
         return False
 
@@ -278,8 +293,8 @@ def recover(arguments: Namespace) -> CommandResult:
         "First make sure that the other heads are off, and stay off. Otherwise both sides accept changes.",
     ]
     confirm(arguments, doing, CommandResult(None, lines=lines), word="recover")
-    reply = request(agent, "POST", "/database/recover", {}, doing=doing)
-    data = reply.data_as(RecoveryResult)
+    reply = request(agent, RECOVER, doing=doing)
+    data = reply.data
     wait_for_restart(agent, info.run, doing)
     lines = [
         Message(
@@ -292,4 +307,4 @@ def recover(arguments: Namespace) -> CommandResult:
         Message("Left behind: {}. To add it again, run here: {}", head(uid), ctl("token", "--join", root=True))
         for uid in data.others
     ]
-    return CommandResult(reply.data, lines=lines, changed=True)
+    return CommandResult(reply.raw_data, lines=lines, changed=True)

@@ -8,7 +8,7 @@ from functools import partial
 from typing import Any
 
 from agent.base.advice import Message, ctl
-from agent.ctl.agent_client import DOCTOR_HINT, AgentEndpoint, get_doctor_report, request
+from agent.ctl.agent_client import DOCTOR_HINT, AgentEndpoint, get_doctor_report, get_json
 from agent.ctl.dev_agent import start_command
 from agent.ctl.findings import format_findings, read_findings, summarize
 from agent.ctl.host.host_checks import run_host_checks
@@ -91,9 +91,9 @@ def run_doctor(arguments: Namespace) -> CommandResult:
 
 def _scan_store(agent: AgentEndpoint) -> bool:
     """Scan the store, because the findings about files are those of the last scan. Returns whether it has ended."""
-    get = partial(request, agent, "GET", doing="scan the file store", timeout=_SCAN_TIMEOUT)
+    get = partial(get_json, agent, doing="scan the file store", timeout=_SCAN_TIMEOUT)
     try:
-        if get("/head/files/progress").data:
+        if get("/head/files/progress")["data"]:
             return False
         get("/head/files/unused")
         get("/head/files/missing")

@@ -7,10 +7,10 @@ from argparse import ArgumentParser, Namespace
 from collections import Counter
 from collections.abc import Sequence
 from typing import Any
-from urllib.parse import quote
 
 from agent.base.advice import Message, command, ctl, operands
 from agent.base.formatting import format_bytes, join_some
+from agent.copies.wire import LIST_MISSING
 from agent.ctl.agent_client import ApiResponse, decode, request
 from agent.ctl.confirmed_plan import accepts_plan, send_plan
 from agent.ctl.display.output import check_plan_not_grown, confirm, format_count
@@ -22,19 +22,30 @@ from agent.ctl.progress import show_progress
 from agent.ctl.result import CliError, CommandResult, ExitStatus, degraded_if
 from agent.ctl.screen import Line, Prose, age
 from agent.files.wire import (
+    ACCEPT_EMPTY,
+    EMPTY_TRASH,
+    EMPTY_TRASH_PLANNED,
+    LIST_REFERENCES,
+    LIST_TRASH,
+    LIST_UNUSED,
+    REMOVE_FILES,
+    REMOVE_UNUSED,
+    RESTORE_FILES,
+    SEARCH_PROGRESS,
     AcceptEmptyRequest,
     FileReferrer,
     KeptFile,
-    MissingFile,
-    MissingMeta,
     RemovalMeta,
+    RemoveFilesRequest,
     RestoreFilesRequest,
     StoredFile,
+    Totals,
     TrashEntry,
+    TrashMeta,
     UnusedMeta,
 )
 
-_PROGRESS_ROUTE = "/head/files/progress"
+_Removal = ApiResponse[list[StoredFile], RemovalMeta]
 _FILE_COLUMNS = ("file", "kind", "size", "modified", Prose("reason"))
 _REFERENCE_COLUMNS = ("file", "object", Prose("field"))
 _TRASH_COLUMNS = ("file", "size", "removed")
@@ -79,10 +90,10 @@ def add_arguments(parser: ArgumentParser) -> None:
 def list_unused(arguments: Namespace) -> CommandResult:
     """List the unused files, and the unreferenced ones that stay, with the reason."""
     doing = "list the unused files"
-    with show_progress(arguments.agent, _PROGRESS_ROUTE, doing):
-        reply = request(arguments.agent, "GET", "/head/files/unused", doing=doing)
-    files, meta = reply.data_as(list[StoredFile]), reply.meta_as(UnusedMeta)
-    data = {"unused": reply.data, "kept": reply.meta["kept"], "skipped": reply.meta["skipped"]}
+    with show_progress(arguments.agent, SEARCH_PROGRESS.path, doing):
+        reply = request(arguments.agent, LIST_UNUSED, doing=doing)
+    files, meta = reply.data, reply.meta
+    data = {"unused": reply.raw_data, "kept": reply.raw_meta["kept"], "skipped": reply.raw_meta["skipped"]}
     data |= _select_details(reply, "kept_groups")
     summary = Message("{}. To remove: {}", _format_total(meta), ctl("files", "rm")) if files else "No file is unused."
     return CommandResult(data, _FILE_COLUMNS, _file_rows(files), [summary, *format_kept(meta)])
@@ -96,14 +107,14 @@ def remove(arguments: Namespace) -> CommandResult:
     if arguments.overrule and not arguments.filename:
         raise CliError(f"cannot {doing}: --overrule needs the names of the files", ExitStatus.USAGE)
     reply = _request_removal(arguments, doing, dry_run=True)
-    due = {file.filename for file in reply.data_as(list[StoredFile])}
+    due = {file.filename for file in reply.data}
     if due:
         plan = _plan_removal(arguments, doing, reply)
         if arguments.dry_run:
             return plan
         confirm(arguments, doing, plan)
         reply = _remove_confirmed(arguments, doing, reply)
-    files, meta = _largest_first(reply.data_as(list[StoredFile])), reply.meta_as(RemovalMeta)
+    files, meta = _largest_first(reply.data), reply.meta
     lines = [about(f"Removed {file.filename}, {format_bytes(file.size)}") for file in files]
     lines += format_kept(meta, named=bool(arguments.filename))
     lines += format_dangling(meta, "now lead")
@@ -114,49 +125,49 @@ def remove(arguments: Namespace) -> CommandResult:
     elif not arguments.filename:
         lines.append("Nothing to remove.")
     stays = [file for file in meta["kept"] if arguments.filename or file.filename in due]
-    data = {"removed": reply.data, "kept": reply.meta["kept"], **_select_details(reply, "dangling")}
+    data = {"removed": reply.raw_data, "kept": reply.raw_meta["kept"], **_select_details(reply, "dangling")}
     return CommandResult(data, lines=lines, exit_status=degraded_if(stays), changed=bool(files))
 
 
-def _remove_confirmed(arguments: Namespace, doing: str, shown: ApiResponse) -> ApiResponse:
+def _remove_confirmed(arguments: Namespace, doing: str, shown: _Removal) -> _Removal:
     """Remove the files that were shown. The result also has the files that the plan keeps."""
     if not accepts_plan(shown):
         if not arguments.yes:
-            check_plan_not_grown(doing, shown.data, _request_removal(arguments, doing, dry_run=True).data, "filename")
+            check_plan_not_grown(
+                doing, shown.raw_data, _request_removal(arguments, doing, dry_run=True).raw_data, "filename"
+            )
         return _request_removal(arguments, doing, dry_run=False)
-    path = f"/head/files/remove{_format_query(arguments, dry_run=False)}"
-    with show_progress(arguments.agent, _PROGRESS_ROUTE, doing):
-        parts = send_plan(arguments.agent, path, shown, ("filename", "modified"), doing=doing)
+    endpoint = REMOVE_FILES.query(**_select_flags(arguments, dry_run=False))
+    with show_progress(arguments.agent, SEARCH_PROGRESS.path, doing):
+        parts = send_plan(arguments.agent, endpoint, shown, ("filename", "modified"), doing=doing)
     result, *others = parts
     for other in others:
-        result.data += other.data
+        result.raw_data += other.raw_data
         for name in ("files", "bytes", "kept", "kept_total"):
-            result.meta[name] += other.meta[name]
+            result.raw_meta[name] += other.raw_meta[name]
     for name in ("kept", "kept_total"):
-        result.meta[name] += shown.meta[name]
-    result.meta["dangling"] = [link for part in parts for link in part.meta.get("dangling", ())]
-    result.meta["kept_groups"] = shown.meta.get("kept_groups", [])
+        result.raw_meta[name] += shown.raw_meta[name]
+    result.raw_meta["dangling"] = [link for part in parts for link in part.raw_meta.get("dangling", ())]
+    result.raw_meta["kept_groups"] = shown.raw_meta.get("kept_groups", [])
     return result
 
 
-def _select_details(reply: ApiResponse, *more: str) -> dict[str, Any]:
+def _select_details(reply: ApiResponse[Any, Any], *more: str) -> dict[str, Any]:
     """Return what the search could not know, if anything. An agent before 0.5.0 does not tell."""
-    return {name: reply.meta[name] for name in (*more, "unread", "unasked") if reply.meta.get(name)}
+    return {name: reply.raw_meta[name] for name in (*more, "unread", "unasked") if reply.raw_meta.get(name)}
 
 
-def _format_query(arguments: Namespace, *, dry_run: bool) -> str:
-    flags = {"dry_run": dry_run, "force": arguments.force and not dry_run, "overrule": arguments.overrule}
-    query = "&".join(f"{name}=1" for name, is_set in flags.items() if is_set)
-    return f"?{query}" if query else ""
+def _select_flags(arguments: Namespace, *, dry_run: bool) -> dict[str, bool]:
+    return {"dry_run": dry_run, "force": arguments.force and not dry_run, "overrule": arguments.overrule}
 
 
-def _request_removal(arguments: Namespace, doing: str, *, dry_run: bool) -> ApiResponse:
-    query = _format_query(arguments, dry_run=dry_run)
-    with show_progress(arguments.agent, _PROGRESS_ROUTE, doing):
+def _request_removal(arguments: Namespace, doing: str, *, dry_run: bool) -> _Removal:
+    flags = _select_flags(arguments, dry_run=dry_run)
+    with show_progress(arguments.agent, SEARCH_PROGRESS.path, doing):
         if not arguments.filename:
-            return request(arguments.agent, "DELETE", f"/head/files/unused{query}", doing=doing)
-        body = {"filenames": [_resolve(arguments, name) for name in arguments.filename]}
-        return request(arguments.agent, "POST", f"/head/files/remove{query}", body, doing=doing)
+            return request(arguments.agent, REMOVE_UNUSED.query(**flags), doing=doing)
+        body = RemoveFilesRequest(frozenset(_resolve(arguments, name) for name in arguments.filename))
+        return request(arguments.agent, REMOVE_FILES.query(**flags), body, doing=doing)
 
 
 def _resolve(arguments: Namespace, name: str) -> str:
@@ -166,10 +177,10 @@ def _resolve(arguments: Namespace, name: str) -> str:
     return os.path.join(os.path.realpath(os.path.dirname(name)), os.path.basename(name))
 
 
-def _plan_removal(arguments: Namespace, doing: str, reply: ApiResponse) -> CommandResult:
+def _plan_removal(arguments: Namespace, doing: str, reply: _Removal) -> CommandResult:
     """Return the plan. Raises CliError if it looks like a mistake, unless --force or --dry-run is given."""
-    data = {"removed": reply.data, "kept": reply.meta["kept"], **_select_details(reply, "dangling")}
-    meta = reply.meta_as(RemovalMeta)
+    data = {"removed": reply.raw_data, "kept": reply.raw_meta["kept"], **_select_details(reply, "dangling")}
+    meta = reply.meta
     lines = format_kept(meta, named=bool(arguments.filename))
     lines += format_dangling(meta, "would lead")
     lines.append(Message("{} would go to the trash of {}.", _format_total(meta), arguments.agent.head_name))
@@ -179,23 +190,23 @@ def _plan_removal(arguments: Namespace, doing: str, reply: ApiResponse) -> Comma
             raise CliError(f"cannot {doing}: {doubt} To see the files, add --dry-run. To remove them, add --force")
         data["refused"] = doubt
         lines.append(f"Without --force this is refused: {doubt}")
-    files = reply.data_as(list[StoredFile])
+    files = reply.data
     due = frozenset(() if "refused" in data else ((file.filename, file.modified) for file in files))
     return CommandResult(data, _FILE_COLUMNS, _file_rows(files), lines, to_confirm=due)
 
 
 def list_references(arguments: Namespace) -> CommandResult:
     """List which objects refer to which files, or to one file."""
-    query = f"?filename={quote(_resolve(arguments, arguments.filename), safe='')}" if arguments.filename else ""
-    reply = request(arguments.agent, "GET", f"/head/files/references{query}", doing="list the references")
-    lines = [] if reply.data else [f"No object refers to {arguments.filename or 'any file'}."]
-    return CommandResult(reply.data, _REFERENCE_COLUMNS, _reference_rows(reply.data_as(list[FileReferrer])), lines)
+    filename = _resolve(arguments, arguments.filename) if arguments.filename else None
+    reply = request(arguments.agent, LIST_REFERENCES.query(filename=filename), doing="list the references")
+    lines = [] if reply.raw_data else [f"No object refers to {arguments.filename or 'any file'}."]
+    return CommandResult(reply.raw_data, _REFERENCE_COLUMNS, _reference_rows(reply.data), lines)
 
 
 def list_missing(arguments: Namespace) -> CommandResult:
     """List the files that are not in the store or incomplete, and the objects that are gone. Degraded if any is."""
-    reply = request(arguments.agent, "GET", "/head/files/missing", doing="list the missing files")
-    files, meta = reply.data_as(list[MissingFile]), reply.meta_as(MissingMeta)
+    reply = request(arguments.agent, LIST_MISSING, doing="list the missing files")
+    files, meta = reply.data, reply.meta
     missing, referenced, gone = meta["missing"], meta["referenced"], meta["missing_objects"]
     damaged = sorted(set(meta.get("damaged", ())).difference(file.filename for file in files))
     lines: list[Line] = (
@@ -219,74 +230,79 @@ def list_missing(arguments: Namespace) -> CommandResult:
         lines.append(Message("Damaged: {}. To see why: {}", join_some(damaged), ctl("files", "verify")))
     lines += [f"Boot configuration {one.name} names {one.kind} {one.target}, which does not exist." for one in gone]
     return CommandResult(
-        reply.data, _REFERENCE_COLUMNS, _reference_rows(files), lines, degraded_if(files or damaged or gone)
+        reply.raw_data, _REFERENCE_COLUMNS, _reference_rows(files), lines, degraded_if(files or damaged or gone)
     )
 
 
 def accept_empty(arguments: Namespace) -> CommandResult:
     """Confirm that the platform has no files of one kind on purpose."""
     body = AcceptEmptyRequest(arguments.kind)
-    reply = request(arguments.agent, "POST", "/head/files/accept-empty", body, doing="confirm this")
-    line = f"Confirmed: no {reply.data} of the platform refer to a file. This ends when one does."
-    return CommandResult(reply.data, lines=[line], changed=reply.changed)
+    reply = request(arguments.agent, ACCEPT_EMPTY, body, doing="confirm this")
+    line = f"Confirmed: no {reply.raw_data} of the platform refer to a file. This ends when one does."
+    return CommandResult(reply.raw_data, lines=[line], changed=reply.changed)
 
 
 def list_trash(arguments: Namespace) -> CommandResult:
     """List the removed files that can be restored."""
-    reply = request(arguments.agent, "GET", "/head/files/trash", doing="list the trash")
-    files = reply.data_as(list[TrashEntry])
+    reply = request(arguments.agent, LIST_TRASH, doing="list the trash")
+    files = reply.data
     lines: list[Line] = [f"{_format_sum(files)}." if files else "The trash is empty."]
     copies = Counter(file.filename for file in files)
     repeated = next((file for file in files if copies[file.filename] > 1), None)
     if repeated is None:
-        return CommandResult(reply.data, _TRASH_COLUMNS, _trash_rows(files), lines)
+        return CommandResult(reply.raw_data, _TRASH_COLUMNS, _trash_rows(files), lines)
     choose = ctl("files", "restore", "--slot", repeated.slot, "--", repeated.filename)
     lines.append(Message("Of several copies with one name, the newest is restored. To choose another: {}", choose))
     rows = [(*row, file.slot) for row, file in zip(_trash_rows(files), files, strict=True)]
-    return CommandResult(reply.data, (*_TRASH_COLUMNS, "slot"), rows, lines)
+    return CommandResult(reply.raw_data, (*_TRASH_COLUMNS, "slot"), rows, lines)
 
 
 def restore(arguments: Namespace) -> CommandResult:
     """Restore removed files. Degraded if some were not restored."""
     body = RestoreFilesRequest(tuple(arguments.filename), arguments.slot)
-    reply = request(arguments.agent, "POST", "/head/files/restore", body, doing="restore the files")
+    reply = request(arguments.agent, RESTORE_FILES, body, doing="restore the files")
     kept = reply.envelope["kept"]
-    lines = [about(f"Restored {file.filename}") for file in reply.data_as(list[TrashEntry])]
+    lines = [about(f"Restored {file.filename}") for file in reply.data]
     lines += [about(f"Not restored: {file.filename}", file.message) for file in decode(kept, list[KeptFile])]
     if others := decode(reply.envelope["other_copies"], list[TrashEntry]):
         names = ", ".join(dict.fromkeys(file.filename for file in others))
         slots = ", ".join(dict.fromkeys(file.slot for file in others))
         lines.append(f"The trash has further copies of {names}, in slot {slots}. To choose one, add --slot.")
     return CommandResult(
-        {"restored": reply.data, "kept": kept}, lines=lines, exit_status=degraded_if(kept), changed=bool(reply.data)
+        {"restored": reply.raw_data, "kept": kept},
+        lines=lines,
+        exit_status=degraded_if(kept),
+        changed=bool(reply.raw_data),
     )
 
 
 def empty_trash(arguments: Namespace) -> CommandResult:
     """Delete everything in the trash permanently."""
-    shown = request(arguments.agent, "GET", "/head/files/trash", doing="list the trash")
-    if not (files := shown.data_as(list[TrashEntry])):
+    shown = request(arguments.agent, LIST_TRASH, doing="list the trash")
+    if not (files := shown.data):
         return CommandResult({"removed": []}, lines=["The trash is empty."], changed=False)
     lines: list[Line] = [f"{_format_sum(files)} would be removed permanently. They cannot be restored."]
-    plan = CommandResult({"removed": shown.data}, _TRASH_COLUMNS, _trash_rows(files), lines)
+    plan = CommandResult({"removed": shown.raw_data}, _TRASH_COLUMNS, _trash_rows(files), lines)
     if arguments.dry_run:
         return plan
     confirm(arguments, "empty the trash", plan, word="empty")
     replies = _empty_confirmed(arguments, shown)
-    removed = [file for reply in replies for file in reply.data]
+    removed = [file for reply in replies for file in reply.raw_data]
     kept = [file for reply in replies for file in decode(reply.envelope["kept"], list[KeptFile])]
     lines = [f"Deleted permanently: {_format_sum(decode(removed, list[TrashEntry]))}."]
     lines += [about(f"Not removed: {file.filename}", file.message) for file in kept]
     return CommandResult({"removed": removed}, lines=lines, changed=bool(removed))
 
 
-def _empty_confirmed(arguments: Namespace, shown: ApiResponse) -> list[ApiResponse]:
-    doing, keys, query = "empty the trash", ("filename", "slot"), "?force=1" if arguments.force else ""
+def _empty_confirmed(
+    arguments: Namespace, shown: ApiResponse[list[TrashEntry], TrashMeta]
+) -> list[ApiResponse[list[TrashEntry], Totals]]:
+    doing, keys = "empty the trash", ("filename", "slot")
     if accepts_plan(shown):
-        return send_plan(arguments.agent, f"/head/files/empty-trash{query}", shown, keys, doing=doing)
+        return send_plan(arguments.agent, EMPTY_TRASH_PLANNED.query(force=arguments.force), shown, keys, doing=doing)
     if not arguments.yes:
-        check_plan_not_grown(doing, shown.data, list_trash(arguments).data, *keys)
-    return [request(arguments.agent, "DELETE", f"/head/files/trash{query}", doing=doing)]
+        check_plan_not_grown(doing, shown.raw_data, list_trash(arguments).data, *keys)
+    return [request(arguments.agent, EMPTY_TRASH.query(force=arguments.force), doing=doing)]
 
 
 def _file_rows(files: list[StoredFile]) -> list[tuple[Any, ...]]:

@@ -19,18 +19,27 @@ from agent.ctl.parser import add_command, add_config_option, add_subcommands, pa
 from agent.ctl.recovery import describe_recovery, describe_source
 from agent.ctl.result import CliError, CommandResult, ExitStatus, degraded_if
 from agent.ctl.screen import Column, Extra, Labelled, Line, Prose, Table, Variant, Verbatim, age
+from agent.doctor.wire import SHOW_REPORT
 from agent.heads.wire import (
-    ClusterViewMeta,
+    BEGIN_MAINTENANCE,
+    CHECK_STOP,
+    END_MAINTENANCE,
+    EVICT_DOWN,
+    EVICT_HEAD,
+    EVICT_PLANNED,
+    LIST_DOWN,
+    LIST_HEADS,
+    SHOW_HEAD,
     DownHead,
     EvictionMeta,
     EvictionRequest,
     HeadsMeta,
     HeadSummary,
     KeptHead,
-    Maintenance,
     MaintenanceRequest,
     RecordSource,
     StopCheck,
+    WarningsMeta,
 )
 
 _STATE_ORDER = ("down", "unknown", "suspect", "maintenance", "up")
@@ -86,8 +95,8 @@ def add_arguments(parser: ArgumentParser) -> None:
 
 def list_heads(arguments: Namespace) -> CommandResult:
     """List the heads. Degraded if one is not up, or if the database has no quorum."""
-    reply = request(arguments.agent, "GET", "/heads", doing="list the heads")
-    heads, meta = reply.data_as(dict[str, HeadSummary]), reply.meta_as(HeadsMeta)
+    reply = request(arguments.agent, LIST_HEADS, doing="list the heads")
+    heads, meta = reply.data, reply.meta
     witnesses = decode(meta.get("witnesses", {}), dict[str, HeadSummary])
     lines: list[Line] = [Variant(f"Witness {uid}, {one.description}: {one.state}") for uid, one in witnesses.items()]
     if problem := meta.get("problem"):
@@ -97,7 +106,7 @@ def list_heads(arguments: Namespace) -> CommandResult:
     if reply.stale_seconds is not None:
         lines.append(f"The list is {reply.stale_seconds:.0f} s old: the database has no quorum, and refuses changes.")
     return CommandResult(
-        reply.data,
+        reply.raw_data,
         ("uid", "state", "description", "heard by", "last seen", "since", "url"),
         [_head_row(uid, heads[uid], reply) for uid in sorted(heads, key=lambda uid: (_rank(heads[uid].state), uid))],
         lines,
@@ -110,15 +119,15 @@ def list_heads(arguments: Namespace) -> CommandResult:
 def show_head(arguments: Namespace) -> CommandResult:
     """Show the fields of a head. Degraded if it is not up."""
     reply = _get_head(arguments, Message("show {}", head(arguments.uid, "head ")))
-    fields = [(name, value) for one in reply.data.values() for name, value in one.items() if name not in _HIDDEN]
+    fields = [(name, value) for one in reply.raw_data.values() for name, value in one.items() if name not in _HIDDEN]
     rows = [(name, _format_value(value)) for name, value in fields]
     lines = [_field_line(name, value) for name, value in fields]
     return CommandResult(
-        reply.data,
+        reply.raw_data,
         ("field", "value"),
         rows,
         [Variant(None, *lines)],
-        degraded_if(not _all_up(reply.data_as(dict[str, HeadSummary]))),
+        degraded_if(not _all_up(reply.data)),
         is_keyed=True,
         screen=Table((), ()),
     )
@@ -126,24 +135,24 @@ def show_head(arguments: Namespace) -> CommandResult:
 
 def list_down(arguments: Namespace) -> CommandResult:
     """List the heads that are down. Degraded if there are some, also unknown ones, or if there is no quorum."""
-    reply = request(arguments.agent, "GET", "/heads/down", doing="list the heads that are down")
-    down, meta = reply.data_as(list[DownHead]), reply.meta_as(ClusterViewMeta)
+    reply = request(arguments.agent, LIST_DOWN, doing="list the heads that are down")
+    down, meta = reply.data, reply.meta
     unknown = meta["unknown"]
-    lines: list[Line] = [] if reply.data else ["No head is down."]
+    lines: list[Line] = [] if reply.raw_data else ["No head is down."]
     if meta["standing"] == "minority":
         lines.append(_NO_MAJORITY)
     if unknown:
         lines.append(Message("Unknown: {}.", Message.join(", ", map(head, unknown))))
     if reply.stale_seconds is not None:
         lines.append("The database has no quorum: only this head says so, and no head can be removed.")
-    elif reply.data:
+    elif reply.raw_data:
         lines.append(Message("If a head will not come back, remove it with `{}`.", ctl("heads", "evict", "--down")))
     return CommandResult(
-        reply.data,
+        reply.raw_data,
         ("uid", "down since", "last seen", "description"),
         [(one.uid, one.down_since, one.last_seen, one.description) for one in down],
         lines,
-        degraded_if(reply.data or unknown or reply.stale_seconds is not None),
+        degraded_if(reply.raw_data or unknown or reply.stale_seconds is not None),
         screen=_down_table(down),
     )
 
@@ -159,21 +168,21 @@ def check_stop(arguments: Namespace) -> CommandResult:
             if is_last or not (err.exit_status is ExitStatus.UNREACHABLE or err.http_status == 503):
                 raise
         else:
-            check = reply.data_as(StopCheck)
+            check = reply.data
             files = describe_sole_files({check.uid: check.sole_files})
             if check.ok:
                 line = Message("{} may be stopped: {}.", head(check.uid), check.reason)
-                return CommandResult(reply.data, lines=[line, *files])
+                return CommandResult(reply.raw_data, lines=[line, *files])
             if is_last:
                 line = Message("{} must keep running: {}. To see why: {}", head(check.uid), check.reason, ctl("status"))
-                return CommandResult(reply.data, lines=[line, *files], exit_status=ExitStatus.DEGRADED)
+                return CommandResult(reply.raw_data, lines=[line, *files], exit_status=ExitStatus.DEGRADED)
         time.sleep(_POLL_INTERVAL)
 
 
-def _request_stop_check(arguments: Namespace) -> ApiResponse:
+def _request_stop_check(arguments: Namespace) -> ApiResponse[StopCheck, None]:
     doing = Message("check {}", head(arguments.uid, "head "))
     try:
-        return request(arguments.agent, "GET", f"/head/{_find_uid(arguments)}/ok-to-stop", doing=doing)
+        return request(arguments.agent, CHECK_STOP.at(_find_uid(arguments)), doing=doing)
     except CliError as err:
         if err.http_status != 404:
             raise
@@ -188,13 +197,15 @@ def set_maintenance(arguments: Namespace) -> CommandResult:
     duration = vars(arguments)["for"]
     uid = _find_uid(arguments)
     doing = Message("{} the maintenance of {}", "begin" if duration else "end", head(arguments.uid, "head "))
-    method, body = ("PUT", MaintenanceRequest(duration)) if duration else ("DELETE", None)
-    reply = request(arguments.agent, method, f"/head/{uid}/maintenance", body, doing=doing)
-    done = reply.data_as(Maintenance)
+    if duration:
+        reply = request(arguments.agent, BEGIN_MAINTENANCE.at(uid), MaintenanceRequest(duration), doing=doing)
+    else:
+        reply = request(arguments.agent, END_MAINTENANCE.at(uid), doing=doing)
+    done = reply.data
     state = (
         Message("in maintenance {}", moment(done.maintenance, "until ")) if done.maintenance else "not in maintenance"
     )
-    return CommandResult(reply.data, lines=[Message("{} is {}", head(done.uid), state)], changed=reply.changed)
+    return CommandResult(reply.raw_data, lines=[Message("{} is {}", head(done.uid), state)], changed=reply.changed)
 
 
 def evict(arguments: Namespace) -> CommandResult:
@@ -207,7 +218,7 @@ def evict(arguments: Namespace) -> CommandResult:
         return _evict_down(arguments)
     doing = Message("remove {}", head(arguments.uid, "head "))
     try:
-        ((uid, fields),) = _get_head(arguments, doing).data.items()
+        ((uid, fields),) = _get_head(arguments, doing).raw_data.items()
     except CliError as err:
         if not arguments.compromised or err.http_status != 404:
             raise
@@ -231,7 +242,7 @@ def evict(arguments: Namespace) -> CommandResult:
     confirm(arguments, doing, plan)
     if arguments.compromised:
         return evict_compromised(arguments, uid, one.joined)
-    sole_files = request(arguments.agent, "DELETE", f"/head/{uid}", doing=doing).meta.get("sole_files", {})
+    sole_files = request(arguments.agent, EVICT_HEAD.at(uid), doing=doing).raw_meta.get("sole_files", {})
     return CommandResult(
         uid,
         lines=[_say_removed(uid, one.description, f"Removed {uid}"), *describe_sole_files(sole_files, KEEP_ITS_DISK)],
@@ -241,47 +252,44 @@ def evict(arguments: Namespace) -> CommandResult:
 
 def _evict_down(arguments: Namespace) -> CommandResult:
     agent, doing = arguments.agent, "remove the heads that are down"
-    dry_run = f"/heads/down?dry_run=1{'&force=1' if arguments.force else ''}"
-    reply = request(agent, "DELETE", dry_run, doing=doing)
-    if down := reply.data_as(list[DownHead]):
+    dry_run = EVICT_DOWN.query(dry_run=True, force=arguments.force)
+    reply = request(agent, dry_run, doing=doing)
+    if down := reply.data:
         kept, lines = reply.envelope["kept"], _say_kept(reply)
-        lines.append(f"{format_count(len(reply.data), 'head')} would be removed permanently.")
-        sole_files = reply.meta.get("sole_files", {})
+        lines.append(f"{format_count(len(reply.raw_data), 'head')} would be removed permanently.")
+        sole_files = reply.raw_meta.get("sole_files", {})
         lines += describe_sole_files(sole_files)
         if arguments.force:
             lines.append("If this head cannot write to the database, it continues alone. Keep the other head off.")
-            if reply.meta_as(EvictionMeta)["alone"]:
+            if reply.meta["alone"]:
                 lines += describe_recovery(agent)
         rows = [(one.uid, one.last_seen, one.description) for one in down]
         columns = ("uid", "last seen", "description")
-        data = {"removed": reply.data, "kept": kept} | as_field(sole_files)
+        data = {"removed": reply.raw_data, "kept": kept} | as_field(sole_files)
         plan = CommandResult(data, columns, rows, lines, screen=_down_table(down))
         if arguments.dry_run:
             return plan
         confirm(arguments, doing, plan)
         if not arguments.yes and not accepts_plan(reply):
-            check_plan_not_grown(doing, reply.data, request(agent, "DELETE", dry_run, doing=doing).data, "uid")
-        run, query = get_cluster_info(agent, doing).run, "?force=1" if arguments.force else ""
+            check_plan_not_grown(doing, reply.raw_data, request(agent, dry_run, doing=doing).raw_data, "uid")
+        run = get_cluster_info(agent, doing).run
         if accepts_plan(reply):
             body = EvictionRequest(tuple(one.uid for one in down))
-            reply = request(agent, "POST", f"/heads/evict{query}", body, doing=doing)
+            reply = request(agent, EVICT_PLANNED.query(force=arguments.force), body, doing=doing)
         else:
-            reply = request(agent, "DELETE", f"/heads/down{query}", doing=doing)
-        if reply.meta_as(EvictionMeta)["alone"]:
+            reply = request(agent, EVICT_DOWN.query(force=arguments.force), doing=doing)
+        if reply.meta["alone"]:
             wait_for_restart(agent, run, doing)
     kept = reply.envelope["kept"]
-    lines = [
-        _say_removed(one.uid, one.description, f"Removed {one.uid}  {one.description}")
-        for one in reply.data_as(list[DownHead])
-    ]
+    lines = [_say_removed(one.uid, one.description, f"Removed {one.uid}  {one.description}") for one in reply.data]
     lines += _say_kept(reply)
-    if records := reply.meta.get("records"):
+    if records := reply.raw_meta.get("records"):
         lines += describe_source(decode(records, RecordSource))
-    sole_files = reply.meta.get("sole_files", {})
+    sole_files = reply.raw_meta.get("sole_files", {})
     lines += describe_sole_files(sole_files)
-    data = {"removed": reply.data, "kept": kept} | as_field(sole_files)
+    data = {"removed": reply.raw_data, "kept": kept} | as_field(sole_files)
     return CommandResult(
-        data, lines=lines or ["No head is down."], exit_status=degraded_if(kept), changed=bool(reply.data)
+        data, lines=lines or ["No head is down."], exit_status=degraded_if(kept), changed=bool(reply.raw_data)
     )
 
 
@@ -290,7 +298,7 @@ def _say_removed(uid: str, description: str | None, in_pipe: str) -> Line:
     return Variant(in_pipe, f"Removed {description or uid}")
 
 
-def _say_kept(reply: ApiResponse) -> list[Line]:
+def _say_kept(reply: ApiResponse[list[DownHead], EvictionMeta]) -> list[Line]:
     kept = decode(reply.envelope["kept"], list[KeptHead])
     return [Message("Kept {}: {}", head(one.uid), Message.from_steps(one.steps, one.reason)) for one in kept]
 
@@ -308,10 +316,10 @@ def _find_uid(arguments: Namespace) -> str:
     return find_head(arguments.agent, arguments.uid)
 
 
-def _get_head(arguments: Namespace, doing: Text) -> ApiResponse:
+def _get_head(arguments: Namespace, doing: Text) -> ApiResponse[dict[str, HeadSummary], WarningsMeta]:
     """Return the answer that has the head of the argument, by its uid."""
-    reply = request(arguments.agent, "GET", f"/head/{_find_uid(arguments)}", doing=doing)
-    if not reply.data:
+    reply = request(arguments.agent, SHOW_HEAD.at(_find_uid(arguments)), doing=doing)
+    if not reply.raw_data:
         raise CliError(Message("cannot {}: there is no such head. To list the heads: {}", doing, ctl("heads")))
     return reply
 
@@ -321,12 +329,12 @@ def _rank(state: str) -> int:
     return _STATE_ORDER.index(state) if state in _STATE_ORDER else -1
 
 
-def _head_table(arguments: Namespace, reply: ApiResponse) -> Table:
-    heads = decode(with_witnesses(reply), dict[str, HeadSummary])
-    names, roles, rows = name_heads(with_witnesses(reply)), _ask_roles(arguments, heads), []
+def _head_table(arguments: Namespace, reply: ApiResponse[dict[str, HeadSummary], HeadsMeta]) -> Table:
+    heads = decode(with_witnesses(reply.envelope), dict[str, HeadSummary])
+    names, roles, rows = name_heads(with_witnesses(reply.envelope)), _ask_roles(arguments, heads), []
     for uid, one in sorted(heads.items(), key=lambda item: (_rank(item[1].state), names[item[0]])):
         role = roles.get(uid)
-        if uid not in reply.data:
+        if uid not in reply.raw_data:
             role = "witness, leader" if role == "leader" else "witness"
         heard = _count_listeners(one.heard_by, reply) if one.heard_by else None
         row = (names[uid], one.state, age(one.since), role, heard, age(one.last_seen), one.version)
@@ -345,7 +353,7 @@ def _ask_roles(arguments: Namespace, uids: Collection[str]) -> dict[str, str]:
     if len(uids) == 1:
         return {}
     try:
-        report = request(arguments.agent, "GET", "/head/doctor", doing="get the roles", timeout=_ROLES_TIMEOUT).data
+        report = request(arguments.agent, SHOW_REPORT, doing="get the roles", timeout=_ROLES_TIMEOUT).raw_data
     except CliError:
         return dict.fromkeys(uids, "unknown")
     has_members = report.get("members") or (report.get("database") or {}).get("adopted")
@@ -353,9 +361,9 @@ def _ask_roles(arguments: Namespace, uids: Collection[str]) -> dict[str, str]:
     return find_roles(decode(members, MembersLine)) if has_members else dict.fromkeys(uids, "unknown")
 
 
-def _count_listeners(ages: dict[str, float], reply: ApiResponse) -> str:
-    others = len(reply.data.keys() | ages.keys()) - 1  # A removed head still hears the others.
-    timeout = reply.meta_as(HeadsMeta)["timeout"]
+def _count_listeners(ages: dict[str, float], reply: ApiResponse[dict[str, HeadSummary], HeadsMeta]) -> str:
+    others = len(reply.raw_data.keys() | ages.keys()) - 1  # A removed head still hears the others.
+    timeout = reply.meta["timeout"]
     return f"{sum(seconds < timeout for seconds in ages.values())} of {others}"
 
 
@@ -364,7 +372,9 @@ def _down_table(heads: list[DownHead]) -> Table:
     return Table(("head", "down for", "last seen", Extra("uid")), rows)
 
 
-def _head_row(uid: str, one: HeadSummary, reply: ApiResponse) -> tuple[str | None, ...]:
+def _head_row(
+    uid: str, one: HeadSummary, reply: ApiResponse[dict[str, HeadSummary], HeadsMeta]
+) -> tuple[str | None, ...]:
     last = min(one.heard_by.values(), default=0.0)
     heard = None
     if one.heard_by and one.state == "down":

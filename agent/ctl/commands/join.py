@@ -8,7 +8,7 @@ from argparse import ArgumentParser, Namespace
 from agent.base.advice import Message, ctl
 from agent.base.forms import normalize_url
 from agent.base.options import SECRET_METAVAR
-from agent.cluster.wire import JoinResult
+from agent.cluster.wire import ABORT_JOIN, JOIN, JOIN_PROGRESS, JoinBody
 from agent.ctl.agent_client import get_cluster_info, request, wait_for_restart
 from agent.ctl.display.output import eprint
 from agent.ctl.parser import set_command
@@ -39,7 +39,7 @@ def join(arguments: Namespace) -> CommandResult:
     """Join a cluster, or end a join that has no answer."""
     agent = arguments.agent
     if arguments.abort:
-        ended = request(agent, "DELETE", "/head/join", doing="end the join").data
+        ended = request(agent, ABORT_JOIN, doing="end the join").data
         line = "Ended. This head stays as it was." if ended else "There is no join to end."
         return CommandResult(ended, lines=[line], changed=bool(ended))
     token = arguments.token or agent.token
@@ -51,24 +51,19 @@ def join(arguments: Namespace) -> CommandResult:
         raise CliError(Message("cannot join: {}", reason), ExitStatus.USAGE)
     if arguments.token:
         eprint("Every user of this head can see the token in the process list. Next time, use --token-file.")
-    body = {
-        "url": _complete_url(arguments.url),
-        "token": token,
-        "ca_sha256": arguments.ca_sha256,
-        "force": arguments.force,
-    }
-    if arguments.witness:  # The first agent of 0.2.0 refuses the field.
-        body["witness"] = True
+    body = JoinBody(_complete_url(arguments.url), token, arguments.ca_sha256, arguments.force, arguments.witness)
     run = get_cluster_info(agent, "join").run
-    with show_progress(agent, "/head/join", "join"):
-        reply = request(agent, "POST", "/head/join", body, doing="join", timeout=JOIN_TIMEOUT)
-    data = reply.data_as(JoinResult)
+    with show_progress(agent, JOIN_PROGRESS.path, "join"):
+        reply = request(agent, JOIN, body, doing="join", timeout=JOIN_TIMEOUT)
+    data = reply.data
     if data.already:
         return CommandResult(
-            reply.data, lines=[f"This head already is a member of the cluster {data.cluster}."], changed=False
+            reply.raw_data, lines=[f"This head already is a member of the cluster {data.cluster}."], changed=False
         )
     wait_for_restart(agent, run, "join")
-    return CommandResult(reply.data, lines=[f"This head is a member of the cluster {data.cluster} now."], changed=True)
+    return CommandResult(
+        reply.raw_data, lines=[f"This head is a member of the cluster {data.cluster} now."], changed=True
+    )
 
 
 def _complete_url(text: str) -> str:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from argparse import ArgumentParser, Namespace
 
 from agent.base.advice import Message, head
-from agent.cluster.wire import LeaveResult
+from agent.cluster.wire import LEAVE
 from agent.ctl.agent_client import get_cluster_info, request, wait_for_restart
 from agent.ctl.commands.join import JOIN_TIMEOUT
 from agent.ctl.display.output import confirm, format_count
@@ -15,6 +15,7 @@ from agent.ctl.parser import set_command
 from agent.ctl.recovery import describe_source
 from agent.ctl.result import CliError, CommandResult, ExitStatus
 from agent.ctl.screen import Line
+from agent.heads.wire import LIST_HEADS
 
 
 def add_arguments(parser: ArgumentParser) -> None:
@@ -32,12 +33,12 @@ def leave(arguments: Namespace) -> CommandResult:
         files = describe_sole_files(request_sole_files(agent, "self"))
         confirm(arguments, "leave", CommandResult(None, lines=[line, *files]), word="leave")
     run = get_cluster_info(agent, "leave").run
-    reply = request(agent, "POST", "/database/leave", doing="leave", timeout=JOIN_TIMEOUT)
-    sole_files = reply.meta.get("sole_files", {})
-    data = reply.data | as_field(sole_files)
+    reply = request(agent, LEAVE, doing="leave", timeout=JOIN_TIMEOUT)
+    sole_files = reply.raw_meta.get("sole_files", {})
+    data = reply.raw_data | as_field(sole_files)
     if not agent.head:  # This head's agent cannot reach a head that has left.
         wait_for_restart(agent, run, "leave")
-    left = reply.data_as(LeaveResult)
+    left = reply.data
     lines: list[Line] = [f"{step.step}: {step.result}" for step in left.steps]
     remaining = format_count(len(left.remaining), "other head")
     lines.append(Message("{} has left {}, and continues alone.", head(left.left, "Head "), remaining))
@@ -50,9 +51,9 @@ def leave(arguments: Namespace) -> CommandResult:
 def _count_heads(arguments: Namespace) -> int | None:
     """Return the size of the cluster. None if the database is lost, or if the head was evicted: it may leave then."""
     try:
-        reply = request(arguments.agent.on(None), "GET", "/heads", doing="list the heads")
+        reply = request(arguments.agent.on(None), LIST_HEADS, doing="list the heads")
     except CliError as err:
         if err.exit_status is not ExitStatus.FAILED:
             raise
         return None
-    return None if reply.meta.get("problem") else len(with_witnesses(reply))
+    return None if reply.raw_meta.get("problem") else len(with_witnesses(reply.envelope))

@@ -19,6 +19,8 @@ from agent.ctl.parser import add_config_option, set_command
 from agent.ctl.result import CliError, CommandResult, degraded_if
 from agent.ctl.screen import in_pipe
 from agent.doctor import support_data
+from agent.doctor.wire import COLLECT_SUPPORT_FILES
+from agent.heads.wire import LIST_HEADS
 
 _REPORT_TIMEOUT = 60.0
 """Seconds for the files of another head."""
@@ -65,16 +67,16 @@ def _collect_files(arguments: Namespace) -> Iterator[tuple[str, dict[str, str], 
     agent = arguments.agent
     own_files = {"doctor.txt": _run_doctor(arguments, agent), **support_data.collect_files(Path(arguments.config))}
     try:
-        reply = request(agent, "GET", "/heads", doing="list the heads", timeout=DOCTOR_TIMEOUT)
+        reply = request(agent, LIST_HEADS, doing="list the heads", timeout=DOCTOR_TIMEOUT)
     except CliError as err:
         yield "this-head", own_files, f"the other heads: {err}"
         return
-    own_uid = reply.meta["self"]
+    own_uid = reply.raw_meta["self"]
     yield own_uid, own_files, None
-    for uid in sorted(reply.data.keys() - {own_uid}):
+    for uid in sorted(reply.raw_data.keys() - {own_uid}):
         other = agent.on(uid)
         try:
-            files = request(other, "POST", "/head/report", {}, doing="get its report", timeout=_REPORT_TIMEOUT).data
+            files = request(other, COLLECT_SUPPORT_FILES, doing="get its report", timeout=_REPORT_TIMEOUT).data
             yield uid, {"doctor.txt": _run_doctor(arguments, other), **files}, None
         except CliError as err:
             yield uid, {}, str(err)

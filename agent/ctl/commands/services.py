@@ -17,6 +17,7 @@ from agent.ctl.services.logs import add_logs_command, last_lines
 from agent.ctl.services.names import SERVICE_HELP, ServiceNames, get_services
 from agent.ctl.services.watch import print_events
 from agent.services.wire import (
+    LIST_SERVICES,
     Service,
     ServiceDetails,
 )
@@ -44,7 +45,7 @@ def add_arguments(parser: ArgumentParser) -> None:
 
 def list_services(arguments: Namespace) -> CommandResult:
     """List the services. Degraded if one does not work that should."""
-    given = request(arguments.agent, "GET", "/head/services", doing="list the services").data
+    given = request(arguments.agent, LIST_SERVICES, doing="list the services").raw_data
     services = [to_service(service) for service in given]
     rows = [(one.name, one.status, one.enabled, _state_in_pipe(one), one.since, one.description) for one in services]
     screen = Table(

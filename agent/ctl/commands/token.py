@@ -7,17 +7,17 @@ import ssl
 import sys
 from argparse import ArgumentParser, Namespace
 from typing import Any
-from urllib.parse import quote
 
 from agent.base.advice import Message, command, ctl
 from agent.base.options import CommaList
+from agent.cluster.wire import FORM_CLUSTER
 from agent.ctl.agent_client import AgentEndpoint, get_cluster_info, request, wait_for_restart
 from agent.ctl.display.output import confirm, eprint
 from agent.ctl.parser import add_command, add_subcommands, set_command
 from agent.ctl.result import CliError, CommandResult, ExitStatus, after_changes
 from agent.ctl.screen import Line, Prose, Verbatim, age
-from agent.heads.wire import HeadSummary
-from agent.tokens.wire import Token, TokenListMeta, TokenRecord, TokenRequest
+from agent.heads.wire import SHOW_HEAD
+from agent.tokens.wire import LIST_TOKENS, MAKE_TOKEN, REVOKE_TOKEN, TokenRequest
 
 _JOIN_COMMAND = "make the join command"
 
@@ -60,22 +60,22 @@ def make_token(arguments: Namespace) -> CommandResult:
         )
     permissions = tuple(arguments.permissions.replace(",", " ").split())
     body = TokenRequest(permissions, arguments.lifespan, arguments.subject or "root")
-    reply = request(arguments.agent, "POST", "/head/token", body, doing="make a token")
-    return CommandResult(reply.data, lines=[Verbatim(reply.data_as(Token).token)], changed=True)
+    reply = request(arguments.agent, MAKE_TOKEN, body, doing="make a token")
+    return CommandResult(reply.raw_data, lines=[Verbatim(reply.data.token)], changed=True)
 
 
 def _make_join_command(arguments: Namespace) -> CommandResult:
     """Print the command that has another head join this one's cluster."""
     agent, doing = arguments.agent, _JOIN_COMMAND
-    reply = request(agent, "GET", "/head/self", doing=doing)
-    (head,) = reply.data_as(dict[str, HeadSummary]).values()
+    reply = request(agent, SHOW_HEAD.at("self"), doing=doing)
+    (head,) = reply.data.values()
     if not head.url:
         raise CliError(f"cannot {doing}: other heads cannot reach this one. Check [api] listen and url")
     if reply.stale_seconds is not None:
         reason = "the database has no quorum, so no head can join"
         raise CliError(Message("cannot {}: {}. To see which members are down: {}", doing, reason, ctl("status")))
     body = TokenRequest(("HeadsJoin",), arguments.lifespan or "1h", "join")
-    made = request(agent, "POST", "/head/token", body, doing=doing).data_as(Token)
+    made = request(agent, MAKE_TOKEN, body, doing=doing).data
     ca_sha256 = read_ca_sha256(agent, doing)
     data = {"url": head.url, "token": made.token, "ca_sha256": ca_sha256, "expires": made.expires}
     join = ctl("join", head.url, "--ca-sha256", ca_sha256, "--token-file", "-")
@@ -95,7 +95,7 @@ def form_cluster(arguments: Namespace, run: str | None) -> dict[str, Any]:
     else:
         for line in lines:
             eprint(line)
-    data = request(arguments.agent, "POST", "/database/migrate", {}, doing=doing).data
+    data = request(arguments.agent, FORM_CLUSTER, doing=doing).raw_data
     wait_for_restart(arguments.agent, run, doing)
     return dict(data)
 
@@ -108,8 +108,8 @@ def read_ca_sha256(agent: AgentEndpoint, doing: str) -> str:
 
 def list_tokens(arguments: Namespace) -> CommandResult:
     """List the tokens."""
-    reply = request(arguments.agent, "GET", "/tokens", doing="list the tokens")
-    tokens, until = reply.data_as(dict[str, TokenRecord]), reply.meta_as(TokenListMeta).get("unlisted_until")
+    reply = request(arguments.agent, LIST_TOKENS, doing="list the tokens")
+    tokens, until = reply.data, reply.meta.get("unlisted_until")
     rows = [
         (
             token_id,
@@ -127,14 +127,13 @@ def list_tokens(arguments: Namespace) -> CommandResult:
             f"Tokens from before the upgrade are not listed, and may be valid until {until[:10]}.",
             Message("To revoke one by its claim jti: {}", ctl("token", "revoke", "ID", root=True)),
         ]
-    return CommandResult(reply.data, columns, rows, lines, is_keyed=True)
+    return CommandResult(reply.raw_data, columns, rows, lines, is_keyed=True)
 
 
 def revoke_token(arguments: Namespace) -> CommandResult:
     """Revoke a token."""
-    path = f"/token/{quote(arguments.id, safe='')}"
-    reply = request(arguments.agent, "DELETE", path, doing=f"revoke token {arguments.id}")
-    data, token = reply.data, reply.data_as(TokenRecord)
+    reply = request(arguments.agent, REVOKE_TOKEN.at(arguments.id), doing=f"revoke token {arguments.id}")
+    data, token = reply.raw_data, reply.data
     if not token.issuer:
         line = f"{arguments.id} is not listed. If a token from before the upgrade has this id, it is refused now."
         return CommandResult(data, lines=[line], changed=reply.changed)

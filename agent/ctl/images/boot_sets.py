@@ -9,7 +9,7 @@ from math import inf
 from msgspec import to_builtins
 
 from agent.base.advice import Message, Text, ctl, head
-from agent.boot.wire import SetHeads
+from agent.boot.wire import LIST_SETS, SetHeads
 from agent.ctl.agent_client import AgentEndpoint, request
 from agent.ctl.display.output import format_count
 from agent.ctl.images.copy_wait import PATIENCE
@@ -22,12 +22,12 @@ _FIRST_PAUSE, _LAST_PAUSE = 0.1, 2.0
 def list_sets(agent: AgentEndpoint) -> dict[str, SetHeads]:
     """Return the sets by the uid of their boot configuration. An agent that knows no boot directory has none."""
     try:
-        reply = request(agent, "GET", "/bootconfigs/sets", doing="ask which sets are in force", timeout=20.0)
+        reply = request(agent, LIST_SETS, doing="ask which sets are in force", timeout=20.0)
     except CliError as err:
         if err.http_status != 404:
             raise
         return {}
-    return {one.uid: one for one in reply.data_as(list[SetHeads])}
+    return {one.uid: one for one in reply.data}
 
 
 def add_sets(agent: AgentEndpoint, bootconfigs: Sequence[Fields]) -> dict[str, SetHeads]:

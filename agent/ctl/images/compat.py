@@ -30,17 +30,16 @@ def upload_aside(
     name = f"{name[:200]}~"  # The names of its files leave out this character.
     while name in taken:
         name += "~"
-    uid = request(agent, "POST", f"/{kind.plural}", {"name": name, "description": _DESCRIPTION}, doing=doing).data
-    route = f"/{kind.singular}/{uid}"
+    uid = request(agent, kind.endpoints.create, {"name": name, "description": _DESCRIPTION}, doing=doing).data
     try:
         references = {}
         for field, file in files.items():
             headers = {"Content-Length": str(file.size)} if file.size else {}
-            reply = send_body(agent, "PUT", f"{route}/{field}", headers, file.blocks("upload"), doing)
+            reply = send_body(agent, kind.endpoints.upload(field).at(uid), headers, file.blocks("upload"), doing)
             references[field] = StoredObject.of_answer(kind, reply).fields[field]
         yield references
     finally:
         try:
-            request(agent, "DELETE", route, doing="remove the temporary object")
+            request(agent, kind.endpoints.delete.at(uid), doing="remove the temporary object")
         except CliError:
             print_error(Message("{} {} is left over. To remove it: {}", kind.noun, name, ctl(kind.plural, "rm", uid)))

@@ -11,6 +11,7 @@ from collections.abc import Generator, Iterable, Mapping
 from contextlib import closing, suppress
 
 from agent.base.checksums import BLOCK_BYTES, Checksum, Hasher
+from agent.base.endpoint import Data, Endpoint, Meta
 from agent.ctl.agent_client import (
     DOCTOR_HINT,
     AgentEndpoint,
@@ -29,14 +30,13 @@ _CONTINUE = b"HTTP/1.1 100 Continue\r\n\r\n"
 
 def upload_object(
     agent: AgentEndpoint,
-    method: str,
-    route: str,
+    endpoint: Endpoint[Data, bytes, Meta],
     fields: Mapping[str, object],
     files: Mapping[str, InputFile],
     *,
     doing: str,
     if_match: str | None = None,
-) -> ApiResponse:
+) -> ApiResponse[Data, Meta]:
     """Send fields and files in one request. The agent changes nothing before its last line. Raises CliError."""
     boundary = secrets.token_hex(24)
 
@@ -53,17 +53,16 @@ def upload_object(
         yield f"\r\n--{boundary}--\r\n".encode()
 
     headers = {"Content-Type": f"multipart/mixed; boundary={boundary}"} | ({"If-Match": if_match} if if_match else {})
-    return send_body(agent, method, route, headers, iter_pieces(), doing)
+    return send_body(agent, endpoint, headers, iter_pieces(), doing)
 
 
 def send_body(
     agent: AgentEndpoint,
-    method: str,
-    route: str,
+    endpoint: Endpoint[Data, bytes, Meta],
     headers: Mapping[str, str],
     pieces: Generator[bytes, None, None],
     doing: str,
-) -> ApiResponse:
+) -> ApiResponse[Data, Meta]:
     """Send a body. No piece is read if the agent refuses the request at once. Raises CliError."""
     headers = {**headers, "Expect": "100-continue"}
     if "Content-Length" not in headers:
@@ -71,7 +70,7 @@ def send_body(
         pieces = _in_chunks(pieces)
     with closing(http.client.HTTPConnection("localhost")) as connection, closing(pieces):
         try:
-            begin_request(connection, agent, method, route, headers=headers)
+            begin_request(connection, agent, endpoint.method, endpoint.path, headers=headers)
         except OSError as err:
             raise connection_error(err, agent, doing) from None
         try:
@@ -83,7 +82,7 @@ def send_body(
         except (OSError, http.client.HTTPException):
             reason = f"cannot {doing}: the agent has closed the connection"
             raise CliError(reason, ExitStatus.UNREACHABLE, hint=DOCTOR_HINT) from None
-    return ApiResponse(parse_envelope(response.status, text, agent, doing), response)
+    return ApiResponse(endpoint, parse_envelope(response.status, text, agent, doing), response)
 
 
 def _send_if_invited(sock: socket.socket, pieces: Iterable[bytes]) -> None:
@@ -104,12 +103,12 @@ def _in_chunks(pieces: Generator[bytes, None, None]) -> Generator[bytes, None, N
     yield b"0\r\n\r\n"
 
 
-def stored_checksum(agent: AgentEndpoint, route: str, size: int | None) -> Checksum | None:
+def stored_checksum(agent: AgentEndpoint, download: Endpoint[bytes], size: int | None) -> Checksum | None:
     """Hash the file that the agent serves. None if it cannot send one of this size. Raises CliError."""
     doing = "compare with the file in the store"
     with closing(http.client.HTTPConnection("localhost")) as connection:
         try:
-            response = send_request(connection, agent, "GET", route)
+            response = send_request(connection, agent, download.method, download.path)
             if response.status != 200 or response.length != size:
                 return None
             hasher = Hasher()

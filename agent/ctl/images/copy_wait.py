@@ -9,11 +9,12 @@ from math import inf
 from typing import NamedTuple
 
 from agent.base.advice import Message, Text, ctl, head, operands
-from agent.copies.wire import FileHolders, HoldersMeta, JobStatus, SyncRequest
+from agent.copies.wire import LIST_HOLDERS, SHOW_JOB, SYNC, FileHolders, SyncRequest
 from agent.ctl.agent_client import AgentEndpoint, request
 from agent.ctl.display.output import format_count
 from agent.ctl.images.objects import IMAGE, StoredObject, get_object
 from agent.ctl.result import CliError
+from agent.heads.wire import LIST_HEADS
 from agent.peers.head_status import HeadState
 
 PATIENCE = 15.0
@@ -89,9 +90,9 @@ def wait_for_copies(agent: AgentEndpoint, stored: StoredObject, patience: float 
 
 
 def _survey(agent: AgentEndpoint) -> Survey:
-    reply = request(agent, "GET", "/images/holders", doing=_DOING, timeout=_ANSWER_TIMEOUT)
-    heads = {uid: answer.reason for uid, answer in reply.meta_as(HoldersMeta)["heads"].items()}
-    return Survey(heads, {file.filename: file for file in reply.data_as(list[FileHolders])})
+    reply = request(agent, LIST_HOLDERS, doing=_DOING, timeout=_ANSWER_TIMEOUT)
+    heads = {uid: answer.reason for uid, answer in reply.meta["heads"].items()}
+    return Survey(heads, {file.filename: file for file in reply.data})
 
 
 def _give_up(stored: StoredObject, total: int, obstacles: Mapping[str, Obstacle | None]) -> CliError:
@@ -115,7 +116,7 @@ class _HeadWatch:
     def find_obstacle(self, uid: str, files: list[FileHolders], silence: str | None) -> Obstacle | None:
         """Return what keeps a head from getting these files. None while it works on them."""
         if silence:
-            heads = request(self._agent, "GET", "/heads", doing=_DOING, timeout=_ANSWER_TIMEOUT).data
+            heads = request(self._agent, LIST_HEADS, doing=_DOING, timeout=_ANSWER_TIMEOUT).raw_data
             return Obstacle(silence, is_final=heads.get(uid, {}).get("state") == HeadState.DOWN)
         if damaged := [file.filename for file in files if uid in file.damaged]:
             repair = ctl("--head", uid, "files", "sync", *operands(*damaged))
@@ -130,13 +131,13 @@ class _HeadWatch:
         agent, doing, running = self._agent.on(uid), "fetch the files", self._jobs.pop(uid, None)
         try:
             if running:
-                reply = request(agent, "GET", f"/head/files/jobs/{running}", doing=doing, timeout=_ANSWER_TIMEOUT)
+                reply = request(agent, SHOW_JOB.at(running), doing=doing, timeout=_ANSWER_TIMEOUT)
             else:
                 body = SyncRequest(filenames)
-                reply = request(agent, "POST", "/head/files/sync", body, doing=doing, timeout=_ANSWER_TIMEOUT)
+                reply = request(agent, SYNC, body, doing=doing, timeout=_ANSWER_TIMEOUT)
         except CliError as err:
             return Obstacle(err.reason)
-        job = reply.data_as(JobStatus)
+        job = reply.data
         if job.running:
             self._jobs[uid] = job.id
             return None

@@ -10,9 +10,21 @@ from collections.abc import Sequence
 from typing import Any
 
 from agent.base.advice import Message, Text, ctl, head
+from agent.base.endpoint import Body, Endpoint
 from agent.base.formatting import format_bytes
 from agent.base.forms import FormError, doubt_rate, parse_rate
-from agent.copies.wire import CopyAction, CopyState, JobStatus, Outcome, SyncRequest, VerifyRequest
+from agent.copies.wire import (
+    CANCEL_JOB,
+    SHOW_JOB,
+    SYNC,
+    VERIFY,
+    CopyAction,
+    CopyState,
+    JobStatus,
+    Outcome,
+    SyncRequest,
+    VerifyRequest,
+)
 from agent.ctl.agent_client import AgentEndpoint, decode, request
 from agent.ctl.display.output import can_redraw, confirm, eprint, format_count
 from agent.ctl.parser import add_command
@@ -43,7 +55,7 @@ def add_commands(commands: argparse._SubParsersAction[ArgumentParser]) -> None:
 def verify(arguments: Namespace) -> CommandResult:
     """Read the files, and list those that are not right."""
     body = VerifyRequest(tuple(arguments.filename))
-    data = _run_job(arguments, "/head/files/verify", body, "verify the files", draws=not arguments.all_heads)
+    data = _run_job(arguments, VERIFY, body, "verify the files", draws=not arguments.all_heads)
     files = decode(data, list[Outcome])
     bad = [file for file in files if file.state not in _GOOD_STATES]
     lines: list[Text] = [_summarize(files)]
@@ -55,7 +67,7 @@ def verify(arguments: Namespace) -> CommandResult:
 def sync(arguments: Namespace) -> CommandResult:
     """Fetch the missing files. Ask before a file that differs is replaced."""
     doing, body = "sync the files", SyncRequest(tuple(arguments.filename), rate=arguments.rate)
-    data = _run_job(arguments, "/head/files/sync?dry_run=1", body, doing)
+    data = _run_job(arguments, SYNC.query(dry_run=True), body, doing)
     files = decode(data, list[Outcome])
     due = [file for file in files if _is_transferable(file) and not (arguments.no_repair and _is_damaged(file))]
     repairs = [file.filename for file in due if _is_damaged(file)]
@@ -71,7 +83,7 @@ def sync(arguments: Namespace) -> CommandResult:
         body = SyncRequest(names, names if covers_all else tuple(repairs), arguments.rate)
         planned = set(body.filenames)
         data = [row for row, file in zip(data, files, strict=True) if file.filename not in planned]
-        data += _run_job(arguments, "/head/files/sync", body, doing)
+        data += _run_job(arguments, SYNC, body, doing)
         files = decode(data, list[Outcome])
     changed = [file for file in files if file.action]
     bad = [file for file in files if file.state not in _GOOD_STATES]
@@ -101,15 +113,14 @@ def _plan(agent: AgentEndpoint, data: list[Any], due: list[Outcome], repairs: li
 
 
 def _run_job(
-    arguments: Namespace, route: str, body: VerifyRequest | SyncRequest, doing: str, *, draws: bool = True
+    arguments: Namespace, endpoint: Endpoint[JobStatus, Body], body: Body, doing: str, *, draws: bool = True
 ) -> list[Any]:
     """Start a job of the agent, wait for its end, and return its files undecoded. Ctrl-C ends the job, too."""
     agent = arguments.agent
-    reply = request(agent, "POST", route, body, doing=doing)
-    job = reply.data_as(JobStatus)
-    path = f"/head/files/jobs/{job.id}"
+    reply = request(agent, endpoint, body, doing=doing)
+    job = reply.data
     draws = draws and can_redraw(sys.stderr)
-    query = "" if draws or agent.timeout else "?wait=20"  # Each request to another head is a line in the journal.
+    wait = None if draws or agent.timeout else 20  # Each request to another head is a line in the journal.
     try:
         while job.running:
             step, total = _step_of(job), job.progress.total if job.progress else None
@@ -117,16 +128,16 @@ def _run_job(
                 while job.running and _step_of(job) == step:
                     if transfer and job.progress:
                         transfer.update(job.progress.done, job.progress.total)
-                    reply = request(agent, "GET", path + query, doing=doing)
-                    job = reply.data_as(JobStatus)
+                    reply = request(agent, SHOW_JOB.at(job.id).query(wait=wait), doing=doing)
+                    job = reply.data
     except KeyboardInterrupt:
         with contextlib.suppress(CliError):
-            request(agent, "DELETE", path, doing="end the job", timeout=5.0)
+            request(agent, CANCEL_JOB.at(job.id), doing="end the job", timeout=5.0)
         raise
     if job.reason:
         with after_changes(job.changed):
             raise CliError(Message("cannot {}: {}", doing, Message.from_steps(job.reason_steps, job.reason)))
-    return list(reply.data.get("files", ()))
+    return list(reply.raw_data.get("files", ()))
 
 
 def _step_of(job: JobStatus) -> str:

@@ -27,11 +27,10 @@ class FileSizes:
         return completed
 
     def _request_size(self, uid: str, field: str) -> int | None:
-        route = f"/{self._kind.singular}/{uid}/{field}/stat"
+        stat = self._kind.endpoints.stat(field).at(uid)
         try:
-            size: int | None = request(self._agent, "GET", route, doing="ask for the size of a file").data.get("size")
+            return request(self._agent, stat, doing="ask for the size of a file").data.size
         except CliError as err:
             if not err.http_status:
                 raise
             return None
-        return size

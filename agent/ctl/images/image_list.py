@@ -10,14 +10,14 @@ from msgspec.structs import asdict
 
 from agent.base.advice import Message, Text, ctl
 from agent.base.formatting import format_bytes, format_duration, join_some
-from agent.copies.wire import FileHolders, HoldersMeta
+from agent.copies.wire import LIST_HOLDERS, FileHolders
 from agent.ctl.agent_client import AgentEndpoint, request
 from agent.ctl.display.output import format_count
 from agent.ctl.images.objects import IMAGE, Fields, format_size, list_objects, recorded_time
 from agent.ctl.parser import add_command, set_command
 from agent.ctl.result import CliError, CommandResult, degraded_if
 from agent.ctl.screen import Prose, age
-from agent.images.wire import ImageUsage, UnusedImagesMeta
+from agent.images.wire import LIST_UNUSED_IMAGES, LIST_USAGE, ImageUsage
 
 UNUSED_COLUMNS = ("name", "size", "unused for", "frees")
 
@@ -38,15 +38,17 @@ def list_images(arguments: Namespace) -> CommandResult:
     records = list_objects(agent, IMAGE)
     images: list[tuple[Fields, ImageUsage | None]]
     try:
-        reply = request(agent, "GET", "/images/usage", doing="tell which images are used")
+        reply = request(agent, LIST_USAGE, doing="tell which images are used")
     except CliError as err:
         if err.http_status not in (404, 503):
             raise
         images, lines = [({**record, "source": "agent"}, None) for record in records], [Message("Warning: {}", err)]
         status = degraded_if(err.http_status == 503)
     else:
-        by_key, uses = {("agent", record["uid"]): record for record in records}, reply.data_as(list[ImageUsage])
-        images = [(by_key.get((use.source, use.uid), {}) | raw, use) for use, raw in zip(uses, reply.data, strict=True)]
+        by_key, uses = {("agent", record["uid"]): record for record in records}, reply.data
+        images = [
+            (by_key.get((use.source, use.uid), {}) | raw, use) for use, raw in zip(uses, reply.raw_data, strict=True)
+        ]
         unused = sum(use.unused_for is not None for use in uses)
         hint = Message("{} of {} unused. To see them: {}", unused, len(uses), ctl("images", "ls", "--unused"))
         lines, status = [hint] if unused else [], degraded_if(None)
@@ -67,9 +69,9 @@ def list_images(arguments: Namespace) -> CommandResult:
 
 
 def _list_unused(agent: AgentEndpoint) -> CommandResult:
-    reply = request(agent, "GET", "/images/unused", doing="list the unused images")
-    if not (images := reply.data_as(list[ImageUsage])):
-        return CommandResult(reply.data, lines=["No image is unused."])
+    reply = request(agent, LIST_UNUSED_IMAGES, doing="list the unused images")
+    if not (images := reply.data):
+        return CommandResult(reply.raw_data, lines=["No image is unused."])
     lines: list[Text] = [
         f"Boot configuration {image.file_booted_by} names the file of {_label(image)}."
         for image in images
@@ -84,11 +86,11 @@ def _list_unused(agent: AgentEndpoint) -> CommandResult:
         for image in images
         if image.command and not image.file_booted_by
     ]
-    freed = reply.meta_as(UnusedImagesMeta)["bytes"]
+    freed = reply.meta["bytes"]
     lines.append(f"{format_count(len(images), 'unused image')}, {format_bytes(freed)} to free.")
     if any(image.source == "agent" for image in images):
         lines[-1] = Message("{} To delete the old ones: {}", lines[-1], ctl("images", "prune", "--older-than", "30d"))
-    return CommandResult(reply.data, UNUSED_COLUMNS, unused_rows(images), lines)
+    return CommandResult(reply.raw_data, UNUSED_COLUMNS, unused_rows(images), lines)
 
 
 def unused_rows(images: Sequence[ImageUsage]) -> list[tuple[Any, ...]]:
@@ -111,12 +113,12 @@ def _label(image: ImageUsage) -> str:
 def _request_holders(agent: AgentEndpoint) -> tuple[dict[str, FileHolders], int]:
     """Return the holders of each file, if they are known, and the number of heads that store files."""
     try:
-        reply = request(agent, "GET", "/images/holders", doing="ask which heads have the images")
+        reply = request(agent, LIST_HOLDERS, doing="ask which heads have the images")
     except CliError as err:
         if err.http_status not in (404, 503):
             raise
         return {}, 0
-    return {file.filename: file for file in reply.data_as(list[FileHolders])}, len(reply.meta_as(HoldersMeta)["heads"])
+    return {file.filename: file for file in reply.data}, len(reply.meta["heads"])
 
 
 def _format_use(image: ImageUsage | None) -> str:

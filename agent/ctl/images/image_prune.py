@@ -13,7 +13,7 @@ from agent.ctl.images.image_list import UNUSED_COLUMNS, unused_rows
 from agent.ctl.images.kept_files import format_unasked
 from agent.ctl.parser import add_command
 from agent.ctl.result import CliError, CommandResult, ExitStatus, degraded_if
-from agent.images.wire import PruneRequest, PruneResult, RestoreImagesRequest, UndoResult
+from agent.images.wire import PRUNE, UNDO_PRUNE, PruneRequest, PruneResult, RestoreImagesRequest, UndoResult
 
 
 def add_commands(commands: _SubParsersAction[ArgumentParser]) -> None:
@@ -34,26 +34,26 @@ def prune(arguments: Namespace) -> CommandResult:
     agent, doing = arguments.agent, "prune images"
     if re.fullmatch(r"[\d.]*[1-9][\d.]*", number := arguments.older_than.strip()):  # The agent would read seconds.
         raise CliError(f"cannot {doing}: --older-than needs a unit, such as {number}d for days", ExitStatus.USAGE)
-    planned = request(agent, "POST", "/images/prune?dry_run=1", PruneRequest(arguments.older_than), doing=doing)
-    plan = planned.data_as(PruneResult)
+    planned = request(agent, PRUNE.query(dry_run=True), PruneRequest(arguments.older_than), doing=doing)
+    plan = planned.data
     lines = [*_format_kept("Kept", plan), *format_unasked(plan.unasked)]
     if plan.younger:
         lines.append(f"Not old enough: {format_count(plan.younger, 'unused image')}.")
     if not plan.images:
-        return CommandResult(planned.data, lines=[*lines, "Nothing to prune."], changed=False)
+        return CommandResult(planned.raw_data, lines=[*lines, "Nothing to prune."], changed=False)
     age = format_duration(plan.older_than)
     lines.append(f"Unused for {age} or more: {_format_total(plan)}.")
-    shown = CommandResult(planned.data, UNUSED_COLUMNS, unused_rows(plan.images), lines)
+    shown = CommandResult(planned.raw_data, UNUSED_COLUMNS, unused_rows(plan.images), lines)
     if arguments.dry_run:
         return shown
     confirm(arguments, doing, shown)
     body = PruneRequest(arguments.older_than, {image.uid: image.revision or 0 for image in plan.images})
     try:
-        reply = request(agent, "POST", "/images/prune", body, doing=doing)
+        reply = request(agent, PRUNE, body, doing=doing)
     except CliError as err:
         err.changed = err.code == "partly-pruned"
         raise
-    result = reply.data_as(PruneResult)
+    result = reply.data
     lines, status = _format_kept("Not pruned:", result), degraded_if(result.kept)
     lines += format_unasked(result.unasked)
     if result.prune:
@@ -68,16 +68,14 @@ def prune(arguments: Namespace) -> CommandResult:
             ),
             f"The undo finds them there for {format_duration(result.trash_ttl)}, or less if the disk gets full.",
         ]
-    reply.data["kept"] += planned.data["kept"]
-    return CommandResult(reply.data, lines=lines, exit_status=status, changed=bool(result.images))
+    reply.raw_data["kept"] += planned.raw_data["kept"]
+    return CommandResult(reply.raw_data, lines=lines, exit_status=status, changed=bool(result.images))
 
 
 def restore(arguments: Namespace) -> CommandResult:
     """Undo a prune. Degraded if an image stays deleted, or lacks its file."""
-    reply = request(
-        arguments.agent, "POST", "/images/restore", RestoreImagesRequest(arguments.prune), doing="undo the prune"
-    )
-    result = reply.data_as(UndoResult)
+    reply = request(arguments.agent, UNDO_PRUNE, RestoreImagesRequest(arguments.prune), doing="undo the prune")
+    result = reply.data
     lines: list[Text] = [f"Restored image {image.name or image.uid}" for image in result.images]
     lines += [f"Restored {filename} from the trash" for filename in result.files]
     lines += _format_kept("Not restored:", result)
@@ -85,7 +83,7 @@ def restore(arguments: Namespace) -> CommandResult:
         names = ", ".join(result.missing)
         lines.append(Message("Missing or damaged on this head: {}. To see who has them: {}", names, ctl("status")))
     status, changed = degraded_if(result.kept or result.missing), bool(result.images or result.files)
-    return CommandResult(reply.data, lines=lines or ["All its images exist."], exit_status=status, changed=changed)
+    return CommandResult(reply.raw_data, lines=lines or ["All its images exist."], exit_status=status, changed=changed)
 
 
 def _format_total(result: PruneResult) -> str:

@@ -10,7 +10,6 @@ from collections.abc import Generator, Iterator
 from contextlib import ExitStack, contextmanager
 from io import BufferedIOBase
 from typing import cast
-from urllib.parse import quote
 
 from typing_extensions import override
 
@@ -19,8 +18,8 @@ from agent.base.checksums import BLOCK_BYTES, DEFAULT_ALGORITHM, Checksum, Hashe
 from agent.ctl.agent_client import AgentEndpoint, request
 from agent.ctl.progress import show_transfer
 from agent.ctl.result import CliError, ExitStatus
-from agent.files.wire import TrashEntry
-from agent.images.wire import FileInStore
+from agent.files.wire import LIST_TRASH
+from agent.images.wire import FIND_IN_STORE, FileInStore
 
 STANDARD_INPUT = "-"
 
@@ -140,7 +139,7 @@ def open_local_file(stack: ExitStack, agent: AgentEndpoint, path: str) -> InputF
 
 
 def _check_not_in_trash(agent: AgentEndpoint, path: str) -> None:
-    for file in request(agent, "GET", "/head/files/trash", doing=f"use {path}").data_as(list[TrashEntry]):
+    for file in request(agent, LIST_TRASH, doing=f"use {path}").data:
         if path == (name := file.filename) or (path.startswith("/") and path.endswith(f"/{name}")):
             restore = ctl("files", "restore", "--", name)
             raise CliError(
@@ -150,9 +149,7 @@ def _check_not_in_trash(agent: AgentEndpoint, path: str) -> None:
 
 def find_in_store(agent: AgentEndpoint, name: str) -> FileInStore | None:
     """Describe a regular file of this head's store, by its name there or its absolute path. None for any other."""
-    route = f"/head/files/stat?filename={quote(os.fsencode(name), safe='')}"
-    reply = request(agent, "GET", route, doing=f"use {name}")
-    return None if reply.data is None else reply.data_as(FileInStore)
+    return request(agent, FIND_IN_STORE.query(filename=name), doing=f"use {name}").data
 
 
 @contextmanager

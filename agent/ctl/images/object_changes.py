@@ -210,7 +210,7 @@ def _is_stored(agent: AgentEndpoint, stored: StoredObject, field: str, file: Inp
     checksum = file.checksum()
     if file.is_stored_as(stored.fields[field]["filename"]):
         return True
-    return checksum == stored_checksum(agent, f"{stored.route}/{field}", file.size)
+    return checksum == stored_checksum(agent, stored.kind.endpoints.download(field).at(stored.uid), file.size)
 
 
 def _report_same(arguments: Namespace, stored: StoredObject, files: dict[str, InputFile]) -> CommandResult:

@@ -31,7 +31,7 @@ from agent.ctl.parser import add_command
 from agent.ctl.result import CliError, CommandResult, after_changes
 from agent.ctl.screen import Labelled, Line, Variant, Verbatim
 from agent.files.objects.link_targets import iter_link_targets
-from agent.images.wire import ImageUsage
+from agent.images.wire import LIST_USAGE
 
 FILE_HELP = "a file of the store is registered, any other is uploaded"
 
@@ -143,7 +143,9 @@ def remove_objects(arguments: Namespace) -> CommandResult:
     try:
         with after_changes(removals):
             for stored in objects:
-                reply = request(agent, "DELETE", stored.route, doing=f"remove {stored.label}", if_match=stored.etag)
+                reply = request(
+                    agent, kind.endpoints.delete.at(stored.uid), doing=f"remove {stored.label}", if_match=stored.etag
+                )
                 lines = [f"Removed {stored.label}."]
                 removals.append(report_change(stored.fields, lines, read_warnings(reply), changed=True))
     except (CliError, KeyboardInterrupt):
@@ -193,7 +195,7 @@ def _booted_by(agent: AgentEndpoint, stored: StoredObject) -> list[str]:
     """Return the names of the boot configurations. For an image also the platform's, if the agent can ask it."""
     try:
         if stored.kind is IMAGE:
-            for image in request(agent, "GET", "/images/usage", doing="tell what boots it").data_as(list[ImageUsage]):
+            for image in request(agent, LIST_USAGE, doing="tell what boots it").data:
                 if (image.source, image.uid) == ("agent", stored.uid):
                     return sorted({one.name or one.uid for one in image.used_by if one.kind == "bootconfig"})
     except CliError as err:

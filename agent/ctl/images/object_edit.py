@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from agent.base.advice import Message, ctl
 from agent.base.formatting import format_bytes
@@ -16,6 +16,7 @@ from agent.ctl.images.local_file import InputFile
 from agent.ctl.images.objects import Fields, ObjectKind, StoredObject, get_object, read_warnings
 from agent.ctl.result import CliError, after_changes
 from agent.ctl.signals import unwind_on_signals
+from agent.images.wire import ChangeMeta
 
 
 class Edit(NamedTuple):
@@ -40,21 +41,25 @@ def write_object(
     uploads = {field: file for field, file in files.items() if not file.in_store}
     fields = fields | {field: _make_reference(file) for field, file in files.items() if file.in_store}
     name = fields.get("name", before.name if before else "")
-    method, route = ("PATCH", before.route) if before else ("POST", f"/{kind.plural}")
+    endpoints = kind.endpoints
 
-    def write(more: Fields) -> ApiResponse:
-        return request(agent, method, route, fields | more, doing=doing, if_match=if_match)
+    def write(more: Fields) -> tuple[StoredObject, ApiResponse[Any, ChangeMeta]]:
+        if before is None:
+            created = request(agent, endpoints.create, fields | more, doing=doing)
+            return get_object(agent, kind, created.data, doing), created
+        patched = request(agent, endpoints.patch.at(before.uid), fields | more, doing=doing, if_match=if_match)
+        return StoredObject.of_answer(kind, patched), patched
 
-    def upload() -> ApiResponse:
-        if not compat.takes_one_file(agent, doing):
-            return upload_object(agent, method, f"{route}/upload", fields, uploads, doing=doing, if_match=if_match)
-        with compat.upload_aside(agent, kind, name, uploads, doing) as stored:
-            return write(stored)
+    def upload() -> tuple[StoredObject, ApiResponse[Any, ChangeMeta]]:
+        if compat.takes_one_file(agent, doing):
+            with compat.upload_aside(agent, kind, name, uploads, doing) as stored:
+                return write(stored)
+        endpoint = endpoints.patch_with_files.at(before.uid) if before else endpoints.create_with_files
+        uploaded = upload_object(agent, endpoint, fields, uploads, doing=doing, if_match=if_match)
+        return StoredObject.of_answer(kind, uploaded), uploaded
 
     with unwind_on_signals(), _unfrozen(agent, before, fields, doing):
-        reply = upload() if uploads else write({})
-    is_uid = isinstance(reply.data, str)
-    after = get_object(agent, kind, reply.data, doing) if is_uid else StoredObject.of_answer(kind, reply)
+        after, reply = upload() if uploads else write({})
     lines = [_describe(field, file, after.fields[field]) for field, file in files.items() if after.fields[field]]
     return Edit(after, lines, read_warnings(reply), reply.changed)
 
@@ -78,11 +83,12 @@ def _unfrozen(agent: AgentEndpoint, before: StoredObject | None, fields: Fields,
     if before is None or not before.fields.get("frozen") or fields.get("frozen") is not False:
         yield
         return
-    etag = request(agent, "PATCH", before.route, {"frozen": False}, doing=doing).etag
+    patch = before.kind.endpoints.patch.at(before.uid)
+    etag = request(agent, patch, {"frozen": False}, doing=doing).etag
 
     def freeze() -> bool:
         try:
-            request(agent, "PATCH", before.route, {"frozen": True}, doing="freeze it again", if_match=etag)
+            request(agent, patch, {"frozen": True}, doing="freeze it again", if_match=etag)
         except CliError:
             command = ctl(before.kind.plural, "set", before.argument, "--frozen")
             print_error(Message("{} may not be frozen any more. To freeze it: {}", before.label, command))

@@ -6,7 +6,6 @@ import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
-from urllib.parse import quote
 
 from agent.base.advice import Message, Part, Text, ctl, moment
 from agent.base.formatting import format_bytes
@@ -14,7 +13,7 @@ from agent.copies.platform_commands import help_command
 from agent.ctl.agent_client import AgentEndpoint, ApiResponse, request
 from agent.ctl.result import CliError, CommandResult, ExitStatus
 from agent.ctl.screen import Line
-from agent.images.wire import ChangeMeta, ListMeta
+from agent.images.wire import ChangeMeta, ObjectEndpoints
 
 Fields = dict[str, Any]
 
@@ -36,6 +35,11 @@ class ObjectKind:
         """The command, and the path of the list."""
         return f"{self.singular}s"
 
+    @property
+    def endpoints(self) -> ObjectEndpoints:
+        """Its endpoints in the API."""
+        return ObjectEndpoints(self.singular)
+
 
 IMAGE = ObjectKind("image", "image", ("content",))
 BOOTCONFIG = ObjectKind("bootconfig", "boot configuration", ("kernel", "initramfs"))
@@ -51,7 +55,7 @@ class StoredObject:
     etag: str | None
 
     @classmethod
-    def of_answer(cls, kind: ObjectKind, reply: ApiResponse) -> StoredObject:
+    def of_answer(cls, kind: ObjectKind, reply: ApiResponse[dict[str, Fields], Any]) -> StoredObject:
         """Take the one object of an answer."""
         ((uid, fields),) = reply.data.items()
         return cls(kind, {"uid": uid, **fields}, reply.etag)
@@ -76,11 +80,6 @@ class StoredObject:
         """The object in a command. A name with a dash at its beginning would be an option."""
         return self.uid if self.name.startswith("-") else self.name
 
-    @property
-    def route(self) -> str:
-        """Its path in the API."""
-        return f"/{self.kind.singular}/{self.uid}"
-
     def check_not_frozen(self, doing: str) -> None:
         """Raise CliError if it is frozen."""
         if self.fields.get("frozen"):
@@ -92,8 +91,7 @@ def get_object(agent: AgentEndpoint, kind: ObjectKind, key: str, doing: str) -> 
     """Return the object with this name or uid. Raises CliError."""
     if not key:
         raise CliError(f"cannot {doing.strip()}: the name of the {kind.noun} is empty", ExitStatus.USAGE)
-    route = f"/{kind.singular}/{quote(key, safe='', errors='surrogateescape')}"
-    return StoredObject.of_answer(kind, request(agent, "GET", route, doing=doing))
+    return StoredObject.of_answer(kind, request(agent, kind.endpoints.read.at(key), doing=doing))
 
 
 def list_objects(agent: AgentEndpoint, kind: ObjectKind) -> list[Fields]:
@@ -103,9 +101,9 @@ def list_objects(agent: AgentEndpoint, kind: ObjectKind) -> list[Fields]:
 
 def list_with_remark(agent: AgentEndpoint, kind: ObjectKind) -> tuple[list[Fields], list[Text]]:
     """Return what `list_objects` does, and the lines below their table."""
-    reply = request(agent, "GET", f"/{kind.plural}", doing=f"list the {kind.plural}")
+    reply = request(agent, kind.endpoints.list_all, doing=f"list the {kind.plural}")
     objects = sorted(({"uid": uid, **fields} for uid, fields in reply.data.items()), key=lambda one: one["name"])
-    if program := reply.meta_as(ListMeta).get("platform_command"):
+    if program := reply.meta.get("platform_command"):
         return objects, [Message("The platform's objects are not listed. For them, run: {}", help_command(program))]
     return objects, [] if objects else [f"There is no {kind.noun}."]
 
@@ -122,9 +120,9 @@ def describe_file(file: Mapping[str, Any] | None) -> str | None:
     return file["filename"] if file and file.get("size") is None else format_size(file)
 
 
-def read_warnings(reply: ApiResponse) -> list[Message]:
+def read_warnings(reply: ApiResponse[Any, ChangeMeta]) -> list[Message]:
     """Return the warnings about a change."""
-    meta = reply.meta_as(ChangeMeta)
+    meta = reply.meta
     return [Message.from_steps(meta.get("warning_steps", {}).get(text, ()), text) for text in meta.get("warnings", ())]
 
 

@@ -17,7 +17,7 @@ from agent.ctl.images.objects import (
 )
 from agent.ctl.result import CommandResult
 from agent.ctl.screen import Line, Verbatim
-from agent.images.wire import Rollback
+from agent.images.wire import ROLL_BACK
 
 
 def roll_back(arguments: Namespace) -> CommandResult:
@@ -25,9 +25,9 @@ def roll_back(arguments: Namespace) -> CommandResult:
     agent, doing = arguments.agent, f"roll back boot configuration {arguments.name}"
     before = get_object(agent, BOOTCONFIG, arguments.name, doing)
     images = {image["uid"]: image["name"] for image in list_objects(agent, IMAGE)}
-    route = f"{before.route}/rollback{'?dry_run=1' if arguments.dry_run else ''}"
-    reply = request(agent, "POST", route, doing=doing, if_match=before.etag)
-    rollback = reply.data_as(Rollback)
+    endpoint = ROLL_BACK.at(before.uid).query(dry_run=arguments.dry_run)
+    reply = request(agent, endpoint, doing=doing, if_match=before.etag)
+    rollback = reply.data
     lines: list[Line] = [f"{'This rolls' if arguments.dry_run else 'Rolled'} back {before.label}:"]
     for field, value in rollback.fields.items():
         present, former = (_format_value(field, one, images) for one in (before.fields.get(field), value))

@@ -13,6 +13,7 @@ from agent.ctl.display.output import format_count
 from agent.ctl.result import CliError
 from agent.ctl.screen import Line, Verbatim
 from agent.heads.sole_files import SoleFiles
+from agent.heads.wire import LIST_SOLE_FILES
 
 _MAX_SHOWN = 20
 KEEP_ITS_DISK = "Keep its disk until the files are on another head."
@@ -23,9 +24,7 @@ def request_sole_files(agent: AgentEndpoint, uid: str) -> dict[str, Any]:
     """Return the files that only this head has, by its uid. Empty if the agent is older, or knows no such head."""
     try:
         return dict(
-            request(
-                agent, "GET", f"/head/{uid}/sole-files", doing=Message("list the files of {}", head(uid, "head "))
-            ).data
+            request(agent, LIST_SOLE_FILES.at(uid), doing=Message("list the files of {}", head(uid, "head "))).raw_data
         )
     except CliError as err:
         if not err.http_status:

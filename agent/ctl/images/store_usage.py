@@ -10,7 +10,7 @@ from agent.base.advice import Message, ctl
 from agent.base.formatting import format_bytes
 from agent.ctl.agent_client import request
 from agent.ctl.result import CommandResult
-from agent.images.wire import Share, StoreUsage
+from agent.images.wire import MEASURE_STORE, Share
 
 _NEXT_STEPS = {
     "unused_images": Message("To see the unused images: {}", ctl("images", "ls", "--unused")),
@@ -21,8 +21,8 @@ _NEXT_STEPS = {
 
 def show_usage(arguments: Namespace) -> CommandResult:
     """Show what uses the store's disk."""
-    reply = request(arguments.agent, "GET", "/head/files/usage", doing="measure the file store")
-    usage = reply.data_as(StoreUsage)
+    reply = request(arguments.agent, MEASURE_STORE, doing="measure the file store")
+    usage = reply.data
     shares = {name: share for name, share in asdict(usage).items() if isinstance(share, Share)}
     parts = [(name.replace("_", " "), share.files, share.bytes) for name, share in shares.items()]
     rows = [
@@ -32,4 +32,4 @@ def show_usage(arguments: Namespace) -> CommandResult:
     in_store = sum(share.bytes for share in shares.values())
     summary = f"The store has {format_bytes(in_store)} on a disk of {format_bytes(usage.size)}."
     steps = [step for name, step in _NEXT_STEPS.items() if shares[name].files]
-    return CommandResult(reply.data, ("use", "files", "size", "of disk"), rows, [summary, *steps])
+    return CommandResult(reply.raw_data, ("use", "files", "size", "of disk"), rows, [summary, *steps])

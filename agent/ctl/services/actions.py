@@ -10,15 +10,22 @@ from typing import Any
 from msgspec import structs
 
 from agent.base.advice import Message
+from agent.base.endpoint import Body, Endpoint
 from agent.base.names import AGENT_UNIT
+from agent.base.wire import Changed
 from agent.ctl.agent_client import decode, request
 from agent.ctl.parser import add_command, parse_seconds
 from agent.ctl.result import CliError, CommandResult, ExitStatus, degraded_if
 from agent.ctl.screen import Extra, Line, Prose, Verbatim
 from agent.ctl.services.compat import explain_patterns, has_state, to_details, to_results, to_service
-from agent.ctl.services.names import SERVICE_HELP, ServiceNames, logs_command, service_route
+from agent.ctl.services.names import SERVICE_HELP, ServiceNames, logs_command
 from agent.ctl.services.rolling_restart import DEFAULT_SETTLE, DEFAULT_WAIT, restart_rolling
 from agent.services.wire import (
+    CHANGE_SERVICES,
+    LIST_SERVICES,
+    PAUSE_RESTARTS,
+    RESUME_RESTARTS,
+    SHOW_SERVICE,
     ActionResult,
     PauseRequest,
     ResumeRequest,
@@ -85,7 +92,7 @@ def run_action(arguments: Namespace) -> CommandResult:
     doing = f"{action} {', '.join(arguments.service)}"
     body = ServicesRequest(words, arguments.service)
     with explain_patterns(arguments.agent, arguments.service, doing):
-        data = request(arguments.agent, "POST", "/head/services", body, doing=doing, partial=(502, 504)).data
+        data = request(arguments.agent, CHANGE_SERVICES, body, doing=doing, partial=(502, 504)).raw_data
     down_again = _find_down_again(arguments, data)
     _add_last_lines(arguments, [service for service in data if service["name"] in down_again])
     steps = [(service, step) for service in to_results(data) for step in service.actions]
@@ -128,7 +135,7 @@ def _find_down_again(arguments: Namespace, data: list[dict[str, Any]]) -> list[s
     if any(service.status == "up" or service.actions[-1].affected for service in watched.values()):
         time.sleep(_SETTLE if arguments.settle is None else arguments.settle)
     try:
-        current = request(arguments.agent, "GET", "/head/services", doing="list the services").data
+        current = request(arguments.agent, LIST_SERVICES, doing="list the services").raw_data
     except CliError:
         return []  # The actions are done, and their results must be shown.
     ended = []
@@ -146,7 +153,7 @@ def _add_last_lines(arguments: Namespace, services: list[dict[str, Any]]) -> Non
     """Give the last action of each service the lines of its program, which has ended after the agent's answer."""
     for service in services:
         with suppress(CliError):
-            details = request(arguments.agent, "GET", service_route(service["name"]), doing="read its last lines").data
+            details = request(arguments.agent, SHOW_SERVICE.at(service["name"]), doing="read its last lines").raw_data
             service["actions"][-1]["journal"] = list(to_details(details).journal)
 
 
@@ -168,19 +175,21 @@ def _has_ended(service: ServiceResult, given: dict[str, Any]) -> bool:
 
 def pause_restarts(arguments: Namespace) -> CommandResult:
     """Pause the restart policy for some services, or for all."""
-    return _change_pause(arguments, "pause", PauseRequest(vars(arguments)["for"], arguments.service))
+    return _change_pause(arguments, "pause", PAUSE_RESTARTS, PauseRequest(vars(arguments)["for"], arguments.service))
 
 
 def resume_restarts(arguments: Namespace) -> CommandResult:
     """End a pause."""
-    return _change_pause(arguments, "resume", ResumeRequest(arguments.service))
+    return _change_pause(arguments, "resume", RESUME_RESTARTS, ResumeRequest(arguments.service))
 
 
-def _change_pause(arguments: Namespace, verb: str, body: PauseRequest | ResumeRequest) -> CommandResult:
+def _change_pause(
+    arguments: Namespace, verb: str, endpoint: Endpoint[dict[str, str], Body, Changed], body: Body
+) -> CommandResult:
     if bool(arguments.service) == arguments.all:
         raise CliError(f"cannot {verb} restarts: name the services, or add --all for all of them", ExitStatus.USAGE)
     with explain_patterns(arguments.agent, arguments.service, f"{verb} restarts"):
-        reply = request(arguments.agent, "POST", f"/head/services/{verb}", body, doing=f"{verb} restarts")
+        reply = request(arguments.agent, endpoint, body, doing=f"{verb} restarts")
     until = reply.data
     rows = [("all services" if name == "*" else name, time) for name, time in until.items()]
     return CommandResult(

@@ -12,6 +12,7 @@ from agent.ctl.result import CliError
 from agent.ctl.screen import Line, Table, Verbatim
 from agent.ctl.services.compat import to_service
 from agent.services.wire import (
+    LIST_SERVICES,
     Service,
 )
 
@@ -32,7 +33,7 @@ def ask_heads(agent: AgentEndpoint, uids: Sequence[str], own_uid: str) -> dict[s
     def ask(uid: str) -> None:
         with contextlib.suppress(CliError):
             head = agent if uid == own_uid else agent.on(uid)
-            rows = request(head, "GET", "/head/services", doing="list the services", timeout=_TIMEOUT).data
+            rows = request(head, LIST_SERVICES, doing="list the services", timeout=_TIMEOUT).raw_data
             found[uid] = [to_service(row) for row in rows]
 
     threads = [threading.Thread(target=ask, args=(uid,), daemon=True) for uid in uids]  # Ctrl-C does not wait.

@@ -7,7 +7,6 @@ import time
 from argparse import ArgumentParser, ArgumentTypeError, Namespace, _SubParsersAction
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
-from urllib.parse import urlencode
 
 from agent.base.advice import Command, Message, Part
 from agent.ctl.agent_client import AgentEndpoint
@@ -18,6 +17,7 @@ from agent.ctl.screen import Line, Verbatim, sanitize
 from agent.ctl.services.event_stream import read_events
 from agent.ctl.services.names import SERVICE_HELP, ServiceNames, find_logged_units
 from agent.log.journal_query import DEFAULT_LINES, can_read_journal, has_output, is_line_count, unit_journal_command
+from agent.services.wire import READ_JOURNAL
 
 _DOING = "read the journal"
 
@@ -72,11 +72,10 @@ def request_entries(
     agent: AgentEndpoint, names: Sequence[str], lines: str, since: str | None = None, *, follow: bool = False
 ) -> Iterator[dict[str, str]]:
     """Yield the lines of services that an agent reads, with journald's fields. Raises CliError."""
-    query = urlencode({"services": ",".join(names), "lines": lines, "follow": int(follow)})
-    if since:  # An agent of 0.4.0 refuses the parameter.
-        query += f"&{urlencode({'since': since}, errors='replace')}"
+    # An agent of 0.4.0 refuses `since`.
+    endpoint = READ_JOURNAL.query(services=",".join(names), lines=lines, follow=int(follow), since=since or None)
     try:
-        for event, data in read_events(agent, f"/head/services/journal?{query}", _DOING):
+        for event, data in read_events(agent, endpoint.path, _DOING):
             if event == "done":
                 return
             yield data

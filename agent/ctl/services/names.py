@@ -9,13 +9,13 @@ from argparse import Action, ArgumentParser, Namespace
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 from typing import Any
-from urllib.parse import quote
 
 from agent.base.advice import Command, Message, ctl, operands
 from agent.base.forms import split_list
 from agent.base.service_names import describe_unknown, find_units, full_name, is_pattern, short_name, unique_names
 from agent.ctl.agent_client import AgentEndpoint, request
 from agent.ctl.result import CliError, ExitStatus
+from agent.services.wire import LIST_SERVICES, SHOW_SERVICE
 
 SERVICE_HELP = "a name as `cw-headctl services` lists it, an alias, or a pattern such as 'clusterware-*'"
 _LOOKUP_TIMEOUT = 10.0
@@ -36,11 +36,6 @@ class ServiceNames(Action):
         setattr(namespace, self.dest, unique_names(names or values))
 
 
-def service_route(name: str) -> str:
-    """The path of one service."""
-    return f"/head/service/{quote(name, safe='')}"
-
-
 def logs_command(names: Sequence[str]) -> Command:
     """The command that shows the journal of services."""
     return ctl("services", "logs", *operands(*names))
@@ -53,7 +48,7 @@ def get_services(agent: AgentEndpoint, names: Sequence[str], verb: str) -> list[
         doing = f"{verb} {name}"
         for one in _match_services(agent, name, doing) if is_pattern(name) or not name else [name]:
             try:
-                details = request(agent, "GET", service_route(one), doing=doing).data
+                details = request(agent, SHOW_SERVICE.at(one), doing=doing).raw_data
             except CliError as err:
                 if err.code != "not-found":
                     raise
@@ -63,7 +58,7 @@ def get_services(agent: AgentEndpoint, names: Sequence[str], verb: str) -> list[
 
 
 def _match_services(agent: AgentEndpoint, pattern: str, doing: str) -> list[str]:
-    names = {row["unit"]: row["unit"] for row in request(agent, "GET", "/head/services", doing=doing).data}
+    names = {row["unit"]: row["unit"] for row in request(agent, LIST_SERVICES, doing=doing).raw_data}
     if units := find_units(pattern, names):
         return [short_name(unit) for unit in units]
     raise UnknownServiceError(Message("cannot {}: {}", doing, describe_unknown(pattern, names)), code="not-found")

@@ -11,12 +11,13 @@ from agent.base.names import ETCD_UNIT, SERVICE_UNIT
 from agent.ctl.agent_client import AgentEndpoint, request
 from agent.ctl.result import CliError, ExitStatus
 from agent.ctl.services.compat import to_details
-from agent.ctl.services.names import service_route
 from agent.services.wire import (
-    CheckAttempt,
+    CHECK_SERVICE,
+    SHOW_SERVICE,
     Service,
     ServiceDetails,
 )
+from agent.web.wire import READINESS
 
 _POLL_INTERVAL = 0.5
 _ANSWER_TIMEOUT = 15.0
@@ -97,7 +98,7 @@ def _examine(
 ) -> NotReady | None:
     """Look at a service once. Notes in `active_since` when its new process became active."""
     try:
-        details = request(agent, "GET", service_route(name), doing="look at it", timeout=_ANSWER_TIMEOUT).data
+        details = request(agent, SHOW_SERVICE.at(name), doing="look at it", timeout=_ANSWER_TIMEOUT).raw_data
         shown = to_details(details)
         service = shown.service
         if service.unit == SERVICE_UNIT and service.since == (old and old.since):  # It restarts after its answer.
@@ -108,7 +109,7 @@ def _examine(
             return None
         active_since[name] = service.since
         if service.unit in (SERVICE_UNIT, ETCD_UNIT):
-            request(agent, "GET", "/readyz", doing="use the agent", timeout=_ANSWER_TIMEOUT)
+            request(agent, READINESS, doing="use the agent", timeout=_ANSWER_TIMEOUT)
         if error := _run_health_check(agent, name):
             return NotReady(
                 name, Message("it fails its health check: {}", error), is_final=service.state == "unhealthy"
@@ -123,7 +124,7 @@ def _examine(
 def _run_health_check(agent: AgentEndpoint, name: str) -> str | None:
     """Have the service checked now. Returns the error. Raises CliError."""
     try:
-        return request(agent, "POST", f"{service_route(name)}/check", {}, doing="check it").data_as(CheckAttempt).error
+        return request(agent, CHECK_SERVICE.at(name), doing="check it").data.error
     except CliError as err:
         if err.code != "no-such-path":
             raise

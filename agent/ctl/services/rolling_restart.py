@@ -20,8 +20,9 @@ from agent.ctl.services.compat import check_can_roll, to_details, to_results
 from agent.ctl.services.names import UnknownServiceError, get_services, logs_command
 from agent.ctl.services.readiness import wait_until_ready
 from agent.ctl.voter_wait import wait_for_other_voters
-from agent.heads.wire import HeadSummary
+from agent.heads.wire import LIST_HEADS, HeadSummary
 from agent.services.wire import (
+    CHANGE_SERVICES,
     Service,
     ServicesRequest,
 )
@@ -101,14 +102,14 @@ def restart_rolling(arguments: Namespace) -> CommandResult:
 
 def _plan(arguments: Namespace) -> list[_Turn]:
     """Return all heads. Those whose services do not work come first, so that the others serve meanwhile."""
-    reply = request(arguments.agent, "GET", "/heads", doing="list the heads")
-    heads, turns = with_witnesses(reply), []
+    reply = request(arguments.agent, LIST_HEADS, doing="list the heads")
+    heads, turns = with_witnesses(reply.envelope), []
     unknown: dict[str, CliError] = {}
     for uid, head in sorted(decode(heads, dict[str, HeadSummary]).items()):
-        turn = _Turn(uid, head_label(uid, heads), arguments.agent.on(None if uid == reply.meta["self"] else uid))
+        turn = _Turn(uid, head_label(uid, heads), arguments.agent.on(None if uid == reply.raw_meta["self"] else uid))
         turn.had_quorum = reply.stale_seconds is None
         turns.append(turn)
-        if uid not in reply.data:
+        if uid not in reply.raw_data:
             turn.result, turn.detail = SKIPPED, "it is a witness"
         elif head.state == "maintenance":
             turn.result, turn.detail, turn.needs_attention = SKIPPED, "it is in maintenance", True
@@ -169,7 +170,7 @@ def _restart(arguments: Namespace, turn: _Turn) -> None:
         limit = DEFAULT_WAIT if arguments.wait is None else arguments.wait
         wait_for_other_voters(arguments.agent, limit, turn.uid, had_quorum=turn.had_quorum)
     body = ServicesRequest("restart", turn.names)
-    turn.answer = request(turn.agent, "POST", "/head/services", body, doing="restart", partial=(502, 504)).data
+    turn.answer = request(turn.agent, CHANGE_SERVICES, body, doing="restart", partial=(502, 504)).raw_data
     results = to_results(turn.answer)
     turn.changed = any(service.changed for service in results)
     restarted, notes = turn.restarted, []

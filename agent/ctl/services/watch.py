@@ -16,6 +16,7 @@ from agent.ctl.screen import Variant
 from agent.ctl.services.compat import to_details, to_service
 from agent.ctl.services.event_stream import read_events
 from agent.ctl.services.names import UnknownServiceError, get_services
+from agent.services.wire import FOLLOW_SERVICES
 
 _ACTION = "watch the services"
 
@@ -30,7 +31,7 @@ def print_events(arguments: Namespace) -> None:
     try:
         while True:
             try:
-                for event, data in read_events(arguments.agent, "/head/services/events", _ACTION):
+                for event, data in read_events(arguments.agent, FOLLOW_SERVICES.path, _ACTION):
                     if has_started and not is_connected:
                         print_error("connected again")
                     has_started = is_connected = True

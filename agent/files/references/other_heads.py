@@ -12,13 +12,12 @@ import msgspec
 
 from agent.base.errors import AgentError
 from agent.files.references.matcher import shorten_host
-from agent.files.references.text_memory import TextsAnswer
+from agent.files.references.text_memory import READ_TEXTS, TextsAnswer
 from agent.files.wire import UnaskedHead
 from agent.heads.peer_status import PeerStatus
 from agent.peers.messages import MAX_LIST_RESPONSE_BYTES, PeerClient
 from agent.tls.cluster_members import ClusterMembers, Head
 
-TEXTS_PATH = "/head/files/texts"
 _TIMEOUT, _SEARCH_TIMEOUT = 10.0, 25.0
 """Seconds for an answer, and for one after a new search. The lock of a removal lasts a minute."""
 _RELEASES_WITHOUT_TEXTS = ("0.1.", "0.2.", "0.3.", "0.4.")
@@ -81,7 +80,7 @@ class OtherHeads:
         return "it is down" if self._status.is_gone(uid) else "it does not answer"
 
     async def _ask_one(self, uid: str, digest: str, *, fresh: bool) -> TextsAnswer | None:
-        path = f"{TEXTS_PATH}?known={digest}&fresh={int(fresh)}"
+        path = READ_TEXTS.query(known=digest, fresh=fresh).path
         timeout = _SEARCH_TIMEOUT if fresh else _TIMEOUT
         try:
             response = await self._peers.request(uid, "GET", path, timeout=timeout, largest=MAX_LIST_RESPONSE_BYTES)
@@ -91,7 +90,7 @@ class OtherHeads:
 
 
 def _check_answer(data: object) -> TextsAnswer:
-    answer = msgspec.convert(data, TextsAnswer)
+    answer = READ_TEXTS.decode(data)
     if answer.table is not None:
         answer.table.unpack()
     return answer

@@ -11,6 +11,7 @@ import msgspec
 from msgspec import Struct
 from msgspec.structs import replace
 
+from agent.base.endpoint import Endpoint
 from agent.base.errors import Unavailable
 from agent.base.persistent_state import PersistentState
 from agent.config import LiveConfig
@@ -201,3 +202,6 @@ class TextMemory:
 def _make_answer(texts: Sequence[KnownText]) -> TextsAnswer:
     table = TextTable.of(texts)
     return TextsAnswer(hashlib.sha256(msgspec.json.encode(table)).hexdigest(), table)
+
+
+READ_TEXTS = Endpoint("GET", "/head/files/texts", TextsAnswer)

@@ -22,6 +22,7 @@ from msgspec import structs
 from agent.app.build import AgentComponents, build_agent, build_runtime
 from agent.base.clock import SystemClock
 from agent.base.disks import Disks
+from agent.base.endpoint import Endpoint
 from agent.base.environment import Clock
 from agent.base.loops import BackgroundTasks
 from agent.config import LiveConfig, load
@@ -59,7 +60,12 @@ async def _show_caller(request: RequestContext) -> Result:
 
 
 _TEST_ROUTES = [
-    Route("GET", f"/test/{one.value}", one, "HeadsRead" if one is RouteAccess.TOKEN else None, handler=_show_caller)
+    Route(
+        Endpoint("GET", f"/test/{one.value}"),
+        one,
+        "HeadsRead" if one is RouteAccess.TOKEN else None,
+        handler=_show_caller,
+    )
     for one in RouteAccess
 ]
 
