@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import re
 from collections.abc import Iterator
 from dataclasses import dataclass
 
@@ -49,12 +50,18 @@ def metrics_table() -> str:
 
 
 def alerts_table() -> str:
-    """All alerts in Markdown."""
-    lines = ["| alert | for | severity | meaning | what to do |", "|---|---|---|---|---|"]
+    """All alerts in Markdown. Their descriptions and commands stay in the rules."""
+    lines = ["| alert | for | severity | summary |", "|---|---|---|---|"]
     for rule in rules(RULES):
-        texts = [rule[part].replace("|", "\\|") for part in ("description", "action")]
-        lines.append(f"| {rule['alert']} | {rule.get('for', '0s')} | {rule['severity']} | {texts[0]} | {texts[1]} |")
-    return "\n".join(lines).replace("{{ $labels.", "<").replace(" }}", ">")
+        summary = re.sub(r"\{\{.*?\}\}", _placeholder, rule["summary"])
+        lines.append(f"| {rule['alert']} | {rule.get('for', '0s')} | {rule['severity']} | {summary} |")
+    return "\n".join(lines)
+
+
+def _placeholder(template: re.Match[str]) -> str:
+    """Return the template's first label in capitals, or N for the alert's value."""
+    label = re.search(r"\$labels\.(\w+)", template[0])
+    return label[1].upper() if label else "N"
 
 
 def update_tables(text: str) -> str:
