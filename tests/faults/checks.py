@@ -1,4 +1,11 @@
-"""The three checks of a cell in the table of faults."""
+"""The three checks that the tests apply to each fault of a dependency. docs/reference/faults.md has the promises.
+
+1. Within a minute, `status` names the dependency and the next step. One that is only slow raises no finding.
+2. The features that do not use it still work, and the agent leaks no threads, descriptors or memory.
+3. When it is back, the head recovers without a command.
+
+A dependency can be gone, hung, slow, full or read-only. The tests leave out the faults that it cannot have.
+"""
 
 from __future__ import annotations
 

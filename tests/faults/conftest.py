@@ -1,4 +1,4 @@
-"""The fixture of all rows."""
+"""The fixture of all fault tests."""
 
 import pytest
 

@@ -1,4 +1,8 @@
-"""The rows of etcd and of another head, and DNS between heads. Each cluster gets several faults."""
+"""Faults of etcd, of another head, and of DNS between heads. Each cluster gets several faults.
+
+Not covered: what the other heads report when the disk of one head is full or read-only, whether they leak resources
+meanwhile, and the return of a read-only disk.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The row of DNS, on a single head. test_cluster.py has the names of other heads."""
+"""Faults of DNS, on a single head. test_cluster.py has the names of other heads."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The row of the journal. The agent has a /run of its own, in which the test plays journald."""
+"""Faults of the journal. The agent has a /run of its own, in which the test plays journald."""
 
 from __future__ import annotations
 

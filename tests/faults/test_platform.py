@@ -1,4 +1,4 @@
-"""The row of the platform."""
+"""Faults of the platform."""
 
 from __future__ import annotations
 

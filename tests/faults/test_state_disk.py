@@ -1,4 +1,4 @@
-"""The row of the state disk, on a head that is alone."""
+"""Faults of the state disk, on a single head."""
 
 from __future__ import annotations
 

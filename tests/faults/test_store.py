@@ -1,4 +1,4 @@
-"""The row of the file store."""
+"""Faults of the file store."""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""The rows D-Bus and systemd."""
+"""Faults of D-Bus and systemd.
+
+A bus at its limit of pending calls is covered only in tests/systemd/test_unit_manager.py: 200 concurrent calls,
+without a whole agent.
+"""
 
 from __future__ import annotations
 
