@@ -25,6 +25,10 @@ EXAMPLES = {
         "cw-headctl bootconfigs set compute --image compute-2 --wait",
         "cw-headctl bootconfigs set compute --cmdline 'ro console=ttyS0'",
     ],
+    "bootconfigs rollback": [
+        "cw-headctl bootconfigs rollback compute --dry-run",
+        "cw-headctl bootconfigs rollback compute --wait",
+    ],
     "bootconfigs rm": ["cw-headctl bootconfigs rm compute"],
     "repos": ["cw-headctl repos", "cw-headctl repos add rocky --iso ./rocky.iso"],
     "repos ls": ["cw-headctl repos ls"],

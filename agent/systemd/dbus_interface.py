@@ -10,6 +10,7 @@ from typing import Any, NamedTuple
 
 from agent.base.advice import Message, ctl
 from agent.base.errors import AgentError, Conflict, DependencyFailed, Forbidden, NotFound, TimedOut, Unavailable
+from agent.base.names import ETCD_COPY_UNIT
 from agent.systemd.bus import CLOSED, NO_REPLY, BusError, unpack_values
 from agent.systemd.units import ACTIVE_STATES, JobType, Unit, UnitMasked
 
@@ -106,8 +107,8 @@ def helper_unit(word: str, unit: str) -> str:
 
 
 def is_helper_unit(name: str) -> bool:
-    """Return whether a unit enables or disables other units. The API does not show these units."""
-    return name.startswith(tuple(HELPER_TEMPLATES.values()))
+    """Return whether a unit only does a short job for the agent. The API does not show these units."""
+    return name == ETCD_COPY_UNIT or name.startswith(tuple(HELPER_TEMPLATES.values()))
 
 
 def is_template(name: str) -> bool:

@@ -26,7 +26,7 @@ from tests.support.web.routes import ROUTES
 LABELS = {
     *("head", "state", "standing", "description", "version", "direction", "unit", "action", "result", "engine"),
     *("route", "method", "code", "python", "cluster", "dependency", "loop", "certificate", "cause", "level"),
-    *("kind", "use"),
+    *("kind", "use", "check"),
 }
 """Each label has few values, and none that a client chooses."""
 METRICS = [row for rows in metrics().values() for row in rows]

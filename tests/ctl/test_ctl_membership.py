@@ -145,7 +145,7 @@ def test_a_recovery_says_which_records_it_takes_before_it_asks(tmp_path: Path) -
     answers: Answers = {
         "GET /head/peerurl": restarting(),
         "GET /heads": ok(THREE_HEADS, stale=12),
-        "GET /database/recover": ok(RecoveryPlan("member", "it is newer", 7, 12.0)),
+        "GET /database/recover": ok(RecoveryPlan("member", "it is newer", images=7, copy_age=12.0)),
     }
     with scripted(tmp_path, answers) as agent:
         refusal = ctl(agent.socket, "database", "recover")

@@ -27,7 +27,7 @@ def test_the_exposure_is_low(head: Head, unit: str) -> None:
 def test_systemd_understands_every_line(head: Head) -> None:
     names = head.run("sh", "-c", "ls /usr/lib/systemd/system | grep ^clusterware-head-agent").stdout.split()
     units = [name.replace("@.", "@clusterware-dns.") for name in names]
-    assert len(units) == 5
+    assert len(units) == 6
 
     done = head.run("systemd-analyze", "--no-pager", "verify", *units)
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 import time
 
 import pytest
@@ -11,6 +12,8 @@ from tests.releases.state import ARCHIVES, BOOT, KINDS, RELEASES, claims_of, exp
 from tests.support.heads import Heads
 from tests.support.heads.cluster import PORT, STATE, stop_with_etcd
 from tests.support.heads.head import SOCKET, UNIT, wait_for
+
+SET = r"\.sets/[0-9a-f]+"
 
 
 @pytest.fixture(scope="module")
@@ -73,7 +76,20 @@ def check_findings(head, old):
 
 def check_boot_directory(head, old):
     head.run("cw-headctl", "bootconfigs", "set", "uploaded-boot", "--wait")
-    assert served(head) == old["served"]
+    assert what_nodes_load(served(head)) == what_nodes_load(old["served"])
+    for path, script in old["served"].items():  # A node that is booting goes on with the former set.
+        if path.endswith("boot.ipxe"):
+            assert head.path(f"/srv/boot/{re.search(SET, script)[0]}/boot.ipxe").read_text() == script
+
+
+def what_nodes_load(files):
+    """Of a script, that is its files and its command line. Another script has another ID."""
+    return {
+        path: re.findall(r"(?m)^((?:set image-url|kernel|initrd) .*?)(?: \|\|.*)?$", re.sub(SET, "", content))
+        if path.endswith("boot.ipxe")
+        else content
+        for path, content in files.items()
+    }
 
 
 def test_each_release_has_state():
