@@ -22,7 +22,7 @@ from agent.web.server import are_sockets_configured, systemd_socket_addresses
 _NEXT_STEPS = {
     "systemd": Message("see `{}`; the agent connects again by itself", command("systemctl", "status", "dbus")),
     "database": Message(
-        "run `{}`; if the disk is full, free space; if the database is damaged, restore a backup",
+        "run `{}`; if the disk is full, free space; if the database is corrupt, restore a backup",
         ctl("database", "check"),
     ),
     "database member": SEE_MEMBER_JOURNAL,

@@ -39,8 +39,10 @@ def check_outcome(outcome: Outcome, root: Path) -> list[Finding]:
     if update.closed:
         items = [escape_non_utf8(str(path)) for path in update.closed]
         fix = command("chmod", "o+x", *update.closed, root=True)
-        detail = Message("the web server may not get to the sets: not all users may enter {}", Path(items[0]))
-        todo = Message("unless it gets in by a group or an ACL, run `{}`", fix)
+        detail = Message(
+            "the web server may be unable to read the boot sets: not all users may enter {}", Path(items[0])
+        )
+        todo = Message("unless a group or an ACL gives it access, run `{}`", fix)
         findings.append(warning(CHECK, THIS_HEAD, detail, todo, cause="boot-closed", items=items))
     groups: dict[tuple[Cause, bool, bool], list[tuple[str, Problem]]] = {}
     for state in sorted(update.states, key=lambda state: state.plan.name):
@@ -53,7 +55,7 @@ def check_outcome(outcome: Outcome, root: Path) -> list[Finding]:
         todo = Message("see `{}`, and set an image or another cmdline", ctl("bootconfigs", "show", *operands(names[0])))
         findings.append(warning(CHECK, THIS_HEAD, detail, todo, cause="boot-no-image", items=names))
     in_force = sum(not state.problem for state in update.states)
-    return findings or [ok(CHECK, THIS_HEAD, f"{in_force} of {len(update.states)} current sets are in force")]
+    return findings or [ok(CHECK, THIS_HEAD, f"{in_force} of {len(update.states)} boot sets are up to date")]
 
 
 def _may_wait(state: SetState, outcome: Outcome) -> bool:
@@ -90,7 +92,9 @@ def _report_sets(group: Sequence[tuple[str, Problem]], *, is_bootable: bool) -> 
     elif cause is Cause.AWAITED:
         todo = Message("wait for it with `{}`", ctl("bootconfigs", "set", "--wait", *operands(names[0])))
     detail = (
-        f"nodes still get the former set of {reasons}" if is_bootable else f"no whole set is in force for {reasons}"
+        f"nodes still get the previous boot set of {reasons}"
+        if is_bootable
+        else f"no complete boot set is active for {reasons}"
     )
     report = warning if is_bootable or is_outside or cause is Cause.AWAITED else failed
     return report(CHECK, THIS_HEAD, detail, todo, cause=cause.value, command=fix, items=names)

@@ -109,7 +109,7 @@ async def find_faults(own: OwnCopies, transfers: Transfers, filenames: Set[str])
         if copy.state is CopyState.UNREAD:
             return Problem(Cause.AWAITED, "is not verified yet")
         if copy.state is CopyState.MISSING and copy.filename in arriving:
-            return Problem(Cause.AWAITED, "is on its way")
+            return Problem(Cause.AWAITED, "is being copied")
         return Problem(Cause.FILE, "cannot be verified" if copy.state is CopyState.UNKNOWN else f"is {copy.state}")
 
     return {copy.filename: describe(copy) for copy in copies}

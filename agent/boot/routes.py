@@ -16,7 +16,7 @@ async def read_served(request: RequestContext, survey: SetSurvey) -> Result[Serv
 
 @Route(LIST_SETS, RouteAccess.TOKEN, "BootConfigsRead")
 async def list_sets(request: RequestContext, survey: SetSurvey) -> Result[list[SetHeads]]:
-    """List the boot configurations that have a kernel, each with the heads on which its current set is in force."""
+    """List the boot configurations that have a kernel, each with the heads that serve its current boot set."""
     return Result(await survey.survey())
 
 

@@ -76,7 +76,7 @@ class SetSurvey:
         try:
             outcome = await asyncio.wait_for(self._keeper.look(), TIMEOUT)
         except TimeoutError:
-            return ServedSets(url, reason="it could not look into its boot directory in time")
+            return ServedSets(url, reason="the scan of its boot directory timed out")
         if not outcome.is_usable:
             return ServedSets(url, reason="it cannot update its boot directory")
         return ServedSets(url, {one.plan.uid: _describe(one.plan, one.problem) for one in outcome.update.states})

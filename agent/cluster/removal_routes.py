@@ -86,7 +86,7 @@ async def delete_head(request: RequestContext, heads: HeadService, find: FindSol
 
 @Route(CHECK_STOP, RouteAccess.TOKEN, "HeadsRead")
 async def check_stop(request: RequestContext, heads: HeadService, find: FindSoleFiles) -> Result[StopCheck]:
-    """Tell whether the other heads still accept changes if this head is shut down now."""
+    """Check whether the other heads still accept changes if this head is shut down now."""
     uid = heads.resolve_uid(request.path_param("uid"))
     sole_files = await try_find_sole_files(find, [uid])  # First, because it takes time and the verdict must be current.
     return Result(replace(await heads.check_stop(uid), sole_files=sole_files[uid]))
@@ -96,7 +96,7 @@ async def check_stop(request: RequestContext, heads: HeadService, find: FindSole
 async def list_sole_files(
     request: RequestContext, heads: HeadService, find: FindSoleFiles
 ) -> Result[dict[str, SoleFiles]]:
-    """List the files that objects name and that only this head has."""
+    """List the referenced files that only this head has."""
     return Result(dict(await try_find_sole_files(find, [(await heads.get(request.path_param("uid"))).uid])))
 
 

@@ -87,7 +87,7 @@ async def show_join_info(request: RequestContext, join_server: JoinServer) -> Re
 
 @Route(ADD_HEAD, RouteAccess.TOKEN, "HeadsJoin")
 async def add_head(request: RequestContext, join_server: JoinServer) -> Result[JoinResponse]:
-    """Add a head to the cluster. The same request again returns the same answer."""
+    """Add a head to the cluster. The request is idempotent."""
     if request.caller.local and not request.caller.has_root_rights:  # The new head's keys open every head.
         raise Forbidden(f"only root may add a head, not uid {request.caller.uid}. Use sudo", code="root-only")
     body = await request.body_as(ADD_HEAD.body)
@@ -115,7 +115,7 @@ async def show_join_progress(request: RequestContext, membership: MembershipMana
 
 @Route(ABORT_JOIN, RouteAccess.ROOT)
 async def abort_join(request: RequestContext, membership: MembershipManager) -> Result[bool]:
-    """Abort a join that has no answer yet."""
+    """Abort a pending join."""
     return Result(await membership.abort_join())
 
 

@@ -65,7 +65,7 @@ def with_old_names(
     Endpoint("POST", "/head/files/references", list[str], body=FilenamesRequest), RouteAccess.KNOWN_HEAD, read_only=True
 )
 async def filter_referenced(request: RequestContext, references: References) -> Result:
-    """List those of some files to which an object refers. Deprecated: use GET with `filename`."""
+    """List which of the given files are referenced. Deprecated: use GET with `filename`."""
     body = await request.body_as(FilenamesRequest)
     return Result(sorted(await references.filter_referenced(body.filenames)))
 

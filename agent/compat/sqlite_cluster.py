@@ -15,7 +15,7 @@ from agent.tls.cluster_members import ClusterMembers
 
 STEPS = Message(
     "upgrade all heads. Then run on one of them `{}`, and the printed command on each other head, which "
-    "adds its objects to the cluster. If a head is gone for good, remove it with `heads evict`",
+    "adds its objects to the cluster. If a head is permanently lost, remove it with `heads evict`",
     ctl("token", "--join", root=True),
 )
 

@@ -89,12 +89,14 @@ class ApiConfig:
     names: tuple[str, ...] = key(
         (),
         HOST_NAMES,
-        "More names or addresses of this head for its certificate, in addition to those that the system knows.",
+        "Subject alternative names for this head's certificate, besides the names and addresses of the system.",
         restart=True,
     )
-    max_body: int = key(2**20, size(1024, 2**30), "The largest request body, in bytes.")
+    max_body: int = key(2**20, size(1024, 2**30), "The maximum size of a request body, in bytes.")
     drain: float = key(
-        1.2, duration(0, 10), "How long a stopping agent still answers requests, and asks clients to connect again."
+        1.2,
+        duration(0, 10),
+        "The drain period: how long a stopping agent still answers requests, and asks clients to reconnect.",
     )
     certificate: Path | None = key(
         None,
@@ -148,12 +150,14 @@ class ServicesConfig:
             "grafana-server.service",
         ),
         UNIT_PATTERNS,
-        "The units that are services of the head.",
+        "The systemd units that the agent supervises.",
     )
-    timeout: float = key(90.0, duration(1, 3600), "How long an action waits for the job of systemd.")
+    timeout: float = key(
+        90.0, duration(1, 3600), "The timeout for the systemd job of an action, such as a start or a stop."
+    )
     heal: bool = key(default=True, kind=BOOLEAN, meaning="Restart an enabled unit when systemd has given up on it.")
     heal_backoff: float = key(
-        10.0, duration(1, 3600), "The delay before the first restart. It doubles with each restart."
+        10.0, duration(1, 3600), "The backoff before the first restart. It doubles with each restart."
     )
     heal_per_hour: int = key(5, number(1, 100), "The maximum number of restarts of one unit in an hour.")
 
@@ -163,21 +167,25 @@ class CheckConfig:
     """A health check for the service NAME (`cw-headctl services` lists the names). Set tcp, http, dns, tftp or ntp."""
 
     tcp: str = key("", HOST_AND_PORT, "The host and port at which the service must accept connections.")
-    http: str = key("", HTTP_URL, "The URL that the service must answer with a good status.")
+    http: str = key("", HTTP_URL, "The URL that must return one of the accepted HTTP status codes.")
     dns: str = key("", DNS_URL, "The DNS server, and a name for which it must have a record.")
     tftp: str = key("", TFTP_URL, "The TFTP server, and a small file that it must send.")
     ntp: str = key("", NTP_URL, "The NTP server, which must be synchronised.")
-    status: tuple[range, ...] = key((range(200, 400),), HTTP_STATUSES, "With http: the statuses that count as good.")
+    status: tuple[range, ...] = key((range(200, 400),), HTTP_STATUSES, "With http: the accepted HTTP status codes.")
     ca: Path | None = key(
         None,
         OPTIONAL_PATH,
         "With an https URL: the PEM file of the CA to trust. If empty, the agent trusts the system's CAs.",
     )
-    interval: float = key(30.0, duration(1, 86400), "The time between the end of one attempt and the next attempt.")
-    timeout: float = key(10.0, duration(0.1, 300), "How long the service may take to answer.")
-    failures: int = key(3, number(1, 1000), "The check fails after this number of failed attempts in a row.")
+    interval: float = key(
+        30.0, duration(1, 86400), "The poll interval, from the end of one attempt to the start of the next."
+    )
+    timeout: float = key(10.0, duration(0.1, 300), "The timeout for each attempt.")
+    failures: int = key(3, number(1, 1000), "The check fails after this many consecutive failed attempts.")
     start_period: float = key(
-        90.0, duration(0, 86400), "How long the service may take after its start until it answers for the first time."
+        90.0,
+        duration(0, 86400),
+        "The grace period after a start: how long the service may take to pass the check for the first time.",
     )
     restart: bool = key(
         default=False,
@@ -202,18 +210,22 @@ class FilesConfig:
         restart=True,
     )
     min_age: float = key(3600.0, duration(1), "Files younger than this are never unused.")
-    trash_ttl: float = key(7 * 86400.0, duration(3600), "How long a removed file can be restored.")
+    trash_ttl: float = key(
+        7 * 86400.0, duration(3600), "The retention time of the trash: how long a removed file can be restored."
+    )
     trash_watermark: int = key(
-        85, PERCENT, "If the disk is fuller than this, the oldest trash is deleted early, but never in the first hour."
+        85, PERCENT, "If disk usage exceeds this, the oldest trash is deleted early, but never in the first hour."
     )
     reserve: DiskShare = key(
-        DiskShare(percent=2), DISK_SHARE, "What uploads and copies from other heads leave free on the store's disk."
+        DiskShare(percent=2),
+        DISK_SHARE,
+        "The disk space that uploads and copies from other heads must leave free in the store.",
     )
-    fetch_rate: int = key(0, RATE, "How fast this head fetches files from other heads.")
+    fetch_rate: int = key(0, RATE, "The bandwidth limit for fetching files from other heads.")
     verify_every: float | None = key(
         None,
         optional(duration()),
-        "How often this head reads each of its copies again. 0 is never. If empty: 30d, and 0 on the platform's store.",
+        "How often this head verifies its checksums. 0 is never. If empty: 30d, and 0 on the platform's store.",
     )
     keep: tuple[str, ...] = key((), FILE_PATTERNS, "Files that are never removed, even if no object refers to them.")
     platform_url: str = key(
@@ -251,7 +263,7 @@ class BootConfig:
         "configuration. A witness, and a head with the platform's store, keep none.",
         restart=True,
     )
-    url: str = key("http://${next-server}/boot", BOOT_URL, "Where nodes find that directory.")
+    url: str = key("http://${next-server}/boot", BOOT_URL, "The URL of that directory, as nodes request it.")
 
 
 @dataclass(frozen=True, slots=True)
@@ -261,10 +273,12 @@ class HeartbeatConfig:
     interval: float = key(
         1.0,
         duration(0.1, 60),
-        "The time between two heartbeats: at most a third of suspect, on all heads.",
+        "The heartbeat interval: at most a third of suspect, on all heads.",
     )
     suspect: float = key(3.0, duration(0.2, 600), "A head is suspect after this time without a heartbeat.")
-    timeout: float = key(5.0, duration(0.5, 3600), "A head is down after this time without a heartbeat.")
+    timeout: float = key(
+        5.0, duration(0.5, 3600), "The heartbeat timeout: a head is down after this time without a heartbeat."
+    )
 
 
 @dataclass(frozen=True, slots=True)
@@ -279,7 +293,11 @@ class HeadsConfig:
         restart=True,
     )
 
-    evict_after: float = key(600.0, duration(0), "DELETE /heads/down keeps a head for this time after a clean stop.")
+    evict_after: float = key(
+        600.0,
+        duration(0),
+        "The grace period after a clean stop, during which DELETE /heads/down does not evict a head.",
+    )
 
 
 @dataclass(frozen=True, slots=True)
@@ -297,13 +315,11 @@ class DatabaseConfig:
 class EtcdConfig:
     """The database of a cluster. The agents run etcd, unless `endpoints` is set."""
 
-    client_port: int = key(
-        52391, number(1, 65535), "The port of the agent's own etcd for this head's agent.", restart=True
-    )
+    client_port: int = key(52391, number(1, 65535), "The client port of the agent's own etcd.", restart=True)
     peer_port: int = key(
         52392,
         number(1, 65535),
-        "The port of the agent's own etcd for its peers.",
+        "The peer port of the agent's own etcd.",
         restart=True,
     )
     binary: Path = key(Path("/usr/bin/etcd"), PATH, "The etcd program, version 3.4 or newer.", restart=True)
@@ -338,7 +354,7 @@ class StateConfig:
 class LogConfig:
     """Logging."""
 
-    level: str = key("info", one_of("debug", "info", "warning", "error"), "The least severe lines that are logged.")
+    level: str = key("info", one_of("debug", "info", "warning", "error"), "The minimum log level.")
     format: str = key(
         "auto",
         one_of("auto", "journal", "console"),

@@ -22,7 +22,7 @@ async def read_inventory(request: RequestContext, own: OwnFiles) -> Result[Inven
 
 @Route(LIST_HOLDERS, RouteAccess.TOKEN, "ImagesRead")
 async def list_holders(request: RequestContext, copy_inventory: CopyInventory) -> Result[list[FileHolders]]:
-    """List the files that objects name, each with the heads that have it, lack it, or could not be asked."""
+    """List the referenced files, each with the heads that have it, lack it, or could not be asked."""
     view = await copy_inventory.survey()
     if not request.caller.local and request.caller.authenticated_by != "certificate":
         view = await asyncio.to_thread(view.without_outside)
@@ -33,7 +33,7 @@ async def list_holders(request: RequestContext, copy_inventory: CopyInventory) -
 async def list_missing(
     request: RequestContext, missing: MissingFiles, copy_inventory: CopyInventory
 ) -> Result[list[MissingFile]]:
-    """List the files that objects name and that are not in this head's store, or are incomplete."""
+    """List the referenced files that are missing or incomplete in this head's store."""
     is_operator = request.caller.local or OPERATOR_HEADER in request.http.headers
     # Other agents call this route to compare, at each check of their status.
     await missing.refresh(cached=not is_operator and request.caller.authenticated_by == "certificate")

@@ -96,7 +96,9 @@ class Jobs:
         """Start a job, and return what `status` does. Raises Conflict (`busy`)."""
         ended = [one.id for one in self._jobs.values() if one.ended.is_set()]
         if len(self._jobs) - len(ended) >= MAX_RUNNING_JOBS:
-            reason = f"{MAX_RUNNING_JOBS} runs of `files sync` and `files verify` have not ended. Wait for one"
+            reason = (
+                f"{MAX_RUNNING_JOBS} runs of `files sync` and `files verify` are still active. Wait for one to finish"
+            )
             raise Conflict(reason, code="busy")
         for old in ended[:-MAX_ENDED_JOBS]:
             del self._jobs[old]

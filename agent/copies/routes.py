@@ -52,7 +52,7 @@ async def list_spares(request: RequestContext, copies: CopyService, spares: Spar
 
 @Route(VERIFY, RouteAccess.KNOWN_HEAD, body_optional=True, status=202)
 async def start_verify(request: RequestContext, copies: CopyService, jobs: Jobs) -> Result[JobStatus]:
-    """Start a job that compares this head's files with their recorded checksums."""
+    """Start a job that verifies the checksums of this head's files."""
     body = await request.body_as(VERIFY.body, optional=True)
     job = await copies.verify_job(body.filenames, body.read)
     return Result(await jobs.start(job), status=202)
@@ -72,14 +72,14 @@ async def start_sync(request: RequestContext, copies: CopyService, jobs: Jobs) -
 
 @Route(SHOW_JOB, RouteAccess.KNOWN_HEAD, parameters=("wait",))
 async def show_job(request: RequestContext, jobs: Jobs) -> Result[JobStatus]:
-    """Show the progress or the result of a sync or a verification, at its end or after `wait` seconds."""
+    """Poll a sync or a verification for its progress or result. `wait` is the long-poll timeout in seconds."""
     wait = parse_duration("wait", request.query_param("wait") or DEFAULT_WAIT, WAIT)
     return Result(await jobs.status(request.path_param("job"), wait))
 
 
 @Route(CANCEL_JOB, RouteAccess.KNOWN_HEAD)
 async def cancel_job(request: RequestContext, jobs: Jobs) -> Result[JobStatus]:
-    """End a sync or a verification. A later sync continues its transfer."""
+    """Cancel a sync or a verification. A later sync resumes its transfer."""
     return Result(await jobs.cancel(request.path_param("job")))
 
 

@@ -308,7 +308,7 @@ def wait_for_restart(agent: AgentEndpoint, run: str | None, doing: Text) -> None
         raise CliError(Message("cannot {}: {}", doing, reply.raw_meta.get("problem") or waiting))
     raise CliError(
         Message(
-            "cannot {}: the agent did not return within {} s. Run: {}",
+            "cannot {}: timeout after {} s waiting for the agent to restart. Run: {}",
             doing,
             f"{_RESTART_TIMEOUT:g}",
             command("journalctl", "-u", _UNIT),

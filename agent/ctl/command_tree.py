@@ -7,10 +7,10 @@ from collections.abc import Iterator
 
 GROUPS = {
     "Find out what is wrong": {
-        "status": "Show this head and the cluster, with what to act on",
-        "doctor": "Say what is wrong and what to do, also when no agent answers",
+        "status": "Show the status and the problems of this head and the cluster",
+        "doctor": "Diagnose problems and suggest fixes, even if the agent is down",
         "logs": "Show the newest lines of the agent's journal on this head",
-        "report": "Pack findings and journals of all heads for support (root only)",
+        "report": "Create a support bundle from all heads (root only)",
     },
     "Manage what nodes boot": {
         "images": "List, add, change and remove images",
@@ -24,11 +24,11 @@ GROUPS = {
         "database": "Check, clean, back up and restore the database",
     },
     "Set up heads and access": {
-        "setup": "Configure, start and check this head; repeatable (root only)",
+        "setup": "Configure, start and check this head; idempotent (root only)",
         "config": "Show, check and apply the configuration",
         "join": "Join a cluster (root only)",
         "leave": "Leave the cluster and continue alone",
-        "token": "Make tokens for the API, and for heads that join",
+        "token": "Create API tokens and join tokens",
         "ca": "Print the CAs of all heads, for curl --cacert and other clients",
     },
 }

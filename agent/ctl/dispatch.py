@@ -70,7 +70,7 @@ def run_on_head(arguments: Namespace, agent: AgentEndpoint) -> CommandResult | N
             raise
         raise CliError(
             Message(
-                "cannot run `{}`: the answer of {} has an unknown form. Its agent may have another version. Run: {}",
+                "cannot run `{}`: the answer of {} has an unknown format. Its agent may have another version. Run: {}",
                 arguments.command,
                 head(agent.head, "head "),
                 ctl("heads", "show", agent.head),
@@ -95,7 +95,7 @@ def check_options(arguments: Namespace) -> None:
     if arguments.root and os.geteuid() != 0:
         raise CliError(f"cannot run `{command}`: it is for root: use sudo", ExitStatus.DENIED)
     if arguments.head and arguments.all_heads:
-        raise CliError("--head and --all-heads exclude each other. Remove one", ExitStatus.USAGE)
+        raise CliError("--head and --all-heads are mutually exclusive. Remove one", ExitStatus.USAGE)
     if arguments.all_heads and arguments.scope != "all heads":
         raise CliError(f"--all-heads does not work with `{command}`. Run it on one head", ExitStatus.USAGE)
 
@@ -117,7 +117,7 @@ def _check_same_version(agent: AgentEndpoint, command: str) -> None:
     if version != __version__:
         raise CliError(
             Message(
-                "cannot run `{}`: the agent has another version, {}, and its answer has an unknown form. "
+                "cannot run `{}`: the agent has another version, {}, and its answer has an unknown format. "
                 "To finish the upgrade, run: {}",
                 command,
                 version,

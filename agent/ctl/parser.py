@@ -214,23 +214,23 @@ def _make_common_options() -> argparse.ArgumentParser:
     """Make the options of all commands. They have no default, so that they work before and after the command."""
     parser = _Parser(add_help=False, argument_default=argparse.SUPPRESS)
     options = parser.add_argument_group(COMMON_OPTIONS_TITLE)
-    options.add_argument("--json", action="store_true", help="print data for programs")
+    options.add_argument("--json", action="store_true", help="print machine-readable JSON")
     options.add_argument(
         "--head",
         metavar="HEAD",
-        help="run the command on that head: its uid, the beginning of its uid, its description or its host name",
+        help="run the command on that head: its uid, uid prefix, description or host name",
     )
     options.add_argument("--all-heads", action="store_true", help="run the command on all heads")
     options.add_argument(
         "--token-file", metavar="FILE", help="a file with a token for another head, - for standard input"
     )
-    options.add_argument("--timeout", metavar="SECONDS", type=_seconds, help="how long to wait for each answer")
+    options.add_argument("--timeout", metavar="SECONDS", type=_seconds, help="timeout for each request")
     options.add_argument(
         "--watch",
         metavar="SECONDS",
         nargs="?",
         type=_seconds,
-        help=f"repeat a command that only reads, until Ctrl-C (default: every {_WATCH_INTERVAL} seconds)",
+        help=f"repeat a read-only command until Ctrl-C (default: every {_WATCH_INTERVAL} seconds)",
     )
     options.add_argument("--yes", "-y", action="store_true", help="do not ask")
     options.add_argument(

@@ -46,7 +46,7 @@ def load(arguments: Namespace) -> CommandResult:
     planned = reply.data
     lines = [f"Warning: {warning}" for warning in planned.warnings]
     if planned.ignored:
-        lines.append(f"Not loaded, because only objects are: {_format_amounts(planned.ignored)}.")
+        lines.append(f"Skipped, because only objects are loaded: {_format_amounts(planned.ignored)}.")
     actions = Counter(step.action for step in planned.steps)
     lines.append(
         f"{actions['add']} to add, {actions['change']} to change, {planned.same} the same, "

@@ -37,7 +37,7 @@ def check_watchable(arguments: Namespace) -> None:
     """Raise CliError if the command must not be repeated."""
     if arguments.command not in WATCHABLE or vars(arguments).get("ignore") or vars(arguments).get("unignore"):
         raise CliError(
-            f"--watch does not work with this `{arguments.command}`: it repeats only commands that read and end",
+            f"--watch does not work with this `{arguments.command}`: it repeats only read-only commands that exit",
             ExitStatus.USAGE,
         )
 

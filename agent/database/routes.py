@@ -82,7 +82,7 @@ async def remove_backup(request: RequestContext, backups: BackupManager) -> Resu
 
 @Route(RESTORE_BACKUP, RouteAccess.ROOT, flags=("dry_run",), dry_run_data=PLAN_RESTORE_BACKUP.data)
 async def restore_backup(request: RequestContext, backups: BackupManager) -> Result:
-    """Replace the database, which may be damaged, by a backup. The replaced database is kept beside it."""
+    """Replace the database, even a corrupt one, with a backup. The replaced database is kept beside it."""
     body = await request.body_as(RESTORE_BACKUP.body)
     return await _restore(request, backups, body.name, None)
 
@@ -108,7 +108,7 @@ async def save_records(request: RequestContext, transfer: RecordTransfer) -> Res
 
 @Route(LOAD_RECORDS, RouteAccess.ROOT, flags=("dry_run",), dry_run_data=PLAN_LOAD.data)
 async def load_records(request: RequestContext, transfer: RecordTransfer) -> Result:
-    """Add and change objects as such a document has them. None is removed. Writes a backup first."""
+    """Import objects from a document of GET /database/records. None is removed. Writes a backup first."""
     raw = await read_body(request.http, MAX_LIST_RESPONSE_BYTES, "the limit for saved records")
     body = await asyncio.to_thread(lambda: convert_body(parse_object(raw), LoadRequest))
     return Result(

@@ -58,7 +58,7 @@ async def ignore_finding(request: RequestContext, doctor: Doctor) -> Result[Find
 
 @Route(UNIGNORE_FINDING, RouteAccess.KNOWN_HEAD)
 async def unignore_finding(request: RequestContext, doctor: Doctor) -> Result[str]:
-    """Count an ignored finding again."""
+    """Stop ignoring a finding."""
     request.audit_fields["finding"] = request.path_param("id")
     await doctor.unignore(request.path_param("id"))
     return Result(request.path_param("id"))

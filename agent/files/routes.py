@@ -94,7 +94,7 @@ async def _remove(
 
 @Route(SEARCH_PROGRESS, RouteAccess.KNOWN_HEAD)
 async def show_progress(request: RequestContext, files: FileService) -> Result[Progress | None]:
-    """Show the progress of a running search or removal of unused files, or null."""
+    """Show the progress of a running scan or removal of unused files, or null."""
     return Result(files.progress)
 
 
@@ -115,7 +115,7 @@ async def tell_texts(request: RequestContext, references: References) -> Result[
 
 @Route(ACCEPT_EMPTY, RouteAccess.ROOT)
 async def accept_empty(request: RequestContext, platform: PlatformObjects, live: LiveConfig) -> Result[str]:
-    """Confirm that the platform has no file of one kind on purpose. This ends when it has one again."""
+    """Confirm that the platform intentionally has no file of one kind. This expires when it has one again."""
     body = await request.body_as(ACCEPT_EMPTY.body)
     request.audit_fields["object"] = body.kind
     if not live.config.files.platform_url:

@@ -97,7 +97,7 @@ def warn_about_length(filename: str, start: bytes, size: int) -> list[str]:
     declared = declared_size(lambda offset, length: start[offset : offset + length])
     if declared is None or declared <= size:
         return []
-    return [f"{filename} is cut short: it has {size} bytes, and its header says {declared}. Set the whole file."]
+    return [f"{filename} is truncated: it has {size} bytes, and its header says {declared}. Set the whole file."]
 
 
 def _warn_about_links(after: Record, changed: dict[str, Any], related: RelatedObjects) -> Iterator[str]:
@@ -186,7 +186,7 @@ def _warn_about_checksums(before: Record, after: Record) -> Iterator[str]:
             continue
         old, new = (parse_checksum(record.body[field].get("chksum")) for record in (before, after))
         if old and not new:
-            yield f"{filename} has no checksum any more, so damage is not found. It had {old}."
+            yield f"{filename} has no checksum any more, so corruption cannot be detected. It had {old}."
         elif old and new and old.algorithm == new.algorithm and old != new:
             yield f"{filename} has a new checksum. It had {old}, and copies with that one now count as damaged."
 

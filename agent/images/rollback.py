@@ -123,7 +123,7 @@ def _refuse(bootconfig: Record, reason: Text, code: str) -> Conflict:
 
 @Route(ROLL_BACK, RouteAccess.TOKEN, "BootConfigsWrite", flags=("dry_run",), has_etag=True)
 async def roll_back(request: RequestContext, rollbacks: Rollbacks) -> Result[Rollback]:
-    """Restore the kernel, initramfs, image and cmdline from before the last change of a boot configuration."""
+    """Roll back the last change of a boot configuration's kernel, initramfs, image and cmdline."""
     return await rollbacks.roll_back(request)
 
 

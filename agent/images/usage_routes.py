@@ -49,7 +49,7 @@ async def prune_images(request: RequestContext, pruner: Pruner) -> Result[PruneR
 
 @Route(UNDO_PRUNE, RouteAccess.TOKEN, "ImagesWrite")
 async def restore_images(request: RequestContext, pruner: Pruner) -> Result[UndoResult]:
-    """Bring back the images that a prune on this head has deleted, with their files."""
+    """Undo a prune of this head: restore its images and their files."""
     body = await request.body_as(UNDO_PRUNE.body)
     request.audit_fields["prune"] = body.prune
     return Result(await pruner.restore(body.prune))
@@ -63,7 +63,7 @@ async def list_needed_images(request: RequestContext, pruner: Pruner) -> Result[
 
 @Route(MEASURE_STORE, RouteAccess.KNOWN_HEAD)
 async def show_store_usage(request: RequestContext, usage: UsageService) -> Result[StoreUsage]:
-    """Show what uses the store's disk: booted files, unused images, unused files, kept files, and the trash."""
+    """Show the store's disk usage: booted files, unused images, unused files, kept files, and the trash."""
     return Result(await usage.measure_store())
 
 

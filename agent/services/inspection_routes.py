@@ -19,7 +19,7 @@ from agent.web.router import Route, RouteAccess
 async def check_service(
     request: RequestContext, supervisor: Supervisor, health_checker: HealthChecker
 ) -> Result[CheckAttempt]:
-    """Try the health check of a service now, also during a pause. The attempt does not count for its state."""
+    """Run the health check of a service now, even during a pause. The result does not change its state."""
     name = await supervisor.table.find_unit(request.path_param("name"))
     attempt = await health_checker.try_now(supervisor.unit(name) or Unit(name))
     return Result(CheckAttempt(attempt is not None, attempt.error if attempt else None))
@@ -33,7 +33,7 @@ async def check_service(
     media_types=(EVENT_STREAM_TYPE,),
 )
 async def read_journal(request: RequestContext, supervisor: Supervisor, journals: JournalStreams) -> Result:
-    """Read the journal of services as Server-Sent Events. Secrets are masked. An address alone is no proof here."""
+    """Read the journal of services as Server-Sent Events. Secrets are masked. An address does not authenticate."""
     if request.caller.authenticated_by == "address":  # Every user of the other head has its address.
         raise Forbidden(
             "the journal needs the certificate of a head. Use the option --head of `services logs`",

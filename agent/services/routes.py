@@ -109,7 +109,7 @@ async def pause_restarts(request: RequestContext, supervisor: Supervisor) -> Res
 
 @Route(RESUME_RESTARTS, RouteAccess.KNOWN_HEAD)
 async def resume_restarts(request: RequestContext, supervisor: Supervisor) -> Result[dict[str, str]]:
-    """End the pause of the restart policy for some services, or for all."""
+    """Resume the restart policy for some services, or for all."""
     return await _set_pause(request, supervisor, (await request.body_as(RESUME_RESTARTS.body)).services, 0.0)
 
 

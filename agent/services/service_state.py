@@ -121,16 +121,16 @@ def _find_state(facts: ServiceFacts) -> tuple[ServiceState, str]:
     if unknown := _describe_unknown_state(unit):
         return ServiceState.UNKNOWN, unknown
     if is_starting(unit):
-        return ServiceState.STARTING, "systemd has queued its start"
+        return ServiceState.STARTING, "start job queued"
     if unit.has_ended:
         return _find_ended_state(facts)
     if unit.active_state == "deactivating":
         return ServiceState.STOPPING, "systemd is stopping it"
     if facts.crash_loop or unit.sub_state.startswith("auto-restart"):
-        return ServiceState.CRASHING, f"it has ended ({unit.result}), and systemd starts it again"
+        return ServiceState.CRASHING, f"exited ({unit.result}); systemd is restarting it"
     if unit.active_state == "activating":
         is_one_shot = unit.type == ONE_SHOT
-        return ServiceState.STARTING, "it is doing its work" if is_one_shot else "it has not reported that it is ready"
+        return ServiceState.STARTING, "one-shot still running" if is_one_shot else "activating; not ready yet"
     if is_up(unit):
         return _find_active_state(facts)
     return ServiceState.STOPPED, "systemd is removing its files (`systemctl clean`)"
@@ -143,21 +143,21 @@ def _find_active_state(facts: ServiceFacts) -> tuple[ServiceState, str]:
         return ServiceState.NO_PROCESS, "its process has ended"
     if unit.is_frozen or unit.is_stuck_in_reload:
         return ServiceState.UNHEALTHY, "it does not work, although systemd calls it active"
-    runs = "it has done its work, and left no process" if has_exited else "it runs"
+    runs = "active (exited)" if has_exited else "running"
     if health is None:
         return ServiceState.READY, runs
     if health.is_paused and health.has_passed and health.error is None:
-        return ServiceState.READY, f"{runs}, and passed its health check, which is paused now"
+        return ServiceState.READY, f"{runs}; health check passed, now paused"
     if health.is_paused:
-        return ServiceState.UNCHECKED, f"{runs}, but has not passed its health check, which is paused now"
+        return ServiceState.UNCHECKED, f"{runs}; health check not passed, now paused"
     if health.error is not None:
         return ServiceState.UNHEALTHY, health.error
     if health.has_passed:
-        return ServiceState.READY, f"{runs}, and passes its health check"
+        return ServiceState.READY, f"{runs}; health check passed"
     if health.is_outdated:
-        return ServiceState.UNCHECKED, f"{runs}, but has not passed its health check lately ({health.target})"
+        return ServiceState.UNCHECKED, f"{runs}; health check result is stale ({health.target})"
     state = ServiceState.STARTING if health.in_start_period else ServiceState.UNCHECKED
-    return state, f"{runs}, but has not passed its health check yet ({health.target})"
+    return state, f"{runs}; health check not passed yet ({health.target})"
 
 
 def _find_ended_state(facts: ServiceFacts) -> tuple[ServiceState, str]:
@@ -173,12 +173,12 @@ def _find_ended_state(facts: ServiceFacts) -> tuple[ServiceState, str]:
     if any(trigger.active_state == "failed" for trigger in facts.triggers):
         return ServiceState.FAILED, "a unit that starts it has failed"
     if not unit.condition_met:
-        return ServiceState.SKIPPED, "a condition of its unit file is not met"
+        return ServiceState.SKIPPED, "start condition not met"
     if waiting := [trigger.name for trigger in facts.triggers if trigger.active_state == "active"]:
-        return ServiceState.IDLE, f"it waits to be started by {', '.join(waiting)}"
+        return ServiceState.IDLE, f"waiting for activation by {', '.join(waiting)}"
     if unit.type == ONE_SHOT and unit.since:
-        return ServiceState.FINISHED, "it has done its work"
-    return ServiceState.STOPPED, "it does not run, and need not"
+        return ServiceState.FINISHED, "one-shot completed"
+    return ServiceState.STOPPED, "stopped; not enabled"
 
 
 def _find_problems(facts: ServiceFacts, state: ServiceState, *, should_run: bool) -> Iterator[Problem]:

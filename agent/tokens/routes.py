@@ -27,7 +27,7 @@ MAX_JOIN_LIFESPAN = timedelta(hours=12)
 
 @Route(MAKE_TOKEN, RouteAccess.ROOT, status=201)
 async def make_token(request: RequestContext, token_maker: JwtMaker, token_store: TokenStore) -> Result[Token]:
-    """Make a token. Nothing else contains it: the audit has only its id."""
+    """Create a token. Only this response contains it: the audit log has only its id."""
     body = await request.body_as(MAKE_TOKEN.body)
     permissions = _parse_permissions(body.permissions)
     if not is_valid_subject(body.subject):

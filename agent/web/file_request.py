@@ -166,7 +166,7 @@ async def _read_piece(part: BodyPartReader) -> bytes:
 @asynccontextmanager
 async def _receiving(request: RequestContext) -> AsyncIterator[None]:
     async with request.transfers.supervise(request.reauthorize):
-        with explain_body_errors(f"no byte of the body came for {IDLE_TIMEOUT:g} s"):
+        with explain_body_errors(f"timeout: the upload stalled for {IDLE_TIMEOUT:g} s"):
             try:
                 yield
             except HttpProcessingError as err:

@@ -20,7 +20,7 @@ DEPENDENCY_TIMEOUT = 2.0
 
 @Route(HEALTH, RouteAccess.PUBLIC)
 async def healthz(request: RequestContext, loops: Loops) -> Result[RunningLoops]:
-    """Check that all loops of the agent run. If this fails, restart the agent."""
+    """Check liveness: all loops of the agent are running. If this fails, restart the agent."""
     now = asyncio.get_running_loop().time()
     if stuck := loops.stuck_names(now):
         raise Unavailable(f"these loops hang: {', '.join(stuck)}", code="stuck", data={"stuck": stuck})
@@ -31,7 +31,7 @@ async def healthz(request: RequestContext, loops: Loops) -> Result[RunningLoops]
 async def readyz(
     request: RequestContext, disks: Disks, dependencies: Sequence[Dependency]
 ) -> Result[list[DependencyStatus]]:
-    """Check that all dependencies of the agent are usable."""
+    """Check readiness: all dependencies of the agent are usable."""
     statuses: list[DependencyStatus] = []
     for dependency, problem in await check_dependencies(disks, dependencies):
         status = DependencyStatus(name=dependency.name, ready=problem is None)

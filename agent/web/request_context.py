@@ -175,7 +175,7 @@ async def read_body(request: web.Request, limit: int, limit_name: str = "api.max
     if (request.content_length or 0) > limit:
         raise too_large
     parts, total = [], 0
-    with explain_body_errors(f"the body did not arrive within {BODY_TIMEOUT} s"):
+    with explain_body_errors(f"timeout: the body did not arrive within {BODY_TIMEOUT} s"):
         async with asyncio.timeout(BODY_TIMEOUT):
             await invite_body(request)
             while part := await request.content.readany():

@@ -41,7 +41,7 @@ def test_a_node_boots_the_upload_and_then_the_new_image_without_the_first_head(h
         first.run("cw-headctl", "images", "add", "compute", "/root/0")
         parts = ("--image", "compute", "--kernel", "/root/kernel", "--initramfs", "/root/initramfs")
         added = first.run("cw-headctl", "bootconfigs", "add", "compute", *parts, "--cmdline", CMDLINE, "--wait")
-        assert "The current set of compute is in force on 2 heads." in added.stdout
+        assert "2 heads now serve compute." in added.stdout
 
         refuse_one_download(second)
         node = boot_node(network)

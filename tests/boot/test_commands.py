@@ -28,13 +28,13 @@ async def test_from_an_upload_to_a_set_and_its_findings(tmp_path):
         await run("images", "add", "a", tmp_path / "image")
         await run("bootconfigs", "add", "bare")
         added = await run("bootconfigs", "add", "compute", "--image", "a", "--kernel", tmp_path / "kernel", "--wait")
-        assert "The current set of compute is in force on 1 head." in added
+        assert "1 head now serves compute." in added
         assert sorted(os.listdir(boot)) == [".sets", "compute"]
         assert "http://${next-server}/boot/compute/boot.ipxe" in await run("bootconfigs", "show", "compute")
         assert (await run("bootconfigs")).splitlines()[2].endswith("1 of 1")
 
         former = (boot / "compute/image").readlink().name
-        assert "in force on 1 head" in await run("images", "set", "a", "--content", tmp_path / "image2", "--wait")
+        assert "1 head now serves" in await run("images", "set", "a", "--content", tmp_path / "image2", "--wait")
         assert "a set in the boot directory has it" in await run("files", "rm", former, "--yes", status=3)
         assert (boot / "compute/image").read_bytes() == (tmp_path / "image2").read_bytes()
         assert await causes() == set()

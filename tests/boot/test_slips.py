@@ -71,7 +71,7 @@ async def test_swapped_files_are_a_warning_and_a_finding_until_the_rollback(boot
     output = await booting.run("bootconfigs set compute --kernel ./initrd --initramfs ./vmlinuz --wait")
     assert "the kernel of boot configuration compute is a file of the kind cpio" in output
     assert "the initramfs of boot configuration compute is a kernel" in output
-    assert "To go back: cw-headctl" in output
+    assert "To roll back: cw-headctl" in output
     assert "file-of-wrong-kind" in await booting.causes()
 
     await booting.run("bootconfigs rollback compute --wait")

@@ -197,7 +197,7 @@ def test_objects_of_another_head_get_no_advice_for_a_token_that_would_be_refused
 @pytest.mark.parametrize(
     ("words", "text"),
     [
-        ("--head 1 --all-heads services", "exclude each other"),
+        ("--head 1 --all-heads services", "mutually exclusive"),
         ("--all-heads leave --yes", "Run it on one head"),
         ("--all-heads heads evict --down --yes", "Run it on one head"),
         ("--head rack-b database backups", "Run it on that head"),

@@ -41,7 +41,7 @@ def cluster(*states, head_state="up"):
 @pytest.mark.parametrize(
     ("answers", "line"),
     [
-        (cluster("fetching"), "The content is on 1 of 2 heads, on its way to 1."),
+        (cluster("fetching"), "The content is on 1 of 2 heads, being copied to 1."),
         (cluster("missing"), "For the others: cw-headctl --all-heads files sync"),
         ({}, "It is not known which heads"),
     ],

@@ -37,8 +37,8 @@ def test_old_knowledge_has_its_age_and_its_doubts() -> None:
         files=["a"], total=1, possible=["b"], possible_total=1, answered=False, as_of=as_of, unasked=[OTHER]
     )
     assert lines == [
-        f"{UID} could not be asked. It last told which files it has 2 days ago.",
-        f"Only {UID} had 1 file that objects name:",
+        f"{UID} could not be asked. It last reported its files 2 days ago.",
+        f"Only {UID} had 1 file that objects refer to:",
         "  a",
         f"{UID} may have the only copy of 1 file:",
         "  b",

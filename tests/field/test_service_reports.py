@@ -197,7 +197,7 @@ def test_systemd_skipped_a_service_at_boot_to_break_a_cycle(heads: Heads, units:
     wait_for(lambda: units.head.api("GET", "/head/services").status == 200, "the agent")
     units.wait_finding(skipped, "enabled and down")
     entry = units.head.run("cw-headctl", "services", "status", skipped, check=False).stdout
-    assert "systemd has not tried it since the boot" in entry
+    assert "systemd has not tried to start it since boot" in entry
 
 
 def test_lines_with_since_showed_the_oldest_lines(units: UnitFiles) -> None:

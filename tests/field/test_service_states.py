@@ -252,7 +252,7 @@ def test_a_service_is_down_because_a_required_one_has_failed(units: UnitFiles) -
     assert ctl(units, "services", "enable", "--now", "clusterware-top").returncode == 1
 
     wait_for(lambda: "a unit that it requires" in units.row("clusterware-top")["reason"], "the reason")
-    assert "has not tried it" not in ctl(units, "services", "status", "clusterware-top").stdout
+    assert "has not tried to start it" not in ctl(units, "services", "status", "clusterware-top").stdout
 
 
 def test_an_action_that_runs_no_program_does_not_point_to_the_journal(units: UnitFiles) -> None:

@@ -156,4 +156,4 @@ def _lose_the_only_copy(heads: Heads, one: Head, three: Head) -> None:
     one.systemctl("restart", "clusterware-head-agent")
     wait_for(lambda: one.api("DELETE", "/heads/down?dry_run=1").body.get("data"), "the head to be down", SECONDS, 0.3)
     plan = types(one, "cw-headctl heads evict --down --dry-run")
-    assert re.search(r"It last told which files it has \d+ \w+ ago.\nOnly \w+ had 1 file.*\n  rescue.iso\n", plan)
+    assert re.search(r"It last reported its files \d+ \w+ ago.\nOnly \w+ had 1 file.*\n  rescue.iso\n", plan)

@@ -215,7 +215,7 @@ class Month:
             she.types("cp $examples", head)
             she.types("restart dnsmasq", head)
         she.types("images add compute ")
-        assert "in force on 3 heads" in she.types("bootconfigs add")
+        assert "3 heads now serve" in she.types("bootconfigs add")
         for head in self.all:
             she.edits(head, page.file("[check"))
             she.types("setup --services", head)
@@ -247,7 +247,7 @@ class Month:
         she.types("services resume")
         she.types("cw-headctl setup")
         she.looks_at_the_heads()
-        assert "passes its health check" in she.runs("cw-headctl services status dnsmasq", one)
+        assert "health check passed" in she.runs("cw-headctl services status dnsmasq", one)
 
     def monitor(self, page: Page) -> None:
         she = self.she

@@ -137,7 +137,7 @@ async def test_the_list_contains_all_services_with_their_status(setting: Setting
         "starting": False,
         "should_run": False,
         "state": "stopped",
-        "reason": "it does not run, and need not",
+        "reason": "stopped; not enabled",
         "level": "ok",
         "command": None,
         "expected": False,

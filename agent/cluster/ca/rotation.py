@@ -118,7 +118,7 @@ class CaRotation:
 
     async def _rotate(self) -> RotationResult:
         if await self.progress() is not None or self._steps is not None:
-            raise Conflict("cannot rotate the CA: this head's last rotation has not ended", code="busy")
+            raise Conflict("cannot rotate the CA: this head's last rotation is still running", code="busy")
         with self._backups.exclusive("rotate the CA"):
             self._steps = steps = StepLog()
             has_left = False
@@ -208,7 +208,7 @@ class CaRotation:
             raise Unavailable(
                 Message(
                     "cannot rotate the CA: {} is down, not upgraded, or its member of the database is not ready. Try "
-                    "again when all heads are well: {}",
+                    "again when all heads are healthy: {}",
                     names,
                     ctl("status"),
                 ),

@@ -17,7 +17,7 @@ async def show_ca(request: RequestContext, ca: CaRotation) -> Result[CaState]:
 
 @Route(ROTATE_CA, RouteAccess.ROOT)
 async def rotate_ca(request: RequestContext, ca: CaRotation) -> Result[RotationResult]:
-    """Give this head a new CA of its own. The agent restarts."""
+    """Replace this head's CA with a new one. The agent restarts."""
     return Result(await ca.rotate())
 
 

@@ -62,7 +62,7 @@ def explain_joined(others: Sequence[str], *, is_same_cluster: bool, has_quorum: 
     move = (
         Message("first run `{}`", ctl("leave"))
         if has_quorum
-        else "wait for the quorum of its cluster and leave it, or add --force if that quorum is lost for ever"
+        else "wait for the quorum of its cluster and leave it, or add --force if that quorum is permanently lost"
     )
     return Message(
         "cannot join: this head is in a cluster with {}, and the head at this URL is in another one. To add "

@@ -24,11 +24,11 @@ def add_arguments(parser: ArgumentParser) -> None:
     commands = add_subcommands(parser, required=False)
     add_command(commands, "ls", list_bootconfigs, "List the boot configurations", scope="one head")
     add_checksum_option(*add_commands(commands, BOOTCONFIG, _add_fields))
-    summary = "Restore the kernel, initramfs, image and cmdline from before the last change; again to undo that"
+    summary = "Roll back the last change of kernel, initramfs, image and cmdline; repeat to undo the rollback"
     rollback = add_command(commands, "rollback", roll_back, summary, scope="one head")
     rollback.add_argument("name", metavar="BOOTCONFIG", help="its name or its uid")
     rollback.add_argument("--dry-run", action="store_true", help="only show what would change")
-    rollback.add_argument("--wait", action="store_true", help="end when all heads serve the former files")
+    rollback.add_argument("--wait", action="store_true", help="wait until all heads serve the previous files")
 
 
 def _add_fields(parser: ArgumentParser) -> None:
@@ -37,7 +37,7 @@ def _add_fields(parser: ArgumentParser) -> None:
     add_field(parser, "initramfs", "FILE", "the initramfs, in the same way", "--initrd")
     add_field(parser, "cmdline", "TEXT", "the kernel's command line")
     add_field(parser, "boot_style", "STYLE", f"one of {', '.join(_BOOT_STYLES)}", choices=_BOOT_STYLES)
-    add_flag(parser, "frozen", "guard it against changes and removal")
+    add_flag(parser, "frozen", "protect it from changes and removal")
 
 
 def list_bootconfigs(arguments: Namespace) -> CommandResult:

@@ -25,7 +25,7 @@ def add_arguments(parser: ArgumentParser) -> None:
     set_command(parser, show_cas)
     commands = add_subcommands(parser, required=False)
     add_command(commands, "show", show_hashes, "Show the SHA-256 of this head's CA")
-    add_command(commands, "rotate", rotate, "Give this head a new CA of its own", scope="this head", root=True)
+    add_command(commands, "rotate", rotate, "Replace this head's CA with a new one", scope="this head", root=True)
 
 
 def show_cas(arguments: Namespace) -> CommandResult:

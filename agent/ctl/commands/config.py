@@ -64,7 +64,7 @@ def add_arguments(parser: ArgumentParser) -> None:
     commands = add_subcommands(parser, required=False)
     summary = "Check the configuration, and whether it is applied; status 3 if it is not"
     add_config_option(add_command(commands, "check", check, summary, scope="this head"))
-    summary = "Show the values in force, and where each comes from; with --config, those of that file"
+    summary = "Show the active values and their sources; with --config, those of that file"
     add_config_option(add_command(commands, "show", show, summary, scope="this head"))
     summary = "Write the polkit rule and the drop-ins for the configuration; status 3 if something is left to do"
     add_config_option(add_command(commands, "apply", apply, summary, scope="this head", root=True))
@@ -109,8 +109,8 @@ def _describe_pending(path: Path, in_force: Sequence[Setting]) -> list[Text]:
         old = used.get((one["section"], one["key"]), {"value": "", "origin": ""})
         # Only root can read base.ini, so values from there are not compared.
         if old["value"] != one["value"] and f"{path}:" in f"{old['origin']} {one['origin']}":
-            lines.append(f"Not in force yet: [{one['section']}] {one['key']} = {one['value']}")
-    return [*lines, Message("To see what puts them in force: {}", ctl("status"))] if lines else []
+            lines.append(f"Not active yet: [{one['section']}] {one['key']} = {one['value']}")
+    return [*lines, Message("To see how to activate them: {}", ctl("status"))] if lines else []
 
 
 def check(arguments: Namespace) -> CommandResult:

@@ -59,7 +59,7 @@ def add_arguments(parser: ArgumentParser) -> None:
     summary = "Check every record, and the references between them; status 3 if something is wrong"
     add_command(commands, "check", check, summary, scope="this head")
     add_command(commands, "backups", list_backups, "List the backups, the newest first", scope="this head")
-    add_command(commands, "backup", make_backup, "Make a backup now", scope="this head")
+    add_command(commands, "backup", make_backup, "Create a backup now", scope="this head")
     removal = add_command(
         commands, "remove-backup", remove_backup, "Remove a backup, to free its space", scope="this head"
     )
@@ -69,14 +69,14 @@ def add_arguments(parser: ArgumentParser) -> None:
     restoration = add_command(commands, "restore", restore, summary, scope="this head", root=True)
     restoration.add_argument("file", metavar="BACKUP", help="the path of a backup, or the name of a listed one")
     restoration.add_argument("--dry-run", action="store_true", help="only show what would be added, changed, removed")
-    saving = add_command(commands, "save", saved_records.save, "Write the records to a JSON file", scope="this head")
+    saving = add_command(commands, "save", saved_records.save, "Export the records to a JSON file", scope="this head")
     saving.add_argument("file", metavar="FILE", help="the file to write, - for standard output")
     saving.add_argument("--force", action="store_true", help="replace the file if it exists")
-    summary = "Add and change objects as a saved file has them, after a backup; none is removed"
+    summary = "Back up, then import objects from a saved file; removes nothing"
     loading = add_command(commands, "load", saved_records.load, summary, scope="this head", root=True)
     loading.add_argument("file", metavar="FILE", help="a file that `database save` wrote, - for standard input")
     loading.add_argument("--dry-run", action="store_true", help="only show what would be added and changed")
-    summary = "Continue with this head alone, after the other heads are lost"
+    summary = "Recover from a permanent loss of quorum: continue with this head alone"
     add_command(commands, "recover", recover, summary, scope="this head", root=True)
     summary = "Move the records of a single head to etcd now; `cw-headctl token --join` also does this"
     add_command(commands, "migrate", migrate_database, summary, scope="this head", root=True)
@@ -153,7 +153,7 @@ def restore(arguments: Namespace) -> CommandResult:
         *plan.lines,
         f"The backup {name}, {size}, replaces all images, boot configurations and repositories.",
         "Later changes are lost. The heads of the cluster stay.",
-        "The present database is kept until the next restore.",
+        "The current database is kept until the next restore.",
     ]
     confirm(arguments, doing, plan, word="restore")
     reply = send(RESTORE_BACKUP, RESTORE_UPLOAD)
@@ -181,7 +181,7 @@ def _describe_restore(reply: ApiResponse[RestorePlan, None]) -> CommandResult:
     amounts = ", ".join(f"{actions[action]} to {action}" for action in ("add", "change", "remove"))
     line = f"{amounts}, {plan.same} the same."
     if plan.unreadable:
-        line = f"These are the objects of the backup. The present ones are not known: {plan.unreadable}"
+        line = f"These are the objects of the backup. The current ones are unknown: {plan.unreadable}"
     return saved_records.show_changes(reply.raw_data, plan.steps, [line])
 
 
@@ -280,7 +280,7 @@ def recover(arguments: Namespace) -> CommandResult:
     agent, doing = arguments.agent, "recover"
     info = get_cluster_info(agent, doing)
     if info.store != "etcd":
-        reason: Text = "this head has its own database, which needs no quorum. If it is damaged, use `database restore`"
+        reason: Text = "this head has its own database, which needs no quorum. If it is corrupt, use `database restore`"
         raise CliError(Message("cannot {}: {}", doing, reason))
     if _has_quorum(agent):
         reason = Message(
@@ -290,7 +290,7 @@ def recover(arguments: Namespace) -> CommandResult:
     lines: list[Text] = [
         "This head continues alone, with its own records.",
         *describe_recovery(agent),
-        "First make sure that the other heads are off, and stay off. Otherwise both sides accept changes.",
+        "First make sure that the other heads are off, and stay off. Otherwise you risk a split brain.",
     ]
     confirm(arguments, doing, CommandResult(None, lines=lines), word="recover")
     reply = request(agent, RECOVER, doing=doing)

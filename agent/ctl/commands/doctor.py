@@ -84,7 +84,7 @@ def run_doctor(arguments: Namespace) -> CommandResult:
         lines = [*format_findings(notable), Variant(summary, summary + hint) if hint else summary]
     if report and not is_scanned:
         lines.insert(
-            -1, Message("The scan of the file store has not ended. For its result, run: {}", ctl("files", "unused"))
+            -1, Message("The scan of the file store is still running. For its result, run: {}", ctl("files", "unused"))
         )
     return CommandResult(data, lines=lines, exit_status=ExitStatus.OK if level is Level.OK else problem_status)
 

@@ -68,14 +68,14 @@ def add_arguments(parser: ArgumentParser) -> None:
     )
     references = add_command(commands, "references", list_references, "List which objects refer to which files")
     references.add_argument("filename", metavar="FILE", nargs="?", help="only this file")
-    summary = "List needed files that are missing or damaged, and missing images; status 3 if there are some"
+    summary = "List missing or corrupt files, and missing images; status 3 if there are any"
     add_command(commands, "missing", list_missing, summary)
     file_copies.add_commands(commands)
-    summary = "Confirm that the platform has no files of a kind on purpose"
+    summary = "Confirm that the platform intentionally has no files of a kind"
     empty = add_command(commands, "accept-empty", accept_empty, summary, scope="this head", changes=True, root=True)
     empty.add_argument("kind", choices=("images", "bootconfigs", "repos"), help="the kind without files")
 
-    add_command(commands, "usage", show_usage, "Show what uses the disk: booted files, unused ones, and the trash")
+    add_command(commands, "usage", show_usage, "Show disk usage: booted files, unused files, and the trash")
     add_command(commands, "trash", list_trash, "List the removed files that can be restored")
     summary = "Restore removed files; status 3 if some were not restored"
     restoration = add_command(commands, "restore", restore, summary, changes=True)
@@ -121,7 +121,7 @@ def remove(arguments: Namespace) -> CommandResult:
     if files:
         undo, free = ctl("files", "restore", *operands(files[0].filename)), ctl("files", "empty-trash")
         lines.append(Message("In the trash: {}. To restore one: {}", _format_total(meta), undo))
-        lines.append(Message("The disk gets the space back when the trash expires. To free it now: {}", free))
+        lines.append(Message("The space is freed when the trash expires. To free it now: {}", free))
     elif not arguments.filename:
         lines.append("Nothing to remove.")
     stays = [file for file in meta["kept"] if arguments.filename or file.filename in due]

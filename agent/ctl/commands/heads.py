@@ -62,12 +62,14 @@ def add_arguments(parser: ArgumentParser) -> None:
     add_command(commands, "ls", list_heads, "List the heads, the worst state first; status 3 if one is not up")
     show = add_command(commands, "show", show_head, "Show all fields of a head; status 3 if it is not up")
     show.add_argument("uid", metavar="HEAD", nargs="?", default="self", help="default: this head")
-    add_command(commands, "down", list_down, "List the heads that are down or unknown; status 3 if there are some")
+    add_command(commands, "down", list_down, "List the heads that are down or unknown; status 3 if there are any")
 
-    summary = "Tell whether a head may be shut down now; status 3 if the cluster needs it"
+    summary = "Check whether it is safe to shut down a head now; status 3 if the cluster needs it"
     stop = add_command(commands, "ok-to-stop", check_stop, summary, scope="one head")
     stop.add_argument("uid", metavar="HEAD", nargs="?", default="self", help="default: this head")
-    stop.add_argument("--wait", metavar="SECONDS", type=parse_seconds, default=0.0, help="wait so long for a yes")
+    stop.add_argument(
+        "--wait", metavar="SECONDS", type=parse_seconds, default=0.0, help="poll until it is safe, with this timeout"
+    )
 
     summary = "Put a head into maintenance: no alerts, no removal, no restarts of services"
     maintenance = add_command(commands, "maintenance", set_maintenance, summary, scope="one head")
@@ -104,7 +106,9 @@ def list_heads(arguments: Namespace) -> CommandResult:
     elif meta["standing"] == "minority":
         lines.append(_NO_MAJORITY)
     if reply.stale_seconds is not None:
-        lines.append(f"The list is {reply.stale_seconds:.0f} s old: the database has no quorum, and refuses changes.")
+        lines.append(
+            f"The list is {reply.stale_seconds:.0f} s old (stale): the database has no quorum, and is read-only."
+        )
     return CommandResult(
         reply.raw_data,
         ("uid", "state", "description", "heard by", "last seen", "since", "url"),
@@ -144,7 +148,7 @@ def list_down(arguments: Namespace) -> CommandResult:
     if unknown:
         lines.append(Message("Unknown: {}.", Message.join(", ", map(head, unknown))))
     if reply.stale_seconds is not None:
-        lines.append("The database has no quorum: only this head says so, and no head can be removed.")
+        lines.append("The database has no quorum: this is only this head's view, and no head can be removed.")
     elif reply.raw_data:
         lines.append(Message("If a head will not come back, remove it with `{}`.", ctl("heads", "evict", "--down")))
     return CommandResult(

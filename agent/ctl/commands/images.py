@@ -23,6 +23,6 @@ def add_arguments(parser: ArgumentParser) -> None:
 
 
 def _add_fields(parser: ArgumentParser) -> None:
-    add_field(parser, "parent", "IMAGE", "the image that it was made from, which then counts as used")
+    add_field(parser, "parent", "IMAGE", "its parent image, which then counts as used")
     add_field(parser, "distro", "DISTRO", "the uid of its distribution")
-    add_flag(parser, "frozen", "guard it against changes and removal")
+    add_flag(parser, "frozen", "protect it from changes and removal")

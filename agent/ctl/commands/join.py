@@ -32,7 +32,7 @@ def add_arguments(parser: ArgumentParser) -> None:
     parser.add_argument(
         "--witness", action="store_true", help="only add a vote to the database: for a small machine that is not a head"
     )
-    parser.add_argument("--abort", action="store_true", help="end a join that has no answer yet")
+    parser.add_argument("--abort", action="store_true", help="abort a pending join")
 
 
 def join(arguments: Namespace) -> CommandResult:
@@ -40,7 +40,7 @@ def join(arguments: Namespace) -> CommandResult:
     agent = arguments.agent
     if arguments.abort:
         ended = request(agent, ABORT_JOIN, doing="end the join").data
-        line = "Ended. This head stays as it was." if ended else "There is no join to end."
+        line = "Aborted. This head is unchanged." if ended else "There is no join to abort."
         return CommandResult(ended, lines=[line], changed=bool(ended))
     token = arguments.token or agent.token
     if not (arguments.url and arguments.ca_sha256 and token):

@@ -23,7 +23,7 @@ from agent.log.journal_query import can_read_journal, has_output, range_options
 def add_arguments(parser: ArgumentParser) -> None:
     """Add the options."""
     set_command(parser, show_logs, scope="this head")
-    parser.add_argument("--follow", "-f", action="store_true", help="show new lines as they come")
+    parser.add_argument("--follow", "-f", action="store_true", help="follow the log: print new lines as they arrive")
     parser.add_argument("--lines", "-n", metavar="N", help="how many, or all (default: 100, and all with --since)")
     add_since_option(parser)
     parser.add_argument("--unit", metavar="SERVICE", help="only lines about that service, or those of a pattern")
@@ -32,9 +32,13 @@ def add_arguments(parser: ArgumentParser) -> None:
         "--peer", metavar="HEAD", type=normalize_uid, help="only requests of that head; or an address, or local"
     )
     parser.add_argument("--head-uid", metavar="HEAD", type=normalize_uid, help="only lines about that head")
-    parser.add_argument("--audit", action="store_true", help="only who changed what, and who was denied")
+    parser.add_argument("--audit", action="store_true", help="only the audit log: changes and denied requests")
     parser.add_argument(
-        "--priority", "-p", metavar="LEVEL", type=str.lower, help="only lines of this level and worse, such as warning"
+        "--priority",
+        "-p",
+        metavar="LEVEL",
+        type=str.lower,
+        help="only lines of this priority or higher, such as warning",
     )
     parser.add_argument("--explain", "-x", action="store_true", help="add what each line means, and what to do")
     parser.add_argument("--engine", action="store_true", help="add the lines of the agent's etcd")

@@ -55,7 +55,7 @@ def write_report(arguments: Namespace) -> CommandResult:
     data = {"file": path, "bytes": size, "heads": {head: {"files": files, "missing": why} for head, files, why in rows}}
     lines = [
         f"Wrote {path}, {format_bytes(size)}.",
-        "Tokens, keys and passwords are masked. Look through the files before you send them.",
+        "Tokens, keys and passwords are masked. Review the files before you send them.",
     ]
     return CommandResult(
         data, ("head", "files", "missing"), rows, lines, degraded_if(any(row[2] for row in rows)), changed=True

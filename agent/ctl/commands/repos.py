@@ -27,9 +27,9 @@ def _add_fields(parser: ArgumentParser) -> None:
         text = f"the URL of {what}; repeat the option to give all of them"
         add_field(parser, field, "URL", text, action="append", type=warn_of_url_list)
     add_field(parser, "full_name", "TEXT", "its long name")
-    add_flag(parser, "disable", "mark it as not to be used")
-    add_flag(parser, "check", "have the signatures of its packages checked")
-    add_flag(parser, "rhel_entitlement", "it needs a subscription of RHEL")
+    add_flag(parser, "disable", "mark it as disabled")
+    add_flag(parser, "check", "require a GPG signature check of its packages")
+    add_flag(parser, "rhel_entitlement", "it needs a RHEL subscription")
 
 
 def list_repos(arguments: Namespace) -> CommandResult:

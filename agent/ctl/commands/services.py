@@ -35,7 +35,7 @@ def add_arguments(parser: ArgumentParser) -> None:
     status.add_argument("service", metavar="SERVICE", nargs="+", action=ServiceNames, help=SERVICE_HELP)
     show = add_command(commands, "show", show_properties, "Show all fields of services, as name=value")
     show.add_argument("service", metavar="SERVICE", nargs="+", action=ServiceNames, help=SERVICE_HELP)
-    summary = "Show the services of a head, then every change as it happens"
+    summary = "Show the services of a head, then follow their changes"
     watch = add_command(commands, "watch", watch_services, summary, scope="one head")
     watch.add_argument("service", metavar="SERVICE", nargs="*", action=ServiceNames, help="only these services")
 
@@ -138,7 +138,9 @@ def _not_started_reason(details: ServiceDetails) -> Text | None:
         return f"a condition is not met: {', '.join(details.conditions)}"
     service = details.service
     if service.should_run and service.status == "down" and not (details.attempted or details.missing):
-        return Message("systemd has not tried it since the boot. To see why: {}", command("journalctl", "-b", "_PID=1"))
+        return Message(
+            "systemd has not tried to start it since boot. To see why: {}", command("journalctl", "-b", "_PID=1")
+        )
     return None
 
 

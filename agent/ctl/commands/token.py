@@ -26,9 +26,7 @@ def add_arguments(parser: ArgumentParser) -> None:
     """Add the subcommands. `cw-headctl token` alone makes a token."""
     set_command(parser, make_token, scope="this head", root=True)
     commands = add_subcommands(parser, required=False)
-    make = add_command(
-        commands, "make", make_token, "Make a token for the API, and print it", scope="this head", root=True
-    )
+    make = add_command(commands, "make", make_token, "Create an API token, and print it", scope="this head", root=True)
     for one in (parser, make):
         one.add_argument("--lifespan", metavar="TIME", help="how long it is valid, such as 30min, 12h or 7d")
         one.add_argument("--permissions", metavar="A,B", action=CommaList, help="for example HeadsRead,ImagesWrite")

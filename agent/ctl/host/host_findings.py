@@ -226,7 +226,7 @@ def missing_mount(mount: MissingMount) -> Finding:
     """Return the finding for a file system of the store or of the state that is not mounted."""
     fix, detail = mount.command, "it is not mounted, so the agent cannot use its directory there"
     todo = Message(
-        "run `{}`. If that file system is gone for good, remove its line in /etc/fstab or its mount unit", fix
+        "run `{}`. If that file system no longer exists, remove its line in /etc/fstab or its mount unit", fix
     )
     return failed("mount", str(mount.point), detail, todo, cause="not-mounted", command=fix)
 

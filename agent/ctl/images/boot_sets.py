@@ -22,7 +22,7 @@ _FIRST_PAUSE, _LAST_PAUSE = 0.1, 2.0
 def list_sets(agent: AgentEndpoint) -> dict[str, SetHeads]:
     """Return the sets by the uid of their boot configuration. An agent that knows no boot directory has none."""
     try:
-        reply = request(agent, LIST_SETS, doing="ask which sets are in force", timeout=20.0)
+        reply = request(agent, LIST_SETS, doing="ask which boot sets are active", timeout=20.0)
     except CliError as err:
         if err.http_status != 404:
             raise
@@ -47,7 +47,7 @@ def format_heads(one: SetHeads | None) -> str | None:
 def describe_behind(sets: Iterable[SetHeads]) -> list[Text]:
     """Return a sentence for each head on which one of the sets is not in force."""
     return [
-        Message("The current set of {} is not in force on {}: {}.", one.name, head(uid, "head "), reason)
+        Message("{} does not serve the current version of {}: {}.", head(uid, "Head "), one.name, reason)
         for one in sets
         for uid, reason in one.behind.items()
     ]
@@ -68,8 +68,11 @@ def wait_for_sets(agent: AgentEndpoint, stored: StoredObject, began: float, pati
         found = list_sets(agent)
         sets = [found[uid] for uid in uids if uid in found]
         if not (late := [one for one in sets if one.behind]):
-            counts = [(one.name, format_count(len(one.in_force), "head")) for one in sets if one.in_force]
-            return [f"The current set of {name} is in force on {count}." for name, count in counts]
+            counts = [(one.name, len(one.in_force)) for one in sets if one.in_force]
+            return [
+                f"{format_count(count, 'head')} now {'serves' if count == 1 else 'serve'} {name}."
+                for name, count in counts
+            ]
         now = time.monotonic()
         last_work = now if any(one.awaiting for one in late) else last_work
         if now >= min(deadline, last_work + patience) or all(one.is_refused for one in late):

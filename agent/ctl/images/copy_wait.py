@@ -53,8 +53,8 @@ def count_copies(agent: AgentEndpoint, files: Mapping[str, str]) -> list[Text]:
     for field, filename in files.items():
         holders, total = survey.files.get(filename, FileHolders(filename)), format_count(len(survey.heads), "head")
         line = f"The {field} is on {len(holders.present)} of {total}"
-        line += f", on its way to {len(holders.fetching)}" if holders.fetching else ""
-        line += f", yet to be checked on {len(holders.unread)}." if holders.unread else "."
+        line += f", being copied to {len(holders.fetching)}" if holders.fetching else ""
+        line += f", not yet verified on {len(holders.unread)}." if holders.unread else "."
         sync = ctl("--all-heads", "files", "sync", *operands(filename))
         lines.append(Message("{} For the others: {}", line, sync) if holders.missing or holders.damaged else line)
     return lines
@@ -97,7 +97,11 @@ def _survey(agent: AgentEndpoint) -> Survey:
 
 def _give_up(stored: StoredObject, total: int, obstacles: Mapping[str, Obstacle | None]) -> CliError:
     reasons = [
-        Message(" {}: {}.", head(uid, "Head "), obstacle.reason if obstacle else "it was not done within --timeout")
+        Message(
+            " {}: {}.",
+            head(uid, "Head "),
+            obstacle.reason if obstacle else "it did not finish before --timeout expired",
+        )
         for uid, obstacle in obstacles.items()
     ]
     count = f"{total - len(obstacles)} of {format_count(total, 'head')}"

@@ -39,16 +39,16 @@ _FILE_HELP = "only this file, as `cw-headctl files references` lists it"
 
 def add_commands(commands: argparse._SubParsersAction[ArgumentParser]) -> None:
     """Add the two subcommands of `files`."""
-    summary = "Compare the files with their recorded checksums; status 3 if some differ or are missing"
+    summary = "Verify the checksums of the files; status 3 if some differ or are missing"
     add_command(commands, "verify", verify, summary).add_argument(
         "filename", metavar="FILE", nargs="*", help=_FILE_HELP
     )
-    summary = "Fetch missing files from other heads, and repair damaged ones; status 3 if some remain"
+    summary = "Fetch missing files from other heads, and repair corrupt ones; status 3 if some remain"
     parser = add_command(commands, "sync", sync, summary, changes=True)
     parser.add_argument("filename", metavar="FILE", nargs="*", help=_FILE_HELP)
     parser.add_argument("--dry-run", action="store_true", help="only show what would be fetched and repaired")
     parser.add_argument("--no-repair", action="store_true", help="only fetch missing files, and do not ask")
-    text = "bytes a second, such as 50M, or 0 for no limit (default: [files] fetch_rate)"
+    text = "bandwidth limit in bytes per second, such as 50M; 0 is unlimited (default: [files] fetch_rate)"
     parser.add_argument("--rate", metavar="SIZE", type=_parse_rate, help=text)
 
 
@@ -166,7 +166,7 @@ def _rows(files: Sequence[Outcome]) -> list[tuple[Any, ...]]:
 
 def _summarize(files: Sequence[Outcome]) -> str:
     if not files:
-        return "No object names a file."
+        return "No object refers to a file."
     words = {"unchecked": "without a recorded checksum", "unknown": "not checked"}
     states = [
         "outside the store" if file.state is CopyState.UNCHECKED and file.reason else file.state for file in files

@@ -21,10 +21,10 @@ def add_commands(commands: _SubParsersAction[ArgumentParser]) -> None:
     summary = "Delete the images that have been unused for a long time; status 3 if a planned one stays"
     pruning = add_command(commands, "prune", prune, summary, scope="this head", changes=True)
     pruning.add_argument(
-        "--older-than", metavar="DURATION", required=True, help="only images unused for so long, such as 30d"
+        "--older-than", metavar="DURATION", required=True, help="only images unused for at least this long, such as 30d"
     )
     pruning.add_argument("--dry-run", action="store_true", help="only show what would be deleted")
-    summary = "Bring back the images of a prune, with their files; status 3 if one is missing or damaged"
+    summary = "Undo a prune: restore its images and their files; status 3 if one is missing or corrupt"
     restoration = add_command(commands, "restore", restore, summary, scope="this head", changes=True)
     restoration.add_argument("prune", metavar="PRUNE", help="the id that `images prune` printed")
 
@@ -66,7 +66,7 @@ def prune(arguments: Namespace) -> CommandResult:
                 format_duration(result.min_age),
                 ctl("--all-heads", "files", "rm"),
             ),
-            f"The undo finds them there for {format_duration(result.trash_ttl)}, or less if the disk gets full.",
+            f"They can be restored from there for {format_duration(result.trash_ttl)}, or less if the disk gets full.",
         ]
     reply.raw_data["kept"] += planned.raw_data["kept"]
     return CommandResult(reply.raw_data, lines=lines, exit_status=status, changed=bool(result.images))
@@ -81,7 +81,7 @@ def restore(arguments: Namespace) -> CommandResult:
     lines += _format_kept("Not restored:", result)
     if result.missing:
         names = ", ".join(result.missing)
-        lines.append(Message("Missing or damaged on this head: {}. To see who has them: {}", names, ctl("status")))
+        lines.append(Message("Missing or corrupt on this head: {}. To see who has them: {}", names, ctl("status")))
     status, changed = degraded_if(result.kept or result.missing), bool(result.images or result.files)
     return CommandResult(reply.raw_data, lines=lines or ["All its images exist."], exit_status=status, changed=changed)
 

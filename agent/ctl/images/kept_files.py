@@ -68,7 +68,7 @@ def _format_groups(groups: Sequence[KeptGroup]) -> list[Line]:
             lines.append(about(f"Kept {join_some([group.first], total=group.files)}{size}", group.reason))
         else:
             place = Message(" on {}", head(group.head)) if group.head else ""
-            cause = Message('"{}" in {}{} may mean them, such as {}', group.word, group.place, place, group.first)
+            cause = Message('"{}" in {}{} may refer to them, such as {}', group.word, group.place, place, group.first)
             lines.append(about(f"Kept {format_count(group.files, 'file')}{size}", cause))
     if groups:
         removal = ctl("files", "rm", "--overrule", *operands(groups[0].first))

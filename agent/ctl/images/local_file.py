@@ -84,7 +84,7 @@ class _RegularFile(InputFile):
         with _explain_errors(self.path):
             block, now = os.pread(self._fd, min(BLOCK_BYTES, size - offset), offset), os.fstat(self._fd)
         if not block or (now.st_size, now.st_mtime_ns) != (size, self._status.st_mtime_ns):
-            raise CliError(f"cannot read {self.path}: it has changed meanwhile. Try again when it is complete")
+            raise CliError(f"cannot read {self.path}: it changed while it was read. Try again when it is complete")
         return block
 
 

@@ -116,7 +116,7 @@ def _set(arguments: Namespace) -> CommandResult:
             raise CliError(f"cannot {doing}: {both[0]} is both set and unset. Remove one option", ExitStatus.USAGE)
         if not (fields or files or arguments.unset or arguments.wait):
             usage = ctl(kind.plural, "set", "--help")
-            raise CliError(Message("cannot {}: no option says what. See: {}", doing, usage), ExitStatus.USAGE)
+            raise CliError(Message("cannot {}: no change was specified. See: {}", doing, usage), ExitStatus.USAGE)
         before = get_object(agent, kind, arguments.name, doing)
         fields = _differing(before, fields) | {name: None for name in arguments.unset if before.fields.get(name)}
         files = {field: file for field, file in files.items() if not _is_in_force(agent, before, field, file)}
@@ -130,7 +130,7 @@ def _set(arguments: Namespace) -> CommandResult:
     result = _report(edit, f"Changed {before.label}: {', '.join([*files, *fields])}.")
     if kind is BOOTCONFIG and any(before.fields.get(name) != edit.after.fields.get(name) for name in _ROLLED_BACK):
         rollback = ctl(kind.plural, "rollback", edit.after.argument)
-        result.lines = [*result.lines, Message("To go back: {}", rollback)]
+        result.lines = [*result.lines, Message("To roll back: {}", rollback)]
     return result
 
 
@@ -217,7 +217,7 @@ def _report_same(arguments: Namespace, stored: StoredObject, files: dict[str, In
     """Return the result of an `add` whose object is already recorded. It reads this head's copies."""
     if bad := [field for field, file in files.items() if not _is_stored(arguments.agent, stored, field, file)]:
         command = _set_command(arguments, stored, bad)
-        warning = Message("this head has no whole copy of its {}. To repair it, run: {}", " and ".join(bad), command)
+        warning = Message("this head has no intact copy of its {}. To repair it, run: {}", " and ".join(bad), command)
         return report_change(stored.fields, [f"Nothing changed: {stored.label} exists."], [warning], changed=False)
     return report_change(
         stored.fields, [f"Nothing changed: {stored.label} exists, and is the same."], [], changed=False

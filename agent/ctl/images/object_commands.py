@@ -53,12 +53,12 @@ def add_commands(
 
     one = f"{'an' if kind is IMAGE else 'a'} {kind.noun}"
     add("show", show_object, f"Show all fields of {one}", "one head")
-    adding = add("add", add_object, f"Add {one}; the same again changes nothing", "this head")
+    adding = add("add", add_object, f"Add {one}; idempotent", "this head")
     setting = add("set", set_object, f"Change {one}, or replace a file of it", "this head")
     for parser in (adding, setting):
         add_fields(parser)
-        add_field(parser, "description", "TEXT", "a text for people")
-        text = "end when all heads have its files and sets; fail if one is down or gets no further, or after --timeout"
+        add_field(parser, "description", "TEXT", "a free-text description")
+        text = "wait until all heads have its files and boot sets; fail if one is down or stalls, or after --timeout"
         parser.add_argument("--wait", action="store_true", help=text)
     add_field(setting, "name", "NEW", "a new name")
     names = [

@@ -50,14 +50,14 @@ def _describe(name: Part, sole: SoleFiles, advice: Text) -> list[Line]:
         return [] if sole.is_complete else [unknown]
     lines: list[Line] = []
     if not sole.answered:
-        known = "It has never told this head which files it has."
+        known = "It has never reported its files to this head."
         if sole.as_of:
             age = max(0.0, (datetime.now(UTC) - datetime.fromisoformat(sole.as_of)).total_seconds())
-            known = f"It last told which files it has {format_duration(age)} ago."
+            known = f"It last reported its files {format_duration(age)} ago."
         lines.append(Message("{} could not be asked. {}", name, known))
     if sole.total:
         verb = "has" if sole.answered else "had"
-        lines.append(Message("Only {} {} {} that objects name:", name, verb, format_count(sole.total, "file")))
+        lines.append(Message("Only {} {} {} that objects refer to:", name, verb, format_count(sole.total, "file")))
         lines += _list(sole.files, sole.total)
     if sole.possible_total:
         lines.append(Message("{} may have the only copy of {}:", name, format_count(sole.possible_total, "file")))

@@ -43,9 +43,11 @@ _SETTLE = 1.0
 
 def add_action_commands(commands: _SubParsersAction[ArgumentParser]) -> None:
     """Add pause, resume and the actions."""
-    pause = add_command(commands, "pause", pause_restarts, "Do not restart failed services for some time", changes=True)
+    pause = add_command(commands, "pause", pause_restarts, "Pause automatic restarts of failed services", changes=True)
     pause.add_argument("--for", metavar="TIME", required=True, help="how long, such as 30min, 2h or 1d")
-    resume = add_command(commands, "resume", resume_restarts, "Restart failed services again", changes=True)
+    resume = add_command(
+        commands, "resume", resume_restarts, "Resume automatic restarts of failed services", changes=True
+    )
     for command in (pause, resume):
         command.add_argument("service", metavar="SERVICE", nargs="*", action=ServiceNames, help=SERVICE_HELP)
         command.add_argument("--all", action="store_true", help="all services of the head, as for an upgrade")
@@ -68,14 +70,14 @@ def add_action_commands(commands: _SubParsersAction[ArgumentParser]) -> None:
 def _add_rolling_options(parser: ArgumentParser) -> None:
     text = "with --all-heads: go on to the next head only when the services are ready, and stop at the first failure"
     parser.add_argument("--rolling", action="store_true", help=text)
-    text = f"with --rolling: how long a service may take to be ready (default: {DEFAULT_WAIT:g})"
+    text = f"with --rolling: timeout for a service to become ready (default: {DEFAULT_WAIT:g})"
     parser.add_argument("--wait", metavar="SECONDS", type=parse_seconds, help=text)
 
 
 def restart(arguments: Namespace) -> CommandResult:
     """Restart services: on one head, or with --rolling on all."""
     if arguments.rolling and not arguments.all_heads:
-        raise CliError("--rolling takes one head after the other. Add --all-heads", ExitStatus.USAGE)
+        raise CliError("--rolling restarts one head at a time. Add --all-heads", ExitStatus.USAGE)
     if not arguments.rolling and arguments.wait is not None:
         raise CliError("--wait works only with --rolling", ExitStatus.USAGE)
     return restart_rolling(arguments) if arguments.rolling else run_action(arguments)

@@ -26,7 +26,7 @@ def add_logs_command(commands: _SubParsersAction[ArgumentParser]) -> None:
     """Add `services logs`."""
     logs = add_command(commands, "logs", show_journal, "Show the newest lines of a service's journal", scope="one head")
     logs.add_argument("service", metavar="SERVICE", nargs="+", action=ServiceNames, help=SERVICE_HELP)
-    logs.add_argument("--follow", "-f", action="store_true", help="show new lines as they come")
+    logs.add_argument("--follow", "-f", action="store_true", help="follow the log: print new lines as they arrive")
     text = f"how many, or all (default: {DEFAULT_LINES}, and all with --since)"
     logs.add_argument("--lines", "-n", metavar="N", type=_line_count, help=text)
     add_since_option(logs)

@@ -77,7 +77,7 @@ def restart_rolling(arguments: Namespace) -> CommandResult:
     """Look at all heads, ask, and restart the services until one head fails. Raises CliError before any change."""
     turns = _plan(arguments)
     rows = [(turn.label, "skip" if turn.result == SKIPPED else "restart", turn.detail) for turn in turns]
-    line = "One head after the other, in this order. The first failure ends it."
+    line = "One head at a time, in this order. The restart stops at the first failure."
     confirm(arguments, "restart on all heads", CommandResult(None, ("head", "plan", Prose("now")), rows, [line]))
     waiting = [turn for turn in turns if turn.result == UNTOUCHED]
     for turn in waiting:
