@@ -184,8 +184,8 @@ class Month:
         for words in ("images add gpu ./", "bootconfigs add", "repos add"):
             she.types(words)
         wait_for(lambda: she.types("cw-headctl images").count("3 of 3") == 2, "the copies", SECONDS, 1)
-        she.types("images add gpu-2")
-        she.types("--image gpu-2")
+        she.runs("cw-headctl images add gpu-2 ./gpu-2.squashfs", one)
+        she.runs("cw-headctl bootconfigs set gpu --image gpu-2", one)
         former = one.run("sh", "-c", f"cd {STORE}; ls gpu.content.*").stdout.strip()
         she.types("--content ./gpu-2")
         wait_for(lambda: former in she.types("files unused"), "the replaced file to be unused", SECONDS, 1)
