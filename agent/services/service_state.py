@@ -178,7 +178,7 @@ def _find_ended_state(facts: ServiceFacts) -> tuple[ServiceState, str]:
         return ServiceState.IDLE, f"waiting for activation by {', '.join(waiting)}"
     if unit.type == ONE_SHOT and unit.since:
         return ServiceState.FINISHED, "one-shot completed"
-    return ServiceState.STOPPED, "stopped; not enabled"
+    return ServiceState.STOPPED, "stopped" if is_enabled(unit) else "stopped; not enabled"
 
 
 def _find_problems(facts: ServiceFacts, state: ServiceState, *, should_run: bool) -> Iterator[Problem]:
