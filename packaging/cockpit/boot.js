@@ -1,4 +1,4 @@
-// The boot configurations, and on how many heads the current set of each is in force.
+// The boot configurations, and on how many heads the current set of each is active.
 import { element, message, render, renderTable } from "./elements.js";
 
 const SHOWN = 100;
@@ -9,7 +9,7 @@ export function renderSets({ value, reason } = {}, nameOf) {
     const sets = (value?.data ?? []).filter(set => set.url), isBehind = set => Object.keys(set.behind).length > 0;
     const hasFailed = reason && reason.code !== "no-such-path";
     $("boot").hidden = !sets.length && !hasFailed;
-    $("sets-size").textContent = sets.length ? `${sets.filter(set => !isBehind(set)).length} of ${sets.length} in force on all heads` : "";
+    $("sets-size").textContent = sets.length ? `${sets.filter(set => !isBehind(set)).length} of ${sets.length} active on all heads` : "";
     if (hasFailed)
         return render($("sets"), element("caption", {}, message(reason.message, reason.steps, nameOf)));
     sets.sort((a, b) => isBehind(b) - isBehind(a) || a.name.localeCompare(b.name));
@@ -25,5 +25,5 @@ export function renderSets({ value, reason } = {}, nameOf) {
             ],
         };
     });
-    renderTable($("sets"), ["Boot configuration", "URL", "In force"], rows, "");
+    renderTable($("sets"), ["Boot configuration", "URL", "Active on"], rows, "");
 }

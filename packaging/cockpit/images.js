@@ -79,9 +79,9 @@ function copies(file, heads, nameOf) {
     const note = (uids, level, words) =>
         uids.length ? element("span", { class: level }, `, ${words} ${uids.map(nameOf).join(", ")}`) : null;
     return element("span", {}, `${file.present.length} of ${heads}`,
-        note(file.fetching, "dim", "on its way to"),
+        note(file.fetching, "dim", "being copied to"),
         note(file.missing, "failed", "missing on"),
-        note(file.damaged, "failed", "damaged on"),
+        note(file.damaged, "failed", "corrupt on"),
         note(unread, "dim", "not yet verified on"),
         note(file.unknown.filter(uid => !unread.includes(uid)), "dim", "unknown on"));
 }
