@@ -7,7 +7,7 @@ from collections.abc import Callable
 from functools import partial
 from pathlib import Path
 
-from agent.base.advice import Command, Message, ctl
+from agent.base.advice import Message, ctl
 from agent.config import ConfigError, load
 from agent.config.mode import DEV_CONFIG, DEV_MARKER, SystemdAccess, for_user_units
 from agent.ctl.dev_logs import show_logs
@@ -29,11 +29,6 @@ def adapt_arguments(arguments: Namespace, directory: Path) -> None:
         arguments.run = partial(_run_on_user_units, arguments.run)
     if arguments.config == DEFAULT_CONFIG:
         arguments.config = str(directory / DEV_CONFIG)
-
-
-def start_command(directory: Path) -> Command:
-    """Return the command that starts the agent of a directory."""
-    return Command(("clusterware-head-agent", "--dev", str(directory)))
 
 
 def _run_on_user_units(run: Callable[[Namespace], CommandResult | None], arguments: Namespace) -> CommandResult | None:

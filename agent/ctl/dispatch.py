@@ -15,7 +15,6 @@ from agent.base.forms import FormError
 from agent.base.names import DEV_MARKER
 from agent.base.token_file import MAX_BYTES, find_token
 from agent.ctl.agent_client import AgentEndpoint, get_json
-from agent.ctl.all_heads import run_on_all_heads
 from agent.ctl.display.json_output import with_changed
 from agent.ctl.display.output import print_result, set_head_namer
 from agent.ctl.head_lookup import HeadNamer, find_head
@@ -43,6 +42,8 @@ def run_command(arguments: Namespace) -> ExitStatus:
     def run() -> CommandResult | None:
         if not arguments.all_heads or vars(arguments).get("rolling"):  # A rolling restart takes the heads itself.
             return run_on_head(arguments, agent)
+        from agent.ctl.all_heads import run_on_all_heads  # It needs msgspec, and `doctor` must work without.
+
         return run_on_all_heads(arguments, agent, run_on_head)
 
     if arguments.watch is not None:

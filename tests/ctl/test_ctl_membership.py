@@ -85,7 +85,7 @@ def test_a_join_completes_the_url_and_reads_the_token(tmp_path: Path) -> None:
         done = ctl(agent.socket, *words, stdin="a.b.c\n")
     (body,) = (request.body for request in agent.requests if request.route == "POST /head/join")
     url = "https://head1:52390"
-    assert body == {"url": url, "token": "a.b.c", "ca_sha256": "AB", "force": False}
+    assert body == {"url": url, "token": "a.b.c", "ca_sha256": "AB"}
     assert json.loads(done.stdout)["cluster"] == "c"
 
 

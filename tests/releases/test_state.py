@@ -32,6 +32,8 @@ def start_with(head, archive):
     head.write("/root/state.tar.gz", archive.read_bytes())
     head.run("rm", "-rf", BOOT)
     head.run("sh", "-c", f"find {STATE} {head.store} -mindepth 1 -delete && tar -C / -xzpf /root/state.tar.gz")
+    if head.path(BOOT).exists():  # A former set stays for so long.
+        head.run("sed", "-i", "s/^min_age = .*/min_age = 1h/", "/etc/clusterware-head-agent/head-agent.ini")
     head.run("cw-headctl", "config", "apply", check=False)
     head.systemctl("start", "clusterware-head-agent.socket", UNIT)
 

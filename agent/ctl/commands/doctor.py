@@ -7,9 +7,8 @@ from dataclasses import asdict
 from functools import partial
 from typing import Any
 
-from agent.base.advice import Message, ctl
+from agent.base.advice import Command, Message, ctl
 from agent.ctl.agent_client import DOCTOR_HINT, AgentEndpoint, get_doctor_report, get_json
-from agent.ctl.dev_agent import start_command
 from agent.ctl.findings import format_findings, read_findings, summarize
 from agent.ctl.host.host_checks import run_host_checks
 from agent.ctl.host.host_findings import hung_agent_hint
@@ -59,7 +58,8 @@ def run_doctor(arguments: Namespace) -> CommandResult:
         findings = [failed("connection", THIS_HEAD, detail, None, cause=err.code or "unreachable")]
     if arguments.dev_directory:  # It has no units and no files on this machine.
         if problem_status is ExitStatus.UNREACHABLE:
-            findings = [reword(findings[0], todo=Message("`{}`", start_command(arguments.dev_directory)))]
+            start = Command(("clusterware-head-agent", "--dev", str(arguments.dev_directory)))
+            findings = [reword(findings[0], todo=Message("`{}`", start))]
     elif not agent.head:
         on_host = run_host_checks(agent.socket, arguments.config, report.get("version"))
         if problem_status is ExitStatus.UNREACHABLE:
