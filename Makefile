@@ -80,7 +80,7 @@ build/lib/installed: packaging/requirements.lock packaging/fetch-libraries packa
 	@touch $@
 
 # Only `make test-release` needs Cockpit, a browser, and what a node boots with.
-test-release: build/kernel/modules build/nginx build/repository .venv/release
+test-release: build/kernel/modules build/nfs build/nginx build/repository .venv/release
 .venv/release: packaging/requirements-release.lock tests/debian-packages-release | .venv/installed
 	@packaging/install-missing tests/debian-packages-release
 	@$(pip_install) --requirement packaging/requirements-release.lock
@@ -175,7 +175,7 @@ test-release: setup
 	$(say) 'Tests of a release'
 	@$(pytest) $(parallel) -m 'release and not (alone or patient)'
 
-test-patient: build/debian-12 build/debian-13 build/debian-13-libraries build/sqlite-3.34 build/nfs
+test-patient: build/debian-12 build/debian-13 build/debian-13-libraries build/sqlite-3.34
 test-patient: build/api-tools/installed build/ansible/installed
 	$(say) 'Installations by pip, and the description of the API'
 	@$(pytest) --numprocesses 2 --dist loadfile -m patient $$(grep -rl --include='test_*.py' mark.patient tests)
