@@ -9,6 +9,7 @@ from agent.base.clock import SystemClock
 from agent.base.errors import Unavailable
 from agent.cluster.member.copy import MemberCopy
 from agent.cluster.member.unit import EtcdUnit
+from agent.cluster.member.versions import parse_version
 from agent.records.record import Kind
 from agent.records.record_store import Put
 from tests.support.agents.daemon import ROOT
@@ -18,9 +19,13 @@ from tests.support.etcd.unit import EtcdProcess
 from tests.support.machine.disks import DISKS
 
 
+async def version_of(directory, binary):
+    return await EtcdUnit(DISKS, directory, EtcdProcess(directory / "etcd.yaml"), binary).installed_version()
+
+
 async def read_copy(directory, binary, data, *, with_log, version=""):
     units = EtcdProcess(directory / "etcd.yaml")
-    version = version or await EtcdUnit(DISKS, directory, units, binary).installed_version()
+    version = version or await version_of(directory, binary)
     copy = MemberCopy(DISKS, units, binary, directory / "copy", SystemClock())
     async with copy.open(data, version, with_log=with_log) as client:
         return (await client.range(b"\0", b"\0")).kvs
@@ -35,6 +40,8 @@ async def read_copy(directory, binary, data, *, with_log, version=""):
     ],
 )
 async def test_a_member_that_has_applied_its_own_removal_is_read_without_its_log(tmp_path, programs):
+    if programs and parse_version(await version_of(tmp_path, ETCD)) >= (3, 6):
+        pytest.skip("need data that etcd 3.5 can read")
     for name in programs:
         (tmp_path / name).symlink_to(ROOT / f"build/{name}-3.5")
     with etcd(2, options=["--strict-reconfig-check=false"]) as cluster:

@@ -183,7 +183,7 @@ def etcd(
         addresses = [f"{net}.{number}" for number in range(1, members + 1)]
         context, secure = _tls(directory, addresses) if tls else (None, ())
         timing = (f"--heartbeat-interval={heartbeat}", f"--election-timeout={election}")
-        common = ("--pre-vote", "--enable-v2=false", "--logger=zap", "--log-outputs=stderr", *timing, *secure, *options)
+        common = ("--pre-vote", "--logger=zap", "--log-outputs=stderr", *timing, *secure, *options)
         scheme = "https" if tls else "http"
         made = [
             EtcdMember(f"m{n}", address, directory, scheme, common, context) for n, address in enumerate(addresses, 1)
