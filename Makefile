@@ -23,11 +23,11 @@ say = @printf '\n\033[1m== %s\033[0m\n'
 ifeq ($(shell id -u),0)
 # Only root on Debian gets the missing packages and programs. Elsewhere, the tests that need them are left out.
 installs := $(shell grep -sx ID=debian /etc/os-release)
-else ifneq ($(filter test-system test-release record-release,$(MAKECMDGOALS)),)
+else ifneq ($(filter test-system test-release test-rare record-release,$(MAKECMDGOALS)),)
 $(error these tests need root. Without root, run: make test)
 endif
 
-.PHONY: help setup packages build-packages lock lint test test-without-root test-unit test-system test-release test-patient record-release coverage bench soak demo run install man deb rpm check-packages etc clean
+.PHONY: help setup packages build-packages lock lint test test-without-root test-unit test-system test-release test-patient test-rare record-release coverage bench soak demo run install man deb rpm check-packages etc clean
 
 help:
 	@echo 'make demo          send the ten requests of the specification to three temporary heads, and check the answers'
@@ -37,6 +37,7 @@ help:
 	@echo 'make test-unit     the tests that boot no head    (TESTS="tests/files -k name" to select)'
 	@echo 'make test-system   tests on booted heads only'
 	@echo 'make test-release  clusters, upgrades, both releases of Debian, a browser (ETCD=/path: with that etcd)'
+	@echo 'make test-rare     rare faults of booted clusters, and upgrades from the releases before the last'
 	@echo 'make record-release COMMIT=...  record the names and the state that later versions must keep'
 	@echo 'make coverage      the lines of agent/ that the tests run'
 	@echo 'make lint          ruff, mypy, import-linter'
@@ -173,7 +174,11 @@ test-release: setup
 	@nice -n 10 $(MAKE) --no-print-directory test-patient > build/patient.log 2>&1 & \
 	    $(pytest) -m alone; alone=$$?; wait $$!; patient=$$?; cat build/patient.log; exit $$((alone || patient))
 	$(say) 'Tests of a release'
-	@$(pytest) $(parallel) -m 'release and not (alone or patient)'
+	@$(pytest) $(parallel) -m 'release and not (alone or patient or rare)'
+
+# With these, CI would take more than its 70 minutes.
+test-rare: setup .venv/release
+	@$(pytest) $(parallel) -m rare
 
 test-patient: build/debian-12 build/debian-13 build/debian-13-libraries build/sqlite-3.34
 test-patient: build/api-tools/installed build/ansible/installed

@@ -12,7 +12,7 @@ from tests.support.heads.cluster import ETCD, Cluster, failing, says_removed
 from tests.support.heads.head import UNIT, Done, wait_for
 from tests.support.heads.operations import copied_state, problems, recovers, replace_state, reports
 
-pytestmark = pytest.mark.release
+pytestmark = [pytest.mark.release, pytest.mark.rare]
 
 
 def evict(head: Head, other: Head) -> Done:

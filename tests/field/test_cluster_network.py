@@ -13,7 +13,7 @@ from tests.support.heads.cluster import ETCD, ETCD_PORT, PORT, Cluster, ask_etcd
 from tests.support.heads.head import UNIT, wait_for
 from tests.support.heads.operations import member_directories, problems, recovers, reports, set_address
 
-pytestmark = pytest.mark.release
+pytestmark = [pytest.mark.release, pytest.mark.rare]
 
 PEER_PORT = 52392
 

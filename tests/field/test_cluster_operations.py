@@ -16,7 +16,7 @@ from tests.support.heads.operations import copied_state, recovers, replace_state
 from tests.support.machine.disk_faults import frozen
 from tests.support.web.exposition import Scraped
 
-pytestmark = pytest.mark.release
+pytestmark = [pytest.mark.release, pytest.mark.rare]
 
 SSH_KEY = "/etc/ssh/ssh_host_ed25519_key"
 

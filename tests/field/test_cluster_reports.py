@@ -15,7 +15,7 @@ from tests.support.heads.head import UNIT, wait_for
 from tests.support.heads.operations import member_directories, problems, recovers, reports, set_address
 from tests.support.heads.writing import missing, writing
 
-pytestmark = pytest.mark.release
+pytestmark = [pytest.mark.release, pytest.mark.rare]
 
 
 def url_of(head: Head, asked: Head) -> str:

@@ -28,7 +28,7 @@ from tests.support.heads.cluster import (
 from tests.support.heads.head import UNIT, wait_for
 from tests.support.heads.operations import copied_state, replace_state
 
-pytestmark = pytest.mark.release
+pytestmark = [pytest.mark.release, pytest.mark.rare]
 
 NAT = "10.0.2.15"
 """The first address of every virtual machine behind the NAT of its host."""

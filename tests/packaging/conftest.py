@@ -12,6 +12,7 @@ from tests.support.booted import packages
 from tests.support.heads import Head, Heads, Host
 
 _NUMBERS = itertools.count(1)
+_OLDER = [pytest.param(commit, marks=pytest.mark.rare) for commit in ("842a7bb6", "c16ca8e")]
 
 
 @pytest.fixture(scope="session")
@@ -63,7 +64,7 @@ def previous() -> Path:
     return packages.previous()
 
 
-@pytest.fixture(scope="session", params=["previous", "842a7bb6", "c16ca8e"])
+@pytest.fixture(scope="session", params=["previous", *_OLDER])
 def earlier(request: pytest.FixtureRequest) -> Path:
     """The package of each release whose heads can join those of this version."""
     return packages.previous("" if request.param == "previous" else request.param)

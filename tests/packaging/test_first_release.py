@@ -13,7 +13,7 @@ from tests.support.heads.cluster import Cluster, ca_sha256, everywhere, failing
 from tests.support.heads.head import SOCKET, wait_for
 from tests.support.heads.writing import missing, writing
 
-pytestmark = pytest.mark.release
+pytestmark = [pytest.mark.release, pytest.mark.rare]
 
 CONFIG = "[files]\nroot = /srv/store\nmin_age = 1s\n"
 

@@ -86,6 +86,8 @@ HAS = {
     "6ac257f5": [*ONLY_674B54B, *ONLY_C16CA8E, *IN_NEITHER, *SINCE_842A7BB6],
 }
 """What each release can do beside IN_BOTH. The groups above are named for the two builds of 0.2.0."""
+*OLDER, LAST = HAS
+RELEASES = [*(pytest.param(commit, marks=pytest.mark.rare) for commit in OLDER), LAST]
 REFUSED = [
     "heads ok-to-stop",
     "leave --yes",
@@ -104,7 +106,7 @@ def install_both(head, commit, current):
     head.run("/usr/bin/python3", "-m", "compileall", "-q", "/opt/new/usr/lib")  # Or else each command compiles it.
 
 
-@pytest.mark.parametrize("commit", HAS)
+@pytest.mark.parametrize("commit", RELEASES)
 def test_each_command_works_or_says_why_not(boot, current, commit):
     head = boot()
     head.write("/etc/systemd/system/clusterware-x.service", UNIT)
@@ -137,7 +139,7 @@ def test_each_command_works_or_says_why_not(boot, current, commit):
     assert ("clusterware-x" in watched.stdout, watched.stderr) == (True, "")
 
 
-@pytest.mark.parametrize("commit", HAS)
+@pytest.mark.parametrize("commit", RELEASES)
 def test_join_and_recover(boot, bare, current, commit):
     first, second = heads = boot(), boot()
     for head in heads:
