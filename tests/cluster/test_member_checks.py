@@ -9,6 +9,7 @@ import pytest
 from agent.cluster.member.checks import MemberChecks
 from agent.cluster.member.settings import LocalMember
 from agent.cluster.member.unit import EtcdUnit
+from agent.cluster.member.versions import parse_version
 from agent.records.etcd.log_flush import flush_log
 from agent.records.etcd.messages import EtcdResponse, ListedMember, StatusResponse, put_op
 from tests.support.etcd.members import client, etcd, one_etcd  # noqa: F401
@@ -93,7 +94,8 @@ async def test_a_member_that_has_applied_more_than_the_cluster_is_ahead(tmp_path
 
 async def test_new_member_must_fit_the_running_members(tmp_path, member, new_checks, client):  # noqa: F811
     listed = await client.members()
-    install(tmp_path, "3.7.0")
+    _, minor, _ = parse_version((await client.call("maintenance/status", {}, StatusResponse)).version)
+    install(tmp_path, f"3.{minor + 2}.0")
     assert "cannot skip a minor version" in await new_checks().new_member_problem(member, listed)
-    install(tmp_path, "3.5.16")
+    install(tmp_path, f"3.{minor + 1}.16")
     assert await new_checks().new_member_problem(member, listed) is None
