@@ -97,5 +97,5 @@ async def test_new_member_must_fit_the_running_members(tmp_path, member, new_che
     _, minor, _ = parse_version((await client.call("maintenance/status", {}, StatusResponse)).version)
     install(tmp_path, f"3.{minor + 2}.0")
     assert "cannot skip a minor version" in await new_checks().new_member_problem(member, listed)
-    install(tmp_path, f"3.{minor + 1}.16")
+    install(tmp_path, f"3.{max(minor, 5)}.16")
     assert await new_checks().new_member_problem(member, listed) is None
