@@ -43,6 +43,21 @@ def open_connection(head: Head, to: Head) -> Iterator[subprocess.Popen[bytes]]:
             process.kill()
 
 
+@contextmanager
+def reload_without_effect(heads: list[Head]) -> Iterator[None]:
+    """Let a reload of etcd succeed on these heads, and close no connection."""
+    drop_in = f"/etc/systemd/system/{ETCD}.d/60-no-effect.conf"
+    for head in heads:
+        head.write(drop_in, "[Service]\nExecReload=\nExecReload=/bin/true\n")
+        head.systemctl("daemon-reload")
+    try:
+        yield
+    finally:
+        for head in heads:
+            head.path(drop_in).unlink()
+            head.systemctl("daemon-reload")
+
+
 def evict_with_open_connections(cluster: Cluster, head: Head) -> None:
     """Evict a head that keeps connections to the others, and wait until they have closed them."""
     rest = cluster.others(head)
@@ -101,36 +116,26 @@ def test_reload_of_etcd_ends_the_connections_of_other_programs(cluster):
 
 def test_changes_are_refused_while_a_head_rotates_its_ca(cluster: Cluster) -> None:
     """Both other heads restarted their etcd at once, because they could not close its connections."""
-    drop_in = f"/etc/systemd/system/{ETCD}.d/60-no-effect.conf"
     leader = cluster.etcd_leader()
     others = cluster.others(leader)
-    for head in others:
-        head.write(drop_in, "[Service]\nExecReload=\nExecReload=/bin/true\n")
-        head.systemctl("daemon-reload")
     processes = {head.name: head.show(ETCD, "MainPID") for head in others}
 
-    with writing(others, 0.1) as written:
+    with reload_without_effect(others), writing(others, 0.1) as written:
         leader.run("cw-headctl", "ca", "rotate", timeout=240)
         everywhere(others, lambda head: not head.path(f"{STATE}/etcd.needs-reload").exists(), "to close them", 90)
 
     assert [one.refusals for one in written] == [[], []]
     assert all(head.show(ETCD, "MainPID") != processes[head.name] for head in others)
-    for head in others:
-        head.path(drop_in).unlink()
-        head.systemctl("daemon-reload")
     cluster.settled()
 
 
 def test_connections_cannot_be_closed_from_outside(cluster: Cluster) -> None:
     """Without CONFIG_INET_DIAG_DESTROY, `ss --kill` does nothing, and succeeds. Then a restart of etcd ends them."""
     restricted, other, head = cluster.heads
-    restricted.write(
-        f"/etc/systemd/system/{ETCD}.d/60-no-effect.conf", "[Service]\nExecReload=\nExecReload=/bin/true\n"
-    )
-    restricted.systemctl("daemon-reload")
     processes = {one.name: one.show(ETCD, "MainPID") for one in (restricted, other)}
 
-    evict_with_open_connections(cluster, head)
+    with reload_without_effect([restricted]):
+        evict_with_open_connections(cluster, head)
 
     assert [one.show(ETCD, "MainPID") != processes[one.name] for one in (restricted, other)] == [True, False]
     assert "Database member restarted" in restricted.journal()

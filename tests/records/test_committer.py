@@ -9,6 +9,7 @@ import pytest
 
 from agent.base.clock import SystemClock
 from agent.base.errors import Conflict, PreconditionFailed, Unavailable
+from agent.records.etcd.quorum_check import ELECTION_TIME, INTERVAL
 from agent.records.etcd.store import EtcdStore
 from agent.records.maintenance_lock import MaintenanceLock
 from agent.records.record import Kind
@@ -177,3 +178,12 @@ async def test_reads_are_stale_if_the_watch_misses_a_commit(store: EtcdStore, re
     assert not store.has_quorum
     relay.mute = False
     await wait_for(lambda: store.has_quorum)
+
+
+async def test_commits_prove_the_quorum_while_its_checks_get_no_response(store: EtcdStore, relay: Relay) -> None:
+    relay.stall_checks = True
+    for number in range(int(10 * (INTERVAL + ELECTION_TIME + 1))):
+        await store.commit(Put(Kind.IMAGE, A, {"v": number}))
+        await asyncio.sleep(0.1)
+    assert store.has_quorum
+    await wait_for(lambda: not store.has_quorum)

@@ -47,6 +47,7 @@ class Committer:
 
         Raises Conflict, PreconditionFailed, NotFound, ContentTooLarge, NoSpace and NoQuorum.
         """
+        began_at = self._clock.monotonic()  # Before the lock, so that a pause of the agent still shows as a gap.
         async with self._lock:
             commit_id, ends, is_confirmed = secrets.token_hex(8).encode(), self._clock.monotonic() + CALL_TIMEOUT, False
             while True:
@@ -66,6 +67,7 @@ class Committer:
                 is_confirmed = True
             self._commit_revision = revision
             await self._quorum_check.wait_for_commit(revision)
+            self._quorum_check.count_commit(began_at)
             return revision
 
     async def _execute(self, txn: RequestBody, commit_id: bytes, ends: float) -> tuple[int, bool]:

@@ -94,7 +94,13 @@ class QuorumCheck:
         await self.wait_for_revision(max((kv.mod_revision for kv in found.kvs), default=1))
         if self._reported_no_quorum and not self._watcher.can_resume:  # The cache may have another history.
             raise Unavailable("the quorum is back, and this head is still reading the records", code="no-quorum")
-        self._confirmed_at, self._is_behind = asked_at, False
+        self._confirmed_at = max(asked_at, self._confirmed_at or 0.0)
+        self._is_behind = False
+
+    def count_commit(self, began_at: float) -> None:
+        """Take a commit that has reached the cache as a successful check. Only `confirm` ends a reported outage."""
+        if not self._reported_no_quorum and not self._is_behind:
+            self._confirmed_at = max(began_at, self._confirmed_at or 0.0)
 
     async def wait_for_commit(self, revision: int) -> None:
         """Wait for a change that etcd has made. If the watch does not bring it, the cache is out of date at once."""

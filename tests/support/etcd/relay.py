@@ -39,6 +39,8 @@ class Relay:
     """The delayed transactions."""
     mute: bool = False
     """Watches open, but get no events."""
+    stall_checks: bool = False
+    """The periodic checks of the quorum get no response."""
     watch_delay: float = 0.0
     """Seconds until a new watch gets its first event."""
     watches: int = 0
@@ -62,6 +64,8 @@ class Relay:
             return await self._txn(body)
         if request.path == "/v3/watch":
             return await self._watch(request, body)
+        if self.stall_checks and b"keys_only" in body:
+            await asyncio.Event().wait()
         self.pages += request.path == "/v3/kv/range" and b"range_end" in body and b"keys_only" not in body
         async with self.session.request(request.method, self.target + request.path, data=body) as answer:
             content = await answer.read()
