@@ -179,15 +179,15 @@ async def _timeout_when(is_over: Callable[[], bool], interval: float) -> AsyncIt
     loop = asyncio.get_running_loop()
     timer: asyncio.TimerHandle
 
-    def look() -> None:
+    def look(timeout: asyncio.Timeout) -> None:  # As a closure it would keep the task's result in a reference cycle.
         nonlocal timer
         if is_over():
             timeout.reschedule(loop.time())
         else:
-            timer = loop.call_later(interval, look)
+            timer = loop.call_later(interval, look, timeout)
 
     async with asyncio.timeout(None) as timeout:
-        timer = loop.call_later(interval, look)
+        timer = loop.call_later(interval, look, timeout)
         try:
             yield
         finally:

@@ -1,8 +1,10 @@
 """Files that arrive in the store, and reading them again."""
 
 import asyncio
+import gc
 import hashlib
 import os
+import tracemalloc
 
 import pytest
 
@@ -28,6 +30,20 @@ async def test_a_file_gets_its_name_when_it_is_whole(tmp_path):
     async with open_stored_file(DISKS, tmp_path, "new/folder/a") as stored:
         assert b"".join([block async for block in stored.blocks(3, stored.size)]) == DATA[3:]
         assert await stored.checksum("sha1") == parse_checksum(f"SHA1:{hashlib.sha1(DATA).hexdigest().upper()}")
+
+
+async def test_blocks_that_were_read_do_not_wait_for_the_garbage_collector(tmp_path):
+    (tmp_path / "a").write_bytes(bytes(32 * BLOCK_BYTES))
+    gc.disable()
+    tracemalloc.start()
+    try:
+        async with open_stored_file(DISKS, tmp_path, "a") as stored:
+            await stored.checksum()
+        _, peak = tracemalloc.get_traced_memory()
+    finally:
+        tracemalloc.stop()
+        gc.enable()
+    assert peak < 8 * BLOCK_BYTES
 
 
 async def test_a_file_never_replaces_another(tmp_path):
