@@ -23,6 +23,7 @@ from pathlib import Path
 
 from agent.base.durable_files import fsync_path
 from agent.base.forms import parse_size
+from tests.bench.processor_time import processor_time
 from tests.support.agents.daemon import Daemon, configure, free_port, ready
 from tests.support.etcd.members import server_certificate
 from tests.support.keys.pki import authority
@@ -107,12 +108,6 @@ async def sync(head: Daemon) -> float:
 def peak_memory(head: Daemon) -> int:
     """The largest resident set of the agent so far, in bytes."""
     return int(re.findall(r"VmHWM:\s*(\d+)", Path(f"/proc/{head.process.pid}/status").read_text())[0]) * 1024
-
-
-def processor_time(pid: int) -> float:
-    """The seconds that a process has run."""
-    fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
-    return sum(map(int, fields[11:13])) / os.sysconf("SC_CLK_TCK")
 
 
 async def measure(directory: Path) -> None:

@@ -10,6 +10,7 @@ import os
 import statistics
 import time
 
+from tests.bench.processor_time import processor_time
 from tests.support.heads import Head, Heads
 
 ROUNDS = int(os.environ.get("ROUNDS", "15"))
@@ -72,10 +73,9 @@ def resident(head: Head, unit: str) -> float:
 
 
 def cpu(head: Head, unit: str) -> float:
-    """CPU seconds that its threads have used, to the nanosecond (proc(5)): a tick of the clock says too little."""
-    pid = head.show(unit, "MainPID")
-    output = head.run("sh", "-c", f"cat /proc/{pid}/task/*/schedstat").stdout
-    return sum(int(line.split()[0]) for line in output.splitlines()) / 1e9
+    """The CPU seconds that the service has used."""
+    (pid,) = head.processes(f"{unit}.service")
+    return processor_time(pid)
 
 
 def main() -> None:

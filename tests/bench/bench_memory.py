@@ -26,6 +26,7 @@ from agent.web.connection_limits import (
 )
 from agent.web.connections import MAX_BYTES_AHEAD
 from agent.web.request_context import MAX_CONCURRENT_BODY_BYTES
+from tests.bench.processor_time import processor_time
 from tests.support.agents.daemon import Daemon, configure, ready
 from tests.support.waiting import eventually
 from tests.support.web.http import client
@@ -41,13 +42,9 @@ def report(agent: Daemon, what: str, field: str = "VmRSS") -> None:
 
 
 async def report_rest(agent: Daemon, what: str) -> None:
-    def cpu() -> float:
-        threads = Path(f"/proc/{agent.process.pid}/task").iterdir()
-        return sum(int((thread / "schedstat").read_text().split()[0]) for thread in threads) / 1e9
-
-    before = cpu()
+    before = processor_time(agent.process.pid)
     await asyncio.sleep(REST)
-    report(agent, f"{what}, at {(cpu() - before) / REST:.2%} of a core")
+    report(agent, f"{what}, at {(processor_time(agent.process.pid) - before) / REST:.2%} of a core")
 
 
 def request(path: str, token: str = "", padding: int = 0) -> bytes:

@@ -6,11 +6,11 @@ Each case has an agent of its own. Time is that of the agent's processors, memor
 from __future__ import annotations
 
 import asyncio
-import os
 import tempfile
 from pathlib import Path
 from typing import Any
 
+from tests.bench.processor_time import processor_time
 from tests.support.agents.daemon import configure, ready
 
 Case = tuple[list[tuple[str, dict[str, Any]]], dict[str, bytes]]
@@ -64,9 +64,8 @@ def many_nodes(count: int) -> Case:
 
 def _usage(pid: int) -> tuple[float, float]:
     """Return the seconds of processor time, and the peak of the memory in MiB."""
-    fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
     peak = Path(f"/proc/{pid}/status").read_text().split("VmHWM:")[1].split()[0]
-    return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK"), int(peak) / 1024
+    return processor_time(pid), int(peak) / 1024
 
 
 async def measure(title: str, case: Case, directory: Path) -> None:

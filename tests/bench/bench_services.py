@@ -26,6 +26,7 @@ from agent.config import Config, LiveConfig
 from agent.services.supervisor import Supervisor
 from agent.systemd.unit_manager import SystemdUnitManager
 from agent.systemd.units import UnitEvent
+from tests.bench.processor_time import processor_time
 from tests.demo.throwaway import furnish
 from tests.support.heads import Head, Heads
 from tests.support.heads.head import SOCKET, UNIT, wait_for
@@ -75,16 +76,15 @@ class Subject:
         before = self._cpu()
         for _ in range(REQUESTS):
             self.ask()
-        self.costs.append((self._cpu() - before) / REQUESTS / 1000)
+        self.costs.append((self._cpu() - before) / REQUESTS * 1e6)
 
     def close(self) -> None:
         """Hang up."""
         self._socket.close()
 
-    def _cpu(self) -> int:
-        pid = self.head.show(self.unit, "MainPID")
-        lines = self.head.run("sh", "-c", f"cat /proc/{pid}/task/*/schedstat").stdout.splitlines()
-        return sum(int(line.split()[0]) for line in lines)
+    def _cpu(self) -> float:
+        (pid,) = self.head.processes(self.unit)
+        return processor_time(pid)
 
 
 def requests(head: Head) -> None:

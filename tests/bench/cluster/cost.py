@@ -9,6 +9,7 @@ from pathlib import Path
 
 from agent.database.build import FIRST_BACKUP_DELAY
 from tests.bench.cluster.cases import Row
+from tests.bench.processor_time import processor_time
 from tests.support.heads import Head, Heads
 from tests.support.heads.cluster import STATE, Cluster, everywhere
 
@@ -18,10 +19,9 @@ WINDOW = 60.0
 
 
 def cpu(head: Head) -> float:
-    """Return the CPU seconds of the agent's threads, from schedstat (proc(5)). Clock ticks are too coarse."""
+    """Return the CPU seconds that the agent has used."""
     (pid,) = head.processes()
-    threads = Path(f"/proc/{pid}/task").iterdir()
-    return sum(int((thread / "schedstat").read_text().split()[0]) for thread in threads) / 1e9
+    return processor_time(pid)
 
 
 def resident(head: Head) -> float:
