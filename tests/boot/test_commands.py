@@ -13,7 +13,7 @@ from tests.support.agents.local_head import LocalHead
 async def test_from_an_upload_to_a_set_and_its_findings(tmp_path):
     boot = tmp_path / "boot"
     for name in ("kernel", "image", "image2"):
-        (tmp_path / name).write_bytes(os.urandom(100))
+        (tmp_path / name).write_bytes(name.encode() + bytes(100))
     async with LocalHead(tmp_path, settings=f"[boot]\ndirectory = {boot}\n").running() as agent:
 
         async def run(*words, status=0):
@@ -50,7 +50,7 @@ async def test_from_an_upload_to_a_set_and_its_findings(tmp_path):
 
 async def test_a_kernel_behind_a_link_is_a_warning_whose_advice_puts_the_set_in_force(tmp_path):
     boot = tmp_path / "boot"
-    (kernel := tmp_path / "kernel").write_bytes(os.urandom(100))
+    (kernel := tmp_path / "kernel").write_bytes(bytes(100))
     async with LocalHead(tmp_path, settings=f"[boot]\ndirectory = {boot}\n").running() as agent:
         (agent.directory / "store/vmlinuz").symlink_to(kernel)
         await agent.data("POST", "/bootconfigs", {"name": "node", "kernel": {"filename": "vmlinuz"}})

@@ -42,7 +42,7 @@ class RealWorld:
         await self._run("systemctl", "kill", "--signal=KILL", "--kill-who=main", unit)
 
     async def finish_start(self) -> None:
-        self._head.write(MAY_FINISH_START, "")
+        self._head.path(MAY_FINISH_START).touch()  # The service removes it at once, so no chmod may follow.
 
     async def systemctl(self, word: str, unit: str) -> None:
         await self._run("systemctl", word, unit)
