@@ -157,6 +157,7 @@ async def test_a_head_leaves_before_it_knows_of_its_eviction(heads: list[Cluster
     checks = MembershipChecks(database.membership, database.store, database, registry, site_etcd=False)
 
     await first.agent.heads.service.remove(third.uid)
+    await wait_for(lambda: third.uid not in second.agent.registry.members.heads)
 
     await checks.check_leave()
 

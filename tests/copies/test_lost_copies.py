@@ -12,6 +12,7 @@ import pytest
 from agent.images.object_types import object_records
 from agent.records.record import Kind
 from tests.copies.three_heads import StoreHead, three_heads
+from tests.support.heads.head import wait_for
 
 GOOD, BAD, NEW = b"\0good", b"\0evil", b"\0new"
 
@@ -67,7 +68,10 @@ def test_the_trash_keeps_what_can_repair_a_copy(heads: list[StoreHead], *, has_o
     path.write_bytes(BAD)
     head.ctl("files", "empty-trash", "--yes")
     assert spare.exists()
-    (finding,) = [one for one in head.ask("/head/doctor")["data"]["findings"] if one["cause"] == "file-damaged"]
+    (finding,) = wait_for(  # A report waits only a moment for the reading of a changed file.
+        lambda: [one for one in head.ask("/head/doctor")["data"]["findings"] if one["cause"] == "file-damaged"],
+        "the finding",
+    )
     assert "cw-headctl files sync" in finding["todo"]
     assert head.ctl("files", "sync", "--yes").returncode == 0
     head.ctl("files", "empty-trash", "--yes")
