@@ -53,7 +53,7 @@ class HeartbeatConnection(Protocol):
     async def run(self) -> Unavailable:
         """Send the frames until the connection breaks, and return the reason.
 
-        Its code is `CREDENTIALS_CHANGED` if the record of that head or the certificate of this one has changed.
+        Its code is `CREDENTIALS_CHANGED` if that head's `connection_key` or this head's certificate has changed.
         """
         ...
 

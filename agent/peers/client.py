@@ -122,7 +122,8 @@ class HttpPeerClient(PeerClient):
         """Return whether the credentials are still the same. If they cannot be read, they have not changed."""
         try:
             record = self._get_members().heads.get(target.uid)
-            return self._get_identity() == target.identity and record == target.record
+            is_same_head = record is not None and record.connection_key == target.record.connection_key
+            return is_same_head and self._get_identity() == target.identity
         except Unavailable:
             return True
 

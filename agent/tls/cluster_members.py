@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Hashable, Mapping, Sequence
 from dataclasses import dataclass
 from urllib.parse import urlsplit
 
@@ -31,6 +31,11 @@ class Head(Struct, frozen=True, omit_defaults=True):
     maintenance: str | None = None
     """The end of its maintenance, RFC 3339 UTC."""
     host_name: str | None = None
+
+    @property
+    def connection_key(self) -> Hashable:
+        """The fields that locate and authenticate the head. A connection to it stays valid until they change."""
+        return self.url, self.addresses, self.ca_pem, self.key_sha256
 
 
 @dataclass(frozen=True, slots=True)

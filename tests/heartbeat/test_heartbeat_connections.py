@@ -338,7 +338,7 @@ async def test_reconnections_cause_no_warnings(tmp_path: Path) -> None:
         with log_lines() as lines:
             for turn in range(12):
                 await reissue(second)
-                await first.know(third, description=f"turn {turn}")
+                await first.know(third, addresses=[third.address, f"127.0.1.{turn}"])
                 for link in list(first.agent.heartbeats.connections._connections.values()):
                     link._socket.shutdown(socket.SHUT_RDWR) if turn % 2 else link.close()
                     link.close()

@@ -64,6 +64,20 @@ async def test_events_of_another_head_are_forwarded(heads: list[LocalHead]) -> N
         assert (refused.status, (await refused.json())["code"]) == (503, "stopping")
 
 
+async def test_a_forwarded_stream_lasts_until_the_credentials_change(heads: list[LocalHead]) -> None:
+    first, second = heads
+    async with client(first.unix) as http, http.get(PATH, headers={"X-Head": second.uid}) as response:
+        stream = events(response)
+        await next_of(stream)
+        await first.know(second, description="rack 2", maintenance="2099-01-01T00:00:00.000Z")
+        second.units.report(UnitChanged(replace(UNIT, main_pid=2)))
+        assert (await next_of(stream)).data["pid"] == 2
+
+        await first.know(second, key_sha256="0" * 64)
+        second.units.report(UnitChanged(replace(UNIT, main_pid=3)))
+        assert [event.name for event in await rest_of(stream)] == ["end"]
+
+
 async def test_a_forwarded_stream_ends_on_both_heads(heads: list[LocalHead]) -> None:
     first, second = heads
     async with client(first.unix) as http, http.get(PATH, headers={"X-Head": second.uid}) as response:

@@ -33,7 +33,7 @@ from agent.records.etcd.messages import (
     range_request,
 )
 from agent.records.etcd.tls import TlsOptions, TlsProvider
-from agent.tls.client_errors import describe_error
+from agent.tls.client_errors import Failure, classify_error, describe_error
 
 ATTEMPT_TIMEOUT = 1.0
 """Seconds that one member has to answer a small request. Then the client asks another member."""
@@ -44,7 +44,7 @@ CALL_TIMEOUT = 5.0
 RETRY_DELAY = 0.1
 """Seconds until the next attempt after every member has failed."""
 DENIAL_TTL = 1.0
-"""Seconds until the client asks a member again that denied access, as all do after this head has left the cluster."""
+"""Seconds until the client asks a member again after a denial by HTTP or TLS, as when either head was removed."""
 MEMBER_CHANGE_TIMEOUT = 5.0
 """Seconds for an attempt to change the members or the leader."""
 KEEPALIVE_TIMEOUT = 3.0
@@ -259,8 +259,11 @@ class EtcdClient:
             raise
         except (TimeoutError, OSError, aiohttp.ClientError, msgspec.MsgspecError) as err:
             self.endpoints.mark_failed(url)
-            sent = not isinstance(err, aiohttp.ClientConnectorError)
-            raise RetryElsewhere(f"{url}: {describe_error(err)}", sent=sent) from err
+            reason = f"{url}: {describe_error(err)}"
+            failure, _ = classify_error(err)
+            if failure in (Failure.HANDSHAKE, Failure.WRONG_CERTIFICATE):
+                self._denials[url] = self.clock.monotonic(), reason
+            raise RetryElsewhere(reason, sent=not isinstance(err, aiohttp.ClientConnectorError)) from err
 
     def check_cluster(self, url: str, header: ResponseHeader) -> None:
         """Raise RetryElsewhere if the response came from another cluster."""

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import ssl
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Hashable, Mapping
 from datetime import datetime
 from functools import lru_cache, partial
 from pathlib import Path
@@ -11,7 +11,7 @@ from typing import TypedDict
 
 from agent.base.errors import Unavailable
 from agent.tls.client_contexts import member_context, own_etcd_context, server_name
-from agent.tls.cluster_members import ClusterMembers, Head
+from agent.tls.cluster_members import ClusterMembers
 from agent.tls.identity import HeadIdentity
 
 PROXY_PATH = "/api/v1/database/etcd"
@@ -32,7 +32,7 @@ TlsProvider = Callable[[str], TlsOptions]
 class HeadsTlsProvider:
     """Has one context for this head's member, and one for the agents of all other heads.
 
-    If this head's certificate or a record changes, a new context makes aiohttp open and authenticate new connections.
+    If this head's certificate or a `connection_key` changes, a new context makes aiohttp open new connections.
     """
 
     def __init__(
@@ -42,7 +42,7 @@ class HeadsTlsProvider:
         self._members = members
         self._now = now
         self._own_context = lru_cache(maxsize=1)(partial(own_etcd_context, now=now))
-        self._heads_context: tuple[HeadIdentity, Mapping[str, Head], ssl.SSLContext] | None = None
+        self._heads_context: tuple[HeadIdentity, Mapping[str, Hashable], ssl.SSLContext] | None = None
 
     def __call__(self, url: str) -> TlsOptions:
         """Return the options for a URL. Raises Unavailable."""
@@ -53,8 +53,9 @@ class HeadsTlsProvider:
         uid = next((uid for uid, head in heads.items() if head.url and url == proxy_url(head.url)), None)
         if uid is None:
             raise Unavailable("no head of this cluster has this URL any more")
-        if self._heads_context is None or self._heads_context[:2] != (identity, heads):
-            self._heads_context = identity, heads, member_context(identity, heads, self._now)
+        keys = {other: head.connection_key for other, head in heads.items()}
+        if self._heads_context is None or self._heads_context[:2] != (identity, keys):
+            self._heads_context = identity, keys, member_context(identity, heads, self._now)
         return {"ssl": self._heads_context[2], "server_hostname": server_name(uid)}
 
 
