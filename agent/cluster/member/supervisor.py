@@ -18,6 +18,7 @@ from agent.base.advice import Message, Text, command, ctl
 from agent.base.disks import Disks
 from agent.base.environment import Clock
 from agent.base.errors import AgentError, Unavailable
+from agent.base.loops import Pause
 from agent.cluster.member.certificates import PeerTlsFiles
 from agent.cluster.member.changer import MemberChanger
 from agent.cluster.member.checks import MemberChecks
@@ -162,10 +163,10 @@ class MemberSupervisor:
         with contextlib.suppress(Unavailable):
             await self._run_existing_member()
 
-    async def reconcile(self, cluster_view: Callable[[], ClusterView], interruptions: Interruptions) -> None:
-        """Run one pass. Raises Unavailable."""
+    async def reconcile(self, cluster_view: Callable[[], ClusterView], interruptions: Interruptions) -> Pause | None:
+        """Run one pass. Returns a short pause while a change is in progress. Raises Unavailable."""
         if self._clock.monotonic() < self._rest_until and not self._quick_passes_left and self._store.has_quorum:
-            return
+            return None
         heads = self._registry.members.heads
         # Two heads without members need no signatures of each other.
         signers = heads.keys() if self._membership.member else {member.name for member in self.cluster.listed}
@@ -194,13 +195,14 @@ class MemberSupervisor:
             await interruptions.close_revoked_connections(self._local_member(), self._signatures.signers)
         elif status is not None:
             await interruptions.run_in_turn("restart this head's member of the database", self._restart_member)
-        is_waiting = change is not None or own is None or must_interrupt or any(member.learner for member in listed)
-        if is_waiting and self._quick_passes_left:
-            self._quick_passes_left -= 1
-            asyncio.get_running_loop().call_later(QUICK_PASS_INTERVAL, self.wake_event.set)
         is_complete = sum(not member.learner for member in listed) == wanted_voters(len(heads))
         has_work = change or self.problem or self._unresponsive_since or must_interrupt
         self._rest_until = self._clock.monotonic() + REST_INTERVAL if is_complete and not has_work else 0.0
+        is_waiting = change is not None or own is None or must_interrupt or any(member.learner for member in listed)
+        if is_waiting and self._quick_passes_left:
+            self._quick_passes_left -= 1
+            return Pause(QUICK_PASS_INTERVAL)
+        return None
 
     def _on_heads_changed(self) -> None:
         self._quick_passes_left = MAX_QUICK_PASSES
