@@ -32,6 +32,13 @@ def agent(tmp_path_factory):
         yield made
 
 
+@pytest.fixture
+def own_agent(tmp_path):
+    """For a test that damages a file or lists the store. The shared agent repairs files from those of other tests."""
+    with ready(configure(tmp_path / "head")) as made:
+        yield made
+
+
 @pytest.fixture(autouse=True)
 def files(tmp_path):
     """The working directory has the files `one` and `two`, and `huge`, which is larger than the disk."""
@@ -51,6 +58,11 @@ def run(agent, line, status=0, stdin=""):
     data = json.loads(done.stdout)
     assert status or not find_mismatches(documented_shapes()[" ".join(words[:2])], data)
     return data
+
+
+def list_store(agent):
+    """Without the trash, which the agent creates in the background."""
+    return set(os.listdir(agent.directory / "store")) - {".trash"}
 
 
 def stored(agent, reference):
@@ -127,19 +139,19 @@ def test_a_failed_set_keeps_the_old_kernel(agent):
 
 
 @pytest.mark.parametrize("number", [signal.SIGHUP, signal.SIGKILL])
-async def test_a_command_that_dies_in_its_second_file_changes_nothing(agent, number):
-    run(agent, "bootconfigs add cut --kernel one --initramfs one")
-    before, store = run(agent, "bootconfigs show cut"), agent.directory / "store"
-    names = set(os.listdir(store))
+async def test_a_command_that_dies_in_its_second_file_changes_nothing(own_agent, number):
+    run(own_agent, "bootconfigs add cut --kernel one --initramfs one")
+    before, store = run(own_agent, "bootconfigs show cut"), own_agent.directory / "store"
+    names = list_store(own_agent)
     words = ["bootconfigs", "set", "cut", "--kernel", os.path.abspath("two"), "--initramfs", "-", "--cmdline", "new"]
-    argv = ["env", "--default-signal", sys.executable, "-m", "agent.ctl", "--socket", agent.unix, *words]
+    argv = ["env", "--default-signal", sys.executable, "-m", "agent.ctl", "--socket", own_agent.unix, *words]
     with subprocess.Popen(argv, cwd=ROOT, stdin=subprocess.PIPE, bufsize=0) as command:
         command.stdin.write(bytes(1000))
         await wait_for(lambda: len(list(store.glob(".upload-*.part"))) == 2, seconds=60)
         command.send_signal(number)
         assert command.wait() == -number
-    await wait_for(lambda: set(os.listdir(store)) == names)
-    assert run(agent, "bootconfigs show cut") == before
+    await wait_for(lambda: list_store(own_agent) == names)
+    assert run(own_agent, "bootconfigs show cut") == before
 
 
 def test_standard_input_is_a_file(agent):
@@ -160,51 +172,51 @@ def test_standard_input_is_a_file(agent):
     ],
     ids=["squashfs", "iso"],
 )
-def test_a_file_that_is_shorter_than_its_header_says_gets_a_warning(agent, tmp_path, start):
-    for number, path in enumerate((tmp_path / "cut", agent.directory / f"store/cut{len(start)}")):
+def test_a_file_that_is_shorter_than_its_header_says_gets_a_warning(own_agent, tmp_path, start):
+    for number, path in enumerate((tmp_path / "cut", own_agent.directory / f"store/cut{len(start)}")):
         path.write_bytes(start.ljust(40959, b"\0"))
-        assert "its header says 40960" in run(agent, f"images add cut{len(start)}-{number} {path}")["warnings"][0]
+        assert "its header says 40960" in run(own_agent, f"images add cut{len(start)}-{number} {path}")["warnings"][0]
         path.write_bytes(start.ljust(40960, b"\0"))
-        assert "header" not in str(run(agent, f"images set cut{len(start)}-{number} --content {path}")["warnings"])
+        assert "header" not in str(run(own_agent, f"images set cut{len(start)}-{number} --content {path}")["warnings"])
 
 
 @pytest.mark.parametrize("mistake", ["--name taken", "--name a/b", "--distro rocky"])
-def test_a_wrong_value_is_found_before_the_upload(agent, mistake):
-    run(agent, "images add taken one")
-    run(agent, "images add careful one")
-    names = set(os.listdir(agent.directory / "store"))
-    assert ctl(agent.unix, "images", "set", "careful", "--content", "two", *mistake.split()).returncode
-    assert set(os.listdir(agent.directory / "store")) == names
+def test_a_wrong_value_is_found_before_the_upload(own_agent, mistake):
+    run(own_agent, "images add taken one")
+    run(own_agent, "images add careful one")
+    names = list_store(own_agent)
+    assert ctl(own_agent.unix, "images", "set", "careful", "--content", "two", *mistake.split()).returncode
+    assert list_store(own_agent) == names
 
 
 @pytest.mark.parametrize("harm", [Path.unlink, lambda path: path.write_text("eno")])
-def test_add_again_says_that_the_file_is_lost_or_damaged(agent, harm):
-    harm(stored(agent, run(agent, "images add lost one")["content"]))
-    again = run(agent, "images add lost one")
+def test_add_again_says_that_the_file_is_lost_or_damaged(own_agent, harm):
+    harm(stored(own_agent, run(own_agent, "images add lost one")["content"]))
+    again = run(own_agent, "images add lost one")
     assert not again["changed"]
-    assert stored(agent, run(agent, again["warnings"][0].partition("cw-headctl ")[2])["content"]).exists()
-    assert run(agent, "images add lost one")["warnings"] == []
+    assert stored(own_agent, run(own_agent, again["warnings"][0].partition("cw-headctl ")[2])["content"]).exists()
+    assert run(own_agent, "images add lost one")["warnings"] == []
 
 
-def test_a_file_of_the_store_is_registered_and_not_copied(agent):
-    path = agent.directory / "store/folder/site image"
+def test_a_file_of_the_store_is_registered_and_not_copied(own_agent):
+    path = own_agent.directory / "store/folder/site image"
     path.parent.mkdir()
     path.write_text("one")
     os.symlink(path, "link")
-    names = set(os.listdir(path.parent.parent))
+    names = list_store(own_agent)
     for number, typed in enumerate((path, "link", "folder/site image")):
-        content = run(agent, f"images add site{number} '{typed}'")["content"]
+        content = run(own_agent, f"images add site{number} '{typed}'")["content"]
         assert (content["filename"], content["size"]) == ("folder/site image", 3)
         assert content["chksum"] == f"sha256:{hashlib.sha256(b'one').hexdigest()}"
-    assert set(os.listdir(path.parent.parent)) == names
+    assert list_store(own_agent) == names
     path.write_text("two")
-    rebuilt = run(agent, f"images set site0 --content '{path}'")
+    rebuilt = run(own_agent, f"images set site0 --content '{path}'")
     assert rebuilt["content"]["chksum"] != content["chksum"]
     assert "also named by image site1, image site2" in rebuilt["warnings"][0]
     assert f"It had {content['chksum']}" in rebuilt["warnings"][1]
 
-    run(agent, "bootconfigs add by-url --cmdline 'root=http://head/folder/site image'")
-    assert "by-url still names the old file" in run(agent, "images set site0 --content one")["warnings"][0]
+    run(own_agent, "bootconfigs add by-url --cmdline 'root=http://head/folder/site image'")
+    assert "by-url still names the old file" in run(own_agent, "images set site0 --content one")["warnings"][0]
 
 
 @pytest.mark.parametrize("chksum", [None, f"sha1:{hashlib.sha1(b'one').hexdigest()}"])
@@ -217,28 +229,32 @@ async def test_add_knows_the_content_of_a_record_that_was_written_by_hand(agent,
 
 
 @pytest.mark.parametrize("source", ["one", "-"])
-def test_set_with_the_same_file_repairs_the_copy_under_its_name(agent, source):
-    content = run(agent, f"images add damaged{source} one")["content"]
+def test_set_with_the_same_file_repairs_the_copy_under_its_name(own_agent, source):
+    content = run(own_agent, f"images add damaged{source} one")["content"]
     for harm in (lambda path: path.write_text("eno"), Path.unlink, None):
         if harm:
-            harm(stored(agent, content))
-        after = run(agent, f"images set damaged{source} --content {source}", stdin="one")
-        assert (after["changed"], after["content"], stored(agent, content).read_text()) == (bool(harm), content, "one")
+            harm(stored(own_agent, content))
+        after = run(own_agent, f"images set damaged{source} --content {source}", stdin="one")
+        assert (after["changed"], after["content"], stored(own_agent, content).read_text()) == (
+            bool(harm),
+            content,
+            "one",
+        )
 
 
-async def test_an_upload_gets_no_other_checksum_than_that_in_its_name(agent):
-    old = run(agent, "images add back one")["content"]
+async def test_an_upload_gets_no_other_checksum_than_that_in_its_name(own_agent):
+    old = run(own_agent, "images add back one")["content"]
     name, wrong = old["filename"], {"filename": old["filename"], "chksum": f"sha256:{TWO}"}
-    new = run(agent, "images set back --content two")["content"]
-    assert (await agent.ask("POST", "/images", {"name": "other", "content": wrong}))[0] == 422
-    stored(agent, old).write_text("two")
+    new = run(own_agent, "images set back --content two")["content"]
+    assert (await own_agent.ask("POST", "/images", {"name": "other", "content": wrong}))[0] == 422
+    stored(own_agent, old).write_text("two")
     for line in (f"images set back --content {name}", f"bootconfigs add other --kernel {name} --initramfs one"):
-        assert run(agent, line, 1)["code"] == "damaged"
+        assert run(own_agent, line, 1)["code"] == "damaged"
     for reference in (old, wrong, {"filename": name}):
-        assert (await agent.ask("PATCH", "/image/back", {"content": reference}))[1]["code"] == "damaged"
-    assert run(agent, "images show back")["content"] == new
-    stored(agent, old).write_text("one")
-    back = run(agent, f"images set back --content {name}")
+        assert (await own_agent.ask("PATCH", "/image/back", {"content": reference}))[1]["code"] == "damaged"
+    assert run(own_agent, "images show back")["content"] == new
+    stored(own_agent, old).write_text("one")
+    back = run(own_agent, f"images set back --content {name}")
     assert (back["content"]["chksum"], back["warnings"]) == (old["chksum"], [])
 
 
@@ -367,6 +383,6 @@ async def test_after_a_kill_the_old_content_is_in_force_and_nothing_stays(tmp_pa
     (store / "renamed").write_text("An upload that was killed between its rename and its record.")
     upload_traces.create_mark(store, "renamed")
     with ready(config) as restarted:
-        await wait_for(lambda: set(os.listdir(store)) - {".trash"} == {old["filename"]})
+        await wait_for(lambda: list_store(restarted) == {old["filename"]})
         assert run(restarted, "images show a")["content"] == old
         assert run(restarted, "images add interrupted two")["content"]["size"] == 3
