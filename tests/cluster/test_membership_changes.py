@@ -21,7 +21,7 @@ from agent.peers.pinned_ca_client import PinnedCaClient
 from agent.records.etcd.messages import EtcdResponse
 from agent.records.record import Kind
 from agent.records.record_store import ETCD, SQLITE, Put
-from tests.support.agents.cluster_heads import ClusterHead, cluster_heads
+from tests.support.agents.cluster_heads import ClusterHead, cluster_heads, form_cluster
 from tests.support.keys.pki import authority
 from tests.support.logs import log_lines
 from tests.support.waiting import wait_for
@@ -132,9 +132,7 @@ async def test_a_head_brings_the_ca_of_its_site_and_leaves_no_valid_tokens(heads
     first, second, _ = heads
     site_ca = authority("company").pem
     await second.agent.heads.service.patch("self", {"ca_pem": second.agent.certificate.identity().ca_pem + site_ca})
-    await first.form()
-    await second.join(first)
-    await first.wait_for_voters(first, second)
+    await form_cluster(first, second)
     assert site_ca in (first.agent.registry.members.heads[second.uid].ca_pem or "")
 
     await second.invitation()
@@ -149,10 +147,7 @@ async def test_a_head_brings_the_ca_of_its_site_and_leaves_no_valid_tokens(heads
 async def test_a_head_leaves_before_it_knows_of_its_eviction(heads: list[ClusterHead]) -> None:
     """The other heads refuse it already. That looked like a lost quorum, and the advice was a recovery."""
     first, second, third = heads
-    await first.form()
-    for head in (second, third):
-        await head.join(first)
-    await first.wait_for_voters(*heads)
+    await form_cluster(*heads)
     database, registry = third.agent.database, third.agent.registry
     checks = MembershipChecks(database.membership, database.store, database, registry, site_etcd=False)
 
@@ -165,9 +160,7 @@ async def test_a_head_leaves_before_it_knows_of_its_eviction(heads: list[Cluster
 async def test_a_head_cannot_leave_while_etcd_is_at_its_quota(heads: list[ClusterHead]) -> None:
     """The leave would wait, and happen whenever the database is cleaned."""
     first, second, _ = heads
-    await first.form()
-    await second.join(first)
-    await first.wait_for_voters(first, second)
+    await form_cluster(first, second)
     database = second.agent.database
     assert database.etcd_client is not None
     alarm = {"action": "ACTIVATE", "alarm": "NOSPACE", "memberID": str((await first.etcd_members())[0].id)}
@@ -182,9 +175,7 @@ async def test_a_head_cannot_leave_while_etcd_is_at_its_quota(heads: list[Cluste
 
 async def test_a_leave_that_loses_the_quorum_ends_with_a_recovery(heads: list[ClusterHead]) -> None:
     first, second, _ = heads
-    await first.form()
-    await second.join(first)
-    await first.wait_for_voters(first, second)
+    await form_cluster(first, second)
     await second.write(IMAGE)
     memberships, starts = MembershipDirectories(second.state), second.starts
     memberships.begin_change(memberships.create(Membership(leaving=True)))
@@ -203,11 +194,8 @@ async def test_a_leave_that_loses_the_quorum_ends_with_a_recovery(heads: list[Cl
 
 @pytest.mark.parametrize("survivors", [1, 2])
 async def test_healthy_head_is_not_told_to_follow_a_reinstalled_first_head(heads, survivors):
-    first, second, *_ = members = heads[: survivors + 1]
-    await first.form()
-    for other in members[1:]:
-        await other.join(first)
-    await first.wait_for_voters(*members)
+    first, second, _ = heads
+    await form_cluster(*heads[: survivors + 1])
     await second.write(IMAGE)
 
     starts = first.starts

@@ -95,6 +95,10 @@ class ClusterHead(LocalHead):
         await self.agent.cluster.membership.join(await other.invitation())
         await self.restarted(starts)
 
+    def knows_its_vote(self) -> bool:
+        """Return whether the agent has seen its member as a voter. This sends no request."""
+        return any(member.name == self.uid and not member.learner for member in self.agent.database.etcd.cluster.listed)
+
     async def etcd_members(self) -> list[EtcdMemberStatus]:
         """The members of etcd. None while it has no quorum, as for a moment after an eviction."""
         with contextlib.suppress(Unavailable):
@@ -116,6 +120,19 @@ class ClusterHead(LocalHead):
                     await self.records.commit(change)
                     return
                 await asyncio.sleep(0.1)
+
+
+async def form_cluster(*heads: ClusterHead) -> None:
+    """Make up to three heads the voters of one cluster. Each joins when the one before it has its vote.
+
+    A head without a vote sends its requests through another agent, which doubles the work of the shared event loop.
+    """
+    first, *others = heads
+    await first.form()
+    for head in others:
+        await head.join(first)
+        await wait_for(head.knows_its_vote, seconds=LONG)
+    await first.wait_for_voters(*heads)
 
 
 @contextlib.asynccontextmanager
