@@ -20,6 +20,7 @@ import structlog
 from agent.base.advice import Message, ctl
 from agent.base.disks import Disks
 from agent.base.errors import AgentError, Conflict, Unavailable
+from agent.base.loops import Pause
 from agent.cluster.member.interruptions import Interruptions
 from agent.cluster.member.vote_keeper import VoteKeeper
 from agent.cluster.membership.database_manager import DatabaseManager
@@ -103,10 +104,10 @@ class CaRotation:
         """Change to a new CA. It continues if the client disconnects. Raises Conflict or Unavailable."""
         return await asyncio.shield(self._rotate())
 
-    async def reconcile(self) -> None:
+    async def reconcile(self) -> Pause | None:
         """Continue a rotation after a restart, or after a commit without an answer. Raises Unavailable."""
         if self._steps is not None:
-            return
+            return None
         if await self._decided_next() and self._steps is None:
             await self._switch()
         elif former := await self._disks.state.attempt("read the CA", self._files.read_former):
@@ -114,7 +115,8 @@ class CaRotation:
                 await retry_on_stale_revision(lambda: self._write_cas(lambda cas: cas.replace(former, "")))
                 await self._disks.state.run(self._files.forget_former)
             else:
-                asyncio.get_running_loop().call_later(RETRY_DELAY, self.changed.set)
+                return Pause(RETRY_DELAY)
+        return None
 
     async def _rotate(self) -> RotationResult:
         if await self.progress() is not None or self._steps is not None:
