@@ -42,7 +42,7 @@ help:
 	@echo 'make coverage      the lines of agent/ that the tests run'
 	@echo 'make lint          ruff, mypy, import-linter'
 	@echo 'make bench         benchmarks, against the last release (BENCH="ctl scan", AGAINST=COMMIT or none)'
-	@echo 'make soak          random faults on simulated and real heads (DAYS= HEADS= LOSS=, HISTORIES=, HOURS=, SEED=)'
+	@echo 'make soak          random faults and inputs (DAYS= HEADS= LOSS=, HISTORIES=, PARSER_SECONDS=, HOURS=, SEED=)'
 	@echo 'make setup         install everything that these targets need'
 	@echo 'make install       install the files (DESTDIR=, prefix=/usr)'
 	@echo 'make deb, rpm      packages for Debian 12 and 13, for RHEL 9 and 10, in build/packages'
@@ -223,6 +223,8 @@ soak: setup
 	@$(python) -m tests.simulator --days $${DAYS:-1000} --loss $${LOSS:-0.1} $${HEADS:+--heads $$HEADS} $${SEED:+--seed $$SEED}
 	$(say) 'Copies of files'
 	@COPIES_HISTORIES=$${HISTORIES:-50} $(pytest) -s tests/copies/test_random_histories.py
+	$(say) 'Parsers'
+	@PARSER_SECONDS=$${PARSER_SECONDS:-120} $(pytest) --numprocesses $$(nproc) -m parser
 	$(say) 'Live heads'
 	@$(python) -m tests.soak.live --hours $${HOURS:-0.25} $${SEED:+--seed $$SEED}
 
