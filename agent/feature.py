@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from contextlib import AbstractAsyncContextManager, AsyncExitStack
+from functools import partial
 from pathlib import Path
 from typing import Any
 from uuid import uuid4
@@ -40,7 +41,7 @@ class Runtime(Struct, frozen=True):
 
 
 class Periodic(Struct, frozen=True):
-    """Work for `run_periodically`. GET /healthz and the metrics show its name. Times are seconds."""
+    """Work for `Loops.run_periodically`. GET /healthz and the metrics show its name. Times are seconds."""
 
     name: str
     interval: float
@@ -49,6 +50,8 @@ class Periodic(Struct, frozen=True):
     delay: float = 0.0
     may_wait: bool = False
     """The work waits for the store or another head, so it never fails GET /healthz or the watchdog."""
+    is_vital: bool = False
+    """A bug in the work ends the process."""
 
 
 class Feature(Struct, frozen=True, kw_only=True):
@@ -65,5 +68,5 @@ class Feature(Struct, frozen=True, kw_only=True):
         """Start the tasks and the periodic work."""
         background.run_forever(*self.tasks)
         for one in self.periodic:
-            loop = loops.add(one.name, one.interval, may_wait=one.may_wait)
-            background.repeat(loop, one.work, wake=one.wake, delay=one.delay)
+            loop = loops.add(one.name, one.interval, may_wait=one.may_wait, is_vital=one.is_vital)
+            background.run_forever(partial(loops.run_periodically, loop, one.work, wake=one.wake, delay=one.delay))

@@ -21,6 +21,7 @@ import structlog
 from hypothesis import HealthCheck, settings
 
 from agent.peers.event_loop import EventLoop
+from tests.support import bugs
 
 pytest_plugins = ["tests.support.booted.fixtures", "tests.support.booted.shared_cluster", "tests.support.needs"]
 
@@ -136,6 +137,23 @@ def _no_width() -> None:
 @pytest.fixture(autouse=True)
 def _quiet() -> Iterator[None]:
     """Keep log lines out of the test's output unless it asks for them."""
-    structlog.configure(wrapper_class=structlog.make_filtering_bound_logger("critical"))
+    structlog.configure(
+        processors=[bugs.note_event],
+        wrapper_class=structlog.make_filtering_bound_logger("error"),
+        logger_factory=structlog.ReturnLoggerFactory(),
+    )
     yield
     structlog.reset_defaults()
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_teardown(item: pytest.Item) -> Generator[None, object, object]:
+    """Fail a test in which a job had a bug. An agent that tests share is searched when the last of them ends."""
+    try:
+        result = yield
+    finally:
+        seen = bugs.SEEN.copy()
+        bugs.SEEN.clear()
+    if seen and item.get_closest_marker("expects_bug") is None:
+        pytest.fail("\n".join(seen), pytrace=False)
+    return result

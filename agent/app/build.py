@@ -101,7 +101,7 @@ async def build_agent(
     live, clock, loops, config = runtime.live, runtime.clock, runtime.loops, runtime.live.config
     disks = runtime.disks
     parts = PartWatch(disks, logging, clock)
-    background.run_forever(parts.run)
+    background.run_forever(partial(parts.run, loops))
 
     # The services start first, so that systemd answers while the database opens.
     services = build_services(runtime, config_path)
@@ -166,6 +166,7 @@ async def build_agent(
     ]
     doctor = build_doctor(
         disks,
+        loops,
         checks,
         partial(describe_head, config.head.uid, members),
         merge_quorum_findings,

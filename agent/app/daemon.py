@@ -22,7 +22,7 @@ from agent import __version__
 from agent.app.build import AgentComponents, build_agent, build_runtime
 from agent.base.disks import DiskHangs
 from agent.base.errors import AgentError
-from agent.base.loops import BackgroundTasks, Loops, run_unwatched
+from agent.base.loops import BackgroundTasks, Loops
 from agent.base.threads import Threads, finish_work
 from agent.base.versions import list_unsupported
 from agent.config import ConfigError, LiveConfig, reload, system_files
@@ -93,7 +93,7 @@ async def run(config_path: Path, live: LiveConfig, on_ready: Callable[[], None])
             agent = await build_agent(runtime, config_path, background, logging)
             background.run_forever(partial(_handle_reloads, config_path, runtime, signals, logging, agent))
             background.run_once(partial(_run_watchdog, runtime.loops))
-            background.run_forever(_trim_heap)
+            background.run_forever(partial(_trim_heap, runtime.loops))
             await _serve(agent, runtime, signals, on_ready)
             background.stop()
             if signals.restart_requested:
@@ -145,20 +145,24 @@ async def _handle_reloads(
 ) -> None:
     """Read the configuration again after each SIGHUP. If it is not valid, nothing changes."""
     thread = Threads("reload")
-    while True:
-        await signals.reload.wait()
-        signals.reload.clear()
-        sd_daemon.notify(f"RELOADING=1\nMONOTONIC_USEC={time.monotonic_ns() // 1000}")
+
+    async def apply() -> None:
         try:
             changed, later = await _reload(runtime, config_path, thread)
         except (ConfigError, DiskHangs) as err:
             log.error("Configuration refused", reason=str(err), todo="nothing changed: fix the file, and reload again")
-        else:
-            logging.set_level(runtime.live.config.log.level)
-            agent.services.supervisor.apply_config()
-            agent.services.health_checker.config_changed.set()
-            await _check_static_files(runtime)
-            log.info("Configuration reloaded", changed=changed, needs_restart=later)
+            return
+        logging.set_level(runtime.live.config.log.level)
+        agent.services.supervisor.apply_config()
+        agent.services.health_checker.config_changed.set()
+        await _check_static_files(runtime)
+        log.info("Configuration reloaded", changed=changed, needs_restart=later)
+
+    while True:
+        await signals.reload.wait()
+        signals.reload.clear()
+        sd_daemon.notify(f"RELOADING=1\nMONOTONIC_USEC={time.monotonic_ns() // 1000}")
+        await runtime.loops.jobs.run_detached("reload", apply)
         sd_daemon.notify("READY=1")
 
 
@@ -175,10 +179,13 @@ async def _reload(runtime: Runtime, config_path: Path, thread: Threads) -> tuple
 
 
 async def _check_static_files(runtime: Runtime) -> None:
-    with contextlib.suppress(DiskHangs):  # They depend on the store's group. The doctor compares them again.
-        await runtime.disks.store.attempt(
-            "compare the static files", partial(_log_static_file_differences, runtime.live)
-        )
+    async def compare() -> None:
+        with contextlib.suppress(DiskHangs):  # They depend on the store's group. The doctor compares them again.
+            await runtime.disks.store.attempt(
+                "compare the static files", partial(_log_static_file_differences, runtime.live)
+            )
+
+    await runtime.loops.jobs.run_detached("static files", compare)
 
 
 def _log_static_file_differences(live: LiveConfig) -> None:
@@ -211,10 +218,11 @@ async def _run_watchdog(loops: Loops) -> None:
         await asyncio.sleep(int(microseconds) / 2_000_000)
 
 
-async def _trim_heap() -> None:
+async def _trim_heap(loops: Loops) -> None:
     """Return free memory to the kernel. Otherwise glibc keeps most of it, for example after a flood of connections."""
     malloc_trim, pad = ctypes.CDLL(None).malloc_trim, ctypes.c_size_t(0)
-    await run_unwatched("heap", TRIM_INTERVAL, lambda: asyncio.to_thread(malloc_trim, pad), delay=TRIM_INTERVAL)
+    trim = partial(asyncio.to_thread, malloc_trim, pad)
+    await loops.run_unwatched("heap", TRIM_INTERVAL, trim, delay=TRIM_INTERVAL)
 
 
 def _ignore_invalid_server_name(unraisable: sys.UnraisableHookArgs) -> None:

@@ -9,6 +9,7 @@ from pathlib import Path
 from agent.base.advice import Message, Part, Text, command, ctl, systemctl
 from agent.base.disks import Disks
 from agent.base.environment import Clock, Dependency
+from agent.base.jobs import JobFailed
 from agent.base.loops import Loop, Loops
 from agent.cluster.member.supervisor import SEE_MEMBER_JOURNAL
 from agent.config import ConfigError, LiveConfig, changed_keys, load, system_files
@@ -129,6 +130,7 @@ def check_loops(
 ) -> list[Finding]:
     """Find loops that are stuck or fail. `now` is monotonic. `reported` are failures that other findings report."""
     found = []
+    has_bug = False
     for loop in all_loops:
         if loop.is_overdue(now):
             detail = f"the loop `{loop.name}` has not run for {now - loop.last_run:.0f} s"
@@ -136,11 +138,15 @@ def check_loops(
             if loop.name not in stuck:
                 todo = "it may wait for a disk or another head; if they answer, restart the agent"
             found.append(failed("loops", THIS_HEAD, detail, todo, cause="loop-stuck", items=[loop.name]))
+        elif loop.failure_code == JobFailed.default_code:
+            has_bug = True  # The doctor has a finding for the job.
         elif loop.failure is not None and str(loop.failure) not in map(str, reported):
             todo = f"fix this; the loop `{loop.name}` tries again by itself"
             items = [loop.name, as_item(loop.failure)]
             found.append(warning("loops", THIS_HEAD, loop.failure, todo, cause=loop.failure_code, items=items))
-    return found or [ok("loops", THIS_HEAD, f"all {len(all_loops)} loops run")]
+    if found or has_bug:
+        return found
+    return [ok("loops", THIS_HEAD, f"all {len(all_loops)} loops run")]
 
 
 def check_journal(lost: int, *, hangs: bool = False) -> Finding:

@@ -7,7 +7,7 @@ import structlog
 from agent.app.findings import check_journal
 from agent.base.disks import Disk, Disks
 from agent.base.environment import Clock
-from agent.base.loops import run_unwatched
+from agent.base.loops import Loops
 from agent.base.probe import PROBE_INTERVAL
 from agent.doctor.disk_findings import lost_disk, silent_disk
 from agent.doctor.doctor import DoctorCheck, DoctorCheckResult
@@ -30,9 +30,9 @@ class PartWatch:
         self._lost, self._lost_at = 0, 0.0
         self.check = DoctorCheck("disks and journal", self._examine)
 
-    async def run(self) -> None:
+    async def run(self, loops: Loops) -> None:
         """Probe until cancelled."""
-        await run_unwatched("probes", PROBE_INTERVAL, self._probe)
+        await loops.run_unwatched("probes", PROBE_INTERVAL, self._probe)
 
     async def _probe(self) -> None:
         hanging = self._disks.list_silent()

@@ -17,6 +17,7 @@ from msgspec import Struct
 from agent.base.advice import Message
 from agent.base.disks import DiskHangs, Disks
 from agent.base.errors import AgentError
+from agent.base.jobs import FAILURE_MEMORY, JobFailed, JobMonitor
 from agent.base.probe import PROBE_INTERVAL
 
 log = structlog.get_logger()
@@ -27,6 +28,8 @@ FIRST_RETRY_DELAY = 5.0
 """Seconds after the first failure. The delay doubles with each failure, up to the interval of the loop."""
 MAX_LOGGED_REASONS = 5
 """The number of different reasons that are logged until the loop succeeds again."""
+REST_AFTER_BUG = 1.0
+"""Seconds that `wake` does not shorten. Otherwise work that wakes itself before it fails would take a whole core."""
 
 
 class Pause(NamedTuple):
@@ -41,7 +44,7 @@ class Pause(NamedTuple):
 class Loop(Struct):
     """The state of a loop. Times are monotonic seconds.
 
-    `last_run` also counts runs that failed with an AgentError. After `stall_timeout` without a run the loop is overdue.
+    `last_run` also counts runs that failed. After `stall_timeout` without a run the loop is overdue.
     """
 
     name: str
@@ -56,6 +59,8 @@ class Loop(Struct):
     may_wait: bool = False
     """Its work waits for the store or another head. A restart of the agent would not end that, so it is never stuck."""
     max_retry_delay: float = math.inf
+    is_vital: bool = False
+    """Its work is no job: the agent would give wrong answers without it, so a bug in it ends the process."""
 
     def record_run(self, now: float, error: AgentError | None = None) -> None:
         """Record the end of a run."""
@@ -76,16 +81,27 @@ class Loop(Struct):
 
 
 class Loops:
-    """All loops of the agent."""
+    """Runs the periodic work of the agent. `all` are the loops that the watchdog, GET /healthz and the metrics know."""
 
     def __init__(self, disks: Disks) -> None:
         self._disks = disks
         self.all: list[Loop] = []
+        self.jobs = JobMonitor()
 
-    def add(self, name: str, interval: float, *, may_wait: bool = False, max_retry_delay: float = math.inf) -> Loop:
+    def add(
+        self,
+        name: str,
+        interval: float,
+        *,
+        may_wait: bool = False,
+        max_retry_delay: float = math.inf,
+        is_vital: bool = False,
+    ) -> Loop:
         """Register a loop. It is overdue after three intervals, at least 30 s."""
-        loop = Loop(name, interval, _default_stall_timeout(interval), time.monotonic(), may_wait=may_wait)
+        loop = Loop(name, interval, _default_stall_timeout(interval), time.monotonic())
+        loop.may_wait = may_wait
         loop.max_retry_delay = max_retry_delay
+        loop.is_vital = is_vital
         self.all.append(loop)
         return loop
 
@@ -95,9 +111,61 @@ class Loops:
             return []  # Most loops write to these disks at times. While one hangs, the agent could not start again.
         return [loop.name for loop in self.all if not loop.may_wait and loop.is_overdue(now)]
 
+    async def run_periodically(
+        self,
+        loop: Loop,
+        work: Callable[[], Awaitable[object]],
+        *,
+        wake: asyncio.Event | None = None,
+        delay: float = 0.0,
+    ) -> None:
+        """Run `work` as a job every `loop.interval` seconds, and when `wake` is set. First wait for `delay` seconds.
+
+        After a failure the next run comes sooner (`retry_delay`). An AgentError is logged once for each reason.
+        If `work` returns a `Pause`, that decides when the next run is.
+        """
+        now = asyncio.get_running_loop().time
+        wake = wake or asyncio.Event()
+        logged_reasons = set[str]()
+        failures = 0
+        await asyncio.sleep(delay)
+        while True:
+            started = now()
+            result = None
+            error = None
+            wake.clear()
+            try:
+                result = await (work() if loop.is_vital else self.jobs.run(loop.name, work))
+            except AgentError as err:
+                error = err
+            loop.record_run(now(), error)
+            failures = failures + 1 if error else 0
+            took = now() - started
+            has_overrun = took > loop.interval and not isinstance(result, Pause)
+            if has_overrun:
+                loop.overruns += 1
+            _log_run(loop, error, logged_reasons)
+            if has_overrun and error is None:
+                log.warning("Periodic work overran its interval", loop=loop.name, took=round(took, 3))
+            pause = result if isinstance(result, Pause) else _choose_pause(loop, error, failures, took)
+            del error  # Its traceback has all the data of the run.
+            await _wait(pause, wake)
+
+    async def run_unwatched(
+        self,
+        name: str,
+        interval: float,
+        work: Callable[[], Awaitable[object]],
+        *,
+        wake: asyncio.Event | None = None,
+        delay: float = 0.0,
+    ) -> None:
+        """Call `run_periodically` for work that has no deadline, such as a transfer. The watchdog does not know it."""
+        await self.run_periodically(Loop(name, interval, math.inf, time.monotonic()), work, wake=wake, delay=delay)
+
 
 class BackgroundTasks:
-    """Tasks that run beside the HTTP server. An exception in one of them ends the process."""
+    """Tasks that run beside the HTTP server. An exception that leaves one of them ends the process."""
 
     def __init__(self, group: asyncio.TaskGroup) -> None:
         self._group = group
@@ -111,17 +179,6 @@ class BackgroundTasks:
         """Run functions that must not return before `stop`."""
         for function in functions:
             self.run_once(partial(run_forever, function))
-
-    def repeat(
-        self,
-        loop: Loop,
-        work: Callable[[], Awaitable[object]],
-        *,
-        wake: asyncio.Event | None = None,
-        delay: float = 0.0,
-    ) -> None:
-        """Run `run_periodically` with these arguments."""
-        self.run_forever(partial(run_periodically, loop, work, wake=wake, delay=delay))
 
     def stop(self) -> None:
         """Cancel all tasks."""
@@ -144,64 +201,31 @@ def retry_delay(interval: float, failures: int) -> float:
     return min(interval, FIRST_RETRY_DELAY * 2 ** min(failures - 1, 20)) if failures else interval
 
 
-async def run_periodically(
-    loop: Loop,
-    work: Callable[[], Awaitable[object]],
-    *,
-    wake: asyncio.Event | None = None,
-    delay: float = 0.0,
-) -> None:
-    """Run `work` every `loop.interval` seconds, and at once when `wake` is set. The first run is after `delay` seconds.
-
-    An AgentError is logged, once for each reason, and the next run comes sooner (`retry_delay`). Any other exception
-    is a bug and ends the process. If `work` returns a `Pause`, that decides when the next run is.
-    """
-    now, logged, failures = asyncio.get_running_loop().time, set[str](), 0
-    await asyncio.sleep(delay)
-    while True:
-        started, result, longest_delay = now(), None, loop.max_retry_delay
-        if wake is not None:
-            wake.clear()
-        try:
-            result = await work()
-        except AgentError as err:
-            loop.record_run(now(), err)
-            if isinstance(err, DiskHangs):  # An attempt costs nothing while that lasts.
-                longest_delay = FIRST_RETRY_DELAY
-        else:
-            loop.record_run(now())
-        failure = None if loop.failure is None else str(loop.failure)
-        took = now() - started
-        has_overrun = took > loop.interval and not isinstance(result, Pause)
-        if has_overrun:
-            loop.overruns += 1
-        if failure is None:
-            failures = 0
-            if logged:
-                log.info("Periodic work recovered", loop=loop.name)
-                logged.clear()
-            if has_overrun:
-                log.warning("Periodic work overran its interval", loop=loop.name, took=round(took, 3))
-        else:
-            failures += 1
-            if failure not in logged and len(logged) < MAX_LOGGED_REASONS:
-                log.warning("Periodic work failed", loop=loop.name, reason=failure)
-                logged.add(failure)
-        interval = min(loop.interval, longest_delay) if failures else loop.interval
-        regular = Pause(max(0.0, retry_delay(interval, failures) * random.uniform(0.9, 1.1) - took))
-        await _wait(result if isinstance(result, Pause) else regular, wake or asyncio.Event())
+def _log_run(loop: Loop, error: AgentError | None, logged_reasons: set[str]) -> None:
+    """Log a new reason for a failure, and the recovery. `logged_reasons` are those since the last success."""
+    if error is None:
+        if logged_reasons:
+            log.info("Periodic work recovered", loop=loop.name)
+            logged_reasons.clear()
+    elif error.reason not in logged_reasons and len(logged_reasons) < MAX_LOGGED_REASONS:
+        logged_reasons.add(error.reason)
+        if not isinstance(error, JobFailed):  # That has its own line.
+            log.warning("Periodic work failed", loop=loop.name, reason=error.reason)
 
 
-async def run_unwatched(
-    name: str,
-    interval: float,
-    work: Callable[[], Awaitable[object]],
-    *,
-    wake: asyncio.Event | None = None,
-    delay: float = 0.0,
-) -> None:
-    """Call `run_periodically` for work that has no deadline, such as a transfer. The watchdog does not know it."""
-    await run_periodically(Loop(name, interval, math.inf, time.monotonic()), work, wake=wake, delay=delay)
+def _choose_pause(loop: Loop, error: AgentError | None, failures: int, took: float) -> Pause:
+    """Return the pause after a run that took `took` seconds, and ended a row of so many `failures`."""
+    longest = loop.interval
+    if isinstance(error, DiskHangs):  # An attempt costs nothing while that lasts.
+        longest = min(longest, FIRST_RETRY_DELAY)
+    elif error is not None:
+        longest = min(longest, loop.max_retry_delay)
+    rest = 0.0
+    if isinstance(error, JobFailed):
+        longest = min(longest, FAILURE_MEMORY / 2)
+        rest = min(longest, REST_AFTER_BUG)
+    seconds = retry_delay(longest, failures) * random.uniform(0.9, 1.1)
+    return Pause(max(0.0, seconds - took - rest), rest)
 
 
 async def _wait(pause: Pause, wake: asyncio.Event) -> None:

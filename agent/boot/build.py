@@ -44,5 +44,5 @@ def build_boot(
         routes=routes(SetSurvey(keeper, store, lambda: registry.members, heads.service.observed_view, peers, live)),
         checks=boot_checks(keeper, live),
         metrics=[partial(boot_metrics, keeper, clock)],
-        tasks=[keeper.run] if keeper else [],
+        tasks=[partial(keeper.run, runtime.loops)] if keeper else [],
     )

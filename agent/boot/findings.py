@@ -8,7 +8,7 @@ from pathlib import Path
 from agent.base.advice import Message, Text, command, ctl, operands, systemctl
 from agent.base.formatting import join_some
 from agent.boot.directory import SetState
-from agent.boot.keeper import BootKeeper, DirectoryError, DirectoryHangs, Outcome
+from agent.boot.keeper import JOB, BootKeeper, DirectoryError, DirectoryHangs, Outcome
 from agent.boot.plan import Cause, Problem
 from agent.config import LiveConfig
 from agent.config.system_files import AGENT_UNIT, AGENT_USER
@@ -114,4 +114,4 @@ def boot_checks(keeper: BootKeeper | None, live: LiveConfig) -> list[DoctorCheck
         is_waiting = any(_may_wait(state, outcome) for state in outcome.update.states)
         return DoctorCheckResult(check_outcome(outcome, keeper.root), is_complete=outcome.is_usable and not is_waiting)
 
-    return [DoctorCheck(CHECK, check)] if live.config.boot.directory else []
+    return [DoctorCheck(CHECK, check, JOB)] if live.config.boot.directory else []

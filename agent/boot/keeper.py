@@ -15,7 +15,8 @@ from agent.base.disks import DiskHangs, Disks
 from agent.base.environment import Clock
 from agent.base.errors import AgentError, Unavailable
 from agent.base.formatting import join_some
-from agent.base.loops import Pause, run_unwatched
+from agent.base.jobs import JobFailed
+from agent.base.loops import Loops, Pause
 from agent.base.threads import Threads
 from agent.boot.directory import BootDirectory, Update
 from agent.boot.plan import Cause, Plan, Problem, plan_sets
@@ -33,6 +34,7 @@ log = structlog.get_logger()
 T = TypeVar("T")
 FindFaults = Callable[[Set[str]], Awaitable[Mapping[str, Problem]]]
 
+JOB = "boot directory"
 INTERVAL = 10.0
 """Seconds between two looks into the directory. No signal says that somebody has changed it."""
 
@@ -155,9 +157,9 @@ class BootKeeper:
         assert self.last is not None
         return self.last
 
-    async def run(self) -> None:
+    async def run(self, loops: Loops) -> None:
         """Never returns."""
-        await run_unwatched("boot directory", INTERVAL, self._run_round, wake=self._wake)
+        await loops.run_unwatched(JOB, INTERVAL, self._run_round, wake=self._wake)
 
     async def _run_round(self) -> Pause:
         this_round, self._next_round, began = self._next_round, asyncio.Event(), self._clock.monotonic()
@@ -171,9 +173,12 @@ class BootKeeper:
                 log.info("Boot set put in force", bootconfigs=join_some(update.written, 10))
         except AgentError as err:
             self.last = Outcome(self._clock.monotonic(), error=err)
-            this_round.set()
             raise
-        this_round.set()
+        except Exception:
+            self.last = Outcome(self._clock.monotonic(), error=JobFailed("its update failed with an internal error"))
+            raise
+        finally:
+            this_round.set()
         return Pause(INTERVAL, rest=min(0.2, self.last.time - began))
 
     async def _update(self) -> Update:

@@ -8,7 +8,7 @@ from collections.abc import Awaitable, Callable
 
 from agent.base.advice import Message, Text, head
 from agent.base.errors import Unavailable
-from agent.base.loops import Pause, run_unwatched
+from agent.base.loops import Loops, Pause
 from agent.doctor.finding import Finding
 from agent.records.record_store import RecordStore
 
@@ -27,9 +27,9 @@ class ClockCheck:
         self._quorum_lost = asyncio.Event()
         store.on_change(lambda _kinds: None if store.has_quorum else self._quorum_lost.set())
 
-    async def run(self) -> None:
+    async def run(self, loops: Loops) -> None:
         """Keep `problem` up to date, until cancelled."""
-        await run_unwatched("clocks", INTERVAL, self._compare, wake=self._quorum_lost)
+        await loops.run_unwatched("clocks", INTERVAL, self._compare, wake=self._quorum_lost)
 
     async def _compare(self) -> Pause:
         if self._store.has_quorum:

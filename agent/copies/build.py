@@ -84,7 +84,8 @@ def build_copies(
     service = CopyService(
         runtime.disks, catalog, checks, fetcher, parts, files.store, files.service.trash, own, is_witness, live
     )
-    replicator, jobs = Replicator(service, catalog, checks, fetcher, kept, sources), Jobs(service.progress)
+    replicator = Replicator(service, catalog, checks, fetcher, kept, sources, runtime.loops)
+    jobs = Jobs(service.progress, runtime.loops.jobs)
     own_files = OwnFiles(own.named_files, reader.look, replicator)
     state = JsonStateFile(runtime.disks, live.config.state.directory / STATE_FILE)
     inventory = CopyInventory(own_files, members, heads.service.observed_view, peers, state, live, clock)
@@ -103,11 +104,11 @@ def build_copies(
         checks=holder_checks(inventory, files.service.missing, catalog, is_witness, clock),
         metrics=[partial(copy_metrics, fetcher, reader, inventory, files.service.missing)],
         tasks=[
-            reader.run_first_readings,
-            reader.run_verifications,
+            partial(reader.run_first_readings, runtime.loops),
+            partial(reader.run_verifications, runtime.loops),
             replicator.run_fetches,
             jobs.run,
-            inventory.run_surveys,
-            inventory.run_saving,
+            partial(inventory.run_surveys, runtime.loops),
+            partial(inventory.run_saving, runtime.loops),
         ],
     )

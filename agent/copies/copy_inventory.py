@@ -14,7 +14,7 @@ from msgspec import Struct
 from agent.base.environment import Clock
 from agent.base.errors import AgentError, Unavailable
 from agent.base.formatting import rfc3339
-from agent.base.loops import Pause, run_unwatched
+from agent.base.loops import Loops, Pause
 from agent.base.persistent_state import PersistentState
 from agent.config import LiveConfig
 from agent.copies import compat
@@ -155,14 +155,14 @@ class CopyInventory:
         if Kind.HEAD in kinds or (len(self.last.heads) != 1 and not kinds.isdisjoint(OBJECT_KINDS)):
             self._must_survey.set()
 
-    async def run_surveys(self) -> None:
+    async def run_surveys(self, loops: Loops) -> None:
         """Keep `last` and the memory current. Never returns."""
-        await run_unwatched("surveys", INTERVAL, self._refresh, wake=self._must_survey)
+        await loops.run_unwatched("surveys", INTERVAL, self._refresh, wake=self._must_survey)
 
-    async def run_saving(self) -> None:
+    async def run_saving(self, loops: Loops) -> None:
         """Write the answers to the disk, so that no survey waits for it. Never returns."""
         await self._must_save.wait()
-        await run_unwatched("saving of surveys", INTERVAL, self._save, wake=self._must_save)
+        await loops.run_unwatched("saving of surveys", INTERVAL, self._save, wake=self._must_save)
 
     async def _refresh(self) -> Pause:
         await self.refresh()

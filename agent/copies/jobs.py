@@ -9,6 +9,7 @@ from uuid import uuid4
 
 from agent.base.advice import Text
 from agent.base.errors import AgentError, Conflict, NotFound
+from agent.base.jobs import JobMonitor
 from agent.base.wire import steps_of
 from agent.copies.wire import FileProgress, JobStatus, Outcome
 
@@ -35,8 +36,19 @@ class Job:
         self._reason: Text | None = None
         self._scope: asyncio.Timeout | None = None
 
-    async def run(self) -> None:
+    async def run(self, monitor: JobMonitor) -> None:
         """Do the work, unless the job is cancelled."""
+        try:
+            await monitor.run("files sync or verify", self._work_on_files)
+        except AgentError as err:
+            self._reason = err.message
+        except asyncio.CancelledError:
+            self._reason = "the agent is stopping. When it is back, run the command again"
+            raise
+        finally:
+            self.ended.set()
+
+    async def _work_on_files(self) -> None:
         try:
             async with asyncio.timeout(None) as self._scope:
                 while self._reason is None and self._done < len(self._filenames):
@@ -46,13 +58,8 @@ class Job:
         except TimeoutError:
             if self._reason is None:
                 raise
-        except AgentError as err:
-            self._reason = err.message
-        except asyncio.CancelledError:
-            self._reason = "the agent is stopping. When it is back, run the command again"
-            raise
         finally:
-            self.ended.set()
+            self._scope = None  # It cannot be rescheduled after its end.
 
     def cancel(self) -> None:
         """End the job early."""
@@ -81,8 +88,9 @@ class Job:
 class Jobs:
     """The running jobs, and the last that have ended."""
 
-    def __init__(self, progress: ProgressOf) -> None:
+    def __init__(self, progress: ProgressOf, monitor: JobMonitor) -> None:
         self._progress = progress
+        self._monitor = monitor
         self._jobs: dict[str, Job] = {}
         self._new: asyncio.Queue[Job] = asyncio.Queue()
 
@@ -90,7 +98,7 @@ class Jobs:
         """Run the jobs. Never returns."""
         async with asyncio.TaskGroup() as group:
             while True:
-                group.create_task((await self._new.get()).run())
+                group.create_task((await self._new.get()).run(self._monitor))
 
     async def start(self, job: Job) -> JobStatus:
         """Start a job, and return what `status` does. Raises Conflict (`busy`)."""

@@ -9,7 +9,7 @@ from contextlib import suppress
 
 from agent.base.environment import Clock
 from agent.base.errors import Unavailable
-from agent.base.loops import Pause, run_unwatched
+from agent.base.loops import Loops, Pause
 from agent.config import LiveConfig
 from agent.copies.catalog import Catalog, in_order
 from agent.copies.checker import Checker
@@ -73,13 +73,13 @@ class Reader:
             copies |= await self._checker.look([copy.file for copy in unread])
         return copies
 
-    async def run_first_readings(self) -> None:
+    async def run_first_readings(self, loops: Loops) -> None:
         """Never returns."""
-        await run_unwatched("checksums", LOOK_INTERVAL, self.read_new, wake=self._must_look)
+        await loops.run_unwatched("checksums", LOOK_INTERVAL, self.read_new, wake=self._must_look)
 
-    async def run_verifications(self) -> None:
+    async def run_verifications(self, loops: Loops) -> None:
         """Never returns."""
-        await run_unwatched("verifications", LOOK_INTERVAL, self.verify_due)
+        await loops.run_unwatched("verifications", LOOK_INTERVAL, self.verify_due)
 
     async def read_new(self) -> Pause:
         """Read the copies whose present version was not read, first those that nodes boot."""

@@ -10,7 +10,8 @@ from typing import NamedTuple
 
 from agent.base.advice import Text
 from agent.base.errors import Conflict, Unavailable
-from agent.base.loops import Pause, run_unwatched
+from agent.base.jobs import JobFailed
+from agent.base.loops import Loops, Pause
 from agent.copies.catalog import Catalog, in_order
 from agent.copies.checker import Checker
 from agent.copies.copy_state import NamedFile
@@ -53,6 +54,7 @@ class Replicator:
         fetcher: Fetcher,
         kept: KeptFiles,
         sources: Sources,
+        loops: Loops,
     ) -> None:
         self._service = service
         self._catalog = catalog
@@ -60,6 +62,7 @@ class Replicator:
         self._fetcher = fetcher
         self._kept = kept
         self._sources = sources
+        self._loops = loops
         self._must_look = asyncio.Event()
         self._next_look = 0.0
         self._heard: set[str] = set()
@@ -87,7 +90,8 @@ class Replicator:
     async def run_fetches(self) -> None:
         """Fetch the uploaded files that are missing. Never returns."""
         async with asyncio.TaskGroup() as group:
-            await run_unwatched("fetches", LOOK_INTERVAL, partial(self._fetch_if_due, group), wake=self._must_look)
+            fetch_if_due = partial(self._fetch_if_due, group)
+            await self._loops.run_unwatched("fetches", LOOK_INTERVAL, fetch_if_due, wake=self._must_look)
 
     async def fetch_missing(self) -> None:
         """Try once to fetch each uploaded file that is missing, whenever its next attempt is due."""
@@ -105,7 +109,7 @@ class Replicator:
                 self._next_look, self._plan = time.monotonic() + LOOK_INTERVAL, None
                 self._plan = [name for name in await self._find_missing() if self._may_start(name)]
                 if self._plan:
-                    group.create_task(self._follow(self._plan))
+                    group.create_task(self._loops.jobs.run_detached("transfers", partial(self._follow, self._plan)))
         return self._catalog.pause(_TICK if self._retries else self._next_look - time.monotonic())
 
     def _may_start(self, filename: str) -> bool:
@@ -132,7 +136,9 @@ class Replicator:
                     break
                 self._taken.add(name)
                 try:
-                    await self._fetch(name)
+                    await self._loops.jobs.run("transfer", partial(self._fetch, name), name)
+                except JobFailed:  # The other files need not wait for this one.
+                    self._retries[name] = self._retries.get(name, Retry()).after_failure(None, time.monotonic())
                 finally:
                     self._taken.discard(name)
             self._look_now()

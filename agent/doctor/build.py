@@ -6,6 +6,7 @@ from collections.abc import Callable, Sequence
 
 from agent.base.disks import Disks
 from agent.base.environment import Clock
+from agent.base.loops import Loops
 from agent.base.state_file import JsonStateFile
 from agent.config import LiveConfig
 from agent.doctor.doctor import Doctor, DoctorCheck
@@ -17,6 +18,7 @@ from agent.doctor.wire import ReportFields
 
 def build_doctor(
     disks: Disks,
+    loops: Loops,
     checks: Sequence[DoctorCheck],
     head_info: Callable[[], ReportFields],
     merge: Callable[[Sequence[Finding]], Sequence[Finding]],
@@ -26,4 +28,5 @@ def build_doctor(
 ) -> Doctor:
     """`checks` are those of all features, in the order of the report. `Doctor` explains the next three."""
     ignored = IgnoredFindings(JsonStateFile(disks, live.config.state.directory / "ignored-findings.json"))
-    return Doctor(disks, adapt_checks(checks, live.mode), head_info, clock, ignored, merge=merge, former_id=former_id)
+    checks = adapt_checks(checks, live.mode)
+    return Doctor(disks, loops, checks, head_info, clock, ignored, merge=merge, former_id=former_id)

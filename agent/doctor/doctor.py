@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
+from collections import Counter
+from collections.abc import Awaitable, Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from functools import partial
 
 import structlog
 from msgspec import structs
@@ -13,7 +15,8 @@ from agent.base.advice import Message, Text, command, ctl
 from agent.base.disks import DiskHangs, Disks
 from agent.base.environment import Clock
 from agent.base.errors import AgentError, NotFound, TimedOut
-from agent.base.loops import run_unwatched
+from agent.base.jobs import JobFailed
+from agent.base.loops import Loops
 from agent.doctor.disk_findings import silent_disk
 from agent.doctor.finding import (
     THIS_HEAD,
@@ -27,6 +30,7 @@ from agent.doctor.finding import (
     worst_level,
 )
 from agent.doctor.ignored import FormerId, IgnoredFinding, IgnoredFindings, add_ignored, compute_id
+from agent.doctor.job_findings import JOBS_CHECK, check_jobs
 from agent.doctor.wire import Report, ReportFields
 
 log = structlog.get_logger()
@@ -65,6 +69,8 @@ class DoctorCheck:
 
     name: str
     run: Callable[[], Awaitable[DoctorCheckResult]]
+    job: str | None = None
+    """The background job whose last result it reports. While that job fails with a bug, the check has no result."""
 
 
 class Doctor:
@@ -77,6 +83,7 @@ class Doctor:
     def __init__(
         self,
         disks: Disks,
+        loops: Loops,
         checks: Sequence[DoctorCheck],
         head_info: Callable[[], ReportFields],
         clock: Clock,
@@ -86,6 +93,7 @@ class Doctor:
         former_id: FormerId | None = None,
     ) -> None:
         self._disks = disks
+        self._loops = loops
         self._checks = checks
         self._head_info = head_info
         self._clock = clock
@@ -169,7 +177,7 @@ class Doctor:
         """Run the checks for `read_last`, and while a finding is ignored. Runs until cancelled."""
         ignored = await self._ignored.load()  # Later the disk may hang, and a report must not wait for it.
         delay = RECHECK_INTERVAL if ignored else 0.0  # A finding that is absent right after the start is not gone.
-        await run_unwatched("findings", RECHECK_INTERVAL, self._recheck, wake=self._wake, delay=delay)
+        await self._loops.run_unwatched("findings", RECHECK_INTERVAL, self._recheck, wake=self._wake, delay=delay)
 
     def _request_run(self) -> None:
         self._is_wanted = True
@@ -192,30 +200,30 @@ class Doctor:
     async def _run_checks(self) -> Report:
         started = self._clock.monotonic()
         async with asyncio.TaskGroup() as group:
-            tasks = [group.create_task(_run_check(self._disks, check, self._check_timeout)) for check in self._checks]
+            tasks = [group.create_task(self._run_as_job(check, name)) for name, check in _name_apart(self._checks)]
         found: list[Finding] = []
         incomplete: set[str] = set()
         unknown: set[tuple[str, str]] = set()
         fields: ReportFields = dict(self._head_info())
         problems: list[tuple[str, Finding]] = []
-        results = [task.result() for task in tasks]
+        results = self._add_failed_jobs([task.result() for task in tasks])
         ignored_ids = (await self._ignored.load()).keys()
         has_problem = any(
             one.level is not Level.OK and compute_id(one) not in ignored_ids
-            for result in results
+            for _, result in results
             for one in result.findings
         )
-        for check, result in zip(self._checks, results, strict=True):
+        for name, result in results:
             identified = [_with_id(finding) for finding in result.findings]
             if result.unknown_reason is not None and not has_problem:
                 detail = Message("not known: {}", result.unknown_reason)
-                identified.append(_with_id(warning(check.name, THIS_HEAD, detail, _ASK_AGAIN, cause="not-known")))
+                identified.append(_with_id(warning(name, THIS_HEAD, detail, _ASK_AGAIN, cause="not-known")))
             found += identified
             fields |= result.report_fields
-            problems += [(check.name, finding) for finding in identified if finding.id]
+            problems += [(name, finding) for finding in identified if finding.id]
             if not result.is_complete:
-                incomplete.add(check.name)
-            unknown.update((check.name, subject) for subject in result.unknown_subjects)
+                incomplete.add(name)
+            unknown.update((name, subject) for subject in result.unknown_subjects)
         self._problems = problems
         ignored = await self._ignored.update(found, incomplete, unknown, self._former_id)
 
@@ -234,6 +242,34 @@ class Doctor:
             findings=tuple(sort_findings(findings)),
             **fields,
         )
+
+    async def _run_as_job(self, check: DoctorCheck, name: str) -> DoctorCheckResult:
+        run = partial(_run_check, self._disks, check, self._check_timeout)
+        try:
+            return await self._loops.jobs.run("doctor", run, name)
+        except JobFailed as err:
+            return not_known(err.message)
+
+    def _add_failed_jobs(self, results: Sequence[DoctorCheckResult]) -> list[tuple[str, DoctorCheckResult]]:
+        """Return each result after the name of its check. Call it after the checks, which are jobs themselves."""
+        failures = self._loops.jobs.list_failures()
+        failed_jobs = {failure.job for failure in failures}
+        named = []
+        for check, result in zip(self._checks, results, strict=True):
+            if check.job in failed_jobs:
+                named.append((check.name, not_known(f"the job `{check.job}` has failed")))
+            else:
+                named.append((check.name, result))
+        return [*named, (JOBS_CHECK, DoctorCheckResult(check_jobs(failures)))]
+
+
+def _name_apart(checks: Sequence[DoctorCheck]) -> Iterator[tuple[str, DoctorCheck]]:
+    """Yield each check after a name that no other has. Otherwise one check's success would clear another's failure."""
+    counts = Counter[str]()
+    for check in checks:
+        counts[check.name] += 1
+        number = counts[check.name]
+        yield check.name if number == 1 else f"{check.name} {number}", check
 
 
 def _with_id(finding: Finding) -> Finding:

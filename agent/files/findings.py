@@ -21,7 +21,7 @@ from agent.doctor.wire import ScanLine, StoreLine
 from agent.files.objects.links import NOUNS
 from agent.files.platform.client import PlatformClient, token_command
 from agent.files.platform.objects import PlatformObjects
-from agent.files.unused.file_service import FileService
+from agent.files.unused.file_service import SCAN_JOB, FileService
 from agent.files.unused_rules import effective_min_age
 from agent.files.wire import KeptFile
 
@@ -52,8 +52,8 @@ def file_checks(
 ) -> list[DoctorCheck]:
     """Return the doctor's checks of the file store. `agent.images` checks for missing files, on all heads."""
     return [
-        DoctorCheck(STORE, partial(_examine_scan, disks, files, platform_objects)),
-        DoctorCheck("files to keep", partial(_examine_keep_patterns, files, is_witness, live)),
+        DoctorCheck(STORE, partial(_examine_scan, disks, files, platform_objects), SCAN_JOB),
+        DoctorCheck("files to keep", partial(_examine_keep_patterns, files, is_witness, live), SCAN_JOB),
         DoctorCheck("platform", partial(_examine_platform, platform, live, clock)),
         DoctorCheck("disk", partial(_examine_disk, files, is_witness, live, clock)),
     ]

@@ -67,7 +67,10 @@ def build_heartbeats(
         routes=routes(connections),
         metrics=[partial(heartbeat_metrics, service, connections)],
         tasks=[service.run, firewall.run],
-        periodic=[Periodic("verdicts", VERDICTS_INTERVAL, verdicts.reconcile, wake=verdicts.changed, may_wait=True)],
+        periodic=[
+            # Without it, a head that has come back would stay down, and could be evicted.
+            Periodic("verdicts", VERDICTS_INTERVAL, verdicts.reconcile, verdicts.changed, may_wait=True, is_vital=True)
+        ],
     )
 
 

@@ -105,5 +105,5 @@ def build_images(
                 may_wait=True,
             )
         ],
-        tasks=[dead_uploads.run],
+        tasks=[partial(dead_uploads.run, runtime.loops)],
     )

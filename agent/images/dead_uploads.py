@@ -12,7 +12,7 @@ import structlog
 
 from agent.base.disks import Disks
 from agent.base.errors import Unavailable
-from agent.base.loops import Pause, run_unwatched
+from agent.base.loops import Loops, Pause
 from agent.files.disk import upload_traces
 from agent.records.record_store import SQLITE, RecordStore
 
@@ -57,9 +57,9 @@ class DeadUploads:
         """Sweep soon."""
         self._wake.set()
 
-    async def run(self) -> None:
+    async def run(self, loops: Loops) -> None:
         """Sweep at the start and after `wake`, until nothing is left."""
-        await run_unwatched("dead uploads", SETTLE_TIME, self._try_sweep, wake=self._wake)
+        await loops.run_unwatched("dead uploads", SETTLE_TIME, self._try_sweep, wake=self._wake)
 
     async def _try_sweep(self) -> Pause:
         with suppress(Unavailable):  # The findings about the store and the database say why.

@@ -97,6 +97,8 @@ MESSAGE_IDS = {
     "Image pruned": "e00ee7dc56fe4538b1c2836e9d5a6b3f",
     "Interrupted request dropped": "bafcdba168545f5aa91dd8adfde925c6",
     "Interrupted restore finished": "aef4c5c639535c0caa7853ad2c313cf4",
+    "Job failed": "fb51fe980e5c4b20b73eded77834a114",
+    "Job raised an exception": "6a506cc8f802476389824ad0d7ded4f6",
     "Join aborted": "5e351be9a5fe527f940b964105c34947",
     "Joined a cluster": "7cd6cf8aeafa51d8b5e72c4b4c6d9875",
     "Leave waits for the database": "0094999b398d5b5cac8db4f0fa0e4e0f",

@@ -17,6 +17,7 @@ _SUBJECT_FIELDS = (
     "token_id",
     "local_uid",
     "loop",
+    "job",
     "library",
     "kind",
     "object",

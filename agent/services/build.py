@@ -44,6 +44,7 @@ def build_services(runtime: Runtime, config_path: Path) -> Services:
         live,
         HealthProbe(runtime.disks).connect,
         clock,
+        runtime.loops.jobs,
         paused=lambda unit: bool(supervisor.restarter.pause_reason(unit)),
         on_failure=supervisor.restarter.wake.set,
         on_result=supervisor.states.refresh,

@@ -4,11 +4,14 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping
+from functools import partial
 
 import structlog
 
 from agent.base.environment import Clock
-from agent.base.loops import run_forever
+from agent.base.errors import AgentError
+from agent.base.jobs import JobMonitor
+from agent.base.loops import retry_delay, run_forever
 from agent.base.service_names import full_name, short_name
 from agent.config import CheckConfig, LiveConfig
 from agent.services.check_state import CheckState, ProbeResult, add_result, initial_state, is_checked, is_outdated
@@ -17,6 +20,7 @@ from agent.systemd.units import Unit
 
 log = structlog.get_logger()
 
+JOB = "health check"
 READY_INTERVAL = 1.0
 """Seconds between extra attempts until a service answers for the first time. Their failures do not count."""
 
@@ -29,6 +33,7 @@ class HealthChecker:
         live: LiveConfig,
         connect: Callable[[CheckConfig], Awaitable[ProbeResult]],
         clock: Clock,
+        jobs: JobMonitor,
         *,
         paused: Callable[[str], bool] = lambda _: False,
         on_failure: Callable[[], None] = lambda: None,
@@ -43,6 +48,7 @@ class HealthChecker:
         self._live = live
         self._connect = connect
         self._clock = clock
+        self._jobs = jobs
         self._is_paused = paused
         self._states: dict[str, CheckState] = {}
         self.config_changed = asyncio.Event()
@@ -119,20 +125,39 @@ class HealthChecker:
     async def _run_check(self, name: str, check: CheckConfig, find: Callable[[str], Unit | None]) -> None:
         now = asyncio.get_running_loop().time
         due = now()
+        errors = 0
         while True:
-            is_due, before = now() >= due, find(full_name(name))
+            is_due = now() >= due
+            before = find(full_name(name))
             if before is not None and is_checked(before, paused=False):
                 counts = is_due and not self._is_paused(before.name)
                 if counts or self._is_awaited(name, before, check, is_due=is_due):
-                    attempt = await self._connect(check)
-                    unit = find(full_name(name))
-                    # Ignore the result if the service stopped or restarted during the attempt.
-                    is_current = unit is not None and unit.since == before.since and is_checked(unit, paused=False)
-                    if unit and is_current and (attempt.error is None or (counts and self._is_checked(unit))):
-                        self._record_result(name, unit, attempt, check)
+                    try:
+                        await self._jobs.run(
+                            JOB, partial(self._attempt, name, before, check, find, counts=counts), name
+                        )
+                        errors = 0
+                    except AgentError:  # It says nothing about the service, which neither passes nor is restarted.
+                        errors += 1
+                        self._states.pop(name, None)
+                        self._on_result(before.name)
+                        await asyncio.sleep(retry_delay(check.interval, errors))
+                        due = now()
+                        continue
             if is_due:
                 due = now() + check.interval
             await asyncio.sleep(min(READY_INTERVAL, due - now()))
+
+    async def _attempt(
+        self, name: str, before: Unit, check: CheckConfig, find: Callable[[str], Unit | None], *, counts: bool
+    ) -> None:
+        """Make one attempt. A failure is recorded only if it `counts`."""
+        attempt = await self._connect(check)
+        unit = find(full_name(name))
+        # Ignore the result if the service stopped or restarted during the attempt.
+        is_current = unit is not None and unit.since == before.since and is_checked(unit, paused=False)
+        if unit and is_current and (attempt.error is None or (counts and self._is_checked(unit))):
+            self._record_result(name, unit, attempt, check)
 
     def _is_awaited(self, name: str, unit: Unit, check: CheckConfig, *, is_due: bool) -> bool:
         """Return whether to make an extra attempt, which counts only if it succeeds."""

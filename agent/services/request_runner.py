@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Callable, Coroutine, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager
+from functools import partial
 from typing import Any
 from uuid import uuid4
 from weakref import WeakValueDictionary
@@ -12,7 +13,9 @@ from weakref import WeakValueDictionary
 import structlog
 
 from agent.base.environment import Clock
-from agent.base.errors import Unavailable
+from agent.base.errors import AgentError, Unavailable
+from agent.base.jobs import JobMonitor
+from agent.base.service_names import short_name
 from agent.config import LiveConfig
 from agent.services.actions import ActionRunner
 from agent.services.saved_state import InterruptedRequest, PersistentStateFile
@@ -30,7 +33,10 @@ MAX_RESUME_AGE = 3600.0
 class RequestRunner:
     """Runs the actions of requests, one request at a time for each unit."""
 
-    def __init__(self, runner: ActionRunner, live: LiveConfig, clock: Clock, saved: PersistentStateFile) -> None:
+    def __init__(
+        self, runner: ActionRunner, live: LiveConfig, clock: Clock, saved: PersistentStateFile, jobs: JobMonitor
+    ) -> None:
+        self._jobs = jobs
         self._action_runner = runner
         self._live = live
         self._clock = clock
@@ -51,18 +57,19 @@ class RequestRunner:
         finally:
             self._task_group = None
 
-    def run_in_background(self, work: Coroutine[Any, Any, object]) -> None:
-        """Run work in the background. Raises Unavailable while the agent starts or stops."""
-        self._require_task_group(work).create_task(work)
+    def run_in_background(self, job: str, work: Callable[[], Awaitable[object]], subject: str = "") -> None:
+        """Run a job in the background. Raises Unavailable while the agent starts or stops."""
+        self._require_task_group().create_task(self._jobs.run_detached(job, work, subject))
 
-    def start_restart(self, unit: str, work: Coroutine[Any, Any, None]) -> None:
+    def start_restart(self, unit: str, work: Callable[[], Awaitable[None]]) -> asyncio.Task[None]:
         """Run a restart by the restart policy. The next request for the unit cancels it."""
-        self._restart_tasks[unit] = task = self._require_task_group(work).create_task(work)
+        task = self._require_task_group().create_task(self._jobs.run_detached("restart", work, short_name(unit)))
+        self._restart_tasks[unit] = task
         task.add_done_callback(lambda _: self._restart_tasks.pop(unit, None))
+        return task
 
-    def _require_task_group(self, work: Coroutine[Any, Any, object]) -> asyncio.TaskGroup:
+    def _require_task_group(self) -> asyncio.TaskGroup:
         if self._task_group is None:
-            work.close()
             raise Unavailable("the agent is starting or stopping. Try again in a few seconds")
         return self._task_group
 
@@ -73,7 +80,7 @@ class RequestRunner:
     async def run(self, actions: Sequence[ServiceAction], units: Sequence[str]) -> dict[str, list[ActionResult]]:
         """Run the actions one after the other, on all units in parallel. Raises Unavailable if the agent stops."""
         results: asyncio.Future[Any] = asyncio.get_running_loop().create_future()
-        self.run_in_background(self._run_request(results, actions, units))
+        self._require_task_group().create_task(self._run_request(results, actions, units))
         stopping: asyncio.Future[Any] = asyncio.ensure_future(self.stopping.wait())
         try:
             await asyncio.wait([results, stopping], return_when=asyncio.FIRST_COMPLETED)
@@ -95,8 +102,8 @@ class RequestRunner:
     ) -> None:
         """Run a request and set its results, unless the client has disconnected."""
         try:
-            done = await self._run(uuid4().hex, actions, units)
-        except Exception as err:  # noqa: BLE001  the request fails, not the whole agent
+            done = await self._jobs.run("service action", partial(self._run, uuid4().hex, actions, units))
+        except AgentError as err:
             if not results.done():
                 results.set_exception(err)
         else:
@@ -117,9 +124,19 @@ class RequestRunner:
             if actions[0] is ServiceAction.RESTART and all(_is_up_since(find(name), rest.began) for name in rest.units):
                 actions[0] = ServiceAction.START  # systemd finished the restart while the agent did not run
             log.info("Finishing interrupted request", unit=rest.units, action=rest.actions)
-            self.run_in_background(self._run(key, actions, rest.units))
+            self.run_in_background("interrupted request", partial(self._run, key, actions, rest.units))
 
     async def _run(
+        self, key: str, actions: Sequence[ServiceAction], units: Sequence[str]
+    ) -> dict[str, list[ActionResult]]:
+        """Run a request. Only one that the end of the agent cancels stays in the saved state."""
+        try:
+            return await self._run_actions(key, actions, units)
+        except Exception:
+            await self._forget(key)
+            raise
+
+    async def _run_actions(
         self, key: str, actions: Sequence[ServiceAction], units: Sequence[str]
     ) -> dict[str, list[ActionResult]]:
         timeout = self._live.config.services.timeout
@@ -140,9 +157,12 @@ class RequestRunner:
                     }
                 for name, task in tasks.items():
                     done[name].append(task.result())
-            if self._saved.state.sequences.pop(key, None) is not None:
-                await self._save()
+            await self._forget(key)
         return done
+
+    async def _forget(self, key: str) -> None:
+        if self._saved.state.sequences.pop(key, None) is not None:
+            await self._save()
 
     async def _save_remaining(self, key: str, actions: Sequence[ServiceAction], units: Sequence[str]) -> None:
         """Save the remaining actions. A single systemd job needs no saving: it ends without the agent."""

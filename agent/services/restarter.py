@@ -7,12 +7,15 @@ import math
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime
+from functools import partial
 
 import structlog
 
 from agent.base.advice import Message, Text, moment
 from agent.base.environment import Clock
 from agent.base.formatting import rfc3339
+from agent.base.jobs import JobFailed, JobMonitor
+from agent.base.service_names import short_name
 from agent.config import LiveConfig
 from agent.services.advice import advise_start
 from agent.services.dependency_failures import DependencyFailures
@@ -26,7 +29,8 @@ log = structlog.get_logger()
 
 DECISION_DELAY = 1.0
 """Seconds that a unit must stay failed before a decision. During a restart by systemd, it is failed for a moment."""
-HEALTH_CHECK_CAUSE = "it fails its health check"
+_CAUSES = {"active": "it fails its health check", "inactive": "its last restart was interrupted"}
+"""Why the policy looks at a unit that has not failed, by the unit's state."""
 
 
 @dataclass(slots=True)
@@ -53,6 +57,7 @@ class Restarter:
         start_restart: Callable[[str, str], None],
         needs_restart: Callable[[Unit], bool],
         permissions: Permissions,
+        jobs: JobMonitor,
     ) -> None:
         """`find` returns the current state of a unit. `start_restart(unit, cause)` does not wait for the restart."""
         self._manager = manager
@@ -63,10 +68,14 @@ class Restarter:
         self._start_restart = start_restart
         self._head_pause: tuple[Text, float] = ("", 0.0)
         self._permissions = permissions
+        self._jobs = jobs
         self._needs_restart = needs_restart
         self._down_since: dict[str, float] = {}
         self._restart_times: dict[str, list[float]] = {}
         self._restarting: set[str] = set()
+        self._awaiting_job: set[str] = set()
+        """Units whose restart has begun, until a job ends. A restart first resets the failure: if it gets no
+        further, the unit looks as if somebody had stopped it."""
         self._wake_timer: asyncio.TimerHandle | None = None
         self.dependency_failures = DependencyFailures(manager, saved)
         self.decisions: dict[str, RestartDecision] = {}
@@ -86,7 +95,9 @@ class Restarter:
 
     def on_change(self, old: Unit | None, unit: Unit) -> None:
         """Handle a new or changed unit."""
-        if unit.active_state == "failed":
+        if not unit.has_ended:
+            self._awaiting_job.discard(unit.name)
+        if unit.active_state == "failed" or unit.name in self._awaiting_job:
             self._down_since.setdefault(unit.name, self._clock.monotonic())
         else:
             self._down_since.pop(unit.name, None)
@@ -94,6 +105,24 @@ class Restarter:
                 self.decisions.pop(unit.name, None)
         if self.dependency_failures.on_change(old, unit) or unit.active_state == "failed":
             self.wake_within(DECISION_DELAY)
+
+    def on_job_ended(self, name: str, result: str, unit: Unit | None) -> None:
+        """Handle the end of a job of systemd, whoever has asked for it."""
+        self._stop_awaiting_job(name)
+        self.dependency_failures.on_job_ended(name, result, unit)
+        self.wake.set()
+
+    def on_disconnected(self) -> None:
+        """Handle the loss of systemd's signals. An operator may stop a unit unnoticed now."""
+        for name in list(self._awaiting_job):
+            self._stop_awaiting_job(name)
+
+    def _stop_awaiting_job(self, name: str) -> None:
+        unit = self._find(name)
+        if name in self._awaiting_job and unit is not None and unit.active_state == "inactive":
+            self._down_since.pop(name, None)
+            self.decisions.pop(name, None)
+        self._awaiting_job.discard(name)
 
     def on_restart_finished(self, name: str) -> None:
         """Handle the end of a restart."""
@@ -104,6 +133,7 @@ class Restarter:
         """Forget a unit that does not exist any more."""
         for by_unit in (self.restart_counts, self.decisions, self._down_since, self._restart_times):
             by_unit.pop(name, None)
+        self._awaiting_job.discard(name)
 
     def reached_limit(self, name: str) -> bool:
         """Return whether the unit has reached the hourly limit of restarts."""
@@ -129,7 +159,7 @@ class Restarter:
             if now - since < DECISION_DELAY:
                 self.wake_within(since + DECISION_DELAY - now)
             elif (unit := units.get(name)) is not None:
-                await self._apply_policy(unit, HEALTH_CHECK_CAUSE if unit.active_state == "active" else "")
+                await self._apply_policy(unit, _CAUSES.get(unit.active_state, ""))
         for name in await self.dependency_failures.find_startable(units):
             await self._apply_policy(units[name], "the units that it requires are up again")
         if self.dependency_failures.has_stopping_units:
@@ -177,6 +207,8 @@ class Restarter:
     def record_restart(self, name: str) -> None:
         """Record a restart that begins now."""
         now = self._clock.monotonic()
+        self._awaiting_job.add(name)
+        self._down_since[name] = now  # If this restart gets no further, the next back-off counts from here.
         recent = [at for at in self._restart_times.get(name, ()) if at + HOUR > now]
         self._restart_times[name] = [*recent, now]
         offset = self._clock.now().timestamp() - now
@@ -201,11 +233,17 @@ class Restarter:
     async def _apply_policy(self, unit: Unit, cause: str) -> None:
         if unit.name in self._restarting:
             return
+        try:
+            await self._jobs.run("restart policy", partial(self._act_on_decision, unit, cause), short_name(unit.name))
+        except JobFailed:  # The other units are still restarted.
+            self.decisions.pop(unit.name, None)
+
+    async def _act_on_decision(self, unit: Unit, cause: str) -> None:
         decision = await self.decide(unit, cause)
         self._record_decision(unit, decision)
         if decision.type is DecisionType.RESTART:
-            self._restarting.add(unit.name)
             self._start_restart(unit.name, cause)
+            self._restarting.add(unit.name)
         elif decision.restart_at is not None:
             self.wake_within(decision.restart_at - self._clock.monotonic())
 

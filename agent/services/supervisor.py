@@ -6,6 +6,7 @@ import asyncio
 from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from datetime import UTC, datetime
+from functools import partial
 from typing import Any
 
 import msgspec
@@ -16,7 +17,7 @@ from agent.base.disks import Disks
 from agent.base.environment import Clock
 from agent.base.errors import AgentError, Conflict, Unavailable
 from agent.base.formatting import rfc3339
-from agent.base.loops import Loops, run_forever, run_periodically, run_unwatched
+from agent.base.loops import Loops, run_forever
 from agent.base.persistent_state import PersistentState
 from agent.base.service_names import full_name, short_name
 from agent.config import ConfigError, LiveConfig
@@ -79,6 +80,7 @@ class Supervisor:
         self._live = live
         self._check_config = check_config
         self._clock = clock
+        self._loops = loops
         self._loop = loops.add("services", _INTERVAL)
         self._saved = PersistentStateFile(state_file)
         self._permissions = Permissions(disks, live)
@@ -91,10 +93,11 @@ class Supervisor:
             self._start_restart,
             restart_wanted,
             self._permissions,
+            loops.jobs,
         )
         self.last_lines = LastLines(manager, user_units=live.mode.systemd is SystemdAccess.USER)
         self.action_runner = ActionRunner(manager, self.unit, clock, self._permissions, self.last_lines)
-        self._request_runner = RequestRunner(self.action_runner, live, clock, self._saved)
+        self._request_runner = RequestRunner(self.action_runner, live, clock, self._saved, loops.jobs)
         self.table = UnitTable(manager, clock)
         self._units = self.table.units
         self.states = ServiceStates(self.table, self.restarter, self._permissions, clock, health)
@@ -138,7 +141,7 @@ class Supervisor:
             async with self._request_runner.running() as group:
                 group.create_task(run_forever(self._manager.run, self._on_event))
                 group.create_task(run_forever(self._refresh_all_freezer_states))
-                group.create_task(run_forever(run_periodically, self._loop, self._run_once, wake=self.restarter.wake))
+                group.create_task(run_forever(self._apply_restart_policy))
         finally:
             self.restarter.cancel_timer()
 
@@ -218,7 +221,7 @@ class Supervisor:
             for action in actions:
                 await self.action_runner.run(action, OWN_UNIT, self._live.config.services.timeout)
 
-        self._request_runner.run_in_background(act())
+        self._request_runner.run_in_background("service action", act, short_name(OWN_UNIT))
 
     async def pause_restarts(self, names: Sequence[str], seconds: float) -> list[str]:
         """Pause the restarts of some services, or of all if `names` is empty. 0 seconds end the pause.
@@ -269,7 +272,11 @@ class Supervisor:
                 await self._manager.refresh_freezer_states(names)
 
     async def _refresh_all_freezer_states(self) -> None:
-        await run_unwatched("freezer", _INTERVAL, lambda: self.refresh_freezer_states(lambda _: True), delay=_INTERVAL)
+        refresh = partial(self.refresh_freezer_states, lambda _: True)
+        await self._loops.run_unwatched("freezer", _INTERVAL, refresh, delay=_INTERVAL)
+
+    async def _apply_restart_policy(self) -> None:
+        await self._loops.run_periodically(self._loop, self._run_once, wake=self.restarter.wake)
 
     async def _run_once(self) -> None:
         if self.table.is_connected:
@@ -280,7 +287,9 @@ class Supervisor:
                 self.states.refresh()
 
     def _start_restart(self, name: str, cause: str) -> None:
-        self._request_runner.start_restart(name, self._restart(name, cause))
+        task = self._request_runner.start_restart(name, partial(self._restart, name, cause))
+        # Not in `_restart`: a request can cancel the task before its first step.
+        task.add_done_callback(lambda _: self.restarter.on_restart_finished(name))
 
     async def _restart(self, name: str, cause: str) -> None:
         """Restart a unit, if the policy still decides so after other requests for the unit have ended."""
@@ -292,10 +301,8 @@ class Supervisor:
                 self.restarter.record_restart(name)
                 action = ServiceAction.RESTART if is_up(unit) else ServiceAction.START
                 result = await self.action_runner.run(action, name, self._live.config.services.timeout, replace=False)
-        except Unavailable:
+        except AgentError:
             return  # the next `run_once` decides again
-        finally:
-            self.restarter.on_restart_finished(name)
         if result.result is ActionStatus.DONE:
             log.info("Unit started again", unit=name, took=result.took)
         else:
@@ -319,6 +326,7 @@ class Supervisor:
                 self._remove_unit(name)
             case SystemdDisconnected():
                 self.table.on_disconnected(event)
+                self.restarter.on_disconnected()
                 if event.todo:
                     self._first_snapshot.set()
             case SystemdSilent():
@@ -333,8 +341,7 @@ class Supervisor:
         if unit is not None and unit.active_state in ("failed", "inactive") and result == "done":
             self._saved.record_stop(unit)
             self._update_unit(unit)
-        self.restarter.dependency_failures.on_job_ended(name, result, unit)
-        self.restarter.wake.set()
+        self.restarter.on_job_ended(name, result, unit)
 
     def _on_snapshot(self, units: Sequence[Unit], boot: int) -> None:
         first = not self._first_snapshot.is_set()

@@ -10,7 +10,7 @@ from agent.base.addresses import reachable_addresses
 from agent.base.disks import Disks
 from agent.base.environment import Clock
 from agent.base.errors import Unavailable
-from agent.base.loops import Loop, Loops, Pause, run_periodically, run_unwatched, seconds_until_next
+from agent.base.loops import Loop, Loops, Pause, seconds_until_next
 from agent.tls.identity import HeadIdentity
 from agent.tls.identity_files import IdentityFiles
 
@@ -43,11 +43,12 @@ class CertificateRenewer:
         self._on_change = on_change
         self._lock = asyncio.Lock()
         self._addresses_changed = asyncio.Event()
+        self._loops = loops
         self._loop: Loop = loops.add("certificate", CHECK_INTERVAL)
 
     async def run(self) -> None:
         """Check for ever."""
-        await run_periodically(self._loop, self.check, wake=self._addresses_changed)
+        await self._loops.run_periodically(self._loop, self.check, wake=self._addresses_changed)
 
     async def watch_addresses(self, is_reached_at: Callable[[str], bool]) -> None:
         """Start a check whenever this head's addresses change. Save the address at which other heads reach it."""
@@ -64,7 +65,7 @@ class CertificateRenewer:
                     saved = address
             return Pause(seconds_until_next(self._clock.now().timestamp(), ADDRESS_INTERVAL))
 
-        await run_unwatched("addresses", ADDRESS_INTERVAL, compare, delay=ADDRESS_INTERVAL)
+        await self._loops.run_unwatched("addresses", ADDRESS_INTERVAL, compare, delay=ADDRESS_INTERVAL)
 
     async def check(self) -> None:
         """Issue a new certificate if necessary. Raises Unavailable if the files cannot be read or written."""

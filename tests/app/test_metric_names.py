@@ -9,7 +9,7 @@ import re
 import pytest
 
 from agent.base.errors import AgentError, Conflict, Unavailable
-from agent.base.loops import Loops, run_periodically
+from agent.base.loops import Loops
 from agent.ctl.parser import parse_arguments
 from agent.records.commit_gate import CommitGate
 from agent.web.exposition import collect_metrics, encode_metrics
@@ -104,7 +104,7 @@ async def test_loops_count_their_failures_and_overruns() -> None:
             enough.set()
         raise Unavailable("the bus is away")
 
-    running = asyncio.ensure_future(run_periodically(loop, work))
+    running = asyncio.ensure_future(Loops(DISKS).run_periodically(loop, work))
     async with asyncio.timeout(5):
         await enough.wait()
     running.cancel()

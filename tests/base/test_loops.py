@@ -15,8 +15,6 @@ from agent.base.loops import (
     Pause,
     retry_delay,
     run_forever,
-    run_periodically,
-    run_unwatched,
     seconds_until_next,
 )
 from tests.base.skipping_loop import SkippingLoop
@@ -25,7 +23,7 @@ from tests.support.machine.disks import DISKS
 
 async def run_until(work: object, loop: Loop, done: asyncio.Event, **options: object) -> None:
     """Run the loop until `done` is set, then cancel it."""
-    task = asyncio.ensure_future(run_periodically(loop, work, **options))  # type: ignore[arg-type]
+    task = asyncio.ensure_future(Loops(DISKS).run_periodically(loop, work, **options))  # type: ignore[arg-type]
     try:
         async with asyncio.timeout(5):
             waiter = asyncio.ensure_future(done.wait())
@@ -67,12 +65,12 @@ async def test_a_success_clears_the_failure() -> None:
     assert loop.last_success is not None
 
 
-async def test_an_unexpected_exception_ends_the_loop() -> None:
+async def test_a_bug_ends_a_vital_loop() -> None:
     async def work() -> None:
         raise RuntimeError("bug")
 
     with pytest.raises(RuntimeError, match="bug"):
-        await run_until(work, Loops(DISKS).add("scan", 0.001), asyncio.Event())
+        await run_until(work, Loops(DISKS).add("verdicts", 0.001, is_vital=True), asyncio.Event())
 
 
 async def test_wake_starts_the_next_run() -> None:
@@ -203,7 +201,7 @@ def test_work_can_choose_its_pause(pause: Pause, expected: float, *, is_woken: b
                 wake.set()
             return pause
 
-        task = asyncio.create_task(run_unwatched("copies", 3600.0, work, wake=wake))
+        task = asyncio.create_task(Loops(DISKS).run_unwatched("copies", 3600.0, work, wake=wake))
         await done.wait()
         await asyncio.sleep(86400)
         task.cancel()

@@ -12,6 +12,7 @@ import pytest
 from msgspec.structs import replace
 
 from agent.base.errors import Unavailable
+from agent.base.loops import Loops
 from agent.boot.findings import PATIENCE, check_outcome
 from agent.boot.keeper import INTERVAL, BootDisk, BootKeeper
 from agent.boot.metrics import boot_metrics
@@ -55,7 +56,7 @@ class Site:
 
         self.disk = disk = BootDisk(DISKS, self.root, self.store)
         self.keeper = BootKeeper(self.disk, self.records, find_faults, lambda: False, LiveConfig(Config()), self.clock)
-        task = asyncio.create_task(self.keeper.run())
+        task = asyncio.create_task(self.keeper.run(Loops(DISKS)))
         try:
             yield self
         finally:

@@ -14,6 +14,7 @@ import pytest
 from agent.base.advice import ctl
 from agent.base.checksums import Checksum
 from agent.base.errors import Conflict, NotFound, Unavailable
+from agent.base.jobs import JobMonitor
 from agent.base.state_file import JsonStateFile
 from agent.config import Config, FilesConfig, LiveConfig
 from agent.config.values import RATE
@@ -321,7 +322,7 @@ async def test_heads_that_add_no_file(head, kind, code):
 
     async def fetched_by_itself():
         fetcher = type("Idle", (), {"running": {}})
-        return await Replicator(head.service, head.catalog, head.checker, fetcher, head.kept, None).arriving()
+        return await Replicator(head.service, head.catalog, head.checker, fetcher, head.kept, None, None).arriving()
 
     assert await fetched_by_itself() == {name}
     head.start(**kind)
@@ -348,7 +349,7 @@ async def test_a_job_that_ends_early_never_looks_complete():
             await asyncio.Event().wait()
         return Outcome(filename, CopyState.INTACT, action="fetched")
 
-    runner = Jobs(lambda _: None)
+    runner = Jobs(lambda _: None, JobMonitor())
     task = asyncio.create_task(runner.run())
     failed = await runner.status((await runner.start(Job(["a", "fails", "b"], work))).id, 30)
     assert (failed.reason, failed.changed, failed.done) == ("the store is away", True, 1)
@@ -362,3 +363,16 @@ async def test_a_job_that_ends_early_never_looks_complete():
     assert "stopping" in (await runner.status(hanging[1].id, 30)).reason
     with pytest.raises(NotFound):
         await runner.status("unknown")
+
+
+@pytest.mark.expects_bug
+async def test_a_job_with_a_bug_ends_and_says_so():
+    async def work(filename):
+        raise KeyError(filename)
+
+    runner = Jobs(lambda _: None, JobMonitor())
+    task = asyncio.create_task(runner.run())
+    for _ in range(2):
+        status = await runner.status((await runner.start(Job(["a"], work))).id, 30)
+        assert (status.running, status.done, "internal error" in status.reason) == (False, 0, True)
+    task.cancel()

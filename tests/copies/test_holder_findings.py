@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from agent.base.advice import Message, ctl
+from agent.base.loops import Loops
 from agent.compat.finding_ids import compute_former_id
 from agent.copies.catalog import Catalog
 from agent.copies.holder_findings import HolderFacts, check_holders, holder_checks
@@ -39,7 +40,9 @@ async def doctor(heads: ThreeStores, uid: str, chksum: str | None = CHECKSUM) ->
         heads.copy_inventory[uid], setup.service.missing, catalog, lambda: heads.records[uid].witness, heads.clock
     )
     about = {"uid": uid, "description": "", "version": ""}
-    return Doctor(DISKS, checks, lambda: about, heads.clock, IgnoredFindings(MemoryState()), check_timeout=60)
+    return Doctor(
+        DISKS, Loops(DISKS), checks, lambda: about, heads.clock, IgnoredFindings(MemoryState()), check_timeout=60
+    )
 
 
 async def status(heads: ThreeStores, uid: str, chksum: str | None = CHECKSUM) -> list[Finding]:

@@ -11,6 +11,7 @@ import pytest
 from aiohttp import web
 from typing_extensions import override
 
+from agent.base.loops import Loops
 from agent.copies.copy_inventory import MAX_AGE
 from agent.copies.copy_state import Copy, NamedFile
 from agent.copies.file_view import FileView, Holding, Inventory
@@ -21,6 +22,7 @@ from agent.peers.head_status import HeadState
 from agent.web.request_context import Caller
 from tests.support.fakes.file_holders import ONE, THREE, TWO, ThreeStores
 from tests.support.fakes.peers import answers
+from tests.support.machine.disks import DISKS
 from tests.support.waiting import wait_for
 from tests.support.web.http import AllowAll, client, served
 from tests.support.web.routes import agent_routes
@@ -117,7 +119,7 @@ async def test_the_files_of_a_down_head_are_known_after_a_restart(heads: ThreeSt
     heads.add("sole", THREE)
     heads.add("shared", TWO, THREE)
     heads.add("lost")
-    saving = asyncio.create_task(heads.copy_inventory[ONE].run_saving())
+    saving = asyncio.create_task(heads.copy_inventory[ONE].run_saving(Loops(DISKS)))
     then = (await heads.copy_inventory[ONE].survey()).heads[THREE].as_of
     await wait_for(lambda: heads.disks[ONE].content)
     saving.cancel()

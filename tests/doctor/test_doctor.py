@@ -8,12 +8,14 @@ from collections.abc import Awaitable, Callable
 import pytest
 
 from agent.base.errors import AgentError, TimedOut, Unavailable
+from agent.base.loops import Loops
 from agent.doctor.doctor import Doctor, DoctorCheck, DoctorCheckResult, not_known
 from agent.doctor.finding import Level, failed, ok
 from agent.doctor.ignored import IgnoredFindings
 from agent.doctor.wire import ServicesLine
 from tests.support.fakes.clock import StillClock
 from tests.support.fakes.memory_state import MemoryState
+from tests.support.logs import log_lines
 from tests.support.machine.disks import DISKS
 
 TIMEOUT = 0.2
@@ -45,7 +47,7 @@ async def hanging() -> DoctorCheckResult:
 
 def made(*checks: DoctorCheck, timeout: float = TIMEOUT) -> Doctor:
     about = {"uid": "u", "description": "d", "version": "1"}
-    return Doctor(DISKS, checks, lambda: about, StillClock(), IgnoredFindings(MemoryState()), timeout)
+    return Doctor(DISKS, Loops(DISKS), checks, lambda: about, StillClock(), IgnoredFindings(MemoryState()), timeout)
 
 
 async def test_the_report_has_the_worst_finding_first() -> None:
@@ -99,14 +101,6 @@ async def test_checks_run_concurrently() -> None:
     assert report.level is Level.OK
 
 
-async def test_a_bug_in_a_check_is_raised() -> None:
-    async def broken() -> DoctorCheckResult:
-        raise ZeroDivisionError
-
-    with pytest.raises(ExceptionGroup):
-        await made(check("a", broken)).examine(local=True)
-
-
 class Visited:
     """A check that takes as long as the test says, and tells how often it was made."""
 
@@ -143,6 +137,7 @@ async def test_a_recent_report_is_reused() -> None:
     visited.may_end.set()
     doctor = Doctor(
         DISKS,
+        Loops(DISKS),
         [check("a", visited.look)],
         lambda: {"uid": "u", "description": "", "version": "1"},
         clock,
@@ -175,3 +170,26 @@ async def test_only_local_callers_get_paths(local: object, detail: str) -> None:
     )
     report = await doctor_of.examine(local=bool(local))
     assert report.findings[0].detail == detail
+
+
+@pytest.mark.expects_bug
+async def test_a_check_with_a_bug_is_a_failed_finding_and_the_others_run() -> None:
+    bugs = [KeyError("secret")]
+
+    async def look() -> DoctorCheckResult:
+        if bugs:
+            raise bugs[0]
+        return DoctorCheckResult([])
+
+    doctor = made(check("disk", look), check("disk", giving(FINE)))
+    with log_lines() as lines:
+        reports = [await doctor.examine(local=True) for _ in range(2)]
+
+    for report in reports:
+        assert [(one.check, one.level) for one in report.findings] == [("jobs", Level.FAILED), ("a", Level.OK)]
+        assert report.findings[0].detail == (
+            "the job `doctor` failed for disk with an internal error (KeyError), so its result is not known"
+        )
+    assert [line["event"] for line in lines] == ["Job raised an exception"]
+    bugs.clear()
+    assert (await doctor.examine(local=True)).level is Level.OK

@@ -8,6 +8,7 @@ import pytest
 
 from agent.base.disk_usage import DiskUsage
 from agent.base.errors import NotFound, Unavailable
+from agent.base.loops import Loops
 from agent.doctor.doctor import Doctor, DoctorCheck, DoctorCheckResult
 from agent.doctor.finding import Finding, Level, failed, ok, warning
 from agent.doctor.ignored import IgnoredFinding, IgnoredFindings, compute_id, filter_ignored
@@ -102,7 +103,12 @@ class Examined:
         self.silent: list[str] = []
         about = {"uid": "u", "description": "d", "version": "1"}
         self.doctor = Doctor(
-            DISKS, [DoctorCheck("a", self._look)], lambda: about, StillClock(), IgnoredFindings(state_file)
+            DISKS,
+            Loops(DISKS),
+            [DoctorCheck("a", self._look)],
+            lambda: about,
+            StillClock(),
+            IgnoredFindings(state_file),
         )
 
     async def _look(self) -> DoctorCheckResult:

@@ -7,6 +7,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from agent.base.loops import Loops
 from agent.base.state_file import JsonStateFile
 from agent.doctor.doctor import Doctor, DoctorCheck, DoctorCheckResult
 from agent.doctor.finding import failed
@@ -32,7 +33,9 @@ async def test_an_address_alone_gets_no_lines(tmp_path, caller, lines):
 
     about = {"uid": "a", "description": "", "version": ""}
     ignored = IgnoredFindings(JsonStateFile(DISKS, tmp_path / "ignored.json"))
-    doctor = Doctor(DISKS, [DoctorCheck("services", examine)], lambda: about, StillClock(), ignored, check_timeout=60)
+    doctor = Doctor(
+        DISKS, Loops(DISKS), [DoctorCheck("services", examine)], lambda: about, StillClock(), ignored, check_timeout=60
+    )
 
     result = await show_report.bind(doctor).handler(SimpleNamespace(caller=caller))
 

@@ -13,7 +13,7 @@ import pytest
 
 from agent.app.findings import check_configuration, check_dependency, check_journal, check_loops, check_static_files
 from agent.base.disk_usage import DiskUsage
-from agent.base.loops import Loop
+from agent.base.loops import Loop, Loops
 from agent.base.state_file import JsonStateFile
 from agent.cluster.findings import DatabaseFacts, check_database, check_members
 from agent.compat.finding_ids import compute_former_id
@@ -199,7 +199,9 @@ def make_doctor(tmp_path, findings, stored=None):
         path.write_text(json.dumps(entries))
     about = {"uid": "a", "description": "", "version": ""}
     checks, ignored = [DoctorCheck("all", examine)], IgnoredFindings(JsonStateFile(DISKS, path))
-    return Doctor(DISKS, checks, lambda: about, StillClock(), ignored, check_timeout=60, former_id=compute_former_id)
+    return Doctor(
+        DISKS, Loops(DISKS), checks, lambda: about, StillClock(), ignored, check_timeout=60, former_id=compute_former_id
+    )
 
 
 async def level(doctor):

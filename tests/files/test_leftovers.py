@@ -73,3 +73,15 @@ async def test_referenced_trash_is_no_leftover(setup: FilesSetup, store: MemoryF
     with pytest.raises(Conflict, match="refers"):
         await keeper.remove_leftover(expired)
     assert set(store.trashed) == {("1", "unused")}
+
+
+async def test_a_bug_in_the_second_check_puts_the_file_back(setup: FilesSetup, store: MemoryFiles) -> None:
+    store.put("a.part")
+    references = FailLater(setup.references.filenames)
+    keeper = FilesSetup(store, references).leftovers
+    (upload,) = await keeper.list_leftovers()
+    references.last = references.readings + 1
+    references.bug = KeyError("odd")
+    with pytest.raises(KeyError):
+        await keeper.remove_leftover(upload)
+    assert ("a.part" in store.files, bool(store.trashed)) == (True, False)

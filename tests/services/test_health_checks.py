@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 
+from agent.base.jobs import JobMonitor
 from agent.base.loops import Loops
 from agent.config import CheckConfig, Config, LiveConfig, ServicesConfig
 from agent.services.check_state import CheckState, ProbeResult
@@ -42,12 +43,14 @@ class Setting:
     attempts: Counter[str] = field(default_factory=Counter)
     """Target -> number of attempts."""
     paused: set[str] = field(default_factory=set)
+    jobs: JobMonitor = field(default_factory=JobMonitor)
 
     def __post_init__(self) -> None:
         self.checker = HealthChecker(
             self.live,
             self.connect,
             self.clock,
+            self.jobs,
             paused=self.paused.__contains__,
             on_failure=self.supervisor.restarter.wake.set,
             on_result=self.supervisor.states.refresh,
@@ -55,6 +58,8 @@ class Setting:
 
     async def connect(self, check: CheckConfig) -> ProbeResult:
         self.attempts[check.tcp] += 1
+        if isinstance(self.attempt, Exception):
+            raise self.attempt
         return self.attempt
 
     def configure(self, **checks: CheckConfig) -> None:
@@ -240,3 +245,21 @@ async def test_an_old_answer_does_not_count_during_a_pause(setting: Setting) -> 
     assert state_of(setting) == "unchecked"
     setting.attempt = ProbeResult()
     await wait_for(lambda: state_of(setting) == "ready")
+
+
+@pytest.mark.expects_bug
+@pytest.mark.parametrize("before", [ProbeResult(), HANGS])
+async def test_a_check_with_a_bug_has_no_result(setting: Setting, before: ProbeResult) -> None:
+    setting.attempt = before
+    setting.configure(one=replace(CHECK, restart=True))
+    await wait_for(lambda: setting.state and setting.state.is_conclusive)
+    unit = setting.supervisor.unit(ONE)
+
+    setting.attempt = UnicodeError("label empty or too long")
+    await setting.more_attempts()
+
+    assert [(one.job, one.subject) for one in setting.jobs.list_failures()] == [("health check", "clusterware-one")]
+    assert (setting.checker.health(unit).has_passed, setting.checker.needs_restart(unit)) == (False, False)
+    assert [row.state for row in setting.supervisor.events.services if row.name == "clusterware-one"] != ["ready"]
+    setting.attempt = ProbeResult()
+    await wait_for(lambda: setting.checker.health(unit).has_passed and not setting.jobs.list_failures())

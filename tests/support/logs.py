@@ -9,6 +9,7 @@ from typing import Any
 import structlog
 
 from agent.log.setup import add_request_fields
+from tests.support.bugs import note_event
 
 
 @contextlib.contextmanager
@@ -17,7 +18,7 @@ def log_lines() -> Iterator[list[MutableMapping[str, Any]]]:
     before = structlog.get_config()
     structlog.configure(wrapper_class=structlog.make_filtering_bound_logger("debug"))
     try:
-        with structlog.testing.capture_logs(processors=[add_request_fields]) as lines:
+        with structlog.testing.capture_logs(processors=[add_request_fields, note_event]) as lines:
             yield lines
     finally:
         structlog.configure(**before)

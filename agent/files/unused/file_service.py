@@ -14,8 +14,8 @@ from msgspec import structs
 from agent.base.advice import Message, Text, ctl, operands
 from agent.base.disk_usage import DiskUsage
 from agent.base.environment import Clock
-from agent.base.errors import AgentError, Conflict, Unavailable
-from agent.base.loops import Loops, run_periodically
+from agent.base.errors import Conflict, Unavailable
+from agent.base.loops import Loops
 from agent.base.progress import Progress
 from agent.config import LiveConfig
 from agent.files.batches import BATCH_SIZE, batches
@@ -34,6 +34,7 @@ from agent.records.record import OBJECT_KINDS, Kind
 
 log = structlog.get_logger()
 
+SCAN_JOB = "files"
 SCAN_INTERVAL = 600.0
 """Seconds between two scans. No signal says that a file is old enough or that a disk is full."""
 MAX_RETRY_DELAY = 60.0
@@ -82,7 +83,8 @@ class FileService:
         self._store = store
         self._references = references
         self._maintenance_lock = lock
-        self._scan_loop = loops.add("files", SCAN_INTERVAL, may_wait=True, max_retry_delay=MAX_RETRY_DELAY)
+        self._loops = loops
+        self._scan_loop = loops.add(SCAN_JOB, SCAN_INTERVAL, may_wait=True, max_retry_delay=MAX_RETRY_DELAY)
         self._trash_loop = loops.add("trash", SCAN_INTERVAL, may_wait=True, max_retry_delay=MAX_RETRY_DELAY)
         self._scan_wakeup, self._trash_wakeup = asyncio.Event(), asyncio.Event()
         self.first_scan = asyncio.Event()
@@ -180,7 +182,7 @@ class FileService:
                         removal.kept.append(KeptFile.of(file.stored_file.filename, problem.text))
             referenced = await find_referenced(moved)
             restored = await self.trash.restore_referenced(referenced, [file.stat for file in moved])
-        except AgentError:
+        except Exception:  # Also after a bug, no file may stay in the trash unchecked.
             reason = _NOT_RECHECKED
             restored = await self.trash.undo_removal([file.stat for file in moved])
             raise
@@ -218,11 +220,11 @@ class FileService:
 
     async def run_scans(self) -> None:
         """Scan the store every ten minutes, for the doctor and the metrics. Never returns."""
-        await run_periodically(self._scan_loop, self._scan, wake=self._scan_wakeup)
+        await self._loops.run_periodically(self._scan_loop, self._scan, wake=self._scan_wakeup)
 
     async def run_trash(self) -> None:
         """Maintain the trash every ten minutes, and when objects change. Never returns."""
-        await run_periodically(self._trash_loop, self._maintain_trash, wake=self._trash_wakeup)
+        await self._loops.run_periodically(self._trash_loop, self._maintain_trash, wake=self._trash_wakeup)
 
     async def _scan(self) -> None:
         try:

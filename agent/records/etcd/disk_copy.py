@@ -15,6 +15,7 @@ from agent.base.disks import DiskHangs, Disks
 from agent.base.durable_files import fsync_path
 from agent.base.environment import Clock
 from agent.base.errors import AgentError
+from agent.base.jobs import JobMonitor
 from agent.base.threads import Threads
 from agent.records.backup_directory import BackupDirectory, backup_name
 from agent.records.etcd.cache import Cache
@@ -28,6 +29,7 @@ log = structlog.get_logger()
 
 IDLE_INTERVAL = 10.0
 """Seconds between two updates of the file's time while no record changes."""
+JOB = "copy of the database"
 PAUSE_FACTOR = 20
 """The pause after a write is this many times as long as the write took."""
 MAX_PAUSE = 60.0
@@ -79,14 +81,14 @@ class DiskCopy:
         if Kind.HEAD in kinds:
             self._heads_changed.set()
 
-    async def run(self) -> None:
+    async def run(self, jobs: JobMonitor) -> None:
         """Write the copy after each change, from the first confirmation on."""
         await self._quorum_check.first_confirmation.wait()
         while True:
             began = self._clock.monotonic()
             self._changed.clear()
             self._heads_changed.clear()
-            await self.write()
+            await jobs.run_detached(JOB, self.write)
             pause = min(PAUSE_FACTOR * (self._clock.monotonic() - began), MAX_PAUSE)
             for event, seconds in ((self._heads_changed, pause), (self._changed, IDLE_INTERVAL)):
                 with contextlib.suppress(TimeoutError):

@@ -105,7 +105,11 @@ class EtcdStore:
         loops = loops or Loops(disks)
         try:
             async with asyncio.TaskGroup() as group:
-                loops_to_run = (store._watcher.run, partial(store._quorum_check.run, loops), store._disk_copy.run)
+                loops_to_run = (
+                    store._watcher.run,
+                    partial(store._quorum_check.run, loops),
+                    partial(store._disk_copy.run, loops.jobs),
+                )
                 tasks = [group.create_task(run_forever(run)) for run in loops_to_run]
                 try:
                     await store.wait_for_quorum(wait)

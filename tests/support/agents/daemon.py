@@ -13,6 +13,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from tests.support.agents.agent_client import AgentClient
+from tests.support.bugs import note_log
 from tests.support.keys.ssh import pair
 
 ROOT = Path(__file__).parents[3]
@@ -129,6 +130,7 @@ def started(
         finally:
             process.kill()
             process.wait()
+            note_log(Path(log.name).read_text(errors="replace"))
 
 
 @contextlib.contextmanager

@@ -11,6 +11,8 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
+from tests.support.bugs import note_log
+
 CHECKOUT = Path(__file__).parents[3]
 NOBODY = 65534
 READ_ALL = ("--inh-caps=+dac_read_search", "--ambient-caps=+dac_read_search")
@@ -66,6 +68,7 @@ class User:
             finally:
                 process.terminate()
                 process.wait(TIMEOUT)
+                note_log((self.home / "agent.err").read_text(errors="replace"))
 
 
 @dataclass

@@ -65,10 +65,14 @@ class FailLater(SetReferences):
     """References that fail after `last` readings."""
 
     last: int = 1
+    bug: Exception | None = None
+    """Raised in place of the expected error."""
 
     @override
     async def list_references(self) -> set[str]:
         """Return all names, or fail."""
+        if self.readings == self.last and self.bug is not None:
+            raise self.bug
         if self.readings == self.last:
             self.away = "the database is away"
         return await super().list_references()

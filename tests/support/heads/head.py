@@ -10,12 +10,13 @@ import socket
 import subprocess
 import time
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
 from agent import __version__
+from tests.support.bugs import note_journal
 from tests.support.heads.keeper import take_down
 
 UNIT = "clusterware-head-agent.service"
@@ -113,6 +114,7 @@ class Head:
 
     def crash(self) -> None:
         """End the head as a power failure does. Data that are not on the disk are lost."""
+        self.note_bugs()
         for group in self._groups:
             # Remove the control group, because Linux 6.18 also kills later processes in a group that was killed.
             take_down(group)
@@ -251,6 +253,12 @@ class Head:
         """Return the journal of a unit: one message on each line."""
         self.run("journalctl", "--sync")
         return self.run("journalctl", "--quiet", "--no-pager", "--output=cat", "--unit", unit).stdout
+
+    def note_bugs(self) -> None:
+        """Search the journal for bugs in jobs, before it is lost."""
+        if self._leader:
+            with suppress(OSError):  # The head has ended by itself.
+                note_journal(self.path("/run/log/journal"))
 
     @property
     def bus_address(self) -> str:

@@ -87,6 +87,8 @@ class Heads:
             return
         assert self._keeper.stdin is not None
         assert self._keeper.stdout is not None
+        for head in self._heads:
+            head.note_bugs()
         self._keeper.stdin.close()
         self._keeper.wait(30)
         self._keeper.stdout.close()

@@ -1,0 +1,30 @@
+"""Findings about jobs that have raised an unexpected exception."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from itertools import groupby
+
+from agent.base.advice import Message, ctl
+from agent.base.formatting import join_some
+from agent.base.jobs import JobFailure
+from agent.doctor.finding import THIS_HEAD, Finding, failed
+
+JOBS_CHECK = "jobs"
+_TODO = Message("report this as a bug, with the traceback from `{}`", ctl("logs", "--priority", "error"))
+
+
+def check_jobs(failures: Sequence[JobFailure]) -> list[Finding]:
+    """Return a finding for each job that has failed. `failures` are sorted by job."""
+    return [_describe(job, list(of_job)) for job, of_job in groupby(failures, lambda failure: failure.job)]
+
+
+def _describe(job: str, failures: Sequence[JobFailure]) -> Finding:
+    subjects = [failure.subject for failure in failures if failure.subject]
+    exceptions = join_some(sorted({failure.exception for failure in failures}))
+    about = Message(" for {}", join_some(subjects)) if subjects else ""
+    detail = Message(
+        "the job `{}` failed{} with an internal error ({}), so its result is not known", job, about, exceptions
+    )
+    items = [job, *(f"{job}: {subject}" for subject in subjects)]
+    return failed(JOBS_CHECK, THIS_HEAD, detail, _TODO, cause="job-failed", items=items)

@@ -1,0 +1,208 @@
+"""Restarts and requests while systemd is slow, beside each other, and with a bug."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from contextlib import asynccontextmanager
+from dataclasses import dataclass
+
+import pytest
+
+from agent.base.errors import TimedOut
+from agent.base.jobs import JobFailed
+from agent.base.loops import Loops
+from agent.config import Config, LiveConfig, ServicesConfig
+from agent.services.supervisor import Supervisor
+from agent.systemd.unit_manager import SystemdUnitManager
+from tests.support.fakes.clock import StillClock
+from tests.support.fakes.memory_state import MemoryState
+from tests.support.logs import log_lines
+from tests.support.machine.disks import DISKS
+from tests.support.systemd.fake_systemd import FakeSystemd
+from tests.support.systemd.private_bus import PrivateBus
+from tests.support.systemd.unit_specs import Spec
+from tests.support.waiting import wait_for
+
+ONE = "clusterware-one.service"
+TWO = "clusterware-two.service"
+
+
+class WatchedManager(SystemdUnitManager):
+    """Tells the test of some calls. It may raise an exception in their place."""
+
+    on_call: Callable[[str], None] = staticmethod(lambda _: None)
+
+    async def read_details(self, unit):
+        self.on_call(f"details of {unit}")
+        return await super().read_details(unit)
+
+    async def system_state(self):
+        state = await super().system_state()
+        self.on_call("end of a decision")
+        return state
+
+    async def run_job(self, verb, unit, timeout, *, replace=True):
+        self.on_call(f"job of {unit}")
+        return await super().run_job(verb, unit, timeout, replace=replace)
+
+
+@dataclass
+class Machine:
+    systemd: FakeSystemd
+    manager: WatchedManager
+    clock: StillClock
+    loops: Loops
+    saved: MemoryState
+    supervisor: Supervisor = None
+
+    @asynccontextmanager
+    async def agent(self):
+        """Run the supervisor. An exception that would end the agent fails the test."""
+        live = LiveConfig(Config(services=ServicesConfig(patterns=("clusterware*",), heal_backoff=10.0)))
+        self.supervisor = Supervisor(DISKS, self.manager, live, self.loops, self.clock, state_file=self.saved)
+        async with asyncio.TaskGroup() as group:
+            running = group.create_task(self.supervisor.run())
+            await self.supervisor.wait_until_ready()
+            yield self.supervisor
+            running.cancel()
+
+    async def reaches(self, name, state):
+        await wait_for(lambda: (unit := self.supervisor.unit(name)).active_state == state and not unit.job_id)
+
+    async def crash(self, name):
+        """Kill a service, and let the longest back-off pass."""
+        self.systemd.kill(name)
+        await self.reaches(name, "failed")
+        self.pass_hours()
+
+    def pass_hours(self):
+        self.clock.move(7200)
+        self.supervisor.restarter.wake.set()
+
+    def fail_at(self, call, error, times=()):
+        """Raise an error at a call: each time, or only at these."""
+        count = 0
+
+        def on_call(made):
+            nonlocal count
+            count += made == call
+            if made == call and (not times or count in times):
+                raise error
+
+        self.manager.on_call = on_call
+
+    def failing(self):
+        return [(failure.job, failure.subject) for failure in self.loops.jobs.list_failures()]
+
+
+@pytest.fixture
+async def machine(tmp_path):
+    bus = PrivateBus(tmp_path)
+    bus.start()
+    systemd = FakeSystemd(bus)
+    await systemd.connect()
+    for name in (ONE, TWO):
+        systemd.install(name, Spec(), "enabled")
+        await systemd.ended(systemd.start(name))
+    yield Machine(systemd, WatchedManager(DISKS, bus.address), StillClock(), Loops(DISKS), MemoryState())
+    await systemd.close()
+    bus.stop()
+
+
+async def test_a_timeout_at_the_start_of_a_restart_only_delays_it(machine):
+    async with machine.agent():
+        machine.fail_at("end of a decision", TimedOut("systemd is slow"), times=[2])
+        with log_lines() as lines:
+            await machine.crash(ONE)
+            await machine.reaches(ONE, "active")
+    assert machine.failing() == []
+    assert "Job failed" not in [line["event"] for line in lines]
+
+
+@pytest.mark.parametrize("is_stopped", [False, True])
+async def test_a_restart_that_only_reset_the_failure_is_repeated_unless_somebody_stops_it(machine, is_stopped):
+    async with machine.agent() as supervisor:
+        machine.fail_at(f"job of {ONE}", TimedOut("systemd is slow"), times=[1])
+        await machine.crash(ONE)
+        await machine.reaches(ONE, "inactive")
+        await wait_for(lambda: ONE in supervisor.states.start_errors)
+        if is_stopped:
+            await machine.systemd.ended(machine.systemd.stop(ONE))
+        await machine.crash(TWO)  # The policy looks at ONE first.
+        await machine.reaches(TWO, "active")
+        await machine.reaches(ONE, "inactive" if is_stopped else "active")
+        assert supervisor.restarter.restart_counts[ONE].starts == (1 if is_stopped else 2)
+
+
+async def test_a_request_at_any_moment_of_a_decision_does_not_end_later_restarts(machine):
+    """A request cancels the restart. One of these orders does so before the restart's first step."""
+    async with machine.agent() as supervisor:
+        request = await supervisor.parse_request({"status": "start", "services": [ONE]})
+        for turns in range(6):
+            requests = []
+
+            async def system_state(turns=turns, requests=requests):
+                state = await SystemdUnitManager.system_state(machine.manager)
+                if not requests:
+                    requests.append(asyncio.create_task(supervisor.run_actions(request)))
+                    for _ in range(turns):
+                        await asyncio.sleep(0)
+                return state
+
+            machine.manager.system_state = system_state
+            await machine.crash(ONE)
+            await wait_for(lambda requests=requests: requests and requests[0].done())
+            await machine.reaches(ONE, "active")
+        await machine.crash(ONE)
+        await machine.reaches(ONE, "active")
+
+
+@pytest.mark.expects_bug
+@pytest.mark.parametrize(("call", "job"), [(f"details of {ONE}", "restart policy"), (f"job of {ONE}", "restart")])
+async def test_a_bug_with_one_service_stops_no_restart_of_another(machine, call, job):
+    async with machine.agent():
+        machine.fail_at(call, KeyError("odd"))
+        await machine.crash(ONE)
+        await wait_for(machine.failing)
+        await machine.crash(TWO)
+        await machine.reaches(TWO, "active")
+        assert machine.failing() == [(job, "clusterware-one")]
+
+        machine.manager.on_call = lambda _: None
+        await wait_for(lambda: machine.pass_hours() or machine.supervisor.unit(ONE).active_state == "active")
+        await wait_for(lambda: not machine.failing())
+
+
+@pytest.mark.expects_bug
+@pytest.mark.parametrize("client_waits", [True, False])
+async def test_a_bug_in_a_request_is_logged_with_or_without_its_client(machine, client_waits):
+    async with machine.agent() as supervisor:
+        request = await supervisor.parse_request({"status": "stop,start", "services": [ONE]})
+        client = asyncio.create_task(supervisor.run_actions(request))
+
+        def on_call(call):
+            if not client_waits:
+                client.cancel()
+            if call == f"job of {ONE}":
+                raise KeyError("odd")
+
+        machine.manager.on_call = on_call
+        with log_lines() as lines:
+            (result,) = await asyncio.gather(client, return_exceptions=True)
+            await wait_for(machine.failing)
+
+    assert isinstance(result, JobFailed if client_waits else asyncio.CancelledError)
+    assert [line["job"] for line in lines if line["event"] == "Job raised an exception"] == ["service action"]
+    assert (await machine.saved.read())["sequences"] == {}
+
+
+@pytest.mark.expects_bug
+async def test_an_interrupted_request_with_a_bug_is_dropped(machine):
+    request = {"units": [ONE], "actions": ["stop", "start"], "began": machine.clock.now().timestamp()}
+    await machine.saved.write({"sequences": {"key": request}})
+    machine.fail_at(f"job of {ONE}", KeyError("odd"))
+    async with machine.agent():
+        await wait_for(machine.failing)
+    assert machine.failing() == [("interrupted request", "")]
+    assert (await machine.saved.read())["sequences"] == {}
