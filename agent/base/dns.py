@@ -29,6 +29,8 @@ def start_lookup(host: Any, port: Any, **options: Any) -> Future[Any]:
             finally:
                 del _lookups[key]
             result.set_result(addresses)
+        except UnicodeError:  # The idna codec refuses the name before the resolver sees it.
+            result.set_exception(socket.gaierror(socket.EAI_NONAME, "it is not a valid host name"))
         except (OSError, ValueError) as err:
             result.set_exception(err)
 

@@ -48,7 +48,7 @@ class BaseIni:
     def _parse(self, path: Path, interpolation: configparser.Interpolation) -> configparser.ConfigParser:
         # With another name for the default section, [DEFAULT] does not seem to be a part of every other section.
         parser = configparser.ConfigParser(strict=False, interpolation=interpolation, default_section="\n")
-        parser.optionxform = lambda optionstr: optionstr.lower().removeprefix("set ").strip()  # type: ignore[method-assign]
+        parser.optionxform = _normalize_key  # type: ignore[method-assign]
         here = {"here": str(path.parent), "__file__": str(path)}
         parser.read_dict({"DEFAULT": {name: value.replace("%", "%%") for name, value in here.items()}})
         try:
@@ -146,6 +146,13 @@ class BaseIni:
         if "\n" in value.strip():
             raise _UnclearValueError("continues in the next line, which is indented", "must be one line")
         return value.strip()
+
+
+def _normalize_key(optionstr: str) -> str:
+    """Remove PasteDeploy's prefix `set`. configparser also applies this to its result, which must then stay."""
+    key = optionstr.lower().strip()
+    name = key.removeprefix("set ").strip()
+    return key if name.startswith("set ") else name
 
 
 def _has(parser: configparser.ConfigParser, section: str, key: str) -> bool:

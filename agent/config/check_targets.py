@@ -7,7 +7,7 @@ import re
 from urllib.parse import SplitResult, unquote_to_bytes, urlsplit
 
 from agent.base.forms import FormError, split_list
-from agent.config.values import HOST, ValueType
+from agent.config.values import HOST, ValueType, check_server
 
 DNS_TYPES = ("A", "AAAA", "CNAME", "MX", "NS", "PTR", "SOA", "SRV", "TXT")
 _MAX_FILE_NAME = 400
@@ -37,8 +37,9 @@ def _split_url(text: str, scheme: str) -> SplitResult:
     if server.count(":") > 1 and not server.startswith("["):
         raise FormError("an IPv6 address needs brackets, as in [::1]")
     url = urlsplit(f"{scheme}://{server}{slash}{path}")
-    if not re.fullmatch(rf"{HOST}(:\d+)?", server) or url.port == 0 or "#" in path or not path.isprintable():
+    if not re.fullmatch(rf"{HOST}(:\d+)?", server) or "#" in path or not path.isprintable():
         raise ValueError
+    check_server(url)
     return url
 
 

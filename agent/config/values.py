@@ -8,7 +8,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Generic, TypeVar
-from urllib.parse import urlsplit
+from urllib.parse import SplitResult, urlsplit
 
 from agent.base import forms
 from agent.base.forms import BYTES, MIN_RATE, SECONDS, FormError, normalize_uid, normalize_url
@@ -132,11 +132,28 @@ def list_of(parse_item: Callable[[str], str], allowed: str, *, optional: bool = 
     return ValueType(f"{allowed}, or nothing" if optional else allowed, parse, ", ".join, is_list=True)
 
 
+def check_server(url: SplitResult) -> None:
+    """Raise ValueError unless a client can use the host and the port of a URL."""
+    _require(url.port != 0)
+    host = url.hostname or ""
+    _require(host.isprintable() and "\\" not in host)
+    try:
+        host.encode("idna")  # As socket and ssl do.
+    except UnicodeError:
+        raise FormError("each part of a host name, between its dots, must have 1 to 63 valid characters") from None
+
+
 def _url(text: str, *, keep_slash: bool = False) -> str:
     """Normalize a URL, and check that a client can use its host and port."""
     url = normalize_url(text, keep_slash=keep_slash)
-    _require(urlsplit(url).port != 0)
+    check_server(urlsplit(url))
     return url
+
+
+def _own_url(text: str) -> str:
+    if not text.isascii():
+        raise FormError("a certificate allows only ASCII in a host name: write its form with xn--")
+    return _url(text)
 
 
 def _parse_rate(text: str) -> int:
@@ -200,7 +217,8 @@ def _parse_listen_address(text: str) -> str:
 
 
 def _parse_host_and_port(text: str) -> str:
-    _require(not text or (re.fullmatch(rf"{HOST}:\d+", text) and urlsplit(f"//{text}").port))
+    _require(not text or re.fullmatch(rf"{HOST}:\d+", text))
+    check_server(urlsplit(f"//{text}"))
     return text
 
 
@@ -231,7 +249,7 @@ UID = matching(r"[a-z0-9]{32}", "32 lower-case letters and digits", optional=Tru
 DOTTED_KEY = matching(r"[A-Za-z0-9_-]+(\.[A-Za-z0-9_-]+)*", "a dotted name such as head.uid")
 LISTEN_ADDRESSES = list_of(_parse_listen_address, "addresses with ports such as [::]:52390 or 10.0.0.1:52390")
 AGENT_URL = matching(
-    r"https://[^\s,/@]+:\d{1,5}", "a URL with a port such as https://10.0.0.1:52390", optional=True, normalize=_url
+    r"https://[^\s,/@]+:\d{1,5}", "a URL with a port such as https://10.0.0.1:52390", optional=True, normalize=_own_url
 )
 NETWORK: ValueType[str] = ValueType(
     "a network such as 10.1.0.0/16, the name of an interface such as eth1, or nothing", _parse_network

@@ -132,5 +132,5 @@ def _resolve(host: str) -> set[str]:
     """Return the addresses of a name. Without DNS there are none, and the head keeps its address."""
     try:
         return {str(address[0]) for *_, address in start_lookup(host, None).result(DNS_TIMEOUT)}
-    except (OSError, UnicodeError):
+    except OSError:
         return set()

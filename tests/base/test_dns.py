@@ -34,3 +34,8 @@ async def test_the_address_of_a_record_counts_only_if_the_lookup_fails() -> None
     assert await resolve("127.0.0.1") == {("127.0.0.1", 1)}
     with pytest.raises(socket.gaierror):
         await resolve("stranger")
+
+
+def test_a_name_that_the_codec_refuses_is_not_found() -> None:
+    with pytest.raises(socket.gaierror, match="not a valid host name"):
+        start_lookup("localhost..", None).result(10)
