@@ -46,7 +46,7 @@ def host_names(host: str, hosts: Path = Path("/etc/hosts"), resolver: Path = Pat
 def _read_words(path: Path) -> list[list[str]]:
     """Return the words of each line without comments, or nothing if the file cannot be read."""
     try:
-        lines = path.read_text("utf-8", errors="replace").splitlines()
+        lines = path.read_text("utf-8", errors="replace").split("\n")
     except OSError:
         return []
     return [words for line in lines if (words := re.split("[#;]", line)[0].split())]
@@ -124,17 +124,22 @@ def _ipv4_addresses(interface: str | None = None) -> list[str]:
     raw = buffer.tobytes()[:filled]
     rows = [(raw[at : at + 16].partition(b"\0")[0], raw[at + 20 : at + 24]) for at in range(0, filled, _IFREQ_SIZE)]
     found = [
-        socket.inet_ntoa(address) for name, address in rows if interface in (None, name.decode().partition(":")[0])
+        socket.inet_ntoa(address) for name, address in rows if interface in (None, os.fsdecode(name).partition(":")[0])
     ]
     return list(dict.fromkeys(found))
 
 
 def _ipv6_addresses(interface: str | None = None) -> list[tuple[str, int]]:
-    """Return the addresses with their flags, in the order of the interface indexes."""
     try:
-        lines = _IF_INET6.read_text(encoding="ascii").splitlines()
+        return parse_if_inet6(_IF_INET6.read_bytes(), interface)
     except OSError:
         return []
-    rows = [row for row in map(str.split, lines) if interface in (None, row[5])]
+
+
+def parse_if_inet6(content: bytes, interface: str | None = None) -> list[tuple[str, int]]:
+    """Return the addresses in /proc/net/if_inet6 with their flags, in the order of the interface indexes."""
+    # The name of an interface can have any bytes but ASCII's white space, so split before decoding.
+    table = ([os.fsdecode(field) for field in line.split()] for line in content.splitlines())
+    rows = [row for row in table if interface in (None, row[5])]
     rows.sort(key=lambda row: int(row[1], 16))
     return [(str(ipaddress.IPv6Address(bytes.fromhex(row[0]))), int(row[4], 16)) for row in rows]

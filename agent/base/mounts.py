@@ -70,9 +70,16 @@ def find_missing_mount(path: Path, system: Path = Path("/")) -> MissingMount | N
     return min(missing, key=lambda mount: len(mount.point.parts), default=None)
 
 
+def parse_mountinfo(content: bytes) -> list[list[str]]:
+    """Return the fields of each mount in /proc/self/mountinfo (proc(5)). The fifth is the mount point."""
+    # The kernel escapes only space, tab, newline and backslash. Other white space, such as CR, is a part of a name.
+    rows = (line.split(b" ") for line in content.split(b"\n"))
+    return [[_unescape(field) for field in row] for row in rows if len(row) > 5]
+
+
 def _read_mount_points(system: Path) -> set[Path]:
     """Return the mount points, but not directories that are bound to themselves, as ReadWritePaths= does."""
-    table = _read_table(system / "proc/self/mountinfo")
+    table = parse_mountinfo(_read_table(system / "proc/self/mountinfo"))
     mounts = {number: (parent, device, Path(root), Path(point)) for number, parent, device, root, point, *_ in table}
     # A subvolume of btrfs that is mounted at its own place looks like such a directory, but for this option.
     points = {Path(point) for _, _, _, root, point, *_, options in table if f"subvol={root}" in options.split(",")}
@@ -86,7 +93,10 @@ def _read_mount_points(system: Path) -> set[Path]:
 
 
 def _iter_fstab(system: Path) -> Iterator[MissingMount]:
-    for source, *rest in _read_table(system / "etc/fstab"):
+    for line in _read_table(system / "etc/fstab").split(b"\n"):
+        source, *rest = map(_unescape, re.split(rb"[ \t]+", line.removesuffix(b"\r").strip(b" \t")))
+        if source.startswith("#"):
+            continue
         if rest and rest[0].startswith("/") and (point := Path(rest[0])) != Path(source):
             yield MissingMount(point, command("mount", point, root=True))
 
@@ -104,17 +114,17 @@ def _mount_unit_name(point: Path) -> str:
     return f"{escaped.decode().replace('/', '-')}.mount"
 
 
-def _read_table(path: Path) -> list[list[str]]:
-    """Return the fields of each line. fstab and mountinfo have octal numbers for spaces and backslashes."""
+def _read_table(path: Path) -> bytes:
     try:
-        lines = [line.split() for line in path.read_bytes().splitlines()]
+        return path.read_bytes()
     except (FileNotFoundError, PermissionError):
-        return []
-    return [
-        [os.fsdecode(re.sub(rb"\\([0-3][0-7]{2})", lambda found: bytes([int(found[1], 8)]), field)) for field in line]
-        for line in lines
-        if line and not line[0].startswith(b"#")
-    ]
+        return b""
+
+
+def _unescape(field: bytes) -> str:
+    """Decode a field of fstab or mountinfo, which have octal numbers for spaces and backslashes. A NUL ends it."""
+    unescaped = re.sub(rb"\\([0-3][0-7]{2})", lambda found: bytes([int(found[1], 8)]), field)
+    return os.fsdecode(unescaped.partition(b"\0")[0])
 
 
 def _resolve(path: Path) -> Path:

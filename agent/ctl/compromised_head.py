@@ -146,7 +146,7 @@ def _heads_with_changed_keys(since: str) -> set[str] | None:
     command += [f"_SYSTEMD_UNIT={AGENT_UNIT}.service", f"MESSAGE_ID={MESSAGE_IDS[_KEY_CHANGED_EVENT]}"]
     try:
         done = subprocess.run(command, capture_output=True, text=True, timeout=_JOURNALCTL_TIMEOUT, check=True)
-        return {sanitize(str(json.loads(line).get("HEAD_UID"))) for line in done.stdout.splitlines()}
+        return {sanitize(str(json.loads(line).get("HEAD_UID"))) for line in done.stdout.split("\n") if line}
     except (OSError, subprocess.SubprocessError, ValueError):
         return None
 

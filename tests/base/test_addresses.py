@@ -12,7 +12,14 @@ from pathlib import Path
 
 import pytest
 
-from agent.base.addresses import accepted_connections, host_names, is_port_taken, own_addresses, reachable_addresses
+from agent.base.addresses import (
+    accepted_connections,
+    host_names,
+    is_port_taken,
+    own_addresses,
+    parse_if_inet6,
+    reachable_addresses,
+)
 
 
 def _by_netlink() -> list[dict[str, str]]:
@@ -78,3 +85,8 @@ def test_a_port_is_taken_only_if_etcd_could_not_listen(listener: str, address: s
         assert not is_port_taken(address, port)
         os.fchown(server.fileno(), 65534, -1)  # This needs root.
         assert is_port_taken(address, port) is taken
+
+
+def test_the_name_of_an_interface_may_have_any_bytes() -> None:
+    table = b"fd000000000000000000000000000001 02 40 00 80 b\xfcro\x1c1\n"
+    assert parse_if_inet6(table) == parse_if_inet6(table, "b\udcfcro\x1c1") == [("fd00::1", 0x80)]

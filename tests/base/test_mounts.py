@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from agent.base.mounts import find_missing_mount
+from agent.base.mounts import find_missing_mount, parse_mountinfo
 
 ROOT = "20 1 8:1 / / rw - ext4 /dev/sda1 rw\n"
 DISK = "30 20 8:17 / /srv/store rw - xfs /dev/sdb1 rw\n"
@@ -64,3 +64,12 @@ def test_a_mount_unit_counts_unless_it_is_masked(tmp_path: Path) -> None:
 def test_a_subvolume_may_be_mounted_at_its_own_place(tmp_path: Path, subvolume: str, command: str | None) -> None:
     mounts = f"30 20 8:1 /srv/store /srv/store rw shared:2 - btrfs /dev/sda1 rw,subvolid=260,subvol={subvolume}\n"
     assert missing(tmp_path, {"etc/fstab": "/dev/sda1 /srv/store btrfs subvol=srv/store\n"}, mounts) == command
+
+
+@pytest.mark.parametrize("name", ["data\r", "a\rb", "a\x0bb", "a\x0c", "a\x1cb", "a\x85b", "a\u2028b", "#"])
+def test_only_a_space_and_a_newline_end_a_mount_point(tmp_path: Path, name: str) -> None:
+    fstab = {"etc/fstab": f"/dev/sdb1 /srv/{name} xfs\n/dev/sdc1 /a\\000b xfs\n"}
+    mounts = f"30 20 0:50 / /srv/{name} rw - tmpfs  rw\n"
+    assert parse_mountinfo(mounts.encode())[0][4] == f"/srv/{name}"
+    assert missing(tmp_path, fstab, mounts, f"/srv/{name}") is None
+    assert missing(tmp_path, fstab, "", f"/srv/{name}") is not None

@@ -37,7 +37,7 @@ def parse_units(output: str) -> dict[str, dict[str, str]]:
     """Parse the output of `systemctl show` for several units."""
     units = {}
     for block in output.strip().split("\n\n"):
-        properties = dict(line.split("=", 1) for line in block.splitlines() if "=" in line)
+        properties = dict(line.split("=", 1) for line in block.split("\n") if "=" in line)
         if "Id" in properties:
             units[properties["Id"]] = properties
     return units

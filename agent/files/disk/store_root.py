@@ -16,6 +16,7 @@ from pathlib import Path
 from types import TracebackType
 from typing import Self
 
+from agent.base.mounts import parse_mountinfo
 from agent.files.disk.permission_problems import MoveRights, store_group
 from agent.files.disk.syscalls import BTRFS, XFS, filesystem_type, read_attributes
 from agent.files.file_entries import FileStat
@@ -72,7 +73,7 @@ class StoreRoot(OpenDirectory):
     """The root directory of the file store. Raises OSError if it cannot be opened."""
 
     def __init__(self, root: Path) -> None:
-        mountinfo = Path("/proc/self/mountinfo").read_text(errors="surrogateescape")
+        mountinfo = Path("/proc/self/mountinfo").read_bytes()
         super().__init__(_open_root(root))
         self.path = os.readlink(f"/proc/self/fd/{self.fd}")
         self.mounts = _mounts_below(self.path, mountinfo)
@@ -182,16 +183,11 @@ def path_in_store(path: str, root: str, root_status: os.stat_result) -> str | No
     return None
 
 
-def _mounts_below(root: str, mountinfo: str) -> frozenset[str]:
+def _mounts_below(root: str, mountinfo: bytes) -> frozenset[str]:
     """Return the paths, relative to `root`, at which something is mounted (proc(5), mountinfo)."""
     prefix = root.rstrip("/") + "/"
-    points = (_unescape_octal(line.split(" ", 5)[4]) for line in mountinfo.splitlines())
+    points = (fields[4] for fields in parse_mountinfo(mountinfo))
     return frozenset(point.removeprefix(prefix) for point in points if point.startswith(prefix))
-
-
-def _unescape_octal(text: str) -> str:
-    """Decode a path of /proc/self/mountinfo, which has octal numbers for spaces and backslashes."""
-    return re.sub(r"\\([0-7]{3})", lambda match: chr(int(match[1], 8)), text)
 
 
 def _open_directory(name: str, parent: int, *, make: bool) -> int:
