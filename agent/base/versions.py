@@ -21,7 +21,7 @@ MINIMUM_VERSIONS = {
 
 def describe_unsupported(name: str, version: str) -> str | None:
     """Return one line if a version is below the minimum. `version` is any text whose first number is the version."""
-    found, minimum = re.search(r"\d+(\.\d+)*", version), MINIMUM_VERSIONS[name]
+    found, minimum = re.search(r"\d{1,20}(\.\d{1,20})*", version), MINIMUM_VERSIONS[name]
     if found is None or _to_numbers(found[0]) >= _to_numbers(minimum):
         return None
     return f"the agent needs {name} {minimum} or newer, and this machine has {found[0]}"

@@ -11,6 +11,7 @@ from cryptography.hazmat.primitives.asymmetric import rsa
 from cryptography.hazmat.primitives.serialization import load_ssh_public_key
 
 from agent.base.forms import strip_text
+from agent.tls.ca_certificates import CERTIFICATE_ERRORS
 
 _SSH_KEY_TYPES = ("ssh-ed25519", "ssh-rsa", "ecdsa-sha2-nistp256", "ecdsa-sha2-nistp384", "ecdsa-sha2-nistp521")
 _REFUSED_KEY_TYPES = {
@@ -64,7 +65,7 @@ def check_ca_pem(text: str) -> str:
         raise ValueError("holds a certificate without basic constraints, so it is not a CA's") from err
     except (x509.DuplicateExtension, UnsupportedAlgorithm) as err:
         raise ValueError("holds a certificate that cannot be used") from err
-    except ValueError as err:
+    except CERTIFICATE_ERRORS as err:
         raise ValueError("must be one or more certificates in PEM") from err
     for certificate, constraint in zip(found, constraints, strict=True):
         if not constraint.ca:

@@ -65,3 +65,7 @@ def test_an_old_sqlite_is_the_problem_of_the_database(tmp_path: Path) -> None:
         "cannot create the database: the agent needs SQLite 3.34 or newer, and this machine has 3.26.0\n"
     )
     assert list(tmp_path.iterdir()) == []
+
+
+def test_a_version_may_have_any_number_of_digits() -> None:
+    assert describe_unsupported("etcd", "9" * 5000) is None

@@ -16,7 +16,7 @@ from cryptography.hazmat.primitives.serialization import Encoding
 
 from agent.base import durable_files
 from agent.base.errors import Unavailable
-from agent.tls.ca_certificates import parse_cas
+from agent.tls.ca_certificates import CERTIFICATE_ERRORS, parse_cas
 from agent.tls.certificate_authority import CertificateAndKey, make_crl, sign_ca
 from agent.tls.key_files import (
     CA_KEY_FILE,
@@ -46,7 +46,7 @@ class PeerTlsFiles:
     def sign(self, uid: str, ca_pem: str) -> str:
         """Sign another head's CA. Returns PEM, and for the same CA always the same signature."""
         path, own = self._signature_path(uid, ca_pem), self._load(CA_KEY_FILE)
-        with contextlib.suppress(FileNotFoundError, ValueError):
+        with contextlib.suppress(FileNotFoundError, *CERTIFICATE_ERRORS):
             signature = x509.load_pem_x509_certificate(path.read_bytes())
             if is_issued_by(signature, own.certificate):  # Otherwise this head's former CA made it.
                 return signature.public_bytes(Encoding.PEM).decode()
@@ -87,7 +87,7 @@ class PeerTlsFiles:
         paths = sorted(set((self._state_directory / SIGNATURES_DIRECTORY).glob("*.pem")) - trusted)
         revoked = [_serial_number(path) for path in paths]
         file, former = self._state_directory / CRL_FILE, set[int]()
-        with contextlib.suppress(FileNotFoundError, ValueError):
+        with contextlib.suppress(FileNotFoundError, *CERTIFICATE_ERRORS):
             former = {entry.serial_number for entry in x509.load_der_x509_crl(file.read_bytes())}
         if uids := {path.name.partition(".")[0] for path in paths if _serial_number(path) not in former}:
             self._require_reload(uids)
@@ -113,7 +113,7 @@ class PeerTlsFiles:
 
 def _serial_number(path: Path) -> int:
     """Return the serial number of a signature. It is made from the file's name, so a damaged file is revoked too."""
-    with contextlib.suppress(FileNotFoundError, ValueError):
+    with contextlib.suppress(FileNotFoundError, *CERTIFICATE_ERRORS):
         return x509.load_pem_x509_certificate(path.read_bytes()).serial_number
     return int.from_bytes(hashlib.sha256(path.name.encode()).digest()[:19]) | 1
 

@@ -27,7 +27,7 @@ def may_list_false_voter(version: str) -> bool:
 
 def parse_version(text: str) -> tuple[int, ...]:
     """Return the numbers of the first version in a text, such as (3, 5) or (3, 5, 16). Empty if it has none."""
-    found = re.search(r"\d+\.\d+(\.\d+)?", text)
+    found = re.search(r"\d{1,20}\.\d{1,20}(\.\d{1,20})?", text)
     return tuple(map(int, found[0].split("."))) if found else ()
 
 
