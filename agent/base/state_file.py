@@ -13,6 +13,7 @@ from typing_extensions import override
 from agent.base.disks import Disks
 from agent.base.durable_files import write_atomically
 from agent.base.errors import Unavailable
+from agent.base.json_codec import JSON_ERRORS, encode_json
 from agent.base.persistent_state import PersistentState
 from agent.base.threads import Threads
 
@@ -32,7 +33,7 @@ class JsonStateFile(PersistentState):
 
     @override
     async def write(self, content: Mapping[str, Any]) -> None:
-        write = partial(write_atomically, self._path, msgspec.json.encode(content))
+        write = partial(write_atomically, self._path, encode_json(content))
         await self._disks.state.attempt(f"write {self._path}", write, threads=self._thread)
 
     def _read(self) -> dict[str, Any] | None:
@@ -40,5 +41,5 @@ class JsonStateFile(PersistentState):
             return msgspec.json.decode(self._path.read_bytes(), type=dict[str, Any])
         except FileNotFoundError:
             return None
-        except (OSError, msgspec.MsgspecError) as err:
+        except (OSError, *JSON_ERRORS) as err:
             raise Unavailable(f"cannot read {self._path}: {err}") from err

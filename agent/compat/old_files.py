@@ -23,6 +23,7 @@ from msgspec import Meta, Struct
 
 from agent.base.durable_files import fsync_path
 from agent.base.errors import Unavailable
+from agent.base.json_codec import JSON_ERRORS
 from agent.records.sqlite.schema import APPLICATION_ID
 
 DATABASE, ENGINE_FILE, IMPORTED = "agent.db", "engine.json", "imported"
@@ -50,7 +51,7 @@ def read_engine(state: Path) -> OldEngine:
         return msgspec.json.decode(path.read_bytes(), type=OldEngine)
     except FileNotFoundError:
         return OldEngine()
-    except (msgspec.MsgspecError, UnicodeDecodeError) as err:
+    except JSON_ERRORS as err:
         raise Unavailable(
             f"cannot import the earlier version's state: {path} says where the records are, and it is not valid: "
             f"{str(err)[:100]}. Restore it from a copy. Nothing was changed",

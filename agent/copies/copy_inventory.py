@@ -7,6 +7,7 @@ from collections import Counter
 from collections.abc import Callable, Collection, Mapping
 from contextlib import suppress
 from datetime import datetime, timedelta
+from typing import Annotated
 
 import msgspec
 from msgspec import Struct
@@ -15,7 +16,7 @@ from agent.base.environment import Clock
 from agent.base.errors import AgentError, Unavailable
 from agent.base.formatting import rfc3339
 from agent.base.loops import Pause, run_unwatched
-from agent.base.persistent_state import PersistentState
+from agent.base.persistent_state import MAX_TIMESTAMP, PersistentState
 from agent.config import LiveConfig
 from agent.copies import compat
 from agent.copies.file_view import FileView, Holding, Inventory
@@ -47,7 +48,11 @@ class Remembered(Struct, frozen=True):
 
     digest: str
     inventory: Inventory
-    as_of: datetime
+    as_of: Annotated[datetime, msgspec.Meta(tz=True)]
+
+    def __post_init__(self) -> None:
+        if not 0 <= self.as_of.timestamp() <= MAX_TIMESTAMP:
+            raise ValueError("as_of is out of range")
 
 
 class CopyInventory:

@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import os
 from collections.abc import Mapping
-from typing import NamedTuple
+from typing import Annotated, NamedTuple
 
-from msgspec import Struct
+from msgspec import Meta, Struct
 from msgspec.structs import replace
 
 from agent.base.advice import AdviceStep, Message, Text, ctl, operands
 from agent.base.checksums import Checksum
+from agent.base.persistent_state import Timestamp
 from agent.copies.wire import CopyState, FailureCause, Outcome
 
 RETRY_INTERVAL = 600.0
@@ -60,7 +61,7 @@ class Stamp(NamedTuple):
     inode: int
     size: int
     mtime: int
-    ctime: int
+    ctime: Annotated[int, Meta(ge=-(2**63), le=2**63 - 1)]
 
     @classmethod
     def of(cls, status: os.stat_result) -> Stamp:
@@ -90,7 +91,7 @@ class Measurement(Struct, frozen=True):
     checksum: Checksum | None
     others: tuple[Checksum, ...] = ()
     """Its checksums by further algorithms."""
-    at: float | None = None
+    at: Timestamp | None = None
     failure: ReadFailure | None = None
     recorded: frozenset[Checksum] = frozenset()
     """The last checksums that objects had for this name. They outlast the objects, and changes of the file."""

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Container, Mapping, Sequence, Set
+from typing import Annotated
 
-from msgspec import Struct
+from msgspec import Meta, Struct
 
 from agent.base.advice import Message, Text, ctl
 from agent.base.environment import Clock
@@ -21,7 +22,7 @@ from agent.files.references.remembered_names import RememberedNames, release_nam
 
 STATE_FILE = "replaced-files.json"
 
-History = Mapping[str, tuple[str, ...]]
+History = Mapping[str, Annotated[tuple[str, ...], Meta(min_length=1)]]
 """For each field that names a file: the files that it has named since this head last had a verified one, and that."""
 
 _RELEASED = "an object referred to it, and this head verified the file that replaces it less than files.min_age ago"

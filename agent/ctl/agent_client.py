@@ -246,7 +246,7 @@ def parse_envelope(
     """Parse an answer. Raises CliError if it is an error, or not from the agent."""
     try:
         envelope = json.loads(text)
-    except ValueError:
+    except (ValueError, RecursionError):
         envelope = None
     if not isinstance(envelope, dict):
         raise CliError(f"cannot {doing}: {agent.socket} is not the socket of an agent (HTTP {status}). Check --socket")

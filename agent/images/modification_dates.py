@@ -8,17 +8,18 @@ from __future__ import annotations
 
 import asyncio
 from contextlib import suppress
+from typing import Annotated
 
 import msgspec
 
 from agent.base.environment import Clock
 from agent.base.errors import Unavailable
-from agent.base.persistent_state import PersistentState
+from agent.base.persistent_state import MAX_TIMESTAMP, PersistentState
 
 STATE_FILE = "download-dates.json"
 _MAX_PATHS = 2000
 
-_Dates = dict[str, tuple[str, int]]
+_Dates = dict[str, tuple[str, Annotated[int, msgspec.Meta(ge=0, le=MAX_TIMESTAMP)]]]
 """The ETag and the date by path, the last change at the end."""
 
 

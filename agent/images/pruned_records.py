@@ -12,6 +12,7 @@ import msgspec
 from agent.base.advice import Message
 from agent.base.durable_files import fsync_path, write_atomically
 from agent.base.errors import NotFound, Unavailable
+from agent.base.json_codec import JSON_ERRORS
 from agent.records.record import Record
 
 DIRECTORY = "pruned"
@@ -56,7 +57,7 @@ class PrunedRecords:
             raise NotFound(f"this head has no prune {prune[:40]!r}. {last}. Ask the head that pruned the images")
         try:
             return msgspec.json.decode(self._path(prune).read_bytes(), type=list[PrunedImage])
-        except (msgspec.MsgspecError, UnicodeDecodeError) as err:
+        except JSON_ERRORS as err:
             raise Unavailable(Message("cannot read {}: {}", self._path(prune), err)) from err
 
     def _list(self) -> list[str]:

@@ -8,10 +8,12 @@ from __future__ import annotations
 
 import zlib
 from collections.abc import Mapping, Sequence
+from typing import Annotated
 
 import msgspec
-from msgspec import Struct, field
+from msgspec import Meta, Struct, field
 
+from agent.base.persistent_state import MAX_TIMESTAMP
 from agent.files.objects.links import StoredObject, targets_of
 from agent.files.references.released_names import USE, ReleasedNames
 from agent.files.references.remembered_names import seconds_since
@@ -28,7 +30,7 @@ MAX_PLATFORM_GAP = 3600.0
 class UnusedAge(Struct, frozen=True):
     """For how long an image has been unused. `traces` are what `find_traces` returned at the last observation."""
 
-    seconds: float
+    seconds: Annotated[float, Meta(ge=0, le=MAX_TIMESTAMP)]
     traces: frozenset[str]
     content: frozenset[str] | None = None
     """The signs of its content. They stay while its file is absent."""

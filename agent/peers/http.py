@@ -14,6 +14,7 @@ import msgspec
 
 from agent.base.advice import Message, Text
 from agent.base.errors import Unavailable
+from agent.base.json_codec import JSON_ERRORS
 from agent.log.setup import REQUEST_ID
 from agent.peers.messages import MAX_RESPONSE_BYTES, PeerResponse
 from agent.tls.client_contexts import server_name
@@ -182,7 +183,7 @@ def _decode_envelope(text: bytes) -> dict[str, Any]:
         raise _NotAnAgent(f"its answer has more than {_MAX_VALUES} values")
     try:
         value = msgspec.json.decode(text)
-    except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as err:
+    except JSON_ERRORS as err:
         raise _NotAnAgent("its answer is not JSON") from err
     if not isinstance(value, dict):
         raise _NotAnAgent("its answer is JSON, but not an object")

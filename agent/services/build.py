@@ -16,6 +16,7 @@ from agent.services.health_probe import HealthProbe
 from agent.services.journal_stream import JournalStreams
 from agent.services.metrics import service_metrics
 from agent.services.routes import routes
+from agent.services.saved_state import STATE_FILE
 from agent.services.supervisor import Supervisor
 
 
@@ -36,7 +37,7 @@ def build_services(runtime: Runtime, config_path: Path) -> Services:
         runtime.loops,
         clock,
         partial(load, config_path),
-        state_file=JsonStateFile(runtime.disks, live.config.state.directory / "services.json"),
+        state_file=JsonStateFile(runtime.disks, live.config.state.directory / STATE_FILE),
         restart_wanted=lambda unit: health_checker.needs_restart(unit),
         health=lambda unit: health_checker.health(unit),
     )

@@ -11,6 +11,7 @@ import msgspec
 
 from agent.base.advice import Command, Message
 from agent.base.errors import DependencyFailed, InvalidValue, Unavailable
+from agent.base.json_codec import JSON_ERRORS
 from agent.base.threads import JOURNAL_READER
 from agent.doctor.support_data import redact_secrets
 from agent.log.journal_query import (
@@ -115,13 +116,16 @@ async def _next_entry(output: asyncio.StreamReader, timeout: float | None = None
         async with asyncio.timeout(timeout):
             line = await output.readline()
         return await asyncio.to_thread(parse_entry, line) if line else None
-    except (ValueError, msgspec.DecodeError) as err:
+    except (ValueError, *JSON_ERRORS) as err:
         raise DependencyFailed("journalctl printed a line that is too long, or is not JSON") from err
 
 
 def parse_entry(line: bytes) -> dict[str, str]:
-    """The fields of a line of `journalctl --output=json`, as text without secrets."""
-    entry = {name: _to_text(value) for name, value in msgspec.json.decode(line).items()}
+    """The fields of a line of `journalctl --output=json`, as text without secrets.
+
+    Raises ValueError or one of JSON_ERRORS.
+    """
+    entry = {name: _to_text(value) for name, value in msgspec.json.decode(line, type=dict[str, Any]).items()}
     return {**entry, "MESSAGE": redact_secrets(entry.get("MESSAGE", ""))}
 
 

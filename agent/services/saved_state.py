@@ -4,18 +4,22 @@ from __future__ import annotations
 
 import asyncio
 from dataclasses import replace
+from typing import Any
 
 import msgspec
 import structlog
 from msgspec import Struct, field
 
 from agent.base.errors import Unavailable
-from agent.base.persistent_state import PersistentState
+from agent.base.persistent_state import PersistentState, Timestamp
 from agent.services.unit_status import ONE_SHOT
+from agent.services.wire import ServiceAction
+from agent.systemd.dbus_interface import is_valid_service_name
 from agent.systemd.units import Unit
 
 log = structlog.get_logger()
 
+STATE_FILE = "services.json"
 RECENT_BOOT = 300.0
 """Seconds. Without saved state, an agent that starts within this time after a boot assumes a reboot."""
 ALL_SERVICES = "*"
@@ -34,7 +38,7 @@ class InterruptedRequest(Struct):
 
     units: list[str]
     actions: list[str]
-    began: float
+    began: Timestamp
 
 
 class SavedState(Struct):
@@ -47,10 +51,50 @@ class SavedState(Struct):
     """Units that an operator stopped without an error, with their `Unit.since`."""
     waiting: dict[str, int] = field(default_factory=dict)
     """Units that are down only because a required unit was down, with their `Unit.since`."""
-    restarts: dict[str, list[float]] = field(default_factory=dict)
-    paused: dict[str, float] = field(default_factory=dict)
+    restarts: dict[str, list[Timestamp]] = field(default_factory=dict)
+    paused: dict[str, Timestamp] = field(default_factory=dict)
     """The end of the pause of each unit, or of ALL_SERVICES."""
     sequences: dict[str, InterruptedRequest] = field(default_factory=dict)
+
+
+def _decode_state(content: dict[str, Any]) -> SavedState:
+    """Decode the valid entries. One that is damaged, or from a newer agent, must not end the pauses of the others."""
+    valid: dict[str, Any] = {}
+    for name, value in content.items():
+        if isinstance(value, dict) and _is_valid({name: {}}):
+            valid[name] = {key: entry for key, entry in value.items() if _is_valid({name: {key: entry}}, key)}
+        elif not isinstance(value, dict) and _is_valid({name: value}):
+            valid[name] = value
+    state = msgspec.convert(valid, SavedState)
+    state.sequences = {key: request for key, request in state.sequences.items() if _can_resume(request)}
+    return state
+
+
+def _is_valid(part: dict[str, Any], key: str = "") -> bool:
+    """Return whether a part of the file has the right type and range. Logs a warning if not."""
+    try:
+        msgspec.convert(part, SavedState)
+    except msgspec.ValidationError as err:
+        log.warning(
+            "Saved state of services not readable",
+            reason=f"{STATE_FILE}: {key[:200]}: {err}" if key else f"{STATE_FILE}: {err}",
+            todo="this entry is lost. Check the services and their pauses",
+        )
+        return False
+    return True
+
+
+def _can_resume(request: InterruptedRequest) -> bool:
+    """Return whether this version can run a saved request. Logs a warning if not."""
+    if not request.actions or not set(request.actions) <= set(ServiceAction):
+        problem = "has no action, or one that this version lacks"
+    elif not request.units or not all(map(is_valid_service_name, request.units)):
+        problem = "has no service, or an invalid name"
+    else:
+        return True
+    reason = f"the request in {STATE_FILE} {problem}"
+    log.warning("Interrupted request dropped", unit=request.units, action=request.actions, reason=reason)
+    return False
 
 
 class PersistentStateFile:
@@ -64,13 +108,12 @@ class PersistentStateFile:
         self.state = SavedState()
 
     async def load(self) -> None:
-        """Read the file. If it cannot be read, log a warning and start with an empty state."""
+        """Read the file. Log a warning for each part that is not valid, and start without it."""
         if self._file is None:
             return
         try:
-            found = await self._file.read()
-            self.state = msgspec.convert(found or {}, SavedState)
-        except (Unavailable, msgspec.ValidationError) as err:
+            self.state = _decode_state(await self._file.read() or {})
+        except Unavailable as err:
             log.warning(
                 "Saved state of services not readable",
                 reason=str(err),

@@ -6,10 +6,10 @@ import asyncio
 from collections.abc import AsyncIterator
 from typing import Any
 
-import msgspec
 from aiohttp import web
 
 from agent.base import errors
+from agent.base.json_codec import encode_json
 from agent.tls.limits import BUFFER_BYTES
 from agent.web.request_context import Result
 
@@ -39,7 +39,7 @@ def success_response(result: Result) -> web.StreamResponse:
     body = result.body
     if body is None:
         envelope = {"success": True, "data": result.data, **result.extra_fields}
-        body = msgspec.json.encode({**envelope, "meta": result.meta} if result.meta else envelope)
+        body = encode_json({**envelope, "meta": result.meta} if result.meta else envelope)
     headers = {"Content-Type": _JSON, **result.headers}
     if result.revision is not None:
         headers["ETag"] = f'"{result.revision}"'
@@ -63,13 +63,13 @@ def error_response(err: errors.AgentError) -> web.Response:
     if isinstance(err, errors.Unauthorized):
         headers["WWW-Authenticate"] = 'Bearer realm="clusterware"'
     status = next((HTTP_STATUS[kind] for kind in type(err).__mro__ if kind in HTTP_STATUS), 500)
-    return _response(msgspec.json.encode(body), status, headers)
+    return _response(encode_json(body), status, headers)
 
 
 def internal_error_response() -> web.Response:
     """Return the response for a bug. Only the journal has the traceback."""
     body = {"success": False, "reason": "internal error. The agent's journal has the details", "code": "internal"}
-    return web.Response(body=msgspec.json.encode(body), status=500, content_type=_JSON)
+    return web.Response(body=encode_json(body), status=500, content_type=_JSON)
 
 
 def _response(body: bytes, status: int, headers: dict[str, str]) -> web.Response:

@@ -11,11 +11,11 @@ from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable
 from contextlib import aclosing
 from typing import Any
 
-import msgspec
 import structlog
 from aiohttp import web
 
 from agent.base.errors import AgentError, Forbidden, Unavailable
+from agent.base.json_codec import encode_json
 from agent.tls.cluster_members import ClusterMembers
 from agent.web.connections import HttpConnection
 
@@ -228,7 +228,7 @@ async def split_at_events(parts: AsyncIterator[bytes]) -> Chunks:
 def encode_event(name: str, data: Any, number: int | None = None) -> bytes:
     """Encode one event (HTML standard, 9.2.6). JSON has no line breaks that would divide it."""
     event_id = b"" if number is None else b"id: %d\n" % number
-    return b"%sevent: %s\ndata: %s\n\n" % (event_id, name.encode(), msgspec.json.encode(data))
+    return b"%sevent: %s\ndata: %s\n\n" % (event_id, name.encode(), encode_json(data))
 
 
 def _detect_disconnect(request: web.Request, on_lost: Callable[[], None]) -> None:

@@ -17,10 +17,12 @@ from agent.config import Config, LiveConfig, ServicesConfig
 from agent.services.action_requests import ActionRequest
 from agent.services.request_runner import MAX_RESUME_AGE
 from agent.services.restart_policy import DecisionType
+from agent.services.saved_state import InterruptedRequest, PersistentStateFile, SavedState
 from agent.services.supervisor import Supervisor
 from agent.services.wire import ServiceAction
 from agent.systemd.unit_manager import SystemdUnitManager
 from tests.support.fakes.clock import StillClock
+from tests.support.fakes.memory_state import MemoryState
 from tests.support.logs import log_lines
 from tests.support.machine.disks import DISKS
 from tests.support.systemd.fake_systemd import FakeSystemd
@@ -189,3 +191,35 @@ async def test_a_pause_that_cannot_be_saved_is_refused(machine: Machine) -> None
         with pytest.raises(Unavailable):
             await supervisor.pause_restarts([], 60)
         assert supervisor.paused_until == {}
+
+
+REQUEST = {"units": [ONE], "actions": ["stop", "start"], "began": 1.0}
+DROPPED = "Interrupted request dropped"
+NOT_READABLE = "Saved state of services not readable"
+
+
+@pytest.mark.parametrize(
+    ("name", "entry", "event"),
+    [
+        ("sequences", REQUEST | {"actions": ["stop", "freeze"]}, DROPPED),
+        ("sequences", REQUEST | {"actions": []}, DROPPED),
+        ("sequences", REQUEST | {"units": []}, DROPPED),
+        ("sequences", REQUEST | {"units": ["a\0.service"]}, DROPPED),
+        ("sequences", REQUEST | {"actions": [{"name": "stop"}]}, NOT_READABLE),
+        ("sequences", REQUEST | {"began": 1e300}, NOT_READABLE),
+        ("sequences", REQUEST | {"began": float("nan")}, NOT_READABLE),
+        ("paused", 1e18, NOT_READABLE),
+        ("paused", None, NOT_READABLE),
+        ("restarts", [-1e300], NOT_READABLE),
+        ("boot", 1, NOT_READABLE),
+    ],
+)
+async def test_an_invalid_entry_is_dropped_and_the_others_stay(name: str, entry: object, event: str) -> None:
+    file = MemoryState()
+    file.content = {"paused": {ONE: 5.0}, "sequences": {"good": REQUEST}, "of a later version": {"a": 1}}
+    file.content.setdefault(name, {})["bad"] = entry
+    saved = PersistentStateFile(file)
+    with log_lines() as logs:
+        await saved.load()
+    assert saved.state == SavedState(paused={ONE: 5.0}, sequences={"good": InterruptedRequest(**REQUEST)})
+    assert [line["event"] for line in logs if "services.json" in line["reason"]] == [event]

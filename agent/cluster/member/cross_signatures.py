@@ -16,6 +16,7 @@ import msgspec
 from agent.base.disks import Disks
 from agent.base.durable_files import write_atomically
 from agent.base.errors import AgentError
+from agent.base.json_codec import JSON_ERRORS
 from agent.cluster.member.certificates import PeerTlsFiles
 from agent.cluster.member.unit import prepare_in_thread
 from agent.cluster.wire import DESCRIBE_AGENT
@@ -111,7 +112,7 @@ class CrossSignatures:
         """Read the file. Drops signatures of a former CA of this head. The other heads sign again what is missing."""
         try:
             pairs = _decode(self._file.read_bytes())
-        except (FileNotFoundError, msgspec.MsgspecError):
+        except (FileNotFoundError, *JSON_ERRORS):
             return {}
         is_valid = self._peer_files.is_valid_signature
         return {uid: (ca, signature) for uid, (ca, signature) in pairs.items() if is_valid(signature, uid, ca)}

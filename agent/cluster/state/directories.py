@@ -29,6 +29,7 @@ from agent.base import durable_files
 from agent.base.advice import Message, command
 from agent.base.disk_usage import read_disk_usage
 from agent.base.errors import Unavailable
+from agent.base.json_codec import JSON_ERRORS
 from agent.cluster.join.protocol import HeadEndpoint
 from agent.cluster.state.unknown_state import check_no_unknown_state
 from agent.records.record_store import SQLITE
@@ -109,7 +110,7 @@ class MembershipDirectory:
         path = self.path / "membership.json"
         try:
             return msgspec.json.decode(path.read_bytes(), type=Membership)
-        except msgspec.MsgspecError as err:
+        except JSON_ERRORS as err:
             raise Unavailable(
                 Message(
                     "{} is damaged, or a newer agent wrote it: {}. Install that agent, or restore the file. "

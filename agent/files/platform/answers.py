@@ -10,6 +10,7 @@ from typing import Any
 
 import msgspec
 
+from agent.base.json_codec import JSON_ERRORS
 from agent.files.platform.objects import Objects
 from agent.records.record_schema import is_uid
 
@@ -93,7 +94,7 @@ def _parse_envelope(text: bytearray) -> tuple[Any, _Fields]:
         if envelope.get("success") is not True:
             raise ValueError(f"it reports a failure: {failure_reason(text) or '`success` is not true'}")
         json.loads(text, object_pairs_hook=_refuse_repeated_names)
-    except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError) as err:
+    except JSON_ERRORS as err:
         raise ValueError(f"{_UNKNOWN_SHAPE}: {err}") from err
     data = envelope.pop("data", None)
     fields = list(envelope.items())
@@ -122,6 +123,6 @@ def failure_reason(text: bytearray) -> str:
     """Return the `reason` of a failure as one short line, or an empty text."""
     try:
         reason = msgspec.json.decode(text, type=dict[str, Any]).get("reason")
-    except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError):
+    except JSON_ERRORS:
         return ""
     return " ".join(reason[:1000].split())[:200] if isinstance(reason, str) else ""

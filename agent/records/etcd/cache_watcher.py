@@ -13,6 +13,7 @@ import msgspec
 import structlog
 
 from agent.base.errors import AgentError
+from agent.base.json_codec import JSON_ERRORS
 from agent.records.etcd.cache import ALL_KINDS, Cache, KeyChange
 from agent.records.etcd.client import RETRY_DELAY, EtcdClient
 from agent.records.etcd.errors import Compacted, NoQuorum, RetryElsewhere
@@ -189,7 +190,7 @@ class CacheWatcher:
     def _handle_line(self, url: str, line: bytes) -> None:
         try:
             message = _decode_line(line).result
-        except msgspec.MsgspecError as err:
+        except JSON_ERRORS as err:
             raise RetryElsewhere(f"{url}: cannot decode a message of the watch", sent=False) from err
         if message is None:
             raise RetryElsewhere(f"{url}: the watch failed", sent=False)

@@ -14,6 +14,7 @@ import msgspec
 from agent.base.advice import Message, Text, command, ctl
 from agent.base.environment import Clock
 from agent.base.errors import AgentError, Unavailable
+from agent.base.json_codec import JSON_ERRORS
 from agent.config.system_files import ETCD_UNIT
 from agent.records.etcd.endpoints import Endpoints
 from agent.records.etcd.errors import NoQuorum, RequestDenied, RetryElsewhere, error_from_response
@@ -257,7 +258,7 @@ class EtcdClient:
         except RetryElsewhere:
             self.endpoints.mark_failed(url)
             raise
-        except (TimeoutError, OSError, aiohttp.ClientError, msgspec.MsgspecError) as err:
+        except (TimeoutError, OSError, aiohttp.ClientError, *JSON_ERRORS) as err:
             self.endpoints.mark_failed(url)
             reason = f"{url}: {describe_error(err)}"
             failure, _ = classify_error(err)

@@ -14,6 +14,7 @@ import msgspec
 import structlog
 
 from agent.base.errors import AgentError, Conflict, Unavailable
+from agent.base.json_codec import JSON_ERRORS
 from agent.records.etcd.client import EtcdClient
 from agent.records.etcd.errors import NoSpace
 from agent.records.etcd.key_layout import GenerationInfo, Key, KeyLayout, NameKey, RecordKey, encode_record
@@ -89,7 +90,7 @@ async def read_generation_info(
         return GenerationInfo(), 0, found.header.revision
     try:
         info = msgspec.json.decode(found.kvs[0].value, type=GenerationInfo)
-    except msgspec.MsgspecError as err:
+    except JSON_ERRORS as err:
         where = layout.generation_info_key.decode()
         raise Unavailable(f"{where} in etcd is not what this agent wrote: restore its value") from err
     return info, found.kvs[0].mod_revision, found.header.revision
