@@ -3,17 +3,18 @@
 from __future__ import annotations
 
 import sys
-import threading
+import traceback
 from argparse import Namespace
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from itertools import dropwhile
 from typing import Any
 
 from agent.base.advice import Message, head
 from agent.ctl.agent_client import AgentEndpoint, request
 from agent.ctl.display.json_output import describe_failure
-from agent.ctl.display.output import confirm, eprint_result, format_count, print_error
+from agent.ctl.display.output import confirm, eprint, eprint_result, format_count, print_error
 from agent.ctl.head_lookup import head_label
+from agent.ctl.parallel import run_in_parallel
 from agent.ctl.result import CliError, CommandResult, ExitStatus, degraded_if
 from agent.ctl.screen import Column, Line, Table, Variant, in_pipe, on_screen
 from agent.heads.wire import LIST_HEADS
@@ -33,9 +34,11 @@ def run_on_all_heads(arguments: Namespace, agent: AgentEndpoint, run_on_head: Ru
             return run_on_head(Namespace(**vars(arguments) | options), endpoint) or CommandResult(None)
         except CliError as err:
             return err
+        except Exception as err:  # noqa: BLE001  # The results of the other heads must still be shown.
+            return _report_bug(err, arguments.command, uid)
 
     if not arguments.changes:
-        results = _run_together(run, labels)
+        results = run_in_parallel(run, labels)
     elif "dry_run" not in arguments:
         names = f"{format_count(len(labels), 'head')}, one after the other: {', '.join(labels.values())}"
         plan = CommandResult(None, lines=[f"`{arguments.command}` on {names}"])
@@ -51,17 +54,13 @@ def run_on_all_heads(arguments: Namespace, agent: AgentEndpoint, run_on_head: Ru
     return merge_results(results, labels)
 
 
-def _run_together(run: Callable[[str], Outcome], uids: Collection[str]) -> dict[str, Outcome]:
-    results: dict[str, Outcome] = {}
-    # Daemon threads, so that Ctrl-C does not wait for slow heads.
-    threads = [
-        threading.Thread(target=lambda uid: results.update({uid: run(uid)}), args=(uid,), daemon=True) for uid in uids
-    ]
-    for thread in threads:
-        thread.start()
-    for thread in threads:
-        thread.join()
-    return {uid: results[uid] for uid in uids}
+def _report_bug(err: Exception, command: str, uid: str) -> CliError:
+    """Print the traceback of an unexpected exception, and return it as the error of that head."""
+    for line in "".join(traceback.format_exception(err)).splitlines():
+        eprint(line)
+    return CliError(
+        Message("cannot run `{}`: the answer of {} could not be processed: {}", command, head(uid, "head "), repr(err))
+    )
 
 
 def _confirm_plans(

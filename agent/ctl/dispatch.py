@@ -9,8 +9,6 @@ from argparse import Namespace
 from functools import partial
 from pathlib import Path
 
-from agent import __version__
-from agent.base.advice import Message, ctl, head
 from agent.base.forms import FormError
 from agent.base.names import DEV_MARKER
 from agent.base.token_file import MAX_BYTES, find_token
@@ -21,6 +19,7 @@ from agent.ctl.head_lookup import HeadNamer, find_head
 from agent.ctl.parser import DEFAULT_SOCKET
 from agent.ctl.remote_advice import direct_to_head
 from agent.ctl.result import CliError, CommandResult, ExitStatus
+from agent.ctl.version_skew import explain_unknown_format
 from agent.ctl.watch import WATCHABLE, check_watchable, watch
 
 
@@ -64,19 +63,8 @@ def run_on_head(arguments: Namespace, agent: AgentEndpoint) -> CommandResult | N
     direct = partial(direct_to_head, uid=agent.head)
     arguments = Namespace(**{**vars(arguments), "agent": agent, "direct_advice": direct})
     try:
-        result: CommandResult | None = arguments.run(arguments)
-    except (AttributeError, LookupError, TypeError, ValueError):
-        if not agent.head:
-            _check_same_version(agent, arguments.command)
-            raise
-        raise CliError(
-            Message(
-                "cannot run `{}`: the answer of {} has an unknown format. Its agent may have another version. Run: {}",
-                arguments.command,
-                head(agent.head, "head "),
-                ctl("heads", "show", agent.head),
-            )
-        ) from None
+        with explain_unknown_format(agent, f"run `{arguments.command}`"):
+            result: CommandResult | None = arguments.run(arguments)
     except CliError as err:
         if err.code == "systemd-away" and arguments.dev_directory:  # For its doctor, systemd is optional.
             raise CliError(err.reason, err.exit_status, err.http_status, err.code) from None
@@ -109,22 +97,6 @@ def _select_head(arguments: Namespace, agent: AgentEndpoint) -> AgentEndpoint:
         if find_head(agent, arguments.head) == get_json(agent, "/heads", doing="find this head")["meta"]["self"]:
             return agent
     raise CliError(f"--head does not work with `{arguments.command}`. Run it on that head", ExitStatus.USAGE)
-
-
-def _check_same_version(agent: AgentEndpoint, command: str) -> None:
-    """Raise CliError if this head's agent has another version than this command."""
-    reply = get_json(agent, "/head/peerurl", doing=f"run `{command}`", timeout=10.0)
-    version = reply["data"].get("version", __version__)  # Not decoded: this answer may have an unknown form, too.
-    if version != __version__:
-        raise CliError(
-            Message(
-                "cannot run `{}`: the agent has another version, {}, and its answer has an unknown format. "
-                "To finish the upgrade, run: {}",
-                command,
-                version,
-                ctl("setup", root=True),
-            )
-        ) from None
 
 
 def _read_token(path: str | None) -> str | None:

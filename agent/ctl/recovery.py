@@ -23,11 +23,16 @@ def describe_source(origin: RecordSource) -> list[str]:
 
 
 def describe_recovery(agent: AgentEndpoint) -> list[str]:
-    """Return what this head keeps if it continues alone. A head that was off, or has just joined, can lack much."""
+    """Return what this head keeps if it continues alone. Raises CliError.
+
+    A head that was off, or has just joined, can lack much.
+    """
     try:
         reply = request(agent, PLAN_RECOVERY, doing="plan the recovery")
-    except CliError:  # Agents before 0.3.0 lack this route, and take their copy.
-        return [_describe_copy(agent)]
+    except CliError as err:
+        if not err.lacks_route:
+            raise
+        return [_describe_copy(agent)]  # Agents before 0.3.0 always take their copy.
     plan = reply.data
     if plan.source == "member":
         content = f"The member has {format_count(plan.images, 'image')}. Changes that it did not get are lost."

@@ -34,7 +34,7 @@ def _find_obstacle(agent: AgentEndpoint, uid: str, *, had_quorum: bool) -> Text 
     try:
         check = request(agent, CHECK_STOP.at(uid), doing="check the voters").data
     except CliError as err:
-        return err.message if had_quorum and err.http_status != 404 else None  # Agents before 0.3.0 lack the route.
+        return err.message if had_quorum and not err.lacks_route else None  # Agents before 0.3.0 lack the route.
     if check.obstacle is StopObstacle.NO_QUORUM:
         return check.reason if had_quorum else None
     return check.reason if check.obstacle in (StopObstacle.QUORUM, StopObstacle.LAST_HEAD) else None

@@ -14,6 +14,7 @@ from agent.ctl.parser import add_command, add_subcommands, set_command
 from agent.ctl.progress import show_progress
 from agent.ctl.result import CliError, CommandResult, ExitStatus, after_changes
 from agent.ctl.screen import Verbatim
+from agent.ctl.services.compat import is_old_version
 from agent.heads.wire import LIST_HEADS, HeadSummary
 
 ROTATION_TIMEOUT = 120.0
@@ -47,7 +48,8 @@ def show_hashes(arguments: Namespace) -> CommandResult:
         found = request(arguments.agent, SHOW_CA, doing="show the CA").data
     except CliError as err:
         # An earlier agent, which never rotates, takes `ca` for the uid of a head. For that, other heads need a token.
-        if err.http_status != 404 and not (arguments.agent.head and err.exit_status is ExitStatus.DENIED):
+        is_refused = err.http_status == 404 or (arguments.agent.head and err.exit_status is ExitStatus.DENIED)
+        if not is_refused or not is_old_version(get_cluster_info(arguments.agent, "show the CA").version):
             raise
         found = CaState(read_ca_sha256(arguments.agent, "show the CA"), None, None, {}, None)
     data = {"issuing": found.issuing, "next": found.next, "former": found.former}

@@ -188,9 +188,8 @@ def _request_stop_check(arguments: Namespace) -> ApiResponse[StopCheck, None]:
     try:
         return request(arguments.agent, CHECK_STOP.at(_find_uid(arguments)), doing=doing)
     except CliError as err:
-        if err.http_status != 404:
+        if not err.lacks_route:
             raise
-    _get_head(arguments, doing)  # If the head exists, the route does not.
     raise CliError(
         Message("cannot {}: the agent is older than 0.3.0. Ask on an upgraded head, or run: {}", doing, ctl("status"))
     )

@@ -24,7 +24,7 @@ def list_sets(agent: AgentEndpoint) -> dict[str, SetHeads]:
     try:
         reply = request(agent, LIST_SETS, doing="ask which boot sets are active", timeout=20.0)
     except CliError as err:
-        if err.http_status != 404:
+        if not err.lacks_route:
             raise
         return {}
     return {one.uid: one for one in reply.data}

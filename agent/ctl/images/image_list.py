@@ -40,7 +40,7 @@ def list_images(arguments: Namespace) -> CommandResult:
     try:
         reply = request(agent, LIST_USAGE, doing="tell which images are used")
     except CliError as err:
-        if err.http_status not in (404, 503):
+        if not err.lacks_route and err.http_status != 503:
             raise
         images, lines = [({**record, "source": "agent"}, None) for record in records], [Message("Warning: {}", err)]
         status = degraded_if(err.http_status == 503)
@@ -115,7 +115,7 @@ def _request_holders(agent: AgentEndpoint) -> tuple[dict[str, FileHolders], int]
     try:
         reply = request(agent, LIST_HOLDERS, doing="ask which heads have the images")
     except CliError as err:
-        if err.http_status not in (404, 503):
+        if not err.lacks_route and err.http_status != 503:
             raise
         return {}, 0
     return {file.filename: file for file in reply.data}, len(reply.meta["heads"])

@@ -199,7 +199,7 @@ def _booted_by(agent: AgentEndpoint, stored: StoredObject) -> list[str]:
                 if (image.source, image.uid) == ("agent", stored.uid):
                     return sorted({one.name or one.uid for one in image.used_by if one.kind == "bootconfig"})
     except CliError as err:
-        if err.http_status not in (404, 503):
+        if not err.lacks_route and err.http_status != 503:
             raise
     targets = {(stored.kind.singular, key) for key in (stored.uid, stored.name)}
     bootconfigs = list_objects(agent, BOOTCONFIG)

@@ -9,7 +9,7 @@ from typing import Any
 from agent.base.advice import Message, Part, Text, ctl, head
 from agent.base.formatting import format_duration
 from agent.ctl.agent_client import AgentEndpoint, decode, request
-from agent.ctl.display.output import format_count
+from agent.ctl.display.output import eprint, format_count
 from agent.ctl.result import CliError
 from agent.ctl.screen import Line, Verbatim
 from agent.heads.sole_files import SoleFiles
@@ -21,7 +21,10 @@ _SYNC_FIRST = Message("To copy them to the other heads first, run: {}", ctl("--a
 
 
 def request_sole_files(agent: AgentEndpoint, uid: str) -> dict[str, Any]:
-    """Return the files that only this head has, by its uid. Empty if the agent is older, or knows no such head."""
+    """Return the files that only this head has, by its uid. Empty if the agent is older, or knows no such head.
+
+    Another error of the agent is only a warning, because it must not prevent the removal of a head.
+    """
     try:
         return dict(
             request(agent, LIST_SOLE_FILES.at(uid), doing=Message("list the files of {}", head(uid, "head "))).raw_data
@@ -29,6 +32,8 @@ def request_sole_files(agent: AgentEndpoint, uid: str) -> dict[str, Any]:
     except CliError as err:
         if not err.http_status:
             raise
+        if not err.lacks_route and err.code != "not-found":  # Silence would mean that it has no such files.
+            eprint(Message("Warning: the head may have the only copy of files: {}", err.reason))
         return {}
 
 

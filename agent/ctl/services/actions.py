@@ -14,6 +14,7 @@ from agent.base.endpoint import Body, Endpoint
 from agent.base.names import AGENT_UNIT
 from agent.base.wire import Changed
 from agent.ctl.agent_client import decode, request
+from agent.ctl.display.output import eprint
 from agent.ctl.parser import add_command, parse_seconds
 from agent.ctl.result import CliError, CommandResult, ExitStatus, degraded_if
 from agent.ctl.screen import Extra, Line, Prose, Verbatim
@@ -138,7 +139,8 @@ def _find_down_again(arguments: Namespace, data: list[dict[str, Any]]) -> list[s
         time.sleep(_SETTLE if arguments.settle is None else arguments.settle)
     try:
         current = request(arguments.agent, LIST_SERVICES, doing="list the services").raw_data
-    except CliError:
+    except CliError as err:
+        eprint(Message("Warning: it is not known whether the services have stayed up: {}", err.reason))
         return []  # The actions are done, and their results must be shown.
     ended = []
     reached = {name: service for service in watched.values() for name in service.actions[-1].affected}

@@ -2,15 +2,15 @@
 
 from __future__ import annotations
 
-import contextlib
 import string
-import threading
 from collections.abc import Mapping, Sequence
 
 from agent.ctl.agent_client import AgentEndpoint, request
+from agent.ctl.parallel import run_in_parallel
 from agent.ctl.result import CliError
 from agent.ctl.screen import Line, Table, Verbatim
 from agent.ctl.services.compat import to_service
+from agent.ctl.version_skew import explain_unknown_format
 from agent.services.wire import (
     LIST_SERVICES,
     Service,
@@ -28,20 +28,17 @@ Services = Sequence[Service]
 
 def ask_heads(agent: AgentEndpoint, uids: Sequence[str], own_uid: str) -> dict[str, Services]:
     """Return the services of the heads that answer, by uid. `own_uid` is the head of `agent`."""
-    found: dict[str, Services] = {}
 
-    def ask(uid: str) -> None:
-        with contextlib.suppress(CliError):
-            head = agent if uid == own_uid else agent.on(uid)
-            rows = request(head, LIST_SERVICES, doing="list the services", timeout=_TIMEOUT).raw_data
-            found[uid] = [to_service(row) for row in rows]
+    def ask(uid: str) -> Services | None:
+        head = agent if uid == own_uid else agent.on(uid)
+        doing = "list the services"
+        try:
+            with explain_unknown_format(head, doing):
+                return [to_service(row) for row in request(head, LIST_SERVICES, doing=doing, timeout=_TIMEOUT).raw_data]
+        except CliError:
+            return None
 
-    threads = [threading.Thread(target=ask, args=(uid,), daemon=True) for uid in uids]  # Ctrl-C does not wait.
-    for thread in threads:
-        thread.start()
-    for thread in threads:
-        thread.join()
-    return found
+    return {uid: services for uid, services in run_in_parallel(ask, uids).items() if services is not None}
 
 
 def find_troubled(found: Mapping[str, Services]) -> list[str]:

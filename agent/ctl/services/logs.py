@@ -80,7 +80,7 @@ def request_entries(
                 return
             yield data
     except CliError as err:
-        is_old = err.http_status == 404
+        is_old = err.lacks_route
         if (is_old or err.exit_status is ExitStatus.UNREACHABLE) and not agent.head and not can_read_journal():
             raise CliError(Message("cannot {}: {}", _DOING, MAY_NOT_READ), ExitStatus.DENIED) from None
         if is_old:

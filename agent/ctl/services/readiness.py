@@ -126,6 +126,6 @@ def _run_health_check(agent: AgentEndpoint, name: str) -> str | None:
     try:
         return request(agent, CHECK_SERVICE.at(name), doing="check it").data.error
     except CliError as err:
-        if err.code != "no-such-path":
+        if not err.lacks_route:
             raise
         return None  # An agent of 0.2. A rolling restart takes only one that has no health checks.

@@ -86,7 +86,7 @@ def scripted(directory: Path, answers: Answers) -> Iterator[Script]:
             body = json.loads(raw) if raw else None
             request = Request(route, self.headers.get("X-Head"), self.headers.get("Authorization"), body)
             script.requests.append(request)
-            answer = answers.get(route, refused(404, f"there is no {route} here"))
+            answer = answers.get(route, refused(404, f"there is no {route} here", "no-such-path"))
             status, envelope = answer(request) if callable(answer) else answer
             stale = f"X-Stale: {envelope['stale']}\r\n" if "stale" in envelope else ""
             content = json.dumps(envelope, default=msgspec.to_builtins).encode()
