@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 import re
 from collections.abc import Iterable
 
@@ -22,12 +21,19 @@ CERTIFICATE_ERRORS = (
 _PEM = re.compile(r"-----BEGIN CERTIFICATE-----.+?-----END CERTIFICATE-----", re.DOTALL)
 
 
+def load_certificate(pem: bytes) -> x509.Certificate:
+    """Return the first certificate in a PEM text. Raises one of CERTIFICATE_ERRORS, and no later use of it does."""
+    certificate = x509.load_pem_x509_certificate(pem)
+    _ = certificate.subject, certificate.extensions  # The library parses these at their first use.
+    return certificate
+
+
 def parse_cas(ca_pem: str) -> list[x509.Certificate]:
     """Return the CA certificates in a PEM text. Skips invalid certificates and those that are not of a CA."""
     cas = []
     for block in _PEM.findall(ca_pem):
         try:
-            certificate = x509.load_pem_x509_certificate(block.encode())
+            certificate = load_certificate(block.encode())
             if is_ca(certificate):
                 cas.append(certificate)
         except CERTIFICATE_ERRORS:
@@ -44,8 +50,7 @@ def select_trusted_cas(ca_pems: Iterable[tuple[str, str]]) -> frozenset[str]:
     cas = []
     for uid, ca_pem in ca_pems:
         for ca in parse_cas(ca_pem):
-            with contextlib.suppress(*CERTIFICATE_ERRORS):
-                cas.append((uid, tuple(" ".join(str(part.value) for part in ca.subject).lower().split()), ca))
+            cas.append((uid, tuple(" ".join(str(part.value) for part in ca.subject).lower().split()), ca))
     owners = {name: uid for uid, name, _ in cas if uid in name}
     return frozenset(ca.public_bytes(Encoding.PEM).decode() for uid, name, ca in cas if owners.get(name, uid) == uid)
 

@@ -18,6 +18,7 @@ from msgspec import Struct
 from agent.base.durable_files import write_atomically
 from agent.base.errors import Unavailable
 from agent.config.loader import UID_FILE, saved_uid
+from agent.tls.ca_certificates import CERTIFICATE_ERRORS, load_certificate
 from agent.tls.certificate_authority import (
     CertificateAndKey,
     CertificateSubject,
@@ -123,8 +124,8 @@ class IdentityFiles:
         elif not can_issue(ca.certificate):
             raise damaged_file_error(self._directory / CA_KEY_FILE, "its certificate is not that of a CA")
         public, for_clients = self._directory / CA_FILE, self._directory / CLIENT_CA_FILE
-        with contextlib.suppress(OSError, ValueError):
-            x509.load_pem_x509_certificate(for_clients.read_bytes())
+        with contextlib.suppress(OSError, *CERTIFICATE_ERRORS):
+            load_certificate(for_clients.read_bytes())
             if public.read_bytes().startswith(ca.certificate_pem.encode()):
                 return ca
         write_atomically(for_clients, sign_ca(ca, ca.certificate).public_bytes(Encoding.PEM))

@@ -11,6 +11,7 @@ from cryptography.hazmat.primitives.asymmetric import rsa
 from cryptography.hazmat.primitives.serialization import load_ssh_public_key
 
 from agent.base.forms import strip_text
+from agent.tls.ca_certificates import CERTIFICATE_ERRORS
 
 _SSH_KEY_TYPES = ("ssh-ed25519", "ssh-rsa", "ecdsa-sha2-nistp256", "ecdsa-sha2-nistp384", "ecdsa-sha2-nistp521")
 _REFUSED_KEY_TYPES = {
@@ -59,13 +60,13 @@ def check_ca_pem(text: str) -> str:
         found = x509.load_pem_x509_certificates(text.encode())
         constraints = [one.extensions.get_extension_for_class(x509.BasicConstraints).value for one in found]
         for certificate in found:
-            certificate.public_key()
+            _ = certificate.public_key(), certificate.subject  # The library parses these at their first use.
     except x509.ExtensionNotFound as err:
         raise ValueError("holds a certificate without basic constraints, so it is not a CA's") from err
-    except (x509.DuplicateExtension, UnsupportedAlgorithm) as err:
-        raise ValueError("holds a certificate that cannot be used") from err
     except ValueError as err:
         raise ValueError("must be one or more certificates in PEM") from err
+    except CERTIFICATE_ERRORS as err:
+        raise ValueError("holds a certificate that cannot be used") from err
     for certificate, constraint in zip(found, constraints, strict=True):
         if not constraint.ca:
             raise ValueError(f"holds a certificate that is not a CA's ({certificate.subject.rfc4514_string()})")

@@ -5,13 +5,12 @@ from __future__ import annotations
 from pathlib import Path
 
 import structlog
-from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import load_pem_private_key
 
 from agent.base.advice import Message
 from agent.base.errors import Unavailable
-from agent.tls.ca_certificates import CERTIFICATE_ERRORS
+from agent.tls.ca_certificates import CERTIFICATE_ERRORS, load_certificate
 from agent.tls.certificate_authority import CertificateAndKey
 
 CA_KEY_FILE, CA_FILE, HEAD_CERTIFICATE_FILE = "ca.key", "ca.pem", "head.pem"
@@ -37,7 +36,7 @@ def read_key_file(path: Path) -> CertificateAndKey | None:
         raise Unavailable(Message("cannot read {}: {}", path, err.strerror)) from err
     try:
         key = load_pem_private_key(raw, password=None)
-        certificate = x509.load_pem_x509_certificate(raw)
+        certificate = load_certificate(raw)
         certificate_key = certificate.public_key()
     except CERTIFICATE_ERRORS as err:
         raise damaged_file_error(path, "it has no valid private key and certificate") from err
