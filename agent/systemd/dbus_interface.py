@@ -36,6 +36,8 @@ _ESCAPED = re.compile(r"_([0-9a-f]{2})")
 _UNSAFE = re.compile(r"[^A-Za-z0-9]|^[0-9]")
 _SERVICE_NAME = re.compile(r"[A-Za-z0-9:_.\\-]+(@[A-Za-z0-9:_.@\\-]*)?\.service")
 _MAX_NAME_LENGTH = 255
+_END_OF_DATES = 253_402_300_800 * 10**6
+"""The year 10000, in microseconds since 1970. Python has no later dates."""
 
 _SINCE_PROPERTIES = {
     **dict.fromkeys(ACTIVE_STATES, "ActiveEnterTimestamp"),
@@ -148,7 +150,7 @@ def parse_properties_changed(path: str, arguments: Any) -> tuple[str, UnitFields
     if "active_state" in fields:
         since = since_property(fields["active_state"])
         if since in values:
-            fields["since"] = values[since]
+            fields["since"] = valid_timestamp(values[since])
         if fields["active_state"] in (*ACTIVE_STATES, "activating"):
             fields["stop_requested"] = False
     return (unit_name(path), fields) if fields else None
@@ -186,6 +188,11 @@ class RunTimestamps(NamedTuple):
 def since_property(active_state: str) -> str:
     """The property with the time at which a unit entered this state."""
     return _SINCE_PROPERTIES.get(active_state, "InactiveEnterTimestamp")
+
+
+def valid_timestamp(microseconds: int) -> int:
+    """A time of systemd's wall clock. 0, which is "not known", for one that is no date, such as USEC_INFINITY."""
+    return microseconds if microseconds < _END_OF_DATES else 0
 
 
 def infer_job_result(verb: JobType, unit: Unit | None) -> str:

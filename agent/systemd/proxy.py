@@ -291,7 +291,8 @@ class SystemdProxy:
             unit("RefuseManualStart"),
             unit("RefuseManualStop"),
         )
-        fields = {"main_pid": main_pid, "restarts": restarts, "result": result, "type": kind, "since": since}
+        fields = {"main_pid": main_pid, "restarts": restarts, "result": result, "type": kind}
+        fields["since"] = dbus_interface.valid_timestamp(since)
         fields |= {"refuses_start": refuses_start, "refuses_stop": refuses_stop}
         if active_state in ACTIVE_STATES:
             freezer_state, reload_result = await asyncio.gather(unit("FreezerState"), service("ReloadResult"))

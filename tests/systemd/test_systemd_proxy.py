@@ -8,7 +8,7 @@ from typing import Any, cast
 import pytest
 
 from agent.systemd import dbus_interface
-from agent.systemd.bus import CLOSED, NO_REPLY, BusConnection, BusError
+from agent.systemd.bus import CLOSED, NO_REPLY, BusConnection, BusError, pack_values
 from agent.systemd.proxy import SystemdProxy
 
 pytestmark = pytest.mark.bus
@@ -52,3 +52,13 @@ async def test_the_file_state_is_an_error_if_systemd_does_not_answer(name: str) 
 
 async def test_an_unknown_unit_file_has_no_state() -> None:
     assert await reader("org.freedesktop.systemd1.NoSuchUnit").file_state("a.service") == ""
+
+
+@pytest.mark.parametrize(("signalled", "since"), [(5, 5), (2**64 - 1, 0)])
+def test_a_signalled_time_beyond_the_calendar_is_not_known(signalled: int, since: int) -> None:
+    changed = {"ActiveState": pack_values("(s)", "active"), "ActiveEnterTimestamp": pack_values("(t)", signalled)}
+    values = {name: value.get_child_value(0) for name, value in changed.items()}
+    arguments = pack_values("(sa{sv})", dbus_interface.UNIT_INTERFACE, values)
+    change = dbus_interface.parse_properties_changed(dbus_interface.unit_path("a.service"), arguments)
+    assert change is not None
+    assert change[1]["since"] == since

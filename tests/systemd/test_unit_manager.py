@@ -105,6 +105,15 @@ class TestOnlyHere:
         async with RunningManager(world.manager()) as running:
             yield running
 
+    async def test_a_time_beyond_the_calendar_is_not_known(self, world: FakeWorld) -> None:
+        """USEC_INFINITY is how systemd writes a time that does not exist."""
+        world.systemd.install(ONE, Spec())
+        await world.systemd.ended(world.systemd.start(ONE))
+        unit = world.systemd._units[ONE]
+        unit.since["ActiveEnter"] = 2**64 - 1
+        async with RunningManager(world.manager()) as running:
+            assert (await running.manager.read_units([ONE]))[ONE].since == 0
+
     async def test_an_old_systemd_is_logged_once(self, world: FakeWorld) -> None:
         world.systemd.version = "250-12.el9_1"
         with log_lines() as lines:
