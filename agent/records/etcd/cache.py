@@ -15,12 +15,12 @@ from agent.records.change_checks import object_size
 from agent.records.cluster_records import CLUSTER_KINDS
 from agent.records.etcd.compat import complete_references
 from agent.records.etcd.key_layout import GenerationInfo, Key, NameKey, RecordKey, StoredRecord, encode_record
+from agent.records.json_errors import JSON_ERRORS
 from agent.records.record import OBJECT_KINDS, Kind, Record
 from agent.records.sqlite.archive import Archive, ArchivedRecord, PresentRecords
 
 _decode_stored = msgspec.json.Decoder(StoredRecord).decode
 _decode_body = msgspec.json.Decoder(dict[str, Any]).decode
-_DECODE_ERRORS = (msgspec.MsgspecError, UnicodeDecodeError, RecursionError)
 _KINDS = {kind.value: kind for kind in Kind}
 ALL_KINDS = frozenset(Kind)
 _BATCH_SIZE = 4000
@@ -217,7 +217,7 @@ class Cache:
             try:
                 stored = _decode_stored(value)
                 body = _decode_body(stored.body)  # Report a damaged body now, not when the record is read.
-            except _DECODE_ERRORS:
+            except JSON_ERRORS:
                 self.damaged_keys.add(key)
             else:
                 stored = complete_references(key.kind, stored, body)

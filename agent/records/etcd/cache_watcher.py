@@ -19,6 +19,7 @@ from agent.records.etcd.errors import Compacted, NoQuorum, RetryElsewhere
 from agent.records.etcd.generations import read_generation_info
 from agent.records.etcd.key_layout import GenerationInfo, KeyLayout
 from agent.records.etcd.messages import RequestBody, WatchLine, WatchResponse, range_request
+from agent.records.json_errors import JSON_ERRORS
 from agent.records.record import Kind
 
 log = structlog.get_logger()
@@ -189,7 +190,7 @@ class CacheWatcher:
     def _handle_line(self, url: str, line: bytes) -> None:
         try:
             message = _decode_line(line).result
-        except msgspec.MsgspecError as err:
+        except JSON_ERRORS as err:
             raise RetryElsewhere(f"{url}: cannot decode a message of the watch", sent=False) from err
         if message is None:
             raise RetryElsewhere(f"{url}: the watch failed", sent=False)

@@ -33,7 +33,8 @@ from agent.records.etcd.messages import (
     range_request,
 )
 from agent.records.etcd.tls import TlsOptions, TlsProvider
-from agent.tls.client_errors import Failure, classify_error, describe_error
+from agent.records.json_errors import JSON_ERRORS
+from agent.tls.client_errors import CLIENT_ERRORS, Failure, classify_error, describe_error
 
 ATTEMPT_TIMEOUT = 1.0
 """Seconds that one member has to answer a small request. Then the client asks another member."""
@@ -257,7 +258,7 @@ class EtcdClient:
         except RetryElsewhere:
             self.endpoints.mark_failed(url)
             raise
-        except (TimeoutError, OSError, aiohttp.ClientError, msgspec.MsgspecError) as err:
+        except (*CLIENT_ERRORS, *JSON_ERRORS) as err:
             self.endpoints.mark_failed(url)
             reason = f"{url}: {describe_error(err)}"
             failure, _ = classify_error(err)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import msgspec
 
 from agent.base.errors import AgentError, ContentTooLarge, DependencyFailed, Unavailable
+from agent.records.json_errors import JSON_ERRORS
 
 
 class NoQuorum(Unavailable):
@@ -71,7 +72,7 @@ def parse_error(body: bytes) -> tuple[str, int]:
     """Return the message and the gRPC code of an error response. Plain text has the code 0."""
     try:
         refusal = msgspec.json.decode(body, type=_ErrorBody, strict=False)
-    except msgspec.MsgspecError:
+    except JSON_ERRORS:
         return body[:200].decode(errors="replace").strip(), 0
     if isinstance(refusal.error, dict):
         code = refusal.error.get("grpc_code", refusal.error.get("code", 0))

@@ -18,6 +18,7 @@ from agent.records.etcd.client import EtcdClient
 from agent.records.etcd.errors import NoSpace
 from agent.records.etcd.key_layout import GenerationInfo, Key, KeyLayout, NameKey, RecordKey, encode_record
 from agent.records.etcd.messages import RequestBody, compare_mod_revision, compare_value, delete_op, put_op
+from agent.records.json_errors import JSON_ERRORS
 from agent.records.sqlite.archive import ArchivedRecord
 
 log = structlog.get_logger()
@@ -89,7 +90,7 @@ async def read_generation_info(
         return GenerationInfo(), 0, found.header.revision
     try:
         info = msgspec.json.decode(found.kvs[0].value, type=GenerationInfo)
-    except msgspec.MsgspecError as err:
+    except JSON_ERRORS as err:
         where = layout.generation_info_key.decode()
         raise Unavailable(f"{where} in etcd is not what this agent wrote: restore its value") from err
     return info, found.kvs[0].mod_revision, found.header.revision

@@ -11,7 +11,7 @@ A restore writes all records into a new generation, and then one write to `curre
 
 from __future__ import annotations
 
-from typing import Any, NamedTuple
+from typing import Annotated, Any, NamedTuple
 
 import msgspec
 
@@ -27,7 +27,8 @@ class GenerationInfo(msgspec.Struct, frozen=True):
     """
 
     generation: str = "first"
-    base: int = 0
+    base: Annotated[int, msgspec.Meta(ge=0, lt=2**62)] = 0
+    """The copy on disk stores revisions in 64 bits."""
 
 
 class StoredRecord(msgspec.Struct, frozen=True):

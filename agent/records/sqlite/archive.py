@@ -16,6 +16,7 @@ import msgspec
 from agent.base.advice import Message
 from agent.base.durable_files import fsync_path
 from agent.base.errors import InvalidValue, Unavailable
+from agent.records.json_errors import JSON_ERRORS
 from agent.records.record import Kind, Record
 from agent.records.record_store import ReleaseBuilder
 from agent.records.sqlite import compat
@@ -103,7 +104,7 @@ def read(path: Path) -> Archive:
             migrate(copy)
             ((revision,),) = copy.execute("SELECT revision FROM store")
             return Archive(revision, list(_read_records(copy)))
-    except (DatabaseDamaged, msgspec.DecodeError, ValueError) as err:
+    except (DatabaseDamaged, ValueError, *JSON_ERRORS) as err:
         why = err.why if isinstance(err, DatabaseDamaged) else "a record in it is damaged"
         raise InvalidValue(Message("cannot read this backup: {}", why)) from err
     except sqlite3.Error as err:

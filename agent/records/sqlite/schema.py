@@ -12,6 +12,7 @@ import msgspec
 
 from agent.base.advice import Message, ctl
 from agent.records.file_references import find_record_references
+from agent.records.json_errors import JSON_ERRORS
 from agent.records.sqlite.sqlite_errors import DatabaseDamaged
 
 Statement = str | Callable[[sqlite3.Connection], None]
@@ -48,7 +49,7 @@ def _insert_referenced_names(connection: sqlite3.Connection) -> None:
     for number, kind, body in connection.execute("SELECT id, kind, CAST(body AS BLOB) FROM record"):
         try:
             names = find_record_references(kind, msgspec.json.decode(body, type=dict))
-        except (msgspec.DecodeError, UnicodeDecodeError) as err:
+        except JSON_ERRORS as err:
             raise DatabaseDamaged.because("a record is damaged") from err
         connection.executemany("INSERT INTO reference (record, name) VALUES (?, ?)", ((number, name) for name in names))
 

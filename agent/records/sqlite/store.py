@@ -17,6 +17,7 @@ from agent.base.disks import DiskHangs, Disks
 from agent.base.errors import InvalidValue, NotFound, Unavailable
 from agent.records.change_checks import OBJECT_OVERHEAD, check_objects_size, check_revision, name_conflict, object_size
 from agent.records.commit_gate import CommitGate
+from agent.records.json_errors import JSON_ERRORS
 from agent.records.record import OBJECT_KINDS, Kind, Record
 from agent.records.record_store import Change, Put, ReleaseBuilder
 from agent.records.sqlite import archive
@@ -273,7 +274,7 @@ class SqliteStore:
         """Treat data that cannot be decoded as damage. SQLite has no checksums."""
         try:
             yield
-        except (msgspec.DecodeError, UnicodeDecodeError) as err:
+        except JSON_ERRORS as err:
             failure = DatabaseDamaged.because(f"{content} is damaged", "read")
             self._connections.mark_failed(failure)
             raise failure from err
