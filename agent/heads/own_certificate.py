@@ -15,7 +15,7 @@ from agent import __version__
 from agent.base.addresses import addresses_in, expiring_addresses, host_names, reachable_addresses
 from agent.base.advice import Message
 from agent.base.dns import start_lookup
-from agent.base.errors import Unavailable
+from agent.base.errors import AgentError, Unavailable
 from agent.config import Config
 from agent.feature import Runtime
 from agent.peers.head_registry import HeadRegistry
@@ -76,7 +76,7 @@ class CertificateService:
         self._callbacks.append(partial(self._publish, registry, tls))
         try:
             await self._on_change(self.identity())
-        except Unavailable as err:
+        except AgentError as err:
             log.error("This head's own record is not written", reason=err.reason)
         return tls
 

@@ -9,6 +9,7 @@ import msgspec
 from msgspec import Meta, Struct
 
 from agent.base.errors import BadRequest
+from agent.records.json_errors import JSON_ERRORS
 
 PROTOCOL = 1
 """Increase this if heads of the previous version can decode only the core fields of a heartbeat."""
@@ -70,7 +71,7 @@ def decode(frame: bytes | str) -> HeartbeatMessage:
         core = _core_decoder.decode(frame)
         if core.protocol <= PROTOCOL:
             return _decoder.decode(frame)
-    except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError) as err:
+    except JSON_ERRORS as err:
         raise BadRequest(f"invalid heartbeat: {str(err)[:200]}") from err
     return HeartbeatMessage(
         core.head,

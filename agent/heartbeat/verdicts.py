@@ -15,7 +15,7 @@ from agent.base.environment import Clock
 from agent.base.errors import Conflict, NotFound, PreconditionFailed, Unavailable
 from agent.heartbeat.failure_detector import FailureDetector
 from agent.heartbeat.monitored_peer import MonitoredPeer
-from agent.peers.head_status import ClusterView, HeadState, HeadStatus, QuorumState
+from agent.peers.head_status import ClusterView, HeadState, HeadStatus, QuorumState, is_time
 from agent.records.record import Kind, Record
 from agent.records.record_schema import json_roundtrip
 from agent.records.record_store import ABSENT, ETCD, Change, Delete, Put, RecordStore
@@ -132,6 +132,8 @@ class SharedFailureDetector:
             except msgspec.ValidationError as err:
                 log.error("Record unreadable", kind=record.kind, object=record.uid, reason=str(err))
                 continue
+            if not is_time(down.since):
+                down = msgspec.structs.replace(down, since="")  # The head is down all the same.
             first_read = before[record.uid].first_read if record.uid in before else now
             current[record.uid] = _CachedRecord(down, record.revision, first_read)
         for uid in before.keys() - current.keys():

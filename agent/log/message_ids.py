@@ -112,6 +112,7 @@ MESSAGE_IDS = {
     "Obsolete record deleted": "bd57412a458059aeb5756d89b46ba703",
     "Old backup not removed": "c66d364268c35c40834a5df2e680f64a",
     "Old backup removed": "1997a959c2a853ddbcf0d109c5d6e569",
+    "Old membership directory not removed": "7dd789ed44464e6a9ab1a592abc03bad",
     "Old membership directory removed": "68d7617eb79455c487ae1d6e6603febc",
     "Periodic work failed": "e4db3f3e4dd45eb1b2e00216dc2a5dac",
     "Periodic work overran its interval": "d5ba6c10b9f95fe8a8cb7eea61c7fcd8",
@@ -162,6 +163,7 @@ MESSAGE_IDS = {
     "Unit could not be started again": "128989c594d55d9682520adcd581a1cd",
     "Unit failed": "d96b63d24289541eb7a3847dea1366d3",
     "Unit started again": "1480d5a6ef9c5472a44b8077b7f46b0c",
+    "Unused database member not stopped": "088377faf19d4717b04258af20447a9f",
     "Unused files removed": "356d06919fca5ce78785ff739f2d2a93",
     "Version is not supported": "e3867ae606d54336bf4f440dd9e41d91",
 }

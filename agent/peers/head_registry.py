@@ -16,6 +16,7 @@ from agent.base.formatting import rfc3339
 from agent.peers import audit_log
 from agent.peers.compat import omit_new_fields
 from agent.peers.head_record import HEADS
+from agent.peers.stored_heads import parse_heads
 from agent.records.cluster_records import CLUSTER_RECORD_UID
 from agent.records.record import Kind, Record
 from agent.records.record_collection import build_put, retry_on_stale_revision
@@ -184,6 +185,8 @@ class HeadRegistry:
         """Return the cluster's id. At the first start of a head, create it. Raises Unavailable."""
         record = await self._store.get(Kind.CLUSTER, CLUSTER_RECORD_UID)
         if record is not None:
+            if "id" not in record.body:
+                raise Unavailable("the record of the cluster has no id: another program has written to the database")
             return str(record.body["id"])
         body = {"id": uuid4().hex, "made": rfc3339(self._clock.now())}
         try:
@@ -194,7 +197,7 @@ class HeadRegistry:
         return body["id"]
 
     def _update_members(self, cluster: str, heads: list[Record], tokens: list[Record]) -> None:
-        parsed = _parse_heads(heads)
+        parsed = parse_heads(heads)
         members = {uid: head for uid, head in parsed.items() if not head.evicted}
         evicted = {uid: head for uid, head in parsed.items() if head.evicted}
         revoked = frozenset(record.uid for record in tokens if record.body.get("revoked"))
@@ -239,8 +242,9 @@ class HeadRegistry:
             audit_log.log_registered(Record(Kind.HEAD, self.self_uid, revision, body))
             return True
         fields = {name: own[name] for name in _OWN_FIELDS if name in own}
-        if own["ca_pem"] in record.body.get("ca_pem", ""):
-            fields["ca_pem"] = record.body["ca_pem"]  # The site may have added its own CAs.
+        stored_cas = record.body.get("ca_pem")
+        if isinstance(stored_cas, str) and own["ca_pem"] in stored_cas:
+            fields["ca_pem"] = stored_cas  # The site may have added its own CAs.
         if head.host_name and record.body.get("description", "") == record.body.get("host_name"):
             fields["description"] = head.host_name  # No operator has set it, so it follows the host name.
         body = {**{name: value for name, value in record.body.items() if name not in _OWN_FIELDS}, **fields}
@@ -257,14 +261,3 @@ class HeadRegistry:
         except NotFound as err:
             raise PreconditionFailed("another head deleted the record at the same time") from err
         audit_log.log_changed(record, Record(Kind.HEAD, record.uid, revision, body))
-
-
-def _parse_heads(records: list[Record]) -> dict[str, Head]:
-    """Decode the records. A head with an invalid record is not a member."""
-    heads = {}
-    for record in records:
-        try:
-            heads[record.uid] = msgspec.convert(record.body, Head)
-        except msgspec.ValidationError as err:
-            log.error("Record unreadable", kind=record.kind, object=record.uid, reason=str(err))
-    return heads

@@ -73,6 +73,14 @@ def quorum_state(heads: int, *, can_write: bool) -> QuorumState:
     return QuorumState.MAJORITY if can_write else QuorumState.MINORITY
 
 
+def is_time(text: str) -> bool:
+    """Return whether a text of a record is a time with a zone, so that it can be compared with the clock."""
+    try:
+        return datetime.fromisoformat(text).tzinfo is not None
+    except ValueError:
+        return False
+
+
 def maintenance_end(head: Head | None, now: datetime) -> str | None:
     """Return when the maintenance of a head ends, RFC 3339 UTC. None if it is not in maintenance."""
     if head is None or head.maintenance is None or datetime.fromisoformat(head.maintenance) <= now:

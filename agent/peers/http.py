@@ -16,6 +16,7 @@ from agent.base.advice import Message, Text
 from agent.base.errors import Unavailable
 from agent.log.setup import REQUEST_ID
 from agent.peers.messages import MAX_RESPONSE_BYTES, PeerResponse
+from agent.records.json_errors import JSON_ERRORS
 from agent.tls.client_contexts import server_name
 from agent.tls.client_errors import CLIENT_ERRORS, describe_error, explain_error
 from agent.tls.limits import widen_read_buffer
@@ -182,7 +183,7 @@ def _decode_envelope(text: bytes) -> dict[str, Any]:
         raise _NotAnAgent(f"its answer has more than {_MAX_VALUES} values")
     try:
         value = msgspec.json.decode(text)
-    except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as err:
+    except JSON_ERRORS as err:
         raise _NotAnAgent("its answer is not JSON") from err
     if not isinstance(value, dict):
         raise _NotAnAgent("its answer is JSON, but not an object")

@@ -8,6 +8,7 @@ from typing import NamedTuple
 
 import msgspec
 import pytest
+from hypothesis import strategies as st
 
 from agent.base.errors import Unavailable
 from agent.config import Config, LiveConfig
@@ -18,6 +19,7 @@ from agent.heartbeat.monitored_peer import MonitoredPeer
 from agent.log.setup import CALLER, REQUEST_ID
 from agent.peers.head_status import ClusterView, HeadState, HeadStatus, QuorumState
 from agent.tls.cluster_members import ClusterMembers, Head
+from tests.support.any_input import for_any
 from tests.support.fakes.clock import StillClock
 from tests.support.fakes.cluster_members import ME, OTHER, PEER, SOME_KEY, UNKNOWN_UID, Roster, head, members
 from tests.support.fakes.peers import MemoryPeers
@@ -386,3 +388,29 @@ def test_a_hostile_report_does_not_make_own_heartbeats_invalid() -> None:
     observer.receive(PEER, stopped={OTHER: ("any", MAX_AGE)})
     observer.wait(2, PEER)
     assert decode(encode(observer.detector.next_heartbeat())).stopped == {OTHER: ("any", MAX_AGE)}
+
+
+_AGES = st.sampled_from([0.0, 1e-300, 0.5, 100.0, MAX_AGE])
+_RUNS = st.sampled_from(["", "first", "\0", "x" * 64])
+_UIDS = st.sampled_from([ME, PEER, OTHER, UNKNOWN_UID, ""])
+_HEARTBEATS = st.builds(
+    HeartbeatMessage,
+    st.sampled_from([PEER, OTHER]),
+    _RUNS,
+    st.sampled_from([0, 1, 2, 2**53 - 1]),
+    st.dictionaries(_UIDS, _AGES),
+    st.dictionaries(_UIDS, st.tuples(_RUNS, _AGES)),
+    st.booleans(),
+    st.booleans(),
+)
+
+
+@for_any(st.lists(st.tuples(_HEARTBEATS, st.sampled_from([0.0, 0.25, 2.0, 100.0]))))
+def test_after_any_valid_heartbeats_this_head_sends_a_valid_one(steps: list[tuple[HeartbeatMessage, float]]) -> None:
+    observer = Observer(PEER, OTHER)
+    for heartbeat, pause in steps:
+        observer.detector.receive(decode(encode(heartbeat)), observer.clock.monotonic())
+        observer.clock.move(pause)
+        observer.detector.tick()
+        assert observer.view().statuses[ME].state is UP
+        assert decode(encode(observer.detector.next_heartbeat())).head == ME

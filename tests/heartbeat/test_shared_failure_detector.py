@@ -267,3 +267,16 @@ def test_only_a_newer_direct_heartbeat_disproves_a_record(
     boot, seq, state, hears = judged
     peer = MonitoredPeer(OTHER, 0.0, state=state, run_id=boot, seq=seq)
     assert is_disproved(DownRecord("b", 5, "then", PEER), peer, is_heard=hears) is disproved
+
+
+@pytest.mark.parametrize("since", ["yesterday", "2030-05-01T12:00:00"])
+async def test_a_record_with_an_invalid_time_counts_without_it(three: SharedHeads, since: str) -> None:
+    """The doctor compares the time with the clock."""
+    three.alive.discard(OTHER)
+    await three.wait(6)
+    (record,) = await three.records()
+    await three.store.commit(Put(Kind.VERDICT, OTHER, {**record.body, "since": since}))
+    await three.settle()
+    status = three.look().statuses[OTHER]
+    assert status.state is DOWN
+    assert not status.since

@@ -21,6 +21,9 @@ from agent.config.mode import DEV_ADDRESS
 from agent.heartbeat.message import PROTOCOL
 from agent.web.token_claims import LEEWAY
 
+EtcdClusterId = Annotated[str, Meta(pattern="^[0-9a-fA-F]*$")]
+"""In hex. Empty if it is not known."""
+
 
 class JoinRequest(Struct, frozen=True, kw_only=True):
     """The body of POST /heads/join: the record of the joining head, and its version."""
@@ -49,7 +52,7 @@ class JoinResponse(Struct, frozen=True):
     """The answer to a join request. `etcd` is the id of the etcd cluster; `heads` has all records by uid."""
 
     cluster: str
-    etcd: str
+    etcd: EtcdClusterId
     heads: dict[str, dict[str, Any]]
     site_etcd: bool = False
     """True if the site runs the etcd. Then the configuration of the joining head must name it too."""

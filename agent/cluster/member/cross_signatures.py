@@ -21,6 +21,7 @@ from agent.cluster.member.unit import prepare_in_thread
 from agent.cluster.wire import DESCRIBE_AGENT
 from agent.heartbeat.service import CONNECT_SPACING
 from agent.peers.pinned_ca_client import PinnedCaClient
+from agent.records.json_errors import JSON_ERRORS
 from agent.tls.cluster_members import Head
 
 PEER_TIMEOUT = 3.0
@@ -111,7 +112,7 @@ class CrossSignatures:
         """Read the file. Drops signatures of a former CA of this head. The other heads sign again what is missing."""
         try:
             pairs = _decode(self._file.read_bytes())
-        except (FileNotFoundError, msgspec.MsgspecError):
+        except (FileNotFoundError, *JSON_ERRORS):
             return {}
         is_valid = self._peer_files.is_valid_signature
         return {uid: (ca, signature) for uid, (ca, signature) in pairs.items() if is_valid(signature, uid, ca)}

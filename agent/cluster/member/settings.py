@@ -15,6 +15,7 @@ from msgspec import Struct
 from agent.base.errors import Unavailable
 from agent.cluster.member.certificates import CRL_FILE, PEER_CERTIFICATE_FILE
 from agent.config import Config
+from agent.records.json_errors import JSON_ERRORS
 from agent.tls.identity import HeadIdentity, https_url
 from agent.tls.key_files import CA_FILE, CLIENT_CA_FILE, HEAD_CERTIFICATE_FILE
 
@@ -146,6 +147,6 @@ def permanent_settings(text: str) -> dict[str, object]:
     """
     try:
         settings = msgspec.json.decode(text, type=dict[str, object])
-    except msgspec.MsgspecError:
+    except JSON_ERRORS:
         return {}
     return {name: value for name, value in settings.items() if not name.startswith("initial-cluster")}

@@ -10,7 +10,7 @@ from pathlib import Path
 import structlog
 
 from agent.base.disks import Disks
-from agent.base.errors import Conflict, Unavailable
+from agent.base.errors import AgentError, Conflict, Unavailable
 from agent.cluster.member.certificates import PeerTlsFiles
 from agent.cluster.member.child import EtcdChild
 from agent.cluster.member.copy import MemberCopy
@@ -21,6 +21,7 @@ from agent.cluster.membership.database_manager import DatabaseManager
 from agent.cluster.state.ca_files import CaFiles
 from agent.cluster.state.directories import Membership, MembershipDirectories, MembershipDirectory
 from agent.config import Config, ConfigError
+from agent.config.system_files import ETCD_UNIT
 from agent.feature import Runtime
 from agent.heads.own_certificate import CertificateService
 from agent.peers.event_loop import EventLoop
@@ -76,7 +77,7 @@ async def open_membership(
         )  # fmt: skip
         store = await runtime.stack.enter_async_context(opening)
     else:
-        await unit.stop()  # An interrupted change of the membership may have started etcd.
+        await _stop_unused_member(unit)
         store = await runtime.stack.enter_async_context(runtime.open_sqlite(directory.records_path, state / "backups"))
     await runtime.disks.state.run(memberships.remove_unused)
 
@@ -97,7 +98,7 @@ async def open_membership(
         await _start_member(runtime.disks, config, etcd, unit, clone_guard)
     if isinstance(store, EtcdStore):
         await store.wait_for_quorum()
-        with contextlib.suppress(Unavailable):
+        with contextlib.suppress(AgentError):
             await registry.load()
     server_tls = await certificate.enable_tls(registry)
     if etcd is not None:
@@ -146,10 +147,18 @@ def _site_tls(config: Config, membership: Membership) -> TlsProvider:
     return SiteTlsProvider(config.etcd.ca, config.etcd.certificate)
 
 
+async def _stop_unused_member(unit: EtcdUnit) -> None:
+    """Stop the etcd that an interrupted change of the membership may have started. A single head works beside it."""
+    try:
+        await unit.stop()
+    except Unavailable as err:
+        log.warning("Unused database member not stopped", reason=err.reason, todo=f"run: systemctl stop {ETCD_UNIT}")
+
+
 async def _load_heads(registry: HeadRegistry) -> None:
     try:
         await registry.load()
-    except Unavailable as err:
+    except AgentError as err:
         damaged = err.code == DatabaseDamaged.default_code
         restore = "use `database restore`. To list the backups: cw-headctl database backups"
         todo = restore if damaged else "fix this; the agent tries again by itself"

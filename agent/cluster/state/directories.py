@@ -18,19 +18,20 @@ import shutil
 from collections.abc import Callable
 from functools import wraps
 from pathlib import Path
-from typing import Any, Literal, ParamSpec, TypeVar
+from typing import Annotated, Any, Literal, ParamSpec, TypeVar
 
 import msgspec
 import structlog
-from msgspec import Struct
+from msgspec import Meta, Struct
 from typing_extensions import override
 
 from agent.base import durable_files
 from agent.base.advice import Message, command
 from agent.base.disk_usage import read_disk_usage
 from agent.base.errors import Unavailable
-from agent.cluster.join.protocol import HeadEndpoint
+from agent.cluster.join.protocol import EtcdClusterId, HeadEndpoint
 from agent.cluster.state.unknown_state import check_no_unknown_state
+from agent.records.json_errors import JSON_ERRORS
 from agent.records.record_store import SQLITE
 
 log = structlog.get_logger()
@@ -50,7 +51,7 @@ class JoinAttempt(Struct, frozen=True):
     token: str
     """Secret."""
     request: dict[str, Any]
-    heads: dict[str, HeadEndpoint]
+    heads: Annotated[dict[str, HeadEndpoint], Meta(min_length=1)]
     """By uid."""
     cluster: str
 
@@ -64,7 +65,7 @@ class Membership(Struct, frozen=True, omit_defaults=True, forbid_unknown_fields=
     """The content of `membership.json`."""
 
     engine: Literal["sqlite", "etcd"] = SQLITE
-    cluster_id: str = ""
+    cluster_id: EtcdClusterId = ""
     """The id of the etcd cluster, in hex. The agent refuses the etcd of any other cluster."""
     member: str = ""
     """The directory of this head's etcd member, below `etcd/`. Empty if the head has no member."""
@@ -109,7 +110,7 @@ class MembershipDirectory:
         path = self.path / "membership.json"
         try:
             return msgspec.json.decode(path.read_bytes(), type=Membership)
-        except msgspec.MsgspecError as err:
+        except JSON_ERRORS as err:
             raise Unavailable(
                 Message(
                     "{} is damaged, or a newer agent wrote it: {}. Install that agent, or restore the file. "
@@ -228,11 +229,15 @@ class MembershipDirectories:
         if read_disk_usage(self._state).used_percent > MAX_USED_PERCENT:
             (self._state / FORMER).unlink(missing_ok=True)
         links = [self._state / name for name in (CURRENT, NEXT, FORMER)]
-        in_use = {link.resolve() for link in links if link.is_symlink()}
+        # Not Path.resolve: it raises RuntimeError for a loop of links.
+        in_use = {os.path.realpath(link) for link in links if link.is_symlink()}
         for path in (self._state / DIRECTORIES).glob("*"):
-            if path.resolve() not in in_use and not MembershipDirectory(path).keep_path.exists():
-                shutil.rmtree(path)
-                log.info("Old membership directory removed", file=str(path))
+            try:
+                if os.path.realpath(path) not in in_use and not MembershipDirectory(path).keep_path.exists():
+                    shutil.rmtree(path)
+                    log.info("Old membership directory removed", file=str(path))
+            except OSError as err:  # It is not in use, so it must not prevent the start.
+                log.warning("Old membership directory not removed", file=str(path), reason=err.strerror or str(err))
 
     def _read_link(self, name: str) -> MembershipDirectory:
         return MembershipDirectory(self._state / os.readlink(self._state / name))
