@@ -100,7 +100,7 @@ def test_an_eviction_says_that_the_sole_files_are_not_known(tmp_path):
 
 
 def test_a_start_says_that_it_could_not_watch_the_service(tmp_path):
-    started = {"action": "start", "result": "done", "detail": "", "took": 0.0}
+    started = {"action": "start", "result": "done", "detail": "", "took": 0.0, "changed": True}
     answers = {
         "POST /head/services": ok([{"name": "dns", "status": "up", "actions": [started]}]),
         "GET /head/services": BUG,
