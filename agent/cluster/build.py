@@ -133,6 +133,6 @@ def build_cluster(
         ],
         checks=cluster_checks(database, heads.service, members, interruptions, state_disk, clock),
         metrics=[partial(member_metrics, database.members, lambda: store.has_quorum)],
-        tasks=[partial(clock_check.run, runtime.loops)],
+        tasks=[membership.raise_bugs, partial(clock_check.run, runtime.loops)],
         periodic=periodic,
     )

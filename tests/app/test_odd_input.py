@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from agent.base.errors import DependencyFailed, PreconditionFailed, TimedOut, Unavailable
+from agent.cluster.membership.step_log import StepLog
 from agent.cluster.state.directories import MembershipDirectories
 from agent.records.cluster_records import CLUSTER_RECORD_UID
 from agent.records.record import Kind
@@ -18,6 +19,7 @@ from tests.support.agents.local_head import LocalHead, uid
 from tests.support.fakes.cluster_members import SOME_KEY
 from tests.support.fakes.memory_store import MemoryStore
 from tests.support.logs import log_lines
+from tests.support.waiting import wait_for
 
 DEEP = b"[" * 100_000 + b"]" * 100_000
 OTHER = uid(2)
@@ -159,3 +161,22 @@ async def test_a_single_head_starts_although_systemd_does_not_stop_a_leftover_me
         async with head.built():
             assert head.uid in head.members().heads
     assert "Unused database member not stopped" in [line["event"] for line in lines]
+
+
+@pytest.mark.parametrize("error", [KeyError("odd"), Unavailable("the cluster is away")])
+async def test_the_error_of_a_change_of_membership_outlives_its_client(tmp_path, error):
+    async with LocalHead(tmp_path).built() as head:
+        membership = head.agent.cluster.membership
+
+        async def change():
+            client.cancel()
+            await asyncio.wait([client])
+            raise error
+
+        client = asyncio.create_task(membership._run_in_background(change(), StepLog()))
+        with log_lines() as lines:
+            if isinstance(error, Unavailable):
+                await wait_for(lambda: "Change of membership failed" in [line["event"] for line in lines])
+            else:
+                with pytest.raises(KeyError):
+                    await asyncio.wait_for(membership.raise_bugs(), 30)

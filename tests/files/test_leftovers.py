@@ -80,7 +80,7 @@ async def test_a_bug_in_the_second_check_puts_the_file_back(setup: FilesSetup, s
     references = FailLater(setup.references.filenames)
     keeper = FilesSetup(store, references).leftovers
     (upload,) = await keeper.list_leftovers()
-    references.last = references.readings + 1
+    references.last = references.readings + 2  # After the search, and the check before the move.
     references.bug = KeyError("odd")
     with pytest.raises(KeyError):
         await keeper.remove_leftover(upload)

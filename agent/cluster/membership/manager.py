@@ -10,7 +10,7 @@ import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from itertools import cycle
-from typing import Any, TypeVar
+from typing import Any, NoReturn, TypeVar
 from uuid import uuid4
 
 import msgspec
@@ -86,6 +86,7 @@ class MembershipManager:
         self._check_not_copy = check_not_copy
         self._checks = MembershipChecks(current, store, database, registry, site_etcd)
         self._is_decided = False
+        self._bugs: asyncio.Queue[BaseException] = asyncio.Queue()
         """The cluster has done its part of the change, so this head cannot go back."""
         self._task: asyncio.Task[Any] | None = None
         self._steps: StepLog | None = None
@@ -115,6 +116,10 @@ class MembershipManager:
         work = self._finish_join(directory, attempt, steps) if attempt else self._finish_leave(directory, steps)
         with contextlib.suppress(AgentError):  # The journal has the reason.
             await self._run_in_background(work, steps)
+
+    async def raise_bugs(self) -> NoReturn:
+        """Raise the unexpected exception of a change, to end the process. Its next start continues the change."""
+        raise await self._bugs.get()
 
     async def form_cluster(self) -> MigrationResult:
         """Move the records of a single head to etcd, so that other heads can join. Raises Conflict or Unavailable."""
@@ -375,15 +380,16 @@ class MembershipManager:
         await asyncio.wait([task])
         if task.cancelled():
             raise Conflict("another command has aborted this change", code="aborted")
-        try:
-            return task.result()
-        except AgentError as err:
-            log.error("Change of membership failed", reason=err.reason)
-            raise
+        return task.result()
 
     def _on_done(self, task: asyncio.Task[Any]) -> None:
-        if not task.cancelled() and task.exception() is not None:
+        """Handle the errors here, because the client may have gone."""
+        error = None if task.cancelled() else task.exception()
+        if isinstance(error, AgentError):
+            log.error("Change of membership failed", reason=error.reason)
             self._end_change()
+        elif error is not None:
+            self._bugs.put_nowait(error)
 
     def _end_change(self) -> None:
         """Keep the current membership."""

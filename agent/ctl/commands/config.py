@@ -197,7 +197,7 @@ def _reload_units() -> None:
     if not system_files.is_booted():
         return
     command = ["systemctl", "--no-ask-password", "daemon-reload"]
-    done = subprocess.run(command, capture_output=True, text=True, check=False)
+    done = subprocess.run(command, capture_output=True, text=True, errors="replace", check=False)
     if done.returncode:
         raise CliError(
             Message("cannot load the new drop-ins: {}. Run: {}", done.stderr.strip(), systemctl("daemon-reload"))

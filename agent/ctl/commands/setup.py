@@ -222,7 +222,7 @@ def _prompt(question: str, default: str) -> str | None:
 
 def _run_command(*command: str) -> bool:
     """Run a command, and return whether it succeeded. The doctor finds the effects of a failure."""
-    done = subprocess.run(command, capture_output=True, text=True, check=False)
+    done = subprocess.run(command, capture_output=True, text=True, errors="replace", check=False)
     if done.returncode:
         eprint(f"`{shlex.join(command)}` failed: {' '.join(done.stderr.split())}")
     return not done.returncode

@@ -43,7 +43,7 @@ def primary_unit_names(config: Config) -> list[str]:
     if not names or not system_files.is_booted():
         return []
     command = ["systemctl", "--no-ask-password", "show", "--property=Id", "--value", "--", *names]
-    units = subprocess.run(command, capture_output=True, text=True, check=False).stdout.split()
+    units = subprocess.run(command, capture_output=True, text=True, errors="replace", check=False).stdout.split()
     return sorted({unit for unit in units if unit.endswith(".service")} - set(names))
 
 

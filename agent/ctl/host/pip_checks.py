@@ -58,7 +58,7 @@ def _systemd_problem() -> Text | None:
 def _version_problem(name: str, program: str) -> Text | None:
     if shutil.which(program) is None:
         return None  # The doctor reports what is missing.
-    said = subprocess.run([program, "--version"], capture_output=True, text=True, check=False).stdout
+    said = subprocess.run([program, "--version"], capture_output=True, text=True, errors="replace", check=False).stdout
     return describe_unsupported(name, said)
 
 

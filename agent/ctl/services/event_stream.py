@@ -23,7 +23,7 @@ def read_events(agent: AgentEndpoint, route: str, doing: str) -> Iterator[tuple[
         if response.status != 200:
             parse_envelope(response.status, response.read(), agent, doing)
         name = ""
-        while line := response.readline():
+        while (line := response.readline()).endswith(b"\n"):  # The end of the connection can cut a line.
             field, _, value = line.decode().rstrip("\n").partition(": ")
             if field == "event":
                 name = value
