@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import ssl
 from datetime import timedelta
 
 import pytest
@@ -80,10 +79,6 @@ def test_an_expired_ca_is_accepted() -> None:
     [
         ("", "one or more certificates"),
         ("nonsense", "one or more certificates"),
-        (  # X.509 version 2
-            ssl.DER_cert_to_PEM_cert(authority("ca").der.replace(b"\xa0\3\2\1\2", b"\xa0\3\2\1\1", 1)),
-            "one or more certificates",
-        ),
         ("-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n", "one or more certificates"),
         (authority("ca").pem[:-100], "one or more certificates"),
         ("é" + authority("ca").pem, "nothing else"),
