@@ -12,6 +12,8 @@ import pytest
 
 from agent.files.disk.leases import FileNotMovable, Lease, ignore_lease_breaks
 from agent.files.disk.local_store import LocalFileStore
+from agent.files.disk.scanner import Scanner, resolve_symlinks
+from agent.files.disk.store_root import StoreRoot
 from agent.files.file_entries import Obstacle
 from tests.support.machine.disks import DISKS
 from tests.support.machine.file_trees import present, write
@@ -182,3 +184,34 @@ async def test_a_directory_swapped_with_a_link_is_not_left(root: Path, files: Lo
     assert present(root.parent / "outside") == names
     trashed = {file.filename for file in await files.list_trash()}
     assert sorted(path[-3:] for path in present(root) | trashed) == sorted(names)
+
+
+def test_a_link_that_vanishes_while_it_is_resolved_is_no_error(root: Path) -> None:
+    (root / "steady").symlink_to("target")
+
+    def come_and_go() -> None:
+        (root / "link").symlink_to("target")
+        (root / "link").unlink()
+
+    with repeated(come_and_go):
+        assert resolve_symlinks(str(root), ["link"] * 30_000 + ["steady"])["steady"] == "target"
+
+
+def test_a_directory_that_vanishes_during_a_scan_is_not_reported(root: Path) -> None:
+    def come_and_go() -> None:
+        (root / "a").mkdir()
+        (root / "a/b").mkdir()
+        (root / "a").rename(root / ".hidden")
+        (root / ".hidden/b").rmdir()
+
+    with StoreRoot(root) as store, repeated(come_and_go):
+        for _ in range(50_000):
+            assert Scanner(frozenset()).run(store).skipped == []
+
+
+async def test_a_chain_of_a_thousand_links_is_no_error(root: Path, files: LocalFileStore) -> None:
+    for number in range(1000):
+        (root.parent / str(number)).symlink_to(str(number + 1))
+    (root / "link").symlink_to("../0")
+    assert (await files.scan(frozenset())).symlinks == ["link"]
+    assert await files.symlink_targets() == {}

@@ -46,7 +46,8 @@ from agent.files.file_store import FileVersion, PathStatus, ScanResult
 
 T = TypeVar("T")
 
-_NOT_FOUND_ERRORS = (*REMOVED_ERRORS, errno.ENAMETOOLONG, errno.EACCES)
+_NOT_FOUND_ERRORS = (*REMOVED_ERRORS, errno.ESTALE, errno.ENAMETOOLONG, errno.EACCES)
+"""ESTALE: another client of NFS has removed the file."""
 
 
 class LocalFileStore:

@@ -26,6 +26,7 @@ from agent.files.wire import KeptFile
 
 _LOST_AND_FOUND = "lost+found"
 """The directory in which fsck puts files that it repaired. Only root can read it."""
+_RESOLVE_ATTEMPTS = 3
 
 
 class Scanner:
@@ -88,8 +89,7 @@ class Scanner:
                     subdirectories.append(filename)
         # Most directories of a large store have only referenced files, and need no further system call.
         if unreferenced or subdirectories:
-            if not os.access(path, os.X_OK, effective_ids=True):
-                raise PermissionError(errno.EACCES, os.strerror(errno.EACCES))
+            os.stat(f"{path}.")  # Raises EACCES without the right to enter it, and ENOENT if it has vanished.
             self._unreferenced += unreferenced
         self._referenced += referenced
         return subdirectories
@@ -110,9 +110,19 @@ def resolve_symlinks(root: str, links: Sequence[str]) -> dict[str, str]:
     A link to the root has the path "".
     """
     status = os.stat(root)
-    targets = {link: path_in_store(os.path.realpath(f"{root}/{link}"), root, status) for link in links}
+    resolved = {link: _resolve(f"{root}/{link}") for link in links}
+    targets = {link: path_in_store(path, root, status) for link, path in resolved.items()}
     # The target of an endless link is itself.
     return {link: target for link, target in targets.items() if target is not None and target != link}
+
+
+def _resolve(path: str) -> str:
+    """Return the path without links. One that cannot be resolved stays as it is."""
+    for _ in range(_RESOLVE_ATTEMPTS):
+        # `realpath` fails if a link vanishes between its lstat and its readlink. It recurses for each link in a chain.
+        with suppress(OSError, RecursionError):
+            return os.path.realpath(path)
+    return os.path.normpath(path)
 
 
 def find_overlays(store: StoreRoot, bases: Sequence[str], trash: Sequence[TrashedFile]) -> dict[str, str]:
@@ -123,7 +133,7 @@ def find_overlays(store: StoreRoot, bases: Sequence[str], trash: Sequence[Trashe
         filename = places.get(place, place)
         if (backing := _read_backing_file(store, place)) is None:
             continue
-        path = os.path.realpath(Path(store.full_path(filename)).parent / backing)
+        path = _resolve(str(Path(store.full_path(filename)).parent / backing))
         target = path_in_store(path, store.path, os.fstat(store.fd))
         for base in bases:
             # A path outside the store may be the path at which the nodes mount the store.

@@ -94,7 +94,7 @@ class StoreRoot(OpenDirectory):
 
     def leads_outside(self, path: str) -> bool:
         """Return whether a link takes the path out of the store. What is there makes no difference."""
-        with suppress(OSError):
+        with suppress(OSError, RecursionError):
             starts = accumulate(check_path(path).split("/"), "{}/{}".format)
             if any(stat.S_ISLNK(os.lstat(start, dir_fd=self.fd).st_mode) for start in starts):
                 return path_in_store(os.path.realpath(self.full_path(path)), self.path, os.fstat(self.fd)) is None
