@@ -13,7 +13,7 @@ Links = Mapping[str, Sequence[str]]
 """The symbolic links of the store, by the path to which they lead."""
 
 _MAX_PATHS = 50
-"""The paths of one file for which the agent searches links. Without a limit, a link to its own directory never ends."""
+"""The paths of one file for which the agent searches links. Directories that link to each other have very many."""
 
 
 def escape_non_utf8(filename: str) -> str:
@@ -36,16 +36,21 @@ def quoted_path(path: str) -> Part:
 
 
 def add_aliases(paths: list[str], links: Links) -> list[str]:
-    """Add the paths through symbolic links to a list of paths, and return it."""
+    """Add the paths through symbolic links to a list of paths, and return it. None goes round the same loop twice."""
     if not links:
         return paths
+    passed: dict[str, tuple[str, ...]] = dict.fromkeys(paths, ())
     # The list grows in this loop, because a path through one link can lead through another link.
     for path in islice(paths, _MAX_PATHS):
         parts = path.split("/")
         for end in range(len(parts) + 1):
-            for link in links.get("/".join(parts[:end]), ()):
+            target = "/".join(parts[:end])
+            for link in links.get(target, ()):
+                # All links that lead back to one directory above them, such as `ubuntu -> .`, count as one loop.
+                step = target if not target or link.startswith(f"{target}/") else link
                 alias = "/".join((link, *parts[end:]))
-                if alias not in paths:
+                if step not in passed[path] and alias not in passed:
+                    passed[alias] = (*passed[path], step)
                     paths.append(alias)
     return paths
 

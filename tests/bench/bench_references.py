@@ -1,4 +1,4 @@
-"""The cost of a search with many URLs, objects or nodes: `python -m tests.bench.bench_references`.
+"""The cost of a search with many URLs, objects or nodes, or a large text: `python -m tests.bench.bench_references`.
 
 Each case has an agent of its own. Time is that of the agent's processors, memory the rise of its peak.
 """
@@ -6,7 +6,10 @@ Each case has an agent of its own. Time is that of the agent's processors, memor
 from __future__ import annotations
 
 import asyncio
+import json
+import random
 import tempfile
+from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
@@ -62,6 +65,25 @@ def many_nodes(count: int) -> Case:
     return [("/bootconfigs", {"name": "nodes", "cmdline": "inst.ks=http://head1/store/ks/${hostname}.ks"})], files
 
 
+def minified_json(megabytes: int) -> Case:
+    """A conda repository whose index is one line."""
+    random_bytes = random.Random(1).randbytes
+    packages = {
+        f"pkg{number}-1.{number % 9}-py311_0.conda": {
+            "depends": ["python >=3.11", "libgcc-ng >=12"],
+            "license": "MIT",
+            "name": f"pkg{number}",
+            "md5": random_bytes(16).hex(),
+            "sha256": random_bytes(32).hex(),
+            "size": number * 997,
+            "summary": "x" if number % 100 else 'a "x" 100%25 café a+b',
+        }
+        for number in range(4000 * megabytes)
+    }
+    index = json.dumps({"packages": packages}, separators=(",", ":")).encode()
+    return [("/repos", {"name": "conda", "urls": ["http://head1/store/conda/"]})], {"conda/repodata.json": index}
+
+
 def _usage(pid: int) -> tuple[float, float]:
     """Return the seconds of processor time, and the peak of the memory in MiB."""
     peak = Path(f"/proc/{pid}/status").read_text().split("VmHWM:")[1].split()[0]
@@ -87,7 +109,13 @@ async def measure(title: str, case: Case, directory: Path) -> None:
 
 def main() -> None:
     """Measure each case in two sizes."""
-    for build, counts in ((many_urls, (1200, 12_000)), (many_objects, (500, 5000)), (many_nodes, (1000, 10_000))):
+    sizes: dict[Callable[[int], Case], tuple[int, int]] = {
+        many_urls: (1200, 12_000),
+        many_objects: (500, 5000),
+        many_nodes: (1000, 10_000),
+        minified_json: (1, 10),
+    }
+    for build, counts in sizes.items():
         for count in counts:
             with tempfile.TemporaryDirectory() as directory:
                 asyncio.run(measure(f"{build.__name__} {count}", build(count), Path(directory)))

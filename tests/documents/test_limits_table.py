@@ -12,7 +12,7 @@ from agent.copies import fetcher, inventory, jobs, parts
 from agent.database.cleaner import MAX_FINDINGS
 from agent.files.platform import answers as platform_answers
 from agent.files.platform import client as platform_client
-from agent.files.references import text_reader, walk
+from agent.files.references import readings, scanner, text_reader, walk
 from agent.files.unused.guessed_files import MAX_KEPT_LISTED, MAX_MEASURED
 from agent.heads import routes as heads
 from agent.heads.sole_files import MAX_SOLE_FILES
@@ -107,6 +107,10 @@ LIMITS = {
         platform_client.TIMEOUT * platform_client.TIMEOUTS_IN_ALL,
     ),
     "text file whose references are followed": text_reader.MAX_FILE_SIZE,
+    "text in base64 within one text file, after gzip is expanded": readings.MAX_DECODED_SIZE,
+    "different lines of a text file whose numbers are exact": scanner.MAX_NUMBERED_LINES,
+    "different words of a field, and four more for each of its characters": scanner.MAX_FIELD_WORDS,
+    "words of a text file that `status` follows": walk.MAX_UNSCANNED_WORDS,
     "paths that `status` follows from the boot configurations": walk.MAX_UNSCANNED_PATHS,
     "all referenced text files of up to 1 MiB": (text_reader.MAX_TOTAL_SIZE, text_reader.MAX_WORDS, walk.MAX_DEPTH),
     "all larger text files, and those that only `[files] keep` leads to": (

@@ -23,7 +23,7 @@ from agent.files.references.other_heads import Hosts
 from agent.files.references.roots import KEEP, find_kept, scan_objects, scan_released, select_booted
 from agent.files.references.store_index import StoreIndex
 from agent.files.references.text_memory import KnownText, TextMemory
-from agent.files.references.text_reader import Content, TextReader, Unread
+from agent.files.references.text_reader import TextCache, TextReader, Unread
 from agent.files.references.walk import Site, Walk
 from agent.files.wire import FileReferrer, UnreadText
 from agent.records.file_references import DIRECTORY_SUFFIX, is_text, normalize_path
@@ -62,7 +62,7 @@ class GraphBuilder:
         self._memory = memory
         self._live = live
         self._clock = clock
-        self._contents: dict[int, Content] = {}
+        self._cache = TextCache()
         self._unread: dict[str, object] = {}
         """Each text that the last search could not read, with the scan of its field or else the value of `keep`."""
 
@@ -72,7 +72,7 @@ class GraphBuilder:
         roots = {root: referrer for _, root, referrer in fields}
         outward = set(inputs.scan.symlinks).difference(*inputs.links.values())
         index = await asyncio.to_thread(_make_index, inputs.scan, inputs.links, roots, [*outward, *inputs.absent])
-        reader = TextReader(self._store, self._contents)
+        reader = TextReader(self._store, self._cache)
         unscanned = outward | {directory.filename for directory in inputs.scan.skipped}
         walk = await self._start(reader, index, inputs.hosts, unscanned)
         graph = walk.graph
@@ -90,7 +90,7 @@ class GraphBuilder:
 
         shared = {root for one, root, _ in fields if isinstance(one, Record)}
         await self._memory.save_texts(await asyncio.to_thread(_list_own_texts, graph, shared))
-        self._contents = {version: self._contents[version] for version in reader.versions}
+        self._cache.retain(reader.versions)
         self._unread = origins
         by_object: dict[int, list[Source]] = {}
         for one, root, _ in fields:
@@ -108,7 +108,7 @@ class GraphBuilder:
 
         unread = self._unread
         roots, paths = await asyncio.to_thread(scan)
-        walk = await self._start(TextReader(self._store, self._contents), StoreIndex((), links), hosts, None)
+        walk = await self._start(TextReader(self._store, self._cache), StoreIndex((), links), hosts, None)
         walk.graph.roots |= roots
         await walk.follow(list(roots), is_required=False)
         await walk.read(dict.fromkeys(paths, False), is_required=False)

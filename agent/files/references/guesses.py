@@ -1,6 +1,6 @@
 """Finds the paths that a word only may mean: by a pattern, by their name alone, or put together from words. Pure.
 
-Each path is examined once for all words, so the time grows with the sum of both.
+Each path is examined once for thousands of words, so the time grows with the sum of both.
 """
 
 from __future__ import annotations
@@ -8,9 +8,10 @@ from __future__ import annotations
 import re
 from collections import Counter
 from collections.abc import Container, Iterable, Iterator, Sequence
-from functools import cache
+from functools import cache, lru_cache
 from itertools import chain
 
+from agent.files.batches import batches
 from agent.files.references.matcher import Match, MatchedLine, path_of
 from agent.files.references.path_patterns import PathPatterns
 from agent.files.references.readings import fold
@@ -29,6 +30,8 @@ _SEPARATOR = re.compile(r"[^\w.+~-]")
 _MIN_LITERAL = 3
 """Letters and digits that are evidence on their own."""
 _MAX_PARTS = 16
+_WORDS_PER_PASS = 15_000
+"""The patterns of a word take kilobytes, so only those of so many words exist at a time."""
 _HAS_VARIABLE, _HAS_COMPUTED_EXTENSION = "*", ".*"
 """Marks among the pieces of a text."""
 
@@ -41,12 +44,11 @@ class Guesses:
 
     def __init__(self, index: StoreIndex, store_name: str, named: Container[str], lines: Iterable[MatchedLine]) -> None:
         self._index = index
-        self._store_name = fold(store_name)
+        folded_name = fold(store_name)
+        self._patterns_of = lru_cache(_WORDS_PER_PASS)(lambda word: tuple(_iter_patterns(word, folded_name)))
         words = {word for line in lines for word in line.unmatched if "*" in path_of(word)}
-        self._patterns = {word: list(self._iter_patterns(word)) for word in words}
-        patterns = PathPatterns({pattern for of_word in self._patterns.values() for pattern in of_word})
         directories = self._spell(index.walk(""))
-        self._fitting_directories = _find_fitting(patterns, directories)
+        self._fitting_directories = self._fit(words, directories)
         named_now = {path for paths in self._fitting_directories.values() for path in paths}
         files, texts = list[str](), list[str]()
         for directory in index.walk(""):
@@ -57,14 +59,14 @@ class Guesses:
             else:
                 files += paths
         entries = self._spell(path for path in files if not is_rsync_leftover(path))
-        self._fitting_files = _find_fitting(patterns, [*entries, *self._spell(texts)]) if words else {}
+        self._fitting_files = self._fit(words, [*entries, *self._spell(texts)]) if words else {}
         self._files_by_name = _group_by_name(entries)
         self._directories_by_name = _group_by_name(directories)
 
     def match_line(self, line: Line, looked_up: MatchedLine) -> Iterator[Match]:
         """Yield what the words of a line may mean beyond their paths."""
         for word in looked_up.unmatched:
-            yield from self._match_pattern(word) if word in self._patterns else self._match_name(word)
+            yield from self._match_pattern(word) if "*" in path_of(word) else self._match_name(word)
         for word in line:
             if word.text[0] == "/" and word.text.count("/") == 1:  # The root of a server may be any directory.
                 yield from self._match_files(word.text[1:])
@@ -91,33 +93,20 @@ class Guesses:
                     found += [(number, Match(" ... ".join(split), one[name])) for one in by_name if name in one]
             yield found
 
+    def _fit(self, words: Iterable[Word], entries: Entries) -> dict[str, list[str]]:
+        fitting: dict[str, list[str]] = {}
+        for batch in batches(words, _WORDS_PER_PASS):
+            patterns = {pattern for word in batch for pattern in self._patterns_of(word)}
+            fitting |= _find_fitting(PathPatterns(patterns), entries)
+        return fitting
+
     def _spell(self, paths: Iterable[str]) -> Entries:
         return [(fold(alias), path) for path in paths for alias in self._index.aliases_of(path) if alias]
-
-    def _iter_patterns(self, word: Word) -> Iterator[str]:
-        """Yield the ends of a word that can be paths of the store, if they have more than punctuation."""
-        path = fold(path_of(word))
-        if "/" not in word.text:
-            if _has_literal(path) or ("." in path and any(map(str.isalnum, path))):
-                yield from (path, f"*/{path}")
-            return
-        parts = re.sub(r"^(?:\.*/)+", "", path).split("/")[-_MAX_PARTS:]
-        for start, part in enumerate(parts):
-            end = "/".join(parts[start:])
-            variables = sum("*" in one for one in "/".join(parts[:start]).lstrip("*/").split("/"))
-            if variables > 1 or (variables and part == "*"):
-                return
-            is_below_root = (word.host is not None and start <= 1) or (start and parts[start - 1] == self._store_name)
-            if any(map(str.isalnum, end)):
-                if _has_literal(end) or is_below_root or (not _SYSTEM_PATH.match(path) and _has_anchor(end)):
-                    yield from (end, f"*/{end}") if not start or "*" in parts[start - 1] else (end,)
-            elif is_below_root and end.strip("*/."):
-                yield end
 
     def _match_pattern(self, word: Word) -> Iterator[Match]:
         is_directory = word.text.endswith(("/", "/*"))
         is_path = "/" in word.text
-        for pattern in self._patterns[word]:
+        for pattern in self._patterns_of(word):
             spelling = "/".join((word.written or word.text).rstrip("/").split("/")[-pattern.count("/") - 1 :])
             fits_directory = is_path or (word.may_be_directory and _has_literal(pattern))
             if fits_directory and (paths := self._fitting_directories.get(pattern)):
@@ -142,6 +131,27 @@ class Guesses:
     def _match_files(self, name: str) -> Iterator[Match]:
         if files := self._files_by_name.get(fold(name)):
             yield Match(name, files)
+
+
+def _iter_patterns(word: Word, store_name: str) -> Iterator[str]:
+    """Yield the ends of a word that can be paths of the store, if they have more than punctuation."""
+    path = fold(path_of(word))
+    if "/" not in word.text:
+        if _has_literal(path) or ("." in path and any(map(str.isalnum, path))):
+            yield from (path, f"*/{path}")
+        return
+    parts = re.sub(r"^(?:\.*/)+", "", path).split("/")[-_MAX_PARTS:]
+    for start, part in enumerate(parts):
+        end = "/".join(parts[start:])
+        variables = sum("*" in one for one in "/".join(parts[:start]).lstrip("*/").split("/"))
+        if variables > 1 or (variables and part == "*"):
+            return
+        is_below_root = (word.host is not None and start <= 1) or (start and parts[start - 1] == store_name)
+        if any(map(str.isalnum, end)):
+            if _has_literal(end) or is_below_root or (not _SYSTEM_PATH.match(path) and _has_anchor(end)):
+                yield from (end, f"*/{end}") if not start or "*" in parts[start - 1] else (end,)
+        elif is_below_root and end.strip("*/."):
+            yield end
 
 
 def _find_fitting(patterns: PathPatterns, entries: Entries) -> dict[str, list[str]]:
@@ -171,7 +181,7 @@ def _has_anchor(pattern: str) -> bool:
     return "." in pattern or pattern[:2].isalnum()
 
 
-def _list_pieces(line: Line) -> set[str]:
+def _list_pieces(line: Line) -> tuple[str, ...]:
     pieces = set[str]()
     for word in line:
         text = fold(path_of(word))
@@ -181,7 +191,7 @@ def _list_pieces(line: Line) -> set[str]:
             pieces.add(_HAS_VARIABLE)
         if extension := re.search(r"(?:^|\*)(\.\w+)\Z|(\.\*)\Z", parts[0]):
             pieces.add(extension[1] or _HAS_COMPUTED_EXTENSION)
-    return pieces
+    return tuple(pieces)
 
 
 def _split_into(name: str, known: Container[str]) -> list[str]:

@@ -11,7 +11,7 @@ _IMAGE_URLS = (
     re.compile(r"/api/v1/image/([^\s/?#,;]{1,255})"),
 )
 _WHOLE_URL = re.compile(r"/image/([^/*]+)/content\Z")
-_URL_START = re.compile(r"/image(?:/([^/]*\*[^/]*))?\Z")
+_URL_START = re.compile(r"/image(?:/([^/*]*+\*[^/]*+))?\Z")
 _URL_END = re.compile(r"(\*[^/]*)/content")
 
 
@@ -32,5 +32,6 @@ def find_keys_in_paths(words: Iterable[str]) -> Iterator[str]:
     yield from (one[1] for one in map(_WHOLE_URL.search, paths) if one)
     ends = {one[1] for one in map(_URL_END.fullmatch, paths) if one}
     yield from (key for key in ends if any(map(str.isalnum, key)))
-    for start in filter(None, map(_URL_START.search, paths)) if ends else ():
-        yield from [start[1]] if start[1] else ends
+    starts = {one[1] for one in map(_URL_START.search, paths) if one} if ends else set()
+    for start in starts:
+        yield from [start] if start else ends

@@ -6,7 +6,6 @@ A word is first looked up as a path. That is quick, and only that can be definit
 from __future__ import annotations
 
 import posixpath
-import re
 from collections.abc import Iterator, Sequence, Set
 from ipaddress import ip_address
 from typing import NamedTuple
@@ -16,8 +15,6 @@ from agent.files.objects.filename_fields import list_suffixes
 from agent.files.paths import unescape_non_utf8
 from agent.files.references.scanner import Line, Word
 from agent.files.references.store_index import StoreIndex, iter_parents, join, name_of, parent_of
-
-_ALL_BELOW = re.compile(r"(?:/\*?)+\Z")
 
 
 class Match(NamedTuple):
@@ -53,7 +50,9 @@ NO_PLACE = Place()
 
 def path_of(word: Word) -> str:
     """Return a word without a final `/` or `/*`."""
-    text = _ALL_BELOW.sub("", word.text) if word.text[-1] in "/*" else word.text
+    text = word.text
+    while text.endswith(("/", "/*")):
+        text = text[: text.rindex("/")]
     return unescape_non_utf8(text) if "\\" in text else text
 
 
@@ -81,7 +80,7 @@ class Matcher:
         self._heads = heads
         self._first_parts: dict[int, frozenset[str]] = {}
         self._lines: dict[tuple[int, Place], MatchedLine] = {}
-        self._words: dict[tuple[Word, Place], list[Match]] = {}
+        self._words: dict[Place, dict[Word, tuple[Match, ...]]] = {}
 
     def place_of(self, text_file: str) -> Place:
         """Return the place of a text file."""
@@ -116,13 +115,14 @@ class Matcher:
         self._first_parts[id(line)] = parts
         return parts
 
-    def _match_word(self, word: Word, place: Place) -> list[Match]:
-        if (word, place) not in self._words:
+    def _match_word(self, word: Word, place: Place) -> tuple[Match, ...]:
+        known = self._words.setdefault(place, {})
+        if word not in known:
             path = path_of(word)
             spellings = (path,) if path.isascii() else dict.fromkeys((path, normalize("NFC", path)))
             found = (one for spelling in spellings for one in self._look_up(word, spelling, place))
-            self._words[word, place] = list(found) if word.is_literal or "*" not in path else []
-        return self._words[word, place]
+            known[word] = tuple(found) if word.is_literal or "*" not in path else ()
+        return known[word]
 
     def _look_up(self, word: Word, path: str, place: Place) -> Iterator[Match]:
         """Only the best reading of a literal word is definite."""

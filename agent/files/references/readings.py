@@ -21,8 +21,15 @@ from agent.files.disk.text_encodings import HEAD_SIZE, decode_text, detect_encod
 
 _MAX_READINGS = 12
 """Of one line. Encodings can be nested, such as a URL in JSON."""
+_LONG_LINE = 4096
+"""Such a line, as in minified JSON, has all kinds of escapes somewhere. Its readings are many, and nearly the same."""
+_NEIGHBORS = 8
+"""A reference can contain commas, as in `{a,b}`."""
 _MAX_NESTING = 5
 _MAX_COMPRESSION = 20
+MAX_DECODED_SIZE = 24 * 2**20
+"""Of all base64 in one text. A text of 1 MiB expands to less."""
+_WHITESPACE = b" \t\r\n"
 _PRINTABLE = re.compile(r"[\t-\r -~]{9}")
 _BACKSLASH = re.compile(rb"\\(?:x([0-9a-fA-F]{2})|0?([0-3][0-7]{2})|u\{?([0-9a-fA-F]{4})\}?|U([0-9a-fA-F]{8})|(.))")
 _HAS_ESCAPE = re.compile(r"[%\\]|&#?\w+;|=[0-9A-F]{2}|\w\+\w")
@@ -44,6 +51,8 @@ _CONCATENATION = re.compile(
 _QUOTED_PATH = re.compile(r"""(?<=["'])[^"'\s/]*+/[^"']*+(?=["'])""")
 _QUOTES = re.compile(r"""["'^\\\u200b-\u200d\u2018-\u201f\ufeff]""")
 _WORD_CHARACTER = re.compile(r"[\w.+~%*/-]")
+_MANY_MARKS = re.compile(r"[^\w\0-\x7f]{30}")
+"""To sort a run of combining marks takes quadratic time. A grapheme joiner ends the run (UAX #15, section 13)."""
 _STARS = re.compile(r"\*{2,}")
 
 
@@ -51,7 +60,7 @@ def unquote_shape(text: str) -> str:
     """Return a text without quotes, and composed. A byte that is not UTF-8 counts as Latin-1."""
     if not text.isascii():
         text = re.sub(r"[\udc80-\udcff]", lambda byte: chr(ord(byte[0]) - 0xDC00), text)
-        text = unicodedata.normalize("NFKC", text)
+        text = unicodedata.normalize("NFKC", _MANY_MARKS.sub("\\g<0>\N{COMBINING GRAPHEME JOINER}", text))
     return _STARS.sub("*", _QUOTES.sub("", text))
 
 
@@ -63,22 +72,41 @@ def fold(text: str) -> str:
 
 def decode_base64(block: str) -> str:
     """Return the text in a block, or nothing. cloud-init and Ignition may have compressed it."""
-    digits = "".join(block.split())
-    content = binascii.a2b_base64(digits + "A" * (-len(digits) % 4))
+    digits = block.encode().translate(None, _WHITESPACE)
+    content = binascii.a2b_base64(digits + b"A" * (-len(digits) % 4))
     with suppress(zlib.error):
-        content = zlib.decompressobj(wbits=31).decompress(content, len(block) * _MAX_COMPRESSION)
+        limit = min(len(block) * _MAX_COMPRESSION, MAX_DECODED_SIZE + 1)
+        content = zlib.decompressobj(wbits=31).decompress(content, limit)
     encoding = detect_encoding(content[:HEAD_SIZE])
     text = decode_text(content, encoding) if encoding else ""
     return text if _PRINTABLE.match(text) else ""
 
 
 def undo_escapes(line: str) -> list[str]:
-    """Return the line, and its readings with one or more encodings undone."""
+    """Return the line, and its readings with one or more encodings undone. Of a long line, only what differs."""
     readings = [line]
     for reading in readings:  # The list grows in this loop.
         if len(readings) < _MAX_READINGS and _HAS_ESCAPE.search(reading):
             readings += [one for one in dict.fromkeys(undo(reading) for undo in _DECODERS) if one not in readings]
-    return readings
+    if len(line) < _LONG_LINE or len(readings) == 1:
+        return readings
+    known = set(line.split(","))
+    return [line, *(part for reading in readings[1:] for part in _take_new_parts(reading, known))]
+
+
+def _take_new_parts(reading: str, known: set[str]) -> list[str]:
+    """Return the items between commas that are not `known`, with their neighbors, and add them to it."""
+    items = reading.split(",")
+    spans: list[tuple[int, int]] = []
+    for position, item in enumerate(items):
+        if item in known:
+            continue
+        start = max(position - _NEIGHBORS, 0)
+        if spans and start <= spans[-1][1]:
+            start = spans.pop()[0]
+        spans.append((start, position + _NEIGHBORS + 1))
+    known.update(items)
+    return [",".join(items[start:end]) for start, end in spans]
 
 
 def _undo_backslash(match: re.Match[bytes]) -> bytes:

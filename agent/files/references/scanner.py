@@ -5,6 +5,7 @@ from __future__ import annotations
 import posixpath
 import re
 from collections.abc import Iterable, Iterator, Sequence
+from contextlib import suppress
 from functools import lru_cache
 from urllib.parse import unquote
 
@@ -13,19 +14,33 @@ from msgspec.structs import replace
 
 from agent.files.paths import escape_non_utf8
 from agent.files.references.image_urls import find_image_keys, find_keys_in_paths
-from agent.files.references.readings import decode_base64, mark_computed_parts, undo_escapes, unquote_shape
+from agent.files.references.lines import MAX_WORD_LENGTH, iter_decoded_lines, iter_written_lines, split_comment
+from agent.files.references.readings import MAX_DECODED_SIZE, mark_computed_parts, undo_escapes, unquote_shape
 from agent.records.file_references import DIRECTORY_SUFFIX, is_text
 
-_MAX_WORD_LENGTH = 4096
-"""PATH_MAX."""
+MAX_NUMBERED_LINES = 10_000
+_MAX_NUMBERED_LENGTH = 2**19
+"""So many different lines of a text are kept one by one, with so many characters. Of the rest, only new words are."""
+_GROUP_SIZE = 100
+"""So many of those words share one line number."""
+_MAX_TOTAL_LENGTH = 2**25
+"""Characters in all of those words. A long word can have dozens of readings."""
+_MAX_RECENT_LINES = 50_000
+MAX_FIELD_WORDS = 50_000
+"""A field may have so many words, and four more for each character. Only compressed text gets that far."""
 _ORIGIN = r"""(?:[A-Za-z][A-Za-z0-9+.-]*+://([^/\s?#"']*+)(?=/))?"""
 _TOKEN = re.compile(_ORIGIN + r"""((?:\$\{[\w:/.-]*+\}|[^\s"'`=:,;?&#|<>()\[\]{}\\@])++)""")
 _LOOSE_TOKEN = re.compile(_ORIGIN + r"([\w.+~%*/-]++)")
+_URL_END = r"(?=[\s,;|}\]]|\)(?![\w./-])|</|$)"
 _WHOLE_URL = re.compile(
     r"""(?<![\w+.-])(?:(["'])\w{1,8}://([^/\s"']*+)(/[^"'\n]*+)\1(?! [+~%] )"""
-    r"""|\w{1,8}://([^/\s"']*+)(/[^\s"',;|)<]*+)(?:["'](?=[ \t\r]*$))?)(?=[\s,;|}\]]|\)(?![\w./-])|</|$)"""
+    + _URL_END
+    + r"""|\w{1,8}://([^/\s"']*+)(/[^\s"',;|)<]*+)((?:["'](?=[ \t\r]*$))?"""
+    + _URL_END
+    + ")?)"
 )
-"""In quotes or not, and only if nothing is appended to it."""
+"""In quotes or not. Without quotes, the last group is missing if something is appended to the URL. To fail there would
+make the search start again at each further URL in the same word, and take quadratic time."""
 _LITERAL_PATH = re.compile(r"[\w%+~:/. -]*[^\W_]/?")
 _NFS = re.compile(r"\bnfs4?:(?:[\w=,]*:)?([\w.-]+):(?=/)")
 """How dracut and Anaconda write such a URL."""
@@ -34,20 +49,13 @@ _DIRECTORY_OPTION = re.compile(r"(?:dir|path)=([\w.-]+)(?!\S)")
 """Such as `rd.live.dir=rocky9`."""
 _YUM_DIRECTORY = re.compile(r"\$\{?releasever\}?-\$\{?basearch\}?(?!\S)")
 _VARIABLE = re.compile(r"(?:\$\{[^{}]*\}|\$\w+|\*)+")
-_COMMENT = re.compile(r"(?<!\S)#")
 _COMMAND = re.compile(r"\s*([A-Za-z]+)(?!\S)")
 _PLAIN_LINE = re.compile(r"(?!.*__)[\w./ \t=:,#-]*", re.ASCII)
-_BACKUP_COPY = re.compile(r"""(\b(?:cp|mv) (?:-\S+ )*("?\$[\w{}]+"?)) \2\.\w+""")
+_BACKUP_COPY = re.compile(r"""(\b(?:cp|mv) (?:-\S++ ){0,8}("?\$[\w{}]+"?)) \2\.\w+""")
 """`cp $f $f.bak` writes a file. It does not read all that end so."""
 _SCRIPT = re.compile(r"""["'`\\%&{(\[<?\n]""")
-_CONTINUED_LINES = re.compile(r"(?m)^(?:.*[\\^`=]\r?\n)++.*")
-_CONTINUATIONS = (re.compile(r"[\\^`=]\r?\n"), re.compile(r"\\\r?\n[ \t]*"))
-_BASE64 = re.compile(r"(?<![A-Za-z0-9+/])[A-Za-z0-9+/]{12,}+(?:\r?\n[ \t]*+[A-Za-z0-9+/]++)*+")
-_EMBEDDED_FILE = re.compile(
-    rf"(?m)^(?:[ \t]*+(?=[a-z0-9+/]*+[A-Z])[A-Za-z0-9+/]{{60,76}}+\r?\n|M[ -`]{{60}}\r?\n){{8,}}+"
-    rf"|(?<![A-Za-z0-9+/])[A-Za-z0-9+/]{{{_MAX_WORD_LENGTH},}}+"
-)
-"""In base64 or uuencode, such as a driver in a kickstart file."""
+_NO_CHARACTER = re.compile("[\0\ud800-\udc7f\udd00-\udfff]")
+"""No name on a disk has these."""
 
 
 class Word(Struct, frozen=True, array_like=True, gc=False):
@@ -79,52 +87,109 @@ class Scan(Struct, frozen=True):
     """The uid or the name in each URL of an image."""
 
 
-class TooManyWords(Exception):
-    """The texts have more different words than the scanner may keep."""
+class TextTooLarge(Exception):
+    """A text by itself has more or longer words than the scanner may keep, or too much text in base64."""
+
+
+class _TextWords:
+    """The words of one text, counted as they come."""
+
+    def __init__(self, max_words: int) -> None:
+        self._max_words = max_words
+        self._distinct = set[Word]()
+        self._length = 0
+        self._images = set[str]()
+        self._lines: list[Line] = []
+        self._numbers: list[int] = []
+        self._group: list[Word] = []
+        self._group_number = 0
+
+    def add_line(self, number: int, line: Line, images: Iterable[str]) -> None:
+        """Keep a line as it is. Raises TextTooLarge."""
+        self._images.update(images)
+        if line:
+            self._lines.append(line)
+            self._numbers.append(number)
+            self._distinct.update(line)
+            self._check_limit()
+
+    def add_new_words(self, number: int, line: Line, images: Iterable[str]) -> None:
+        """Keep the words that the text has not had yet. A line costs ten times as much memory as a word."""
+        self._images.update(images)
+        if not self._group:
+            self._group_number = number
+        for word in line:
+            if word not in self._distinct:
+                self._distinct.add(word)
+                self._group.append(word)
+                self._length += len(word.text)
+        if len(self._group) >= _GROUP_SIZE:
+            self._end_group()
+        self._check_limit()
+
+    def finish(self) -> Scan:
+        """Return what was added."""
+        self._end_group()
+        self._images.update(find_keys_in_paths(word.text for word in self._distinct))
+        return Scan(tuple(self._lines), tuple(self._numbers), frozenset(self._images))
+
+    def _end_group(self) -> None:
+        if self._group:
+            self._lines.append(tuple(self._group))
+            self._numbers.append(self._group_number)
+            self._group = []
+
+    def _check_limit(self) -> None:
+        if len(self._distinct) + len(self._images) > self._max_words or self._length > _MAX_TOTAL_LENGTH:
+            raise TextTooLarge
 
 
 class Scanner:
     """Texts that have the same line share its words. So a file for each node costs little more than its reading."""
 
-    def __init__(self, max_words: int) -> None:
-        self._max_words = max_words
+    def __init__(self) -> None:
         self._words: dict[Word, Word] = {}
-        self._lines: dict[str, tuple[Line, frozenset[str]]] = {}
+        self._lines: dict[str, tuple[Line, tuple[str, ...]]] = {}
 
-    def scan(self, text: str) -> Scan:
-        """Scan a script. Raises TooManyWords."""
-        numbers: dict[str, int] = {}
-        for number, written in _iter_lines(text):
-            numbers.setdefault(written.strip(), number)
-        images = set[str]()
-        found: dict[int, tuple[Line, int]] = {}
-        for written, number in numbers.items():
-            line, keys = self._lines.get(written) or self._add_line(written)
-            images |= keys
-            if line:
-                found[id(line)] = line, number
-        lines = tuple(line for line, _ in found.values())
-        images.update(find_keys_in_paths(word.text for line in lines for word in line))
-        return Scan(lines, tuple(number for _, number in found.values()), frozenset(images))
+    def scan(self, text: str, max_words: int) -> Scan:
+        """Scan a script. Raises TextTooLarge."""
+        words = _TextWords(max_words)
+        self.collect(text, words)
+        return words.finish()
 
-    def _add_line(self, written: str) -> tuple[Line, frozenset[str]]:
-        words: dict[str, Word] = {}
-        images = set[str]()
-        found = list(_iter_words(written, images))
-        open_ended = [word for word in found if word.text.endswith(("-", "_")) and "/" in word.text]
-        for word in (*found, *(Word(f"{word.text}*", host=word.host) for word in open_ended)):
-            if word.text.strip("/.") and len(word.text) < _MAX_WORD_LENGTH and word.text not in words:
-                words[word.text] = self._words.setdefault(word, word)
-                if len(self._words) > self._max_words:
-                    raise TooManyWords
-        self._lines[written] = tuple(words.values()), frozenset(map(escape_non_utf8, images))
+    def collect(self, text: str, words: _TextWords) -> None:
+        """Add the words of a text. Raises TextTooLarge."""
+        recent = set[str]()
+        count = 0
+        length = 0
+        for number, padded in _iter_lines(text):
+            written = padded.strip()
+            if written in recent:
+                continue
+            if len(recent) == _MAX_RECENT_LINES:
+                recent.clear()
+            recent.add(written)
+            count += 1
+            length += len(written)
+            if count <= MAX_NUMBERED_LINES and length <= _MAX_NUMBERED_LENGTH:
+                words.add_line(number, *self._share_line(written))
+            else:
+                words.add_new_words(number, *_scan_line(written))
+
+    def _share_line(self, written: str) -> tuple[Line, tuple[str, ...]]:
+        if written not in self._lines:
+            line, images = _scan_line(written)
+            self._lines[written] = tuple(self._words.setdefault(word, word) for word in line), images
         return self._lines[written]
 
 
 @lru_cache(maxsize=4096)
 def scan_field(text: str, *, is_file: bool = False, is_free_text: bool = False) -> Scan:
     """Scan a field of an object: a `filename`, a description, or another one such as a kernel command line."""
-    scan = Scanner(max_words=8 * len(text)).scan(text)
+    words = _TextWords(MAX_FIELD_WORDS + 4 * len(text))
+    with suppress(TextTooLarge):  # Every head reads every record, so none may make a search fail.
+        Scanner().collect(text, words)
+    scan = words.finish()
     is_script = not is_file and not is_free_text and _SCRIPT.search(text) is not None
 
     def restrict(word: Word) -> Word:
@@ -151,47 +216,60 @@ def scan_names(names: Iterable[str]) -> Scan:
 
 
 def _iter_lines(text: str) -> Iterator[tuple[int, str]]:
-    """Yield the lines with their numbers: as they are, joined where they are continued, and those in base64."""
-    bare = _EMBEDDED_FILE.sub(lambda block: "\n" * block[0].count("\n"), text)
-    yield from enumerate(bare.split("\n"), start=1)
-    for number, block in _number_blocks(_CONTINUED_LINES, bare):
-        yield from ((number, line) for one in _CONTINUATIONS for line in one.sub("", block).split("\n"))
-    for number, block in _number_blocks(_BASE64, text):
-        if not block.islower():  # Most paths would fit, too.
-            # As a comment, since nothing says that a program decodes it.
-            yield from ((number, f"# {line}") for line in decode_base64(block).split("\n") if line)
+    """Yield the lines in base64 last, so that a limit cuts off only those. Raises TextTooLarge."""
+    yield from iter_written_lines(text)
+    size = 0
+    for number, line in iter_decoded_lines(text):
+        size += len(line)
+        if size > MAX_DECODED_SIZE:
+            raise TextTooLarge
+        yield number, line
 
 
-def _number_blocks(pattern: re.Pattern[str], text: str) -> Iterator[tuple[int, str]]:
-    number = 1
-    position = 0
-    for block in pattern.finditer(text):
-        number += text.count("\n", position, block.start())
-        position = block.start()
-        yield number, block[0]
+def _scan_line(written: str) -> tuple[Line, tuple[str, ...]]:
+    """Return the words of a line, each in its most certain use, and the keys of its images."""
+    words: dict[str, Word] = {}
+    open_ended: dict[str, Word] = {}
+    images = set[str]()
+    for word in _iter_words(_NO_CHARACTER.sub("?", written), images):
+        words.setdefault(word.text, word)
+        if word.text.endswith(("-", "_")) and "/" in word.text:
+            open_ended.setdefault(word.text, Word(f"{word.text}*", host=word.host))
+    for word in open_ended.values():
+        words.setdefault(word.text, word)
+    line = tuple(word for text, word in words.items() if text.strip("/.") and len(text) < MAX_WORD_LENGTH)
+    return line, tuple(map(escape_non_utf8, images))
 
 
 def _iter_words(line: str, images: set[str]) -> Iterator[Word]:
     """Yield the words of a line, the most certain first, and add the keys of its images."""
     line = _YUM_DIRECTORY.sub(r"\g<0>/", _NFS.sub(r"nfs://\1", _BACKUP_COPY.sub(r"\1", line)))
-    code, *comments = _COMMENT.split(line, maxsplit=1)
+    code, *comments = split_comment(line)
     if command := _COMMAND.match(code):  # Such as `boot` or `kernel`, which are also common names of files.
         yield Word(command[1], may_be_anywhere=True)
     yield from _iter_written_words(code)
     for comment in comments:
         yield from (replace(word, is_literal=False, is_whole_url=False) for word in _iter_written_words(comment))
+    shapes = set[str]()
+    tokens = set[str]()  # Most are the same in all readings.
     for reading in undo_escapes(line):
         images.update(find_image_keys(reading, is_literal=True))
         if reading == line and _PLAIN_LINE.fullmatch(line):
             continue
-        for shape in sorted(map(unquote_shape, mark_computed_parts(reading))):
+        new_shapes = mark_computed_parts(reading) - shapes
+        shapes |= new_shapes
+        for shape in sorted(map(unquote_shape, new_shapes)):
             images.update(find_image_keys(shape, is_literal=False))
             for token in _LOOSE_TOKEN.finditer(shape):
-                yield from _make_words(token[2], token[1], is_literal=False)
+                if token[0] not in tokens:
+                    tokens.add(token[0])
+                    yield from _make_words(token[2], token[1], is_literal=False)
 
 
 def _iter_written_words(code: str) -> Iterator[Word]:
     for url in _WHOLE_URL.finditer(code) if "://" in code else ():
+        if url[5] and url[6] is None:
+            continue
         path = re.split(r"\?(?=\w+=)|#", url[3] or url[5])[0]
         if _LITERAL_PATH.fullmatch(path):
             host = _host_of(url[2] or url[4] or "")
@@ -200,8 +278,7 @@ def _iter_written_words(code: str) -> Iterator[Word]:
         yield Word(directory, is_literal=True, host="", may_be_anywhere=True)
     for _, name in _QUOTED_NAME.findall(code):
         yield Word(_normalize(name), is_literal=True)
-    for token in _TOKEN.finditer(code):
-        authority, written = token.groups()
+    for authority, written in dict.fromkeys(token.groups() for token in _TOKEN.finditer(code)):
         pattern = _VARIABLE.sub("*", written)
         if "*" not in pattern:
             for spelling in dict.fromkeys((written, _unquote(written))):
@@ -224,7 +301,7 @@ def _normalize(path: str) -> str:
     """Return the shortest spelling of a path, but with its final slash."""
     if "/" in path:
         path = re.sub("^//", "/", posixpath.normpath(path)) + ("/" if path.endswith("/") else "")
-    return path if is_text(path) else escape_non_utf8(re.sub("[\0\ud800-\udc7f\udd00-\udfff]", "?", path))
+    return path if is_text(path) else escape_non_utf8(_NO_CHARACTER.sub("?", path))
 
 
 def _unquote(text: str) -> str:

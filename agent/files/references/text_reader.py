@@ -4,19 +4,21 @@ from __future__ import annotations
 
 import asyncio
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence, Set
+from contextlib import suppress
 from enum import StrEnum
+from typing import NamedTuple
 
 from agent.base.advice import Message, ctl, operands
 from agent.base.errors import Unavailable
 from agent.files.batches import batches
-from agent.files.disk.text_encodings import HEAD_SIZE
+from agent.files.disk.text_encodings import HEAD_SIZE, SHEBANG
 from agent.files.file_store import REFERENCES_UNKNOWN, FileStore, FileVersion
 from agent.files.paths import escape_non_utf8
-from agent.files.references.scanner import Scan, Scanner, TooManyWords
+from agent.files.references.scanner import Scan, Scanner, TextTooLarge, Word
 
 MAX_FILE_SIZE = 16 * 2**20
-"""Bytes. A larger text is not read."""
+"""Bytes. A larger text is not read. The archive at the end of a script does not count."""
 MAX_REQUIRED_SIZE = 2**20
 """Bytes. A larger file is rarely a script, so it never makes a search fail."""
 MAX_TOTAL_SIZE = 64 * 2**20
@@ -44,6 +46,26 @@ class Unread(StrEnum):
 Content = Scan | Unread
 
 
+class _Known(NamedTuple):
+    """What a file has given, and the length of the text that was scanned for it."""
+
+    content: Content
+    length: int = 0
+
+
+class TextCache:
+    """What each version of a file has given. The readers of all searches and walks share it."""
+
+    def __init__(self) -> None:
+        self.known: dict[int, _Known] = {}
+        self.large_text_lock = asyncio.Lock()
+        """Without it, each request for the status would scan a new large text once more, all at the same time."""
+
+    def retain(self, versions: Set[int]) -> None:
+        """Forget all other versions."""
+        self.known = {version: known for version, known in self.known.items() if version in versions}
+
+
 def is_boot_file(path: str) -> bool:
     """Return whether installers or boot loaders read a file of this name."""
     return _BOOT_FILE.search(path) is not None
@@ -62,25 +84,34 @@ class _Budget:
     """What a search has spent on one kind of texts."""
 
     def __init__(self) -> None:
-        self.scanner = Scanner(2 * MAX_WORDS)  # It tells the uses of a word apart.
+        self.scanner = Scanner()
         self.size = 0
         self._words = set[str]()
+        self._further_uses = set[Word]()
+        """One word can have many uses, such as a path on different hosts."""
         self._lines = set[int]()
 
-    def has_room_for(self, scan: Scan) -> bool:
-        """Count the words of a text."""
-        new = [line for line in scan.lines if id(line) not in self._lines]
-        self._lines.update(map(id, new))
-        self._words.update(word.text for line in new for word in line)
-        return len(self._words) <= MAX_WORDS
+    @property
+    def is_exceeded(self) -> bool:
+        """Whether the texts so far are over a limit."""
+        return self.size > MAX_TOTAL_SIZE or max(len(self._words), len(self._further_uses)) > MAX_WORDS
+
+    def spend(self, known: _Known) -> None:
+        """Count a text. The words of one that is over the limit by itself are not kept, so they do not count."""
+        self.size += known.length
+        for line in known.content.lines if isinstance(known.content, Scan) else ():
+            if id(line) not in self._lines:
+                self._lines.add(id(line))
+                self._further_uses.update(word for word in line if word.text in self._words)
+                self._words.update(word.text for word in line)
 
 
 class TextReader:
-    """The reader of one search. `known` has the content of each version of a file, and gets those that are read."""
+    """The reader of one search."""
 
-    def __init__(self, store: FileStore, known: dict[int, Content]) -> None:
+    def __init__(self, store: FileStore, cache: TextCache) -> None:
         self._store = store
-        self._known = known
+        self._cache = cache
         self.versions = set[int]()
         """Those that this search has met."""
         self._budgets = {is_required: _Budget() for is_required in (True, False)}
@@ -91,21 +122,39 @@ class TextReader:
         for batch in batches(paths):
             for files in _split_by_size(await self._store.stat_versions(batch)):
                 required = {path for path, (size, _) in files.items() if is_required and _is_small(size)}
-                found = await self._open(files, required)
-                contents |= await asyncio.to_thread(self._scan_all, files, found, required)
+                if all(_is_small(size) or version in self._cache.known for size, version in files.values()):
+                    contents |= await self._read_files(files, required)
+                else:
+                    contents |= await self._read_large_files(files, required)
         return contents
 
-    async def _open(self, files: Mapping[str, FileVersion], required: set[str]) -> dict[str, Content | str]:
+    async def _read_large_files(self, files: Mapping[str, FileVersion], required: set[str]) -> dict[str, Content]:
+        """Hold the lock until the scan has ended. Its thread goes on if the caller is cancelled."""
+        lock = self._cache.large_text_lock
+        await lock.acquire()
+        reading = asyncio.create_task(self._read_files(files, required))
+        reading.add_done_callback(lambda _: lock.release())
+        try:
+            return await asyncio.shield(reading)
+        except asyncio.CancelledError:
+            reading.add_done_callback(_ignore_unavailable)
+            raise
+
+    async def _read_files(self, files: Mapping[str, FileVersion], required: set[str]) -> dict[str, Content]:
+        found = await self._open(files, required)
+        return await asyncio.to_thread(self._scan_all, files, found, required)
+
+    async def _open(self, files: Mapping[str, FileVersion], required: set[str]) -> dict[str, _Known | Unread | str]:
         """Return the text of each file, or what is known of it."""
-        found: dict[str, Content | str] = {}
+        found: dict[str, _Known | Unread | str] = {}
         together = []
         for path, (size, version) in files.items():
-            known = self._known.get(version) if version is not None else None
+            known = self._cache.known.get(version) if version is not None else None
             if size == 0:
                 found[path] = Unread.EMPTY
             elif size is None and not is_boot_file(path):  # Where the agent may not look, the name tells.
                 found[path] = Unread.UNREADABLE
-            elif known is not None and not (known is Unread.UNREADABLE and path in required):
+            elif known is not None and not (known.content is Unread.UNREADABLE and path in required):
                 found[path] = known
             elif path in required:
                 together.append(path)
@@ -115,34 +164,45 @@ class TextReader:
         return found | {path: texts.get(path, Unread.BINARY) for path in together}
 
     async def _open_optional(self, path: str, size: int) -> Unread | str:
-        is_too_large = size > MAX_FILE_SIZE
-        has_room = self._budgets[False].size + size <= MAX_TOTAL_SIZE
         try:
-            texts = await self._store.read_texts([path], MAX_FILE_SIZE if has_room and not is_too_large else HEAD_SIZE)
+            return await self._read_within_limits(path, size)
         except Unavailable as err:
             if err.code != REFERENCES_UNKNOWN:
                 raise
             return Unread.UNREADABLE
-        if path not in texts or (is_too_large and "\n" not in texts[path] and not is_boot_file(path)):
+
+    async def _read_within_limits(self, path: str, size: int) -> Unread | str:
+        is_too_large = size > MAX_FILE_SIZE
+        room = MAX_TOTAL_SIZE - self._budgets[False].size
+        if not is_too_large and size <= room:
+            return (await self._store.read_texts([path], MAX_FILE_SIZE)).get(path, Unread.BINARY)
+        head = (await self._store.read_texts([path], HEAD_SIZE)).get(path)
+        if head is None or (is_too_large and "\n" not in head and not is_boot_file(path)):
             return Unread.BINARY
-        if is_too_large:
-            return Unread.TOO_LARGE
-        return texts[path] if has_room else Unread.OVER_LIMIT
+        if head.startswith(SHEBANG) and room > 0:  # It may end early, at an archive.
+            limit = min(room, MAX_FILE_SIZE)
+            script = (await self._store.read_texts([path], limit + HEAD_SIZE)).get(path)
+            if script is None:
+                return Unread.BINARY
+            if len(script.encode(errors="surrogateescape")) <= limit:
+                return script
+        return Unread.TOO_LARGE if is_too_large else Unread.OVER_LIMIT
 
     def _scan_all(
-        self, files: Mapping[str, FileVersion], found: Mapping[str, Content | str], required: set[str]
+        self, files: Mapping[str, FileVersion], found: Mapping[str, _Known | Unread | str], required: set[str]
     ) -> dict[str, Content]:
         contents: dict[str, Content] = {}
-        for path, (size, version) in files.items():
+        for path, (_, version) in files.items():
             budget = self._budgets[path in required]
-            content = _scan(found[path], budget.scanner)
-            if version is not None and content is not Unread.OVER_LIMIT:
-                self._known[version] = content
-                self.versions.add(version)
-            if isinstance(content, Scan):
-                budget.size += size or 0
-                if budget.size > MAX_TOTAL_SIZE or not budget.has_room_for(content):
-                    content = Unread.OVER_LIMIT
+            known = _scan(found[path], budget)
+            content: Content = Unread.OVER_LIMIT
+            if known is not None:
+                if version is not None:
+                    self._cache.known[version] = known
+                    self.versions.add(version)
+                budget.spend(known)
+                if not (isinstance(known.content, Scan) and budget.is_exceeded):
+                    content = known.content
             if content is Unread.OVER_LIMIT and path in required:
                 limit = f"{MAX_TOTAL_SIZE // 2**20} MiB" if budget.size > MAX_TOTAL_SIZE else _WORDS
                 raise refuse_search(f"the referenced text files have more than {limit}", path)
@@ -150,13 +210,26 @@ class TextReader:
         return contents
 
 
-def _scan(text: Content | str, scanner: Scanner) -> Content:
-    if isinstance(text, Scan | Unread):
-        return text
+def _scan(found: _Known | Unread | str, budget: _Budget) -> _Known | None:
+    """Return None if other texts have left no room. That says nothing about this file, so it is not remembered."""
+    if isinstance(found, _Known):
+        return found
+    if isinstance(found, Unread):
+        return None if found is Unread.OVER_LIMIT else _Known(found)
+    if not found or found.isspace():
+        return _Known(Unread.EMPTY)
+    if budget.is_exceeded:
+        return None
     try:
-        return scanner.scan(text) if text.strip() else Unread.EMPTY
-    except TooManyWords:
-        return Unread.OVER_LIMIT
+        return _Known(budget.scanner.scan(found, MAX_WORDS), len(found))
+    except TextTooLarge:
+        return _Known(Unread.OVER_LIMIT, len(found))
+
+
+def _ignore_unavailable(reading: asyncio.Task[dict[str, Content]]) -> None:
+    """The caller is gone. The next reader gets an expected error again, and the loop logs any other."""
+    with suppress(Unavailable, asyncio.CancelledError):
+        reading.result()
 
 
 def _is_small(size: int | None) -> bool:
@@ -168,8 +241,7 @@ def _split_by_size(files: Mapping[str, FileVersion]) -> Iterator[dict[str, FileV
     total = 0
     for path, file in files.items():
         batch[path] = file
-        size = file[0] or 0
-        total += size if size <= MAX_FILE_SIZE else 0
+        total += file[0] or 0
         if total >= _BATCH_BYTES:
             yield batch
             batch = {}

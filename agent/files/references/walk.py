@@ -21,6 +21,8 @@ MAX_DEPTH = 100
 """Text files in one chain."""
 MAX_UNSCANNED_PATHS = 20_000
 """The paths that a walk without a scan looks for. The doctor gives it two seconds."""
+MAX_UNSCANNED_WORDS = 50_000
+"""Such a walk does not follow a text with more words. It would run on for many seconds after the doctor gives up."""
 _TREEINFO = ".treeinfo"
 """An installer reads it in the directory that it is given. It names the other repositories of a release."""
 _HIDDEN = re.compile(r"(?:^|/)\.[^./]")
@@ -80,6 +82,10 @@ class Walk:
                 matches = await asyncio.to_thread(self._guess, looked_up) if self._site.unscanned is not None else []
                 looked_up = {}
             sources = await self.read(await asyncio.to_thread(self._select_texts, matches), is_required=is_required)
+            if self._site.unscanned is None:
+                small = [source for source in sources if sum(map(len, source.scan.lines)) <= MAX_UNSCANNED_WORDS]
+                self.is_complete &= len(small) == len(sources)
+                sources = small
             depth += bool(sources)
             if depth > MAX_DEPTH and is_required:
                 raise refuse_search(f"more than {MAX_DEPTH} text files name each other in a row", sources[0].path)
