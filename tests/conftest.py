@@ -20,6 +20,7 @@ import pytest
 import structlog
 from hypothesis import HealthCheck, settings
 
+from agent.log.head_names import HEAD_NAMES
 from agent.peers.event_loop import EventLoop
 from tests.support import bugs
 
@@ -144,6 +145,7 @@ def _quiet() -> Iterator[None]:
     )
     yield
     structlog.reset_defaults()
+    HEAD_NAMES.by_uid = {}
 
 
 @pytest.hookimpl(wrapper=True)

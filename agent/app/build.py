@@ -17,12 +17,15 @@ from agent.app.findings import agent_checks, dependency_checks
 from agent.app.metrics import agent_metrics
 from agent.app.part_watch import PartWatch
 from agent.app.routes import routes
+from agent.app.saved_head_names import STATE_FILE as HEAD_NAMES_FILE
+from agent.app.saved_head_names import SavedHeadNames
 from agent.base.advice import Message, moment
 from agent.base.clock import SystemClock
 from agent.base.disks import Disks
 from agent.base.environment import Dependency
 from agent.base.errors import Unavailable
 from agent.base.loops import BackgroundTasks, Loops
+from agent.base.state_file import JsonStateFile
 from agent.boot.build import build_boot, build_boot_disk
 from agent.cluster.build import Cluster, build_cluster
 from agent.cluster.lost_quorum import merge_quorum_findings
@@ -47,6 +50,7 @@ from agent.heads.findings import describe_head, name_checks
 from agent.heads.own_certificate import CertificateService, find_addresses
 from agent.heartbeat.build import Heartbeats, build_heartbeats
 from agent.images.build import Images, build_images
+from agent.log.head_names import HEAD_NAMES
 from agent.log.setup import Logging
 from agent.peers.client import HttpPeerClient
 from agent.peers.head_registry import HeadRegistry
@@ -110,7 +114,10 @@ async def build_agent(
     await import_old_state(disks, config, runtime.units)
     ssh_key_path = signing_key_path(config.auth, os.environ)
     certificate = CertificateService(runtime, ssh_key_path, partial(find_addresses, config, live.mode.addresses))
+    head_names = SavedHeadNames(HEAD_NAMES, JsonStateFile(disks, config.state.directory / HEAD_NAMES_FILE))
+    await head_names.load()
     database, registry, tls = await open_membership(runtime, runtime.units, certificate)
+    registry.on_change(lambda _: head_names.changed.set())
     store, etcd, members = database.store, database.etcd, lambda: registry.members
     peers = HttpPeerClient(live, members, certificate.identity, clock)
     heartbeats = build_heartbeats(runtime, store, registry, peers, connect_to_old_head, accept_old_head)
@@ -171,6 +178,7 @@ async def build_agent(
         partial(describe_head, config.head.uid, members),
         merge_quorum_findings,
         compute_former_id,
+        heartbeats.detector.is_absence_planned,
         live,
         clock,
     )
@@ -196,7 +204,7 @@ async def build_agent(
             ),
             partial(finding_metrics, doctor.read_last),
         ],
-        tasks=[doctor.watch],
+        tasks=[doctor.watch, partial(head_names.run, loops)],
     )
 
     features = (heads, heartbeats, cluster, files, copies, boot, images, maintenance, tokens, upgrade, agent)

@@ -11,6 +11,7 @@ from agent.base.state_file import JsonStateFile
 from agent.config import LiveConfig
 from agent.doctor.doctor import Doctor, DoctorCheck
 from agent.doctor.finding import Finding
+from agent.doctor.finding_log import STATE_FILE, FindingLog
 from agent.doctor.ignored import FormerId, IgnoredFindings
 from agent.doctor.mode_checks import adapt_checks
 from agent.doctor.wire import ReportFields
@@ -23,10 +24,14 @@ def build_doctor(
     head_info: Callable[[], ReportFields],
     merge: Callable[[Sequence[Finding]], Sequence[Finding]],
     former_id: FormerId,
+    is_absence_planned: Callable[[str], bool],
     live: LiveConfig,
     clock: Clock,
 ) -> Doctor:
     """`checks` are those of all features, in the order of the report. `Doctor` explains the next three."""
     ignored = IgnoredFindings(JsonStateFile(disks, live.config.state.directory / "ignored-findings.json"))
+    finding_log = FindingLog(JsonStateFile(disks, live.config.state.directory / STATE_FILE), is_absence_planned)
     checks = adapt_checks(checks, live.mode)
-    return Doctor(disks, loops, checks, head_info, clock, ignored, merge=merge, former_id=former_id)
+    return Doctor(
+        disks, loops, checks, head_info, clock, ignored, merge=merge, former_id=former_id, finding_log=finding_log
+    )

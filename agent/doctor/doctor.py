@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 from collections import Counter
 from collections.abc import Awaitable, Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
@@ -16,7 +17,7 @@ from agent.base.disks import DiskHangs, Disks
 from agent.base.environment import Clock
 from agent.base.errors import AgentError, NotFound, TimedOut
 from agent.base.jobs import JobFailed
-from agent.base.loops import Loops
+from agent.base.loops import Loops, Pause
 from agent.doctor.disk_findings import silent_disk
 from agent.doctor.finding import (
     THIS_HEAD,
@@ -29,16 +30,20 @@ from agent.doctor.finding import (
     warning,
     worst_level,
 )
+from agent.doctor.finding_log import CONFIRMATION_TIME, CheckRun, FindingLog
 from agent.doctor.ignored import FormerId, IgnoredFinding, IgnoredFindings, add_ignored, compute_id
 from agent.doctor.job_findings import JOBS_CHECK, check_jobs
 from agent.doctor.wire import Report, ReportFields
+from agent.log.setup import run_outside_request
 
 log = structlog.get_logger()
 
 CHECK_TIMEOUT = 2.0
 """Seconds."""
 RECHECK_INTERVAL = 60.0
-"""Seconds between two runs while the head is scraped, or while a finding is ignored: it may be gone in between."""
+"""Seconds between two runs if nobody asks."""
+FIRST_RUN_DELAY = 30.0
+"""Seconds after the start."""
 MAX_SHOWN_ITEMS = 100
 """The items of a finding in a report. Ignoring it covers all of them."""
 _TODO = Message("see `{}`", command("journalctl", "-u", "clusterware-head-agent", "-p", "warning"))
@@ -77,7 +82,7 @@ class Doctor:
     """Makes the report about this head.
 
     `head_info` returns its fields that need no check. `merge` replaces findings that have one cause by one finding.
-    With `former_id`, the IDs of earlier releases work too.
+    With `former_id`, the IDs of earlier releases work too. `finding_log` gets the result of each run.
     """
 
     def __init__(
@@ -91,6 +96,7 @@ class Doctor:
         check_timeout: float = CHECK_TIMEOUT,
         merge: Callable[[Sequence[Finding]], Sequence[Finding]] = list,
         former_id: FormerId | None = None,
+        finding_log: FindingLog | None = None,
     ) -> None:
         self._disks = disks
         self._loops = loops
@@ -101,6 +107,7 @@ class Doctor:
         self._check_timeout = check_timeout
         self._merge = merge
         self._former_id = former_id
+        self._finding_log = finding_log
         self._problems: list[tuple[str, Finding]] = []
         """The findings of the last run that have an ID, with all items, each after the name of its check."""
         self._lock = asyncio.Lock()
@@ -108,7 +115,6 @@ class Doctor:
         self._last_run: tuple[int, Report, float] | None = None
         """The number of the last run, its report, and the monotonic time at which it started."""
         self._created = clock.monotonic()
-        self._is_wanted = False
         self._wake = asyncio.Event()
 
     async def examine(self, *, local: bool, max_age: float = 0.0) -> Report:
@@ -148,7 +154,7 @@ class Doctor:
             for source, one in named:
                 ignored = add_ignored(ignored, one, source, self._former_id(one) if self._former_id else None)
             await self._ignored.save(ignored)
-        self._request_run()
+        self._wake.set()
         log.info("Finding ignored", audit=1, finding=finding_id, check=finding.check, subject=finding.subject)
         return replace(finding, ignored=True), not finding.ignored
 
@@ -163,30 +169,34 @@ class Doctor:
                 reason = Message("no finding with the ID {} is ignored. Run: {}", finding_id[:20], ctl("status"))
                 raise NotFound(reason, code="not-ignored")
             await self._ignored.save(kept)
-        self._request_run()
+        self._wake.set()
         log.info("Finding counts again", audit=1, finding=finding_id)
 
     def read_last(self) -> tuple[Sequence[Finding], float]:
-        """Return the findings of the last run at once, and their age. If they are old, `watch` runs the checks."""
-        age = self._clock.monotonic() - (self._last_run[2] if self._last_run else self._created)
-        if self._last_run is None or age >= RECHECK_INTERVAL:
-            self._request_run()
-        return self._last_run[1].findings if self._last_run else (), age
+        """Return the findings of the last run at once, and their age. Before the first run, `watch` begins it."""
+        if self._last_run is None:
+            self._wake.set()
+            return (), self._clock.monotonic() - self._created
+        return self._last_run[1].findings, self._clock.monotonic() - self._last_run[2]
 
     async def watch(self) -> None:
-        """Run the checks for `read_last`, and while a finding is ignored. Runs until cancelled."""
-        ignored = await self._ignored.load()  # Later the disk may hang, and a report must not wait for it.
-        delay = RECHECK_INTERVAL if ignored else 0.0  # A finding that is absent right after the start is not gone.
-        await self._loops.run_unwatched("findings", RECHECK_INTERVAL, self._recheck, wake=self._wake, delay=delay)
+        """Run the checks once a minute, for the journal and the metrics. Runs until cancelled."""
+        # Later the disk may hang, and a report must not wait for it.
+        if self._finding_log is not None:
+            await self._finding_log.load()
+        if await self._ignored.load():  # A finding that is absent right after the start is not gone.
+            await asyncio.sleep(RECHECK_INTERVAL)
+        else:
+            with contextlib.suppress(TimeoutError):
+                await asyncio.wait_for(self._wake.wait(), FIRST_RUN_DELAY)
+        await self._loops.run_unwatched("findings", RECHECK_INTERVAL, self._recheck, wake=self._wake)
 
-    def _request_run(self) -> None:
-        self._is_wanted = True
-        self._wake.set()
-
-    async def _recheck(self) -> None:
-        if self._is_wanted or await self._ignored.load():
-            await self.examine(local=True)
-            self._is_wanted = False
+    async def _recheck(self) -> Pause:
+        await self.examine(local=True)
+        if self._finding_log is None:
+            return Pause(RECHECK_INTERVAL)
+        await self._finding_log.save()
+        return Pause(CONFIRMATION_TIME if self._finding_log.awaits_confirmation else RECHECK_INTERVAL)
 
     def _find_named(self, finding_id: str, ignored: Mapping[str, IgnoredFinding]) -> list[tuple[str, Finding]]:
         """Return the problems that have this ID, or had it in an earlier release."""
@@ -233,13 +243,18 @@ class Doctor:
         # The report has one of the findings with the same sentence. It counts if one of them does.
         counted = {(one.id, one.detail) for one in found if not is_covered(one)}
         findings = [
-            replace(_shorten(finding), ignored=is_covered(finding) and (finding.id, finding.detail) not in counted)
+            replace(finding, ignored=is_covered(finding) and (finding.id, finding.detail) not in counted)
             for finding in sort_findings(self._merge(found))
         ]
+        findings = sort_findings(findings)
+        if self._finding_log is not None:
+            sources = {finding.id: source for source, finding in problems if finding.id}
+            run = CheckRun(findings, sources, incomplete, unknown)
+            run_outside_request(self._finding_log.record, run, started)
         return Report(
             level=worst_level(findings),
             took=round(self._clock.monotonic() - started, 3),
-            findings=tuple(sort_findings(findings)),
+            findings=tuple(map(_shorten, findings)),
             **fields,
         )
 

@@ -18,6 +18,7 @@ from typing_extensions import override
 
 from agent.base.probe import Probe
 from agent.log import journald
+from agent.log.head_names import HEAD_NAMES
 from agent.log.throttle import SUBJECT_QUOTA, LogLine, Quota, subject_of
 from agent.log.writer import SYSLOG_IDENTIFIER, JournalWriter
 
@@ -29,8 +30,14 @@ CALLER: ContextVar[Mapping[str, Any]] = ContextVar("caller", default={})  # noqa
 P = ParamSpec("P")
 R = TypeVar("R")
 
-_EVENT_QUOTAS = {"Request forwarded between heads": Quota(1, 600.0)}
-"""Other quotas. The option --watch of cw-headctl repeats a request."""
+_EVENT_QUOTAS: dict[str, Quota | None] = {
+    "Request forwarded between heads": Quota(1, 600.0),  # The option --watch of cw-headctl repeats a request.
+    # No later line would repeat these.
+    "Finding raised": None,
+    "Finding changed": None,
+    "Finding cleared": None,
+}
+"""The events that have another quota, or none."""
 
 
 def run_outside_request(work: Callable[P, R], *args: P.args, **kwargs: P.kwargs) -> R:
@@ -58,7 +65,7 @@ def _append_json(path: Path, _: Any, __: str, event: MutableMapping[str, Any]) -
 
 
 class _JournalRenderer:
-    """Converts an event to fields of the journal, and adds HEAD_UID and PEER."""
+    """Converts an event to fields of the journal, and adds this head and the caller."""
 
     def __init__(self, writer: JournalWriter, head_uid: str | None) -> None:
         self._writer = writer
@@ -70,13 +77,18 @@ class _JournalRenderer:
         trace = event.pop("exception", None)
         fields = journald.build_fields(text, level, event, SYSLOG_IDENTIFIER, trace)
         if event.get("head_uid") is None and self._head_uid is not None:
-            fields.append(("HEAD_UID", self._head_uid))
+            fields += _identify_head("HEAD_UID", "HEAD_NAME", self._head_uid)
         if event.get("peer") is None and (peer := CALLER.get().get("peer")) is not None:
-            fields.append(("PEER", str(peer)))
+            fields += _identify_head("PEER", "PEER_NAME", str(peer))
         is_change = event.get("audit") and event.get("result") not in ("denied", "refused")
         quota = None if is_change or level == "debug" else _EVENT_QUOTAS.get(text, SUBJECT_QUOTA)
         self._writer.put(LogLine(text, level, subject_of(event), fields, quota))
         raise structlog.DropEvent
+
+
+def _identify_head(uid_field: str, name_field: str, uid: str) -> journald.Fields:
+    name = HEAD_NAMES.by_uid.get(uid)
+    return [(uid_field, uid), (name_field, name)] if name else [(uid_field, uid)]
 
 
 class _StructlogHandler(logging.Handler):
@@ -119,6 +131,7 @@ class Logging:
         shared: list[structlog.typing.Processor] = [
             structlog.processors.add_log_level,
             add_request_fields,
+            HEAD_NAMES,
             structlog.processors.format_exc_info,
         ]
         if self._writer is not None:

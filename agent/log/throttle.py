@@ -12,7 +12,9 @@ from agent.log.journald import MAX_VALUE_LENGTH, Fields
 _SUBJECT_FIELDS = (
     "audit",
     "unit",
+    "head_name",
     "head_uid",
+    "peer_name",
     "peer",
     "token_id",
     "local_uid",

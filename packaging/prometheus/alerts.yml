@@ -429,5 +429,5 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The checks of {{ $labels.instance }} last ran {{ $value | humanizeDuration }} ago"
-          description: "They run once a minute while the head is scraped. New faults raise no alert."
+          description: "They should run once a minute. New faults raise no alert."
           action: "`cw-headctl status`, and `journalctl -u clusterware-head-agent -p warning`."

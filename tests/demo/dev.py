@@ -41,7 +41,7 @@ class DevHead(DemoHead):
 
     def __init__(self, name: str, work: Path, units: Sequence[str]) -> None:
         """The agent supervises only `units`."""
-        super().__init__(name, f"{name}x".ljust(32, "0"), work)
+        super().__init__(name, uuid4().hex, work)
         self._directory = work / "heads" / name
         self._errors = work / f"{name}.log"
         self._process: subprocess.Popen[bytes] | None = None

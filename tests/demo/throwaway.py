@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
+from uuid import uuid4
 
 from tests.demo import images, services
 from tests.demo.demo_site import DemoHead, Site
@@ -20,6 +21,7 @@ class BootedHead(DemoHead):
     certificate = "/var/lib/clusterware-head-agent/head.pem"
 
     def __init__(self, heads: Heads, head: Head, work: Path) -> None:
+        head.uid = uuid4().hex  # As on a real head, it says nothing about the name.
         super().__init__(head.name, head.uid, work)
         self._heads = heads
         self._head = head

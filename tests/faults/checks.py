@@ -1,8 +1,9 @@
-"""The three checks that the tests apply to each fault of a dependency. docs/reference/faults.md has the promises.
+"""The four checks that the tests apply to each fault of a dependency. docs/reference/faults.md has the promises.
 
 1. Within a minute, `status` names the dependency and the next step. One that is only slow raises no finding.
 2. The features that do not use it still work, and the agent leaks no threads, descriptors or memory.
 3. When it is back, the head recovers without a command.
+4. The journal has the subject and the cause of the fault, and its end. Skipped time shortens the doctor's interval.
 
 A dependency can be gone, hung, slow, full or read-only. The tests leave out the faults that it cannot have.
 """
@@ -15,6 +16,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import asynccontextmanager
 from typing import Any
 
+from agent.doctor.finding_log import CONFIRMATION_TIME
 from tests.faults.heads import Head, Usage
 from tests.support.web.exposition import PROMTOOL
 
@@ -41,6 +43,9 @@ async def is_named(head: Head, part: str, advice: str) -> dict[str, Any]:
     finding = matching(await _wait_for_status(head, lambda problems: bool(matching(problems))))[0]
     if PROMTOOL.exists():
         assert await head.alerts(), finding
+    await head.site.skip(CONFIRMATION_TIME)
+    finding = matching(await _wait_for_status(head, lambda problems: bool(matching(problems))))[0]
+    head.named.append(finding)
     return finding
 
 
@@ -64,9 +69,18 @@ async def rest_works(head: Head, works: Sequence[Work], suffers: Sequence[Work] 
 
 
 async def is_well(head: Head) -> None:
-    """Check 3: within a minute `status` has no finding, and the agent is ready."""
+    """Check 3: within a minute `status` has no finding, and the agent is ready. Then check 4."""
     await _wait_for_status(head, lambda problems: not problems)
     await head.daemon.data("GET", "/readyz")
+    while head.named:
+        await _is_in_journal(head, head.named.pop())
+
+
+async def _is_in_journal(head: Head, finding: dict[str, Any]) -> None:
+    async with _patience(lambda: f"the journal has {head.events_of(finding)} for {finding}"):
+        while (events := head.events_of(finding))[-1:] != ["cleared"]:
+            await head.site.skip(5)
+    assert events[0] == "raised"
 
 
 async def raises_no_alarm(head: Head, works: Sequence[Work]) -> None:

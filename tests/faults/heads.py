@@ -30,6 +30,7 @@ SERVICE = "httpd"
 STEP = 0.5
 """Seconds that are skipped at once: less than the interval of heartbeats."""
 _NOT_INSTALLED = "static files"
+_FACTS = {"finding": "id", "subject": "subject", "cause": "cause"}
 _numbers = itertools.count()
 
 T = TypeVar("T")
@@ -52,16 +53,31 @@ class Head:
     bus: PrivateBus
     systemd: FakeSystemd
     run: Callable[[], Awaitable[Daemon]]
+    named: list[dict[str, Any]] = field(default_factory=list)
+    """The findings of its faults, until the test has seen their end in the journal."""
+    journal: list[bytes] | None = None
+    """The datagrams, if it logs to a journal."""
+    _former_log: str = ""
 
     async def restart(self) -> None:
         """Stop the agent unless it has ended, and start it again."""
-        await asyncio.to_thread(self.daemon.stop)
+        self._former_log += (await asyncio.to_thread(self.daemon.stop))[1]
         self.daemon = await self.run()
 
     async def problems(self) -> list[dict[str, Any]]:
         """Return the findings that `status` shows. Nobody has installed root's files for this agent."""
         findings = (await self.daemon.data("GET", "/head/doctor"))["findings"]
         return [one for one in findings if one["level"] != "ok" and one["check"] != _NOT_INSTALLED]
+
+    def events_of(self, finding: dict[str, Any]) -> list[str]:
+        """Return the events of the lines that have the ID, the subject and the cause of a finding."""
+        if self.journal is None:
+            lines = (self._former_log + self.daemon.log).splitlines()
+        else:
+            lines = [datagram.decode(errors="replace") for datagram in self.journal]
+        facts = [rf"{key}='?{re.escape(finding[name])}" for key, name in _FACTS.items()]
+        matching = [line for line in lines if all(re.search(fact, line) for fact in facts)]
+        return [event[1] for line in matching if (event := re.search(r"Finding (raised|changed|cleared)", line))]
 
     def usage(self) -> Usage:
         """Measure the agent's process."""

@@ -62,6 +62,7 @@ async def head(site: Site, journal: Journal) -> Head:
     python.write_text(f'#!/bin/sh\nexec unshare --mount {shlex.join(inner)} "$@"\n')
     python.chmod(0o755)
     one = await site.start("[log]\nformat = journal\n", python=python)
+    one.journal = journal.lines
     await is_well(one)
     return one
 

@@ -14,7 +14,7 @@ _WITHOUT_RECORDS = (
     *(".*", "lost+found", "*.damaged", "backups", "backups.kept"),
     *("uid", "address", "services.json", "platform.json", "ignored-findings.json", "text-files.json"),
     *("holders.json", "checksums.json", "replaced-files.json"),
-    *("unused-images.json", "download-dates.json", "pruned"),
+    *("unused-images.json", "download-dates.json", "pruned", "head-names.json", "logged-findings.json"),
     *("*.key", "*.pem", "*.crl", "issued"),
     *("etcd.yaml", "etcd.data", "etcd.begins", "etcd.needs-reload", "etcd.log"),
     *("current", "memberships"),
