@@ -71,7 +71,13 @@ _GENERATORS = ("systemd-fstab-generator", "systemd-sysv-generator")
 """The only generators of a head. Each daemon-reload runs all of them."""
 
 _MASKED = ("systemd-logind.service", "systemd-timesyncd.service")
+_CATALOG_UNIT = "heads-catalog.service"
+"""Builds the catalog for `journalctl -x`. On a real head, the installation of the package does that."""
 _FILES = {
+    f"etc/systemd/system/{_CATALOG_UNIT}": (
+        "[Unit]\nConditionPathExistsGlob=/usr/lib/systemd/catalog/clusterware-*\n"
+        "[Service]\nType=oneshot\nExecStart=journalctl --update-catalog\n"
+    ),
     "etc/fstab": "",
     "etc/systemd/journald.conf.d/heads.conf": "[Journal]\nStorage=volatile\nRateLimitIntervalSec=0\n",
     "etc/systemd/system.conf.d/heads.conf": "[Manager]\nDefaultTimeoutStopSec=10s\nShowStatus=no\n",
@@ -108,6 +114,9 @@ def host_layer(layer: Path, system: Path) -> None:
     (layer / "etc/systemd/system").mkdir(parents=True, exist_ok=True)
     for unit in _MASKED:
         (layer / "etc/systemd/system" / unit).symlink_to("/dev/null")
+    wants = layer / "etc/systemd/system/multi-user.target.wants"
+    wants.mkdir()
+    (wants / _CATALOG_UNIT).symlink_to(f"../{_CATALOG_UNIT}")
     (layer / "etc/systemd/system/default.target").symlink_to("/lib/systemd/system/multi-user.target")
 
 
