@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Sequence
 from datetime import UTC, datetime
 
@@ -27,6 +28,11 @@ def format_duration(seconds: float) -> str:
             count = int(seconds / size)
             return f"{count} {unit}{'' if abs(count) == 1 else 's'}"
     return f"{abs(seconds):.0f} s"
+
+
+def strip_colours(text: str) -> str:
+    """Remove the escape sequences with which programs colour their output."""
+    return re.sub(r"\x1b(\[[0-9;:]*[mK]|\(B)", "", text)
 
 
 def join_some(texts: Sequence[str], most: int = 3, separator: str = ", ", *, total: int | None = None) -> str:

@@ -26,7 +26,7 @@ _MAX_UNKNOWN_NAMES = 500
 """The most names that systemd is asked about. It loads each of these units."""
 
 
-OWN_ACTIONS = frozenset({ServiceAction.RESTART, ServiceAction.RELOAD})
+OWN_ACTIONS = frozenset({ServiceAction.START, ServiceAction.RESTART, ServiceAction.RELOAD})
 """The actions that are allowed on the agent's own unit. After others, no agent would be there to undo them."""
 
 
@@ -42,6 +42,11 @@ class ActionRequest(Struct, frozen=True):
     def includes_agent(self) -> bool:
         """Return whether the agent's own unit is one of the units."""
         return OWN_UNIT in self.units
+
+    @property
+    def own_jobs(self) -> tuple[ServiceAction, ...]:
+        """The actions to run on the agent's own unit. A start needs no job: the agent runs."""
+        return tuple(action for action in self.actions if self.includes_agent and action is not ServiceAction.START)
 
 
 def parse_request(
@@ -59,7 +64,8 @@ def parse_request(
     found = _parse_units(body.get("services"), names, errors)
     refused = [action for action in actions if action not in OWN_ACTIONS]
     if refused and found.get(OWN_UNIT):
-        errors.append(FieldError("status", f"{short_name(OWN_UNIT)} allows only restart and reload, not {refused[0]}"))
+        refusal = f"{short_name(OWN_UNIT)} allows only start, restart and reload, not {refused[0]}"
+        errors.append(FieldError("status", refusal))
     _raise_for_errors(errors)
     matched = [find(unit) or Unit(unit) for unit, is_named in found.items() if not is_named]
     left_out = {unit.name: reason for unit in matched if (reason := _reason_to_leave_out(unit, actions))}

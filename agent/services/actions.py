@@ -17,6 +17,7 @@ from agent.base.wire import steps_of
 from agent.services import result_messages
 from agent.services.advice import systemctl
 from agent.services.affected_units import AffectedUnits, Outcome, find_affected, wait_for_outcome
+from agent.services.failure_cause import describe_cause
 from agent.services.last_lines import LastLines
 from agent.services.permissions import Permissions
 from agent.services.unit_status import has_lost_process, is_up
@@ -88,8 +89,10 @@ class ActionRunner:
         took = round(self._clock.monotonic() - started_at, 3)
         own_status = ActionStatus.DONE if verdict.culprits else status
         changed = _has_changed(action, own_status, before, await self._observe(action, unit))
+        journal: tuple[str, ...] = ()
         # Nobody reads the result of a restart by the agent, which is the only one without `replace`.
-        journal = await self._explain(action, verdict, unit, began) if has_run and replace else ()
+        if has_run and replace and (changed or status is not ActionStatus.DONE):
+            journal = await self._explain(action, verdict, unit, began)
         result = ActionResult(
             action, status, str(detail) or None, took, changed, journal, steps_of(detail), verdict.affected
         )
@@ -98,7 +101,7 @@ class ActionRunner:
         if status is ActionStatus.DONE:
             log.info("Service action", unit=unit, **fields)
         else:
-            log.warning("Service action", unit=unit, **fields)
+            log.warning("Service action", unit=unit, **fields, journal=journal or None)
         return result
 
     def _judge_error(self, err: AgentError, unit: str) -> _Verdict:
@@ -119,10 +122,10 @@ class ActionRunner:
         now = self._find(unit)
         has_ended = now is not None and (now.active_state == "failed" or now.sub_state.startswith("auto-restart"))
         has_failed = verdict.status in (ActionStatus.FAILED, ActionStatus.TIMEOUT)
-        if action not in _JOB_TYPES or not (has_failed or (has_ended and action is not ServiceAction.STOP)):
+        if action not in _JOB_TYPES or not (has_failed or has_ended):
             return ()
         others = verdict.culprits or (await self._details(unit)).missing_requirements
-        return await self._last_lines.since([unit, *filter(self._find, others)], began)
+        return await self._last_lines.after_exit([now or Unit(unit), *filter(None, map(self._find, others))], began)
 
     async def _observe(self, action: ServiceAction, unit: str) -> Enablement | int | None:
         """What an action can change: the links of a unit file, or `since` of a unit that runs. Otherwise None."""
@@ -183,9 +186,10 @@ class ActionRunner:
     async def _describe_effects(self, action: ServiceAction, unit: str, before: UnitDetails, others: list[str]) -> Text:
         if action is not ServiceAction.STOP:
             return result_messages.describe_start(action, unit, before, others)
-        has_failed = (now := self._find(unit)) is not None and now.active_state == "failed"
-        exit_description = (await self._details(unit)).exit_description if has_failed else ""
-        return result_messages.describe_stop(unit, before, others, exit_description, await self._list_processes(unit))
+        cause = ""
+        if (now := self._find(unit)) is not None and now.active_state == "failed":
+            cause = describe_cause(now, (await self._details(unit)).exit_description)
+        return result_messages.describe_stop(unit, before, others, cause, await self._list_processes(unit))
 
     async def _details(self, unit: str) -> UnitDetails:
         """The details of a unit. Empty if systemd does not answer: they only explain a result."""

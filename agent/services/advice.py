@@ -88,6 +88,15 @@ def advise_reset(unit: Unit) -> Message:
     return _advise_after_reading(unit.name, systemctl("reset-failed", unit.name))
 
 
+def advise_restart_always(unit: str) -> Message:
+    """Advise how to keep a daemon running that exits without an error. The agent restarts only failed services."""
+    return Message(
+        "run `{}`. To have systemd restart it after such an exit, set Restart=always with `{}`",
+        agent_command("start", unit),
+        systemctl("edit", unit),
+    )
+
+
 def advise_thaw(unit: Unit) -> Message:
     """Advise how to let a frozen service continue."""
     if unit.is_frozen_by_slice:

@@ -11,6 +11,7 @@ import msgspec
 
 from agent.base.advice import Command, Message
 from agent.base.errors import DependencyFailed, InvalidValue, Unavailable
+from agent.base.formatting import strip_colours
 from agent.base.json_codec import JSON_ERRORS
 from agent.base.threads import JOURNAL_READER
 from agent.doctor.support_data import redact_secrets
@@ -121,12 +122,13 @@ async def _next_entry(output: asyncio.StreamReader, timeout: float | None = None
 
 
 def parse_entry(line: bytes) -> dict[str, str]:
-    """The fields of a line of `journalctl --output=json`, as text without secrets.
+    """The fields of a line of `journalctl --output=json`, as text without colours and secrets.
 
     Raises ValueError or one of JSON_ERRORS.
     """
     entry = {name: _to_text(value) for name, value in msgspec.json.decode(line, type=dict[str, Any]).items()}
-    return {**entry, "MESSAGE": redact_secrets(entry.get("MESSAGE", ""))}
+    # Colours go first: one between a key and its value would hide a secret from the search.
+    return {**entry, "MESSAGE": redact_secrets(strip_colours(entry.get("MESSAGE", "")))}
 
 
 def _to_text(value: Any) -> str:

@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 import asyncio
+import math
 import re
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 
 from agent.base.errors import AgentError
+from agent.base.formatting import strip_colours
 from agent.services.crash_loops import CRASH_LOOP_WINDOW
+from agent.services.failure_cause import NOT_STARTED
 from agent.services.journal_stream import read_entries
 from agent.systemd.units import ServiceManager, Unit
 
@@ -16,24 +19,40 @@ MAX_LINE_LENGTH = 300
 _READ_LINES, _ERROR_LINES, _END_LINES = 60, 5, 3
 """Of the lines that are read, the last ones that look like errors are shown, and the very last ones."""
 _ERROR_PRIORITIES = ("0", "1", "2", "3")
+_WARNING_PRIORITIES = (*_ERROR_PRIORITIES, "4")
 _ERROR_WORDS = re.compile(r"(?i)error|fail|fatal|cannot|can't|could not|unable|denied|invalid|no such|\bline \d")
 """What a program writes to its standard error has the priority `info` in the journal."""
-_COLOURS = re.compile(r"\x1b\[[0-9;]*m")
 _READ_TIMEOUT = 5.0
 _WRITE_DELAYS = (0.2, 0.6)
 """Seconds that journald may need for the last lines of a program that has just ended."""
-_START_SLACK = 1.0
+START_SLACK = 1.0
 """Seconds. systemd notes a start after it has made the process, which may have written its lines by then."""
 _FINDING_WAIT, _FINDING_AGE = 1.0, 10.0
 """Seconds for which the doctor waits for lines, and after which they are read again."""
 _NOT_READ = "(its journal has not been read yet)"
 
 
-def select_lines(entries: Iterable[Mapping[str, str]]) -> tuple[str, ...]:
-    """Return the lines that explain a failure best, in their order. They are printable, and none is systemd's own."""
+def select_lines(entries: Iterable[Mapping[str, str]], *, has_run: bool = True) -> tuple[str, ...]:
+    """Return the lines that explain a failure best, in their order. They are printable.
+
+    They are those of the program. If it has written none or has not run, they are systemd's warnings.
+    """
+    entries = list(entries)
+    if has_run and (lines := _select_errors(filter(_is_of_program, entries))):
+        return lines
+    return _select_errors(
+        entry for entry in entries if not _is_of_program(entry) and entry.get("PRIORITY") in _WARNING_PRIORITIES
+    )
+
+
+def _is_of_program(entry: Mapping[str, str]) -> bool:
+    return entry.get("_PID") != "1"
+
+
+def _select_errors(entries: Iterable[Mapping[str, str]]) -> tuple[str, ...]:
     lines: dict[str, tuple[bool, bool]] = {}
     for entry in entries:
-        for raw in _COLOURS.sub("", entry["MESSAGE"]).expandtabs(1).splitlines() if entry.get("_PID") != "1" else ():
+        for raw in strip_colours(entry["MESSAGE"]).expandtabs(1).splitlines():
             if line := "".join(char if char.isprintable() else "?" for char in raw.strip()[:MAX_LINE_LENGTH]):
                 lines.pop(line, None)
                 lines[line] = bool(_ERROR_WORDS.search(line)), entry.get("PRIORITY") in _ERROR_PRIORITIES
@@ -52,13 +71,11 @@ class LastLines:
         self._reads: dict[str, tuple[int, float, asyncio.Task[tuple[str, ...]]]] = {}
         """Unit -> its `since` and the loop's time when a read for the doctor began, and that read."""
 
-    async def since(self, units: Sequence[str], start: float) -> tuple[str, ...]:
-        """Return what units that have just failed wrote after `start`, in seconds since 1970."""
-        for delay in _WRITE_DELAYS:
-            await asyncio.sleep(delay)
-            if lines := await self._read(units, start):
-                return lines
-        return ()
+    async def after_exit(
+        self, units: Sequence[Unit], start: float, end: Callable[[], float] = lambda: math.inf
+    ) -> tuple[str, ...]:
+        """Return the lines of units that have just ended, from `start` to `end()`, in seconds since 1970."""
+        return await self._read(units, start, end, _WRITE_DELAYS)
 
     async def of_last_runs(self, units: Sequence[Unit]) -> dict[str, tuple[str, ...]]:
         """Return the lines of each unit. A read that takes long continues, and the next call has its result."""
@@ -80,19 +97,30 @@ class LastLines:
         """Return what a unit has written since its last start."""
         start = 0.0
         with suppress(AgentError):
-            start = (await self._manager.read_details(unit.name)).started_at / 1e6 - _START_SLACK
+            start = (await self._manager.read_details(unit.name)).started_at / 1e6 - START_SLACK
         # The present run may not have failed yet. To systemd, the wait for a restart is a part of the next run.
         if (unit.restarts and not unit.has_ended) or unit.sub_state.startswith("auto-restart"):
             start -= CRASH_LOOP_WINDOW
-        return await self._read([unit.name], start)
+        return await self._read([unit], start, lambda: math.inf, (0.0,))
 
-    async def _read(self, units: Sequence[str], start: float) -> tuple[str, ...]:
-        try:
-            async with asyncio.timeout(_READ_TIMEOUT), self._slots:
-                entries = await read_entries(units, _READ_LINES, user_units=self._user_units)
-        except AgentError as err:
-            return (f"(its journal cannot be read: {err.reason})",)
-        except TimeoutError:
-            return (f"(its journal cannot be read: journalctl took longer than {_READ_TIMEOUT:g} s)",)
-        # With --since, journalctl 252 prints the first lines, not the last.
-        return select_lines(entry for entry in entries if int(entry["__REALTIME_TIMESTAMP"]) >= start * 1e6)
+    async def _read(
+        self, units: Sequence[Unit], start: float, end: Callable[[], float], delays: Sequence[float]
+    ) -> tuple[str, ...]:
+        """Read after each of the delays, until there are lines of a program."""
+        names = [unit.name for unit in units]
+        has_run = all(unit.result != NOT_STARTED for unit in units)
+        entries: list[dict[str, str]] = []
+        for delay in delays:
+            await asyncio.sleep(delay)
+            try:
+                async with asyncio.timeout(_READ_TIMEOUT), self._slots:
+                    entries = await read_entries(names, _READ_LINES, user_units=self._user_units)
+            except AgentError as err:
+                return (f"(its journal cannot be read: {err.reason})",)
+            except TimeoutError:
+                return (f"(its journal cannot be read: journalctl took longer than {_READ_TIMEOUT:g} s)",)
+            # With --since, journalctl 252 prints the first lines, not the last.
+            entries = [entry for entry in entries if start <= int(entry["__REALTIME_TIMESTAMP"]) / 1e6 < end()]
+            if any(map(_is_of_program, entries)):
+                break
+        return select_lines(entries, has_run=has_run)

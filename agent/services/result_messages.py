@@ -8,6 +8,7 @@ from pathlib import Path
 from agent.base.advice import Command, Message, Text, command, operands
 from agent.base.errors import AgentError
 from agent.services.advice import DAEMON_RELOAD, agent_command, systemctl
+from agent.services.failure_cause import describe_cause
 from agent.services.unit_status import join_short_names
 from agent.services.wire import ServiceAction
 from agent.systemd.units import Enablement, Unit, UnitDetails, UnitMasked
@@ -44,8 +45,9 @@ def describe_job_failure(action: ServiceAction, job_result: str, now: Unit | Non
     if action is ServiceAction.RELOAD:
         end = f" ({details.reload_exit})" if details.reload_exit else ""
         return f"its reload command failed{end}; it continues with its old settings"
-    why = now.result if now is not None and now.result != "success" else job_result
-    return f"it ended with {details.exit_description or why}{f' ({why})' if details.exit_description else ''}"
+    if now is None or now.result == "success":  # systemd has unloaded it, or has started it again.
+        now = Unit("", result=job_result)
+    return describe_cause(now, details.exit_description)
 
 
 def _describe_frozen(unit: Unit | None) -> Text:
@@ -75,11 +77,9 @@ def describe_return(details: UnitDetails) -> Text:
     return "it has stopped, and another unit or request has started it again"
 
 
-def describe_stop(
-    unit: str, before: UnitDetails, others: Sequence[str], exit_description: str, left_pids: Sequence[int]
-) -> Text:
-    """Describe the effects of a stop. `exit_description` is empty if the service ended without an error."""
-    effects: list[Text] = [f"it ended with {exit_description}"] if exit_description else []
+def describe_stop(unit: str, before: UnitDetails, others: Sequence[str], cause: str, left_pids: Sequence[int]) -> Text:
+    """Describe the effects of a stop. `cause` is empty if the service ended without an error."""
+    effects: list[Text] = [cause] if cause else []
     if others:
         effects.append(f"this stopped {join_short_names(others)} too, which depends on it")
     if left_pids:

@@ -8,8 +8,9 @@ from agent.base.errors import DependencyFailed, TimedOut
 from agent.base.formatting import join_some
 from agent.base.wire import Changed, steps_of
 from agent.config.values import duration
+from agent.services.failure_cause import describe_cause
 from agent.services.supervisor import Supervisor
-from agent.services.unit_status import is_up
+from agent.services.unit_status import has_failed_result, is_up
 from agent.services.wire import (
     CHANGE_SERVICES,
     FOLLOW_SERVICES,
@@ -62,9 +63,9 @@ async def act_on_services(request: RequestContext, supervisor: Supervisor) -> Re
     raise_for_failures(results)
 
     async def act_on_agent() -> None:
-        supervisor.run_own_actions(actions.actions)
+        supervisor.run_own_actions(actions.own_jobs)
 
-    return Result(results, after_response=act_on_agent if actions.includes_agent else None)
+    return Result(results, after_response=act_on_agent if actions.own_jobs else None)
 
 
 @Route(SHOW_SERVICE, RouteAccess.KNOWN_HEAD)
@@ -94,6 +95,7 @@ async def show_service(request: RequestContext, supervisor: Supervisor) -> Resul
             journal=journal,
             decision_steps=steps_of(decision.reason if decision else None),
             paused_steps=steps_of(paused),
+            cause=describe_cause(unit, details.exit_description) if has_failed_result(unit) else None,
         )
     )
 

@@ -17,14 +17,12 @@ from agent.services.service_events import ServiceEvents
 from agent.services.service_facts import Health, ServiceFacts
 from agent.services.service_row import to_service
 from agent.services.service_state import Assessment, Problem, assess, assess_trigger
-from agent.services.unit_status import OWN_UNIT
+from agent.services.unit_status import OWN_UNIT, is_between_runs
 from agent.services.unit_table import UnitTable
 from agent.services.wire import Service, ServiceState
-from agent.systemd.units import Trigger, Unit
+from agent.systemd.units import ACTIVE_STATES, Trigger, Unit
 
 log = structlog.get_logger()
-
-_PASSING = (ServiceState.STARTING, ServiceState.STOPPING)
 
 
 class ServiceStates:
@@ -47,6 +45,8 @@ class ServiceStates:
         self.crash_loops = CrashLoopDetector(clock)
         self.events = ServiceEvents(self.service, self._log_change)
         self._logged: dict[str, tuple[ServiceState, Level]] = {}
+        self._not_logged_down: set[str] = set()
+        """Units that have been active since their last "Service is down"."""
         self.triggers: Sequence[Trigger] = ()
         self.start_errors: dict[str, Text] = {}
         """Unit -> why the agent could not restart it. Removed when the unit is up."""
@@ -69,6 +69,7 @@ class ServiceStates:
         self.crash_loops.forget(name)
         self.start_errors.pop(name, None)
         self._logged.pop(name, None)
+        self._not_logged_down.discard(name)
 
     def refresh(self, name: str | None = None) -> None:
         """Publish the changes of one unit, or of all, that came from time or from the agent and not from systemd."""
@@ -96,19 +97,38 @@ class ServiceStates:
         )
 
     def _log_change(self, old: Service | None, row: Service) -> None:
-        """Log each change of the status, and those of the state that are no step of a job."""
+        """Log when a unit is up or down, and each change of its state that is no step of a job."""
         unit = self._units.get(row.unit, Unit(row.unit))
         new = to_service(self._facts(replace(unit, job_id=0))) if row.starting else row
         fields = {"unit": new.unit, "service_state": str(new.state)}
         before = self._logged.get(new.unit) or (old and (old.state, old.level))
-        if old is None or old.status != new.status:
+        if self._has_settled_anew(old, unit):
             fields |= {"state": new.active_state, "sub_state": new.sub_state}
-            if new.status == "up":
+            if unit.is_active:
                 log.info("Service is up", **fields)
             else:
                 log.info("Service is down", **fields, result=new.result)
-        elif before != (new.state, new.level) and not (unit.job_id and new.state in _PASSING and new.level is Level.OK):
+        elif before != (new.state, new.level) and not _is_passing(unit, new):
             log.info("Service state changed", **fields, reason=new.reason, todo=new.command)
         else:
             return
         self._logged[new.unit] = new.state, new.level
+
+    def _has_settled_anew(self, old: Service | None, unit: Unit) -> bool:
+        """Return whether a unit has come up or gone down. While it starts or stops, it has done neither."""
+        was_active = old is not None and old.active_state in ACTIVE_STATES
+        if was_active:
+            self._not_logged_down.add(unit.name)
+        if unit.is_active:
+            return not was_active
+        if is_between_runs(unit) and (old is None or unit.name in self._not_logged_down):
+            self._not_logged_down.discard(unit.name)
+            return True
+        return False
+
+
+def _is_passing(unit: Unit, row: Service) -> bool:
+    """Return whether a state is only a step of a start or a stop."""
+    if row.state is ServiceState.STOPPING:
+        return True
+    return row.state is ServiceState.STARTING and row.level is Level.OK and bool(unit.job_id)

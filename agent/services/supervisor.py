@@ -24,6 +24,7 @@ from agent.config import ConfigError, LiveConfig
 from agent.config.mode import SystemdAccess
 from agent.services.action_requests import ActionRequest, parse_request
 from agent.services.actions import ActionRunner
+from agent.services.exit_log import ExitLog
 from agent.services.last_lines import LastLines
 from agent.services.permissions import Permissions
 from agent.services.request_runner import RequestRunner
@@ -102,6 +103,7 @@ class Supervisor:
         self._units = self.table.units
         self.states = ServiceStates(self.table, self.restarter, self._permissions, clock, health)
         self.events = self.states.events
+        self._exit_log = ExitLog(manager, self.last_lines, clock, loops.jobs, self._is_missed)
         self._table_json = (-1, b"")
         """The revision of the table, and its JSON."""
         self._first_snapshot = asyncio.Event()
@@ -142,6 +144,7 @@ class Supervisor:
                 group.create_task(run_forever(self._manager.run, self._on_event))
                 group.create_task(run_forever(self._refresh_all_freezer_states))
                 group.create_task(run_forever(self._apply_restart_policy))
+                group.create_task(run_forever(self._exit_log.run))
         finally:
             self.restarter.cancel_timer()
 
@@ -166,15 +169,13 @@ class Supervisor:
         The agent's own unit only gets a result. Call `run_own_actions` after the answer is sent.
         Raises Unavailable while the agent starts or stops, and Conflict if the agent could not start again.
         """
-        if request.includes_agent:
+        if request.own_jobs:
             await self._check_own_config()
         others = [name for name in request.units if name != OWN_UNIT]
         results = await self._request_runner.run(request.actions, others) if others else {}
         succeeded = all(r.result is ActionStatus.DONE for of_unit in results.values() for r in of_unit)
         if request.includes_agent:
-            result = ActionStatus.DONE if succeeded else ActionStatus.SKIPPED
-            detail = "it starts after this answer" if succeeded else "because an action on another service failed"
-            results[OWN_UNIT] = [ActionResult(action, result, detail, 0.0, succeeded) for action in request.actions]
+            results[OWN_UNIT] = [_own_result(action, others_succeeded=succeeded) for action in request.actions]
         for name, reason in request.left_out.items():
             results[name] = [ActionResult(action, ActionStatus.SKIPPED, reason, 0.0) for action in request.actions]
         return [
@@ -368,10 +369,25 @@ class Supervisor:
             self.states.start_errors.pop(unit.name, None)
         self.restarter.on_change(old, unit)
         self.states.crash_loops.on_change(old, unit)
+        self._exit_log.on_change(old, unit)
 
     def _remove_unit(self, name: str) -> None:
         self.table.remove(name)
         self.restarter.forget(name)
         self._saved.forget(name)
         self.states.forget(name)
+        self._exit_log.forget(name)
         log.info("Service vanished", unit=name)
+
+    def _is_missed(self, name: str) -> bool:
+        unit = self._units.get(name)
+        return unit is not None and unit.has_ended and self.states.assess(unit).should_run
+
+
+def _own_result(action: ServiceAction, *, others_succeeded: bool) -> ActionResult:
+    """The result of an action on the agent's own unit. It is given before the action runs."""
+    if action is ServiceAction.START:
+        return ActionResult(action, ActionStatus.DONE, None, 0.0)
+    if others_succeeded:
+        return ActionResult(action, ActionStatus.DONE, "it starts after this answer", 0.0, changed=True)
+    return ActionResult(action, ActionStatus.SKIPPED, "because an action on another service failed", 0.0)

@@ -36,6 +36,16 @@ def is_starting(unit: Unit) -> bool:
     return unit.job_id != 0 and unit.has_ended
 
 
+def is_between_runs(unit: Unit) -> bool:
+    """Return whether a unit has ended, or waits for its restart by systemd."""
+    return unit.has_ended or unit.sub_state.startswith("auto-restart")
+
+
+def has_failed_result(unit: Unit) -> bool:
+    """Return whether the present or last run of a unit has failed. ExecCondition= only skips a start."""
+    return unit.result not in ("success", "exec-condition")
+
+
 def is_enabled(unit: Unit) -> bool:
     """Return whether a unit starts at boot."""
     return unit.file_state in ENABLED_STATES or unit.is_wanted

@@ -187,6 +187,8 @@ class ServiceDetails(Struct, frozen=True):
     """If its program has failed: the last lines. Empty for a caller who is known only by its address."""
     decision_steps: tuple[AdviceStep, ...] = ()
     paused_steps: tuple[AdviceStep, ...] = ()
+    cause: str | None = None
+    """Why it has failed, as the journal and the result of an action say it."""
 
 
 class CheckAttempt(Struct, frozen=True):

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import fnmatch
 import re
+import signal
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from typing import Any, NamedTuple
@@ -58,7 +59,7 @@ _PROPERTY_FIELDS = {
 }
 """Property -> field of Unit."""
 _SIGNALLED_PROPERTIES = {
-    SERVICE_INTERFACE: ("MainPID", "NRestarts", "Result", "ReloadResult", "ExecMainCode"),
+    SERVICE_INTERFACE: ("MainPID", "NRestarts", "Result", "ReloadResult", "ExecMainCode", "ExecMainStatus"),
     UNIT_INTERFACE: (
         "ActiveState",
         "SubState",
@@ -143,6 +144,7 @@ def parse_properties_changed(path: str, arguments: Any) -> tuple[str, UnitFields
         fields.pop("condition_met", None)  # systemd has not tested the conditions yet
     if "ExecMainCode" in values:
         fields["was_killed"] = values["ExecMainCode"] > CLD_EXITED
+        fields["main_exit"] = format_exit(values["ExecMainCode"], values.get("ExecMainStatus", 0))
     if fields.get("sub_state") == "running":
         fields["had_process"] = True
     if "Job" in values:
@@ -154,6 +156,18 @@ def parse_properties_changed(path: str, arguments: Any) -> tuple[str, UnitFields
         if fields["active_state"] in (*ACTIVE_STATES, "activating"):
             fields["stop_requested"] = False
     return (unit_name(path), fields) if fields else None
+
+
+def format_exit(code: int, status: int) -> str:
+    """How a process ended, from the code and the status of waitid(2). Empty if it has not ended."""
+    if not code:
+        return ""
+    if code == CLD_EXITED:
+        return f"exit status {status}"
+    try:
+        return f"signal {signal.Signals(status).name.removeprefix('SIG')}"
+    except ValueError:
+        return f"signal {status}"
 
 
 def apply_fields(unit: Unit | None, fields: UnitFields) -> Unit | None:
@@ -171,7 +185,7 @@ def keep_known_fields(old: Unit | None, read: Unit) -> Unit | None:
     if old is not None and old.type:  # The signals are more exact than the timestamps.
         read = replace(read, had_process=old.had_process or read.sub_state == "running")
     if old is not None and old.active_state == read.active_state and read.since in (old.since, 0):
-        read = replace(read, since=old.since, stop_requested=old.stop_requested)
+        read = replace(read, since=old.since, stop_requested=old.stop_requested, main_exit=old.main_exit)
     return apply_fields(read, {})
 
 

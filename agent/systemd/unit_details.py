@@ -10,9 +10,9 @@ from contextlib import suppress
 from typing import Any
 
 from agent.base.disks import Disks
-from agent.systemd.dbus_interface import CLD_EXITED
+from agent.systemd.dbus_interface import CLD_EXITED, format_exit
 from agent.systemd.proxy import SystemdProxy
-from agent.systemd.units import ACTIVE_STATES, Enablement, UnitDetails
+from agent.systemd.units import ACTIVE_STATES, CLEAN_EXIT, Enablement, UnitDetails
 
 Properties = Mapping[str, Any]
 
@@ -39,9 +39,13 @@ _CONFLICTS = ("Conflicts", "ConflictedBy")
 _PROPAGATIONS = ("PropagatesStopTo", "PropagatesReloadTo")
 _RELATIONS = {*_REQUIREMENTS, *_START_DEPENDENCIES, *_STOP_DEPENDENTS, *_CONFLICTS, *_PROPAGATIONS, "TriggeredBy"}
 _START_COMMANDS = ("ExecCondition", "ExecStartPre", "ExecStart", "ExecStartPost")
+_STOP_COMMANDS = ("ExecStop", "ExecStopPost")
+_CLEAN_SIGNALS = (signal.SIGHUP, signal.SIGINT, signal.SIGTERM, signal.SIGPIPE)
+"""They end a daemon without a failure (SuccessExitStatus= in systemd.service(5))."""
 _PROPERTIES = (
     *_RELATIONS,
     *_START_COMMANDS,
+    *_STOP_COMMANDS,
     "ActiveEnterTimestampMonotonic",
     "ActiveExitTimestampMonotonic",
     "Asserts",
@@ -74,8 +78,7 @@ async def read_details(systemd: SystemdProxy, unit: str) -> UnitDetails:
         return tuple(name for name in _related_units(found, *relations) if states.get(name) in _ACTIVE)
 
     return UnitDetails(
-        exit_description=_failed_start_command(found)
-        or _format_exit(found.get("ExecMainCode", 0), found.get("ExecMainStatus", 0)),
+        exit_description=_describe_exit(found),
         restart_prevented=_is_restart_prevented(found),
         reload_exit=_reload_exit(found),
         conditions=_failed_conditions([*found.get("Conditions", ()), *found.get("Asserts", ())]),
@@ -150,17 +153,6 @@ def _related_units(properties: Properties, *relations: str) -> tuple[str, ...]:
     return tuple(dict.fromkeys(name for relation in relations for name in properties.get(relation, ())))
 
 
-def _format_exit(code: int, status: int) -> str:
-    if not code:
-        return ""
-    if code == CLD_EXITED:
-        return f"exit status {status}"
-    try:
-        return f"signal {signal.Signals(status).name.removeprefix('SIG')}"
-    except ValueError:
-        return f"signal {status}"
-
-
 def _is_restart_prevented(found: Properties) -> bool:
     """Return whether RestartPreventExitStatus= contains the exit status or the signal of the main process."""
     code, status = found.get("ExecMainCode", 0), found.get("ExecMainStatus", 0)
@@ -168,17 +160,32 @@ def _is_restart_prevented(found: Properties) -> bool:
     return bool(code) and status in (statuses if code == CLD_EXITED else signals)
 
 
-def _failed_start_command(found: Properties) -> str:
-    """How the command ended that failed the start, unless it is the main process.
+def _describe_exit(found: Properties) -> str:
+    """How the last run ended: the command that has failed, or else the main process."""
+    code = found.get("ExecMainCode", 0)
+    status = found.get("ExecMainStatus", 0)
+    main = format_exit(code, status)
+    result = found.get("Result", "success")
+    if result in ("exit-code", "signal", "core-dump"):
+        # ExecStart= is the main process, unless it forks.
+        settings = [name for name in _START_COMMANDS if name != "ExecStart" or found.get("Type") == "forking"]
+        if start := _failed_command(found, settings):
+            return start
+    if result == "success" or not (stop := _failed_command(found, _STOP_COMMANDS)):
+        return main
+    is_main_clean = main in ("", CLEAN_EXIT) or (code != CLD_EXITED and status in _CLEAN_SIGNALS)
+    return stop if is_main_clean else f"{main}, and {stop}"
+
+
+def _failed_command(found: Properties, settings: Iterable[str]) -> str:
+    """How the first failed command of these settings ended.
 
     The third field of a command says that its failure is ignored. The last two are its exit code and status.
     """
-    if found.get("Result") not in ("exit-code", "signal", "core-dump"):
-        return ""
-    for setting in _START_COMMANDS:
-        ends = [_format_exit(command[-2], command[-1]) for command in found.get(setting, ()) if not command[2]]
-        if end := next((end for end in ends if end not in ("", "exit status 0")), None):
-            return "" if setting == "ExecStart" and found.get("Type") != "forking" else f"{end} of {setting}="
+    for setting in settings:
+        ends = [format_exit(command[-2], command[-1]) for command in found.get(setting, ()) if not command[2]]
+        if end := next((end for end in ends if end not in ("", CLEAN_EXIT)), None):
+            return f"{end} of {setting}="
     return ""
 
 
@@ -186,8 +193,8 @@ def _reload_exit(found: Properties) -> str:
     """How the first failed reload command ended. The last two fields of a command are its exit code and status."""
     if found.get("ReloadResult", "success") == "success":
         return ""
-    ends = [_format_exit(command[-2], command[-1]) for command in found.get("ExecReload", ())]
-    return next((end for end in ends if end not in ("", "exit status 0")), str(found["ReloadResult"]))
+    ends = [format_exit(command[-2], command[-1]) for command in found.get("ExecReload", ())]
+    return next((end for end in ends if end not in ("", CLEAN_EXIT)), str(found["ReloadResult"]))
 
 
 def _failed_conditions(conditions: Iterable[tuple[str, bool, bool, str, int]]) -> tuple[str, ...]:

@@ -28,6 +28,9 @@ KNOWN_STATES = ACTIVE_STATES | {"inactive", "failed", "activating", "deactivatin
 FROZEN_STATES = frozenset({"freezing", "frozen", "freezing-by-parent", "frozen-by-parent"})
 KNOWN_FREEZER_STATES = FROZEN_STATES | {"running", "thawing"}
 
+CLEAN_EXIT = "exit status 0"
+"""The description of an exit without an error."""
+
 
 @dataclass(frozen=True, slots=True)
 class Unit:
@@ -61,6 +64,8 @@ class Unit:
     """True if it has been `active (running)` since the boot, as far as the agent can tell."""
     was_killed: bool = False
     """A signal ended its last main process."""
+    main_exit: str = ""
+    """How its main process ended, such as `signal KILL`. Empty while it runs, or if the agent got no signal of it."""
     refuses_start: bool = False
     """RefuseManualStart=."""
     refuses_stop: bool = False

@@ -67,7 +67,11 @@ def test_an_alias_selects_its_unit() -> None:
         ({"status": "start", "services": ["clusterware-a", "x*"]}, "services[1]", "no service matches 'x*'"),
         ({"status": "start", "services": ["*"] * 101}, "services", "more than 100 patterns"),
         ({"status": "start", "services": ["clusterware-a"], "force": True}, "force", "unknown"),
-        ({"status": "stop", "services": ["clusterware-head-agent"]}, "status", "only restart and reload, not stop"),
+        (
+            {"status": "stop", "services": ["clusterware-head-agent"]},
+            "status",
+            "only start, restart and reload, not stop",
+        ),
         ({"status": "restart,disable", "services": ["clusterware-head-agent"]}, "status", "not disable"),
     ],
 )

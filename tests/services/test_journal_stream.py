@@ -17,6 +17,7 @@ from agent.services.journal_stream import parse_entry
         ("listening", ["listening"]),
         ("login with password=hunter2", ["login with password=***"]),
         (list(b"\x1b[2Jred \xff"), ["?[2Jred \ufffd"]),
+        (list(b"\x1b[1;31mALARM\x1b[0m\x1b[K password\x1b[0m=hunter2"), ["ALARM password=***"]),
         (["one", list(b"two")], ["one", "two"]),
         (None, ["[more than 4096 bytes; journalctl on that head shows them]"]),
         ("", [""]),

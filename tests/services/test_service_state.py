@@ -259,3 +259,12 @@ def test_last_lines_are_short_printable_and_not_those_of_systemd():
         "x" * MAX_LINE_LENGTH,
     )
     assert lines_of("Failed to start x.", _PID="1") == ()
+
+
+def test_the_warnings_of_systemd_are_kept_if_the_program_has_said_nothing_or_has_not_run():
+    started = {"MESSAGE": "Starting x.", "_PID": "1", "PRIORITY": "6"}
+    warning = {"MESSAGE": "Failed to load environment files", "_PID": "1", "PRIORITY": "4"}
+    earlier = {"MESSAGE": "shutting down", "_PID": "7", "PRIORITY": "6"}
+    assert select_lines([started, warning]) == (warning["MESSAGE"],)
+    assert select_lines([earlier, started, warning]) == (earlier["MESSAGE"],)
+    assert select_lines([earlier, started, warning], has_run=False) == (warning["MESSAGE"],)

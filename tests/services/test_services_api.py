@@ -324,6 +324,16 @@ async def test_actions_continue_when_the_client_disconnects(setting: Setting) ->
     await setting.shows("clusterware-slow", active_state="active", enabled="enabled")
 
 
+async def test_all_listed_services_can_be_started(setting: Setting) -> None:
+    setting.faults.append("a start of the agent reads no configuration")
+    names = list(await setting.table())
+    status, body = await setting.act("start", *names)
+    assert (status, results(body)) == (200, {name: [("start", "done")] for name in names})
+    assert [one["name"] for one in body["data"] if not one["changed"]] == [AGENT]
+    await setting.settled()
+    assert setting.systemd.calls.count("StartUnit") == len(names) - 1
+
+
 async def test_the_agent_answers_before_it_restarts_itself(setting: Setting) -> None:
     status, body = await setting.act("restart", AGENT)
     assert (status, results(body)) == (200, {AGENT: [("restart", "done")]})

@@ -10,7 +10,7 @@ from agent.base.advice import Message, Text, command, moment
 from agent.ctl.agent_client import request
 from agent.ctl.parser import add_command, add_subcommands, set_command
 from agent.ctl.result import CommandResult, degraded_if
-from agent.ctl.screen import Extra, Labelled, Line, Table, Variant, age
+from agent.ctl.screen import Extra, Labelled, Line, Table, Variant, Verbatim, age
 from agent.ctl.services.actions import add_action_commands
 from agent.ctl.services.compat import to_details, to_service
 from agent.ctl.services.logs import add_logs_command, last_lines
@@ -115,7 +115,8 @@ def _describe_service(details: ServiceDetails) -> Iterator[Line]:
         "status": Message("{}: {} ({}){}", service.status, service.active_state, service.sub_state, since),
         "enabled": service.enabled,
         "main process": service.pid,
-        "ended with": details.exit if service.status == "down" else None,
+        "ended with": details.exit if service.status == "down" and not details.cause else None,
+        "cause": details.cause,
         "restarts": f"{service.restarts}, by systemd" if service.restarts else None,
         "not started": _not_started_reason(details),
         "requires": f"{missing}: not up" if missing else None,
@@ -129,6 +130,9 @@ def _describe_service(details: ServiceDetails) -> Iterator[Line]:
     }
     yield f"{service.name}: {service.description}"
     yield from (Labelled(f"  {name:<13} ", Message.of(value)) for name, value in fields.items() if value)
+    for number, text in enumerate(details.journal):
+        label = "" if number else "last lines"
+        yield Verbatim(f"  {label:<13} {text}")
     if line := service.next_command:
         yield Variant(Labelled(f"  {'next':<13} ", line), "  next", Labelled("    ", line))
 

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import json
+import subprocess
 import time
 from argparse import ArgumentParser, ArgumentTypeError, Namespace, _SubParsersAction
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 
 from agent.base.advice import Command, Message, Part
+from agent.base.formatting import strip_colours
 from agent.ctl.agent_client import AgentEndpoint
 from agent.ctl.journalctl import MAY_NOT_READ, run_journalctl
 from agent.ctl.parser import add_command, add_since_option
@@ -16,7 +18,14 @@ from agent.ctl.result import CliError, ExitStatus
 from agent.ctl.screen import Line, Verbatim, sanitize
 from agent.ctl.services.event_stream import read_events
 from agent.ctl.services.names import SERVICE_HELP, ServiceNames, find_logged_units
-from agent.log.journal_query import DEFAULT_LINES, can_read_journal, has_output, is_line_count, unit_journal_command
+from agent.log.journal_query import (
+    DEFAULT_LINES,
+    can_read_journal,
+    has_output,
+    is_line_count,
+    select_newest,
+    unit_journal_command,
+)
 from agent.services.wire import READ_JOURNAL
 
 _DOING = "read the journal"
@@ -44,7 +53,10 @@ def show_journal(arguments: Namespace) -> None:
             lambda unit: has_output(unit_journal_command([unit], "1", follow=False, user_units=user_units)),
         )
         command = unit_journal_command(units, lines, since, follow=arguments.follow, user_units=user_units)
-        run_journalctl([*command, *["--output=json", "--quiet", "--all"] * arguments.json], arguments)
+        if arguments.json:
+            run_journalctl([*command, "--output=json", "--quiet", "--all"], arguments)
+        else:
+            _print_as_text(select_newest(command))
         return
     is_empty = True
     for entry in request_entries(agent, arguments.service, lines, since, follow=arguments.follow):
@@ -52,6 +64,24 @@ def show_journal(arguments: Namespace) -> None:
         is_empty = False
     if is_empty and not arguments.json:
         print("-- No entries --")
+
+
+def _print_as_text(command: Sequence[str]) -> None:
+    """Print the lines of journalctl without control characters. Raises CliError.
+
+    Without --all, it hides a line that is not printable UTF-8. With --all, it passes escape sequences to the terminal.
+    """
+    with subprocess.Popen([*command, "--all"], stdout=subprocess.PIPE) as process:
+        assert process.stdout is not None
+        try:
+            for line in process.stdout:
+                text = strip_colours(line.decode(errors="replace")).rstrip("\r\n")
+                print(sanitize(text.expandtabs()), flush=True)
+        except BaseException:
+            process.kill()
+            raise
+    if process.returncode > 0:
+        raise CliError(f"cannot {_DOING}: journalctl ended with status {process.returncode}")
 
 
 def last_lines(arguments: Namespace, unit: str) -> Sequence[Line]:
@@ -94,7 +124,7 @@ def format_entry(entry: Mapping[str, str]) -> list[str]:
     """The lines for one entry, as journalctl prints them."""
     moment = time.strftime("%b %d %H:%M:%S", time.localtime(int(entry["__REALTIME_TIMESTAMP"]) / 1e6))
     start = f"{moment} {entry.get('SYSLOG_IDENTIFIER') or entry.get('_COMM', 'unknown')}[{entry.get('_PID', '')}]: "
-    first, *rest = entry["MESSAGE"].expandtabs().splitlines() or [""]
+    first, *rest = strip_colours(entry["MESSAGE"]).expandtabs().splitlines() or [""]
     return [sanitize(line) for line in (start + first, *(" " * len(start) + line for line in rest))]
 
 

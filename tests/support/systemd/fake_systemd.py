@@ -127,6 +127,14 @@ class FakeSystemd:
         """SIGKILL the main process."""
         self._die(self._load(name), "signal")
 
+    def exit(self, name: str) -> None:
+        """Let the main process exit with status 0."""
+        unit = self._load(name)
+        unit.main_exit = now()
+        unit.pid = 0
+        unit.enter("inactive", "dead")
+        self._changed(unit)
+
     def reload(self) -> None:
         """daemon-reload. systemd signals that all units disappear and come back."""
         self._signal("Reloading", "b", [True])
@@ -367,6 +375,7 @@ class FakeSystemd:
             return "failed"
         unit.starts += 1
         unit.pid, unit.result, unit.main_start = next(self._pids), "success", now()
+        unit.main_exit = 0
         if unit.spec.behaviour is Behaviour.SLOW:
             unit.enter("activating", "start")
             self._changed(unit)

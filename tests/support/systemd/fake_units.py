@@ -109,7 +109,7 @@ class FakeUnit:
         """The interfaces and properties of the PropertiesChanged signals, in systemd's order."""
         times = [f"{name}Timestamp" for name in _TIMES]
         return [
-            (SERVICE, ["MainPID", "NRestarts", "Result"]),
+            (SERVICE, ["MainPID", "NRestarts", "Result", "ExecMainCode", "ExecMainStatus"]),
             (UNIT, ["ActiveState", "SubState", "Job", *times]),
         ]
 

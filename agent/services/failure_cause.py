@@ -1,0 +1,31 @@
+"""Why a service has ended: one sentence for the journal, the result of an action, and `services status`. Pure."""
+
+from __future__ import annotations
+
+from agent.services.unit_status import has_failed_result
+from agent.systemd.units import CLEAN_EXIT, Unit
+
+NOT_STARTED = "resources"
+"""The result of a service whose program systemd could not start, as when its EnvironmentFile= is missing."""
+
+_RESULTS = {
+    "timeout": "it took too long",
+    "watchdog": "it missed its watchdog",
+    "oom-kill": "it ran out of memory",
+    "protocol": "it did not report its start as its Type= requires",
+    "start-limit-hit": "it was started too often",
+}
+"""Results ($SERVICE_RESULT in systemd.exec(5)) that the exit status does not explain."""
+
+
+def describe_cause(unit: Unit, exit_description: str) -> str:
+    """Say why the last run of a unit has ended. `exit_description` is as in UnitDetails, and may be empty."""
+    result = unit.result
+    if result == NOT_STARTED:  # An exit status would be that of an earlier run.
+        return f"systemd could not start its program ({result})"
+    if not has_failed_result(unit):
+        return f"it ended with {exit_description}" if exit_description else "it ended"
+    has_status = exit_description not in ("", CLEAN_EXIT)
+    if reason := _RESULTS.get(result):
+        return f"{reason}, and ended with {exit_description} ({result})" if has_status else f"{reason} ({result})"
+    return f"it ended with {exit_description} ({result})" if has_status else f"it failed ({result})"
