@@ -33,7 +33,8 @@ _MAX_PAUSE = 60.0
 class _Run:
     """One run of a service. Times are seconds since 1970."""
 
-    start: float = 0.0
+    start: float | None
+    """None if it had failed before the agent saw it."""
     next_start: float = math.inf
     is_stop_requested: bool = False
 
@@ -70,7 +71,9 @@ class ExitLog:
 
     def on_change(self, old: Unit | None, unit: Unit) -> None:
         """Note the start or the end of a run. The listener to systemd calls this, so it does no I/O."""
-        run = self._runs.setdefault(unit.name, _Run())
+        if old is None:
+            self._runs[unit.name] = _Run(None if has_failed_result(unit) else _start_of(unit))
+        run = self._runs[unit.name]
         if old is not None and old.active_state == "active" and not unit.is_active:
             run.is_stop_requested = bool(old.job_id or unit.job_id)
         if _has_failed(old, unit) or _has_exited_by_itself(old, unit):
@@ -79,7 +82,7 @@ class ExitLog:
             self._has_waiting.set()
         elif old is not None and is_between_runs(old) and not is_between_runs(unit):
             run.next_start = self._clock.now().timestamp()
-            self._runs[unit.name] = _Run(unit.since / 1e6 - START_SLACK)
+            self._runs[unit.name] = _Run(_start_of(unit))
 
     def forget(self, name: str) -> None:
         """Forget a unit that no longer exists. An exit that waits is still logged."""
@@ -109,7 +112,10 @@ class ExitLog:
         unit = ended.unit
         run = ended.run
         reason = describe_cause(unit, await self._read_exit(ended))
-        lines = await self._last_lines.after_exit([unit], run.start, lambda: run.next_start)
+        if run.start is None:
+            lines = await self._last_lines.of_last_run(unit)
+        else:
+            lines = await self._last_lines.after_exit([unit], run.start, lambda: run.next_start)
         fields = {
             "unit": unit.name,
             "reason": reason,
@@ -133,6 +139,10 @@ class ExitLog:
             if details.exit_description and ended.run.next_start == math.inf:
                 return details.exit_description
         return ended.unit.main_exit
+
+
+def _start_of(unit: Unit) -> float:
+    return unit.since / 1e6 - START_SLACK
 
 
 def _has_failed(old: Unit | None, unit: Unit) -> bool:

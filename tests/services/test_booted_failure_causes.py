@@ -80,6 +80,19 @@ def test_a_stop_whose_command_fails_is_done_and_says_so(units: UnitFiles) -> Non
     assert result["detail"] == "it ended with exit status 32 of ExecStop= (exit-code)"
 
 
+def test_a_crash_after_a_restart_of_the_agent_has_no_lines_of_an_earlier_run(units: UnitFiles) -> None:
+    units.head.write("/run/twice", "echo an old error; sleep 2; exit 5")
+    name = units.run("clusterware-twice", "ExecStart=/bin/sh /run/twice", install="")
+    wait_logged(units, "Service failed", name, "an old error")
+    units.head.write("/run/twice", "echo a new run; exec sleep infinity")
+    units.head.systemctl("start", name)
+    units.restart_agent()
+
+    units.head.systemctl("kill", "--signal=KILL", name)
+
+    wait_logged(units, "Service failed", name, "signal KILL", "journal=['a new run']")
+
+
 def test_a_start_that_its_condition_skips_is_no_failure(units: UnitFiles) -> None:
     skipped = units.run("clusterware-skipped", f"ExecCondition=/bin/false\n{SLEEP}")
     quits = units.run("clusterware-quits", "ExecStart=/bin/sleep 1")

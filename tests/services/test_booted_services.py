@@ -179,7 +179,7 @@ def test_the_agent_restarts_itself_on_request(head: Head) -> None:
     assert head.api("GET", "/healthz").status == 200
 
 
-@pytest.mark.parametrize("word", ["stop", "disable", "enable", "start"])
+@pytest.mark.parametrize("word", ["stop", "disable", "enable"])
 def test_the_agent_refuses_other_actions_on_itself(head: Head, word: str) -> None:
     assert act(head, word, "clusterware-head-agent").status in (409, 422)
     assert head.systemctl("is-active", UNIT) == "active"

@@ -159,18 +159,22 @@ async def test_a_request_at_any_moment_of_a_decision_does_not_end_later_restarts
 
 
 @pytest.mark.expects_bug
-@pytest.mark.parametrize(("call", "job"), [(f"details of {ONE}", "restart policy"), (f"job of {ONE}", "restart")])
-async def test_a_bug_with_one_service_stops_no_restart_of_another(machine, call, job):
+@pytest.mark.parametrize(
+    ("call", "jobs"), [(f"details of {ONE}", ["restart policy", "service exit"]), (f"job of {ONE}", ["restart"])]
+)
+async def test_a_bug_with_one_service_stops_no_restart_of_another(machine, call, jobs):
     async with machine.agent():
         machine.fail_at(call, KeyError("odd"))
         await machine.crash(ONE)
         await wait_for(machine.failing)
         await machine.crash(TWO)
         await machine.reaches(TWO, "active")
-        assert machine.failing() == [(job, "clusterware-one")]
+        assert machine.failing() == [(job, "clusterware-one") for job in jobs]
 
         machine.manager.on_call = lambda _: None
         await wait_for(lambda: machine.pass_hours() or machine.supervisor.unit(ONE).active_state == "active")
+        await wait_for(lambda: (jobs[0], "clusterware-one") not in machine.failing())
+        await machine.crash(ONE)  # Only the next exit runs its job again.
         await wait_for(lambda: not machine.failing())
 
 
