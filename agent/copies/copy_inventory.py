@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-from collections import Counter
 from collections.abc import Callable, Collection, Mapping
 from contextlib import suppress
 from datetime import datetime, timedelta
@@ -39,7 +38,6 @@ SAVE_INTERVAL = timedelta(minutes=10)
 """An answer that has not changed is written again after this time, for its date."""
 MAX_AGE = 5 * INTERVAL
 """Seconds after which the result of a survey counts no longer."""
-_MAX_NAME_LENGTH = 32
 _OwnAnswer = tuple[set[str] | None, Inventory | None, str | None]
 
 
@@ -136,7 +134,7 @@ class CopyInventory:
         is_complete = filenames is not None
         if filenames is None:
             filenames = {filename for inventory in inventories.values() for filename in inventory.files}
-        names = _name_heads(members.heads)
+        names = members.names
         self._last = FileView(
             members.self_uid,
             await asyncio.to_thread(sorted, filenames),
@@ -229,10 +227,3 @@ class CopyInventory:
                 self._remembered[uid] = Remembered(answer.digest[:64], inventory, self._clock.now())
                 return None
         return "its answer is not valid"
-
-
-def _name_heads(heads: Mapping[str, Head]) -> dict[str, str]:
-    """Return the description of each head if it is short and no other head has it, otherwise the uid."""
-    counts = Counter(head.description for head in heads.values())
-    usable = {text for text, count in counts.items() if count == 1 and 0 < len(text) <= _MAX_NAME_LENGTH}
-    return {uid: head.description if head.description in usable else uid for uid, head in heads.items()}

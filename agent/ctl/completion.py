@@ -9,10 +9,11 @@ from argcomplete import CompletionFinder, safe_actions
 from argcomplete.completers import BaseCompleter
 from typing_extensions import override
 
+from agent.base.head_names import name_heads
 from agent.base.options import ACTIONS
 from agent.ctl.agent_client import AgentEndpoint, get_json
 from agent.ctl.command_tree import common_arguments, subcommands, synonyms_of
-from agent.ctl.head_lookup import find_head, name_heads
+from agent.ctl.head_lookup import find_head
 from agent.ctl.help import common_options
 from agent.ctl.parser import DEFAULT_SOCKET, build_parser
 from agent.ctl.result import CliError

@@ -8,18 +8,15 @@ import re
 import time
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any
-from urllib.parse import urlsplit
 
 from agent.base.advice import Message, ctl
-from agent.base.forms import normalize_uid
+from agent.base.head_names import find_candidates, name_heads
 from agent.ctl.agent_client import AgentEndpoint, get_json
 from agent.ctl.result import CliError, ExitStatus
 
 if TYPE_CHECKING:  # `doctor` needs no msgspec.
     from agent.doctor.wire import MembersLine
 
-_NAME = re.compile(r"(?!(?i:self|this head|[a-z0-9]{32})$)(?=.{1,32}$)\w[\w.-]*(?: [\w.-]+)*", re.ASCII)
-"""A name that cannot pass for an option, a part of a message, or another name."""
 _NAMES_TIMEOUT = 2.0
 """Seconds for the list of heads, and for which it is used."""
 
@@ -38,7 +35,7 @@ def with_witnesses(envelope: Mapping[str, Any]) -> dict[str, Any]:
 
 def select_head(heads: Mapping[str, Mapping[str, Any]], name: str) -> str:
     """Return the uid of the one head that `name` can mean. Raises CliError if there is none, or more than one."""
-    found = _find_candidates(heads, name)
+    found = find_candidates(heads, name)
     if len(found) == 1:
         return found[0]
     reason = f"it may be {' or '.join(sorted(found))}" if found else "there is no such head"
@@ -47,54 +44,11 @@ def select_head(heads: Mapping[str, Mapping[str, Any]], name: str) -> str:
     )
 
 
-def _find_candidates(heads: Mapping[str, Mapping[str, Any]], name: str) -> list[str]:
-    name = name.lower()
-    return (
-        [uid for uid, head in heads.items() if name in _head_names(head)]
-        or [uid for uid in heads if uid.startswith(normalize_uid(name))]
-        or [uid for uid, head in heads.items() if name == _without_domain(head.get("description") or "").lower()]
-        or [uid for uid, head in heads.items() if name in _machine_names(head)]
-    )
-
-
-def _machine_names(head: Mapping[str, Any]) -> set[str]:
-    host_name = (head.get("host_name") or "").lower()
-    return {host_name, _without_domain(host_name)} - {""}
-
-
-def _without_domain(name: str) -> str:
-    return name.partition(".")[0] if re.fullmatch(r"[^\W\d][\w.-]*", name) else name
-
-
-def _head_names(head: Mapping[str, Any]) -> set[str]:
-    """Return the description and the host name, also without its domain, in lower case."""
-    host = urlsplit(head.get("url") or "").hostname or ""
-    names = {(head.get("description") or "").lower(), host}
-    if not re.match(r"[\d.:]+$", host):
-        names.add(host.partition(".")[0])
-    return names - {""}
-
-
 def head_label(uid: str, heads: Mapping[str, Mapping[str, Any]]) -> str:
     """Return the head of a row in a pipe: the description if it is short and unique, otherwise the uid."""
     descriptions = [head.get("description") for head in heads.values()]
     own = heads[uid].get("description")
     return own if own and len(own) <= 32 and descriptions.count(own) == 1 else uid
-
-
-def name_heads(heads: Mapping[str, Mapping[str, Any]]) -> dict[str, str]:
-    """Return a short name for each head, by uid, that `select_head` takes for this head and no other.
-
-    It is the description or else the host name, without its domain if possible, or else the beginning of the uid.
-    """
-    names = {}
-    for uid, head in heads.items():
-        description, host = head.get("description") or "", urlsplit(head.get("url") or "").hostname or ""
-        hosts = () if re.match(r"[\d.:]+$", host) else (_without_domain(host), host)
-        choices = (_without_domain(description), description, *hosts, *(uid[:size] for size in range(8, 31, 4)))
-        usable = (name for name in choices if _NAME.fullmatch(name) and _find_candidates(heads, name) == [uid])
-        names[uid] = next(usable, uid)
-    return names
 
 
 def find_roles(members: MembersLine | None) -> dict[str, str]:

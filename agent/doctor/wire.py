@@ -21,6 +21,8 @@ class HeadLine(Struct, frozen=True):
     heard_by: int
     others: int
     version: str | None
+    name: str = ""
+    """Its short name, which `cw-headctl --head` accepts."""
 
 
 class DatabaseLine(Struct, frozen=True):

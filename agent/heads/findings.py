@@ -82,7 +82,10 @@ class HeadChecks(Struct, frozen=True, kw_only=True):
 
     async def _examine_heads(self) -> DoctorCheckResult:
         """Check the states, heartbeats, versions, clocks and certificates of the heads."""
-        heads, view = self.members().heads, self.heads.cluster_view()
+        members = self.members()
+        heads = members.heads
+        names = members.names
+        view = self.heads.cluster_view()
         self_uid, timeout = self.live.config.head.uid, self.live.config.heartbeat.timeout
         states = {uid: status.state for uid, status in view.statuses.items()}
         urls = {
@@ -108,6 +111,7 @@ class HeadChecks(Struct, frozen=True, kw_only=True):
                 sum(age < timeout for age in head.heard_by.values()),
                 len(heads) - 1,
                 head.version,
+                names[head.uid],
             )
             for head in facts
         )

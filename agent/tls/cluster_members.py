@@ -7,6 +7,9 @@ from dataclasses import dataclass
 from urllib.parse import urlsplit
 
 from msgspec import Struct
+from msgspec.structs import asdict
+
+from agent.base.head_names import name_heads
 
 
 class Head(Struct, frozen=True, omit_defaults=True):
@@ -52,6 +55,11 @@ class ClusterMembers:
     """Increases with every change. A cached authentication is valid for one revision."""
     revoked: frozenset[str] = frozenset()
     """The ids of revoked tokens."""
+
+    @property
+    def names(self) -> dict[str, str]:
+        """The short name of each head, by uid."""
+        return name_heads({uid: asdict(head) for uid, head in self.heads.items()})
 
     @property
     def ca_pems(self) -> frozenset[tuple[str, str]]:

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from agent.ctl.head_lookup import head_label, name_heads, select_head
+from agent.base.head_names import name_heads
+from agent.ctl.head_lookup import head_label, select_head
 from agent.ctl.result import CliError
 from tests.support.ctl.running import ONE, THREE, THREE_HEADS, TWO, head
 
@@ -53,3 +54,22 @@ def test_each_head_has_a_name_that_means_only_it(descriptions: tuple[str, str], 
 def test_twins_are_named_after_their_hosts() -> None:
     heads = {ONE: head(ONE, "twin", url="https://a.site:1"), TWO: head(TWO, "twin", url="https://b.site:1")}
     assert name_heads(heads) == {ONE: "a", TWO: "b"}
+
+
+@pytest.mark.parametrize(
+    ("host_names", "names"),
+    [
+        (("north.site", "south"), ["north", "south"]),
+        (("head.a", "head.b"), ["head.a", "head.b"]),
+        (("localhost", "localhost"), ["11111111", "22222222"]),
+    ],
+)
+def test_a_head_with_a_free_text_description_is_named_after_its_machine(
+    host_names: tuple[str, str], names: list[str]
+) -> None:
+    heads = {
+        uid: {"description": "Rack 4, upper", "url": "https://10.0.0.1:1", "host_name": host_name}
+        for uid, host_name in zip((ONE, TWO), host_names, strict=True)
+    }
+    assert list(name_heads(heads).values()) == names
+    assert [select_head(heads, name) for name in names] == [ONE, TWO]

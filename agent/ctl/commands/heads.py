@@ -10,10 +10,11 @@ from typing import Any
 from urllib.parse import urlsplit
 
 from agent.base.advice import Message, Part, Text, ctl, head, moment
+from agent.base.head_names import name_heads
 from agent.ctl.agent_client import ApiResponse, decode, get_cluster_info, request, wait_for_restart
 from agent.ctl.confirmed_plan import accepts_plan
 from agent.ctl.display.output import check_plan_not_grown, confirm, format_count, is_for_screen
-from agent.ctl.head_lookup import find_head, find_roles, name_heads, with_witnesses
+from agent.ctl.head_lookup import find_head, find_roles, with_witnesses
 from agent.ctl.images.sole_files import KEEP_ITS_DISK, as_field, describe_sole_files, request_sole_files
 from agent.ctl.parser import add_command, add_config_option, add_subcommands, parse_seconds, set_command
 from agent.ctl.recovery import describe_recovery, describe_source
