@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable, Collection, Sequence
 from datetime import timedelta
+from functools import partial
 from typing import NamedTuple
 
 from agent.base import advice
@@ -37,6 +38,7 @@ from agent.peers.head_status import (
     maintenance_end,
     with_maintenance,
 )
+from agent.peers.member_changes import ChangeKind, build_change_entry
 from agent.records.record import Kind, Record
 from agent.records.record_collection import RecordCollection, build_put, retry_on_stale_revision
 from agent.records.record_schema import Body, Guard, allow_change, json_roundtrip
@@ -174,7 +176,12 @@ class HeadService:
                 Message("{} is being removed: try again in a few seconds", advice.head(str(uid), "head ")), code="busy"
             )
         head = {**fields, "joined": rfc3339(self._clock.now())}
-        revision = await self._store.commit(build_put(HEADS, str(uid), head, ABSENT))
+
+        async def attempt() -> int:
+            entry = await build_change_entry(self._store, ChangeKind.JOINED, str(uid), head, by=self.self_uid)
+            return await self._store.commit(build_put(HEADS, str(uid), head, ABSENT), *entry)
+
+        revision = await retry_on_stale_revision(attempt)
         record = Record(Kind.HEAD, str(uid), revision, head)
         audit_log.log_registered(record)
         await self._registry.load()
@@ -217,7 +224,7 @@ class HeadService:
                 raise Conflict(reason)
             if record.body.get("peer_url") or await self._has_member(uid):
                 return record, await self._remove_with_etcd_member(record, expect)
-            await self._commit_removal(Delete(Kind.HEAD, uid, record.revision))
+            await self._commit_removal(record, Delete(Kind.HEAD, uid, record.revision))
             return record, True
 
         record, is_gone = await retry_on_stale_revision(attempt, expect)
@@ -243,7 +250,7 @@ class HeadService:
         is deleted.
         """
 
-        commit: Callable[[Change], Awaitable[object]] = self._commit_removal
+        commit: Callable[[Change], Awaitable[object]] = partial(self._commit_removal, record)
 
         async def mark() -> bool:
             current = await self._store.get(Kind.HEAD, record.uid)
@@ -262,11 +269,12 @@ class HeadService:
             await asyncio.sleep(POLL_INTERVAL)
         return True
 
-    async def _commit_removal(self, change: Change) -> None:
+    async def _commit_removal(self, record: Record, change: Change) -> None:
         """Commit the change together with the revocation of that head's tokens. Raises Conflict."""
         revocations = await self._tokens.build_revocations(change.uid)
+        entry = await build_change_entry(self._store, ChangeKind.EVICTED, record.uid, record.body, by=self.self_uid)
         await self._registry.commit_as_member(
-            Message("remove the {}", advice.head(change.uid, "head ")), change, *revocations
+            Message("remove the {}", advice.head(change.uid, "head ")), change, *revocations, *entry
         )
 
     async def _has_member(self, uid: str) -> bool:

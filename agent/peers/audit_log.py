@@ -1,4 +1,4 @@
-"""Journal messages about heads: they join, change and leave."""
+"""Journal messages about changes of the heads' records. `member_changes` has what every head logs on the members."""
 
 from __future__ import annotations
 

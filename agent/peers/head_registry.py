@@ -13,9 +13,11 @@ from agent.base.advice import Message, Text, ctl
 from agent.base.environment import Clock
 from agent.base.errors import Conflict, NotFound, PreconditionFailed, Unavailable
 from agent.base.formatting import rfc3339
+from agent.log.setup import run_outside_request
 from agent.peers import audit_log
 from agent.peers.compat import omit_new_fields
 from agent.peers.head_record import HEADS
+from agent.peers.member_changes import MemberLog, read_changes
 from agent.peers.stored_heads import parse_heads
 from agent.records.cluster_records import CLUSTER_RECORD_UID
 from agent.records.record import Kind, Record
@@ -68,6 +70,7 @@ class HeadRegistry:
         self._members: ClusterMembers | None = None
         self._load_error = Unavailable("the heads have not been read from the database yet")
         self._is_evicted_by_peers = False
+        self._member_log = MemberLog()
         self._callbacks: list[Callable[[ClusterMembers], None]] = []
         store.on_change(self._on_store_change)
 
@@ -104,7 +107,7 @@ class HeadRegistry:
         if is_denied != self._is_evicted_by_peers:
             self._is_evicted_by_peers = is_denied
             if is_denied:
-                log.error("Head no longer in its cluster", head_uid=self.self_uid, todo=REMOVED_MESSAGE)
+                self._log_own_removal()
             self._notify()
 
     async def load(self) -> None:
@@ -113,7 +116,7 @@ class HeadRegistry:
             try:
                 heads = await self._store.list_records(Kind.HEAD)
                 tokens = await self._store.list_records(Kind.TOKEN)
-                cluster = await self._ensure_cluster_id()
+                cluster = await self._ensure_cluster()  # Last, so that it has the entries for the changed heads.
             except Unavailable as err:
                 self._members, self._load_error = None, err
                 raise
@@ -181,22 +184,23 @@ class HeadRegistry:
         is_outdated = omit_new_fields(own, members) != self._written_head
         return is_outdated or lacks_url or (own.ca_pem or "") not in (record.ca_pem or "")
 
-    async def _ensure_cluster_id(self) -> str:
-        """Return the cluster's id. At the first start of a head, create it. Raises Unavailable."""
+    async def _ensure_cluster(self) -> Record:
+        """Return the cluster's record. At the first start of a head, create it. Raises Unavailable."""
         record = await self._store.get(Kind.CLUSTER, CLUSTER_RECORD_UID)
         if record is not None:
             if "id" not in record.body:
                 raise Unavailable("the record of the cluster has no id: another program has written to the database")
-            return str(record.body["id"])
+            return record
         body = {"id": uuid4().hex, "made": rfc3339(self._clock.now())}
         try:
-            await self._store.commit(Put(Kind.CLUSTER, CLUSTER_RECORD_UID, body, expect=ABSENT))
+            revision = await self._store.commit(Put(Kind.CLUSTER, CLUSTER_RECORD_UID, body, expect=ABSENT))
         except Conflict:
-            return await self._ensure_cluster_id()
+            return await self._ensure_cluster()
         log.info("Cluster begun", cluster=body["id"])
-        return body["id"]
+        return Record(Kind.CLUSTER, CLUSTER_RECORD_UID, revision, body)
 
-    def _update_members(self, cluster: str, heads: list[Record], tokens: list[Record]) -> None:
+    def _update_members(self, cluster_record: Record, heads: list[Record], tokens: list[Record]) -> None:
+        cluster = str(cluster_record.body["id"])
         parsed = parse_heads(heads)
         members = {uid: head for uid, head in parsed.items() if not head.evicted}
         evicted = {uid: head for uid, head in parsed.items() if head.evicted}
@@ -213,9 +217,15 @@ class HeadRegistry:
             audit_log.log_changed_keys(old.heads, members)
         revision = old.revision + 1 if old is not None else 1
         self._members = ClusterMembers(cluster, self.self_uid, members, evicted, revision, revoked)
+        unreadable = {record.uid for record in heads} - parsed.keys()
+        run_outside_request(self._member_log.update, self._members, read_changes(cluster_record), unreadable)
         if self.problem is not None and not self.is_leaving and (old is None or self.self_uid in old.heads):
-            log.error("Head no longer in its cluster", head_uid=self.self_uid, todo=str(self.problem))
+            self._log_own_removal()
         self._notify()
+
+    def _log_own_removal(self) -> None:
+        by = self._member_log.evicted_by
+        log.error("Head no longer in its cluster", head_uid=self.self_uid, by=by, todo=str(REMOVED_MESSAGE))
 
     def _notify(self) -> None:
         for callback in self._callbacks:

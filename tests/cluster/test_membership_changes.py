@@ -113,17 +113,21 @@ async def test_a_head_leaves_with_a_copy_of_the_records(heads: list[ClusterHead]
     first, second, _ = heads
     await first.records.commit(IMAGE)
     await first.form()
-    await second.join(first)
-    assert (await names(second), second.agent.database.membership.engine) == (["rocky"], ETCD)
+    with log_lines() as lines:
+        await second.join(first)
+        assert (await names(second), second.agent.database.membership.engine) == (["rocky"], ETCD)
 
-    starts = second.starts
-    left = await second.agent.cluster.membership.leave()
-    await second.restarted(starts)
+        starts = second.starts
+        left = await second.agent.cluster.membership.leave()
+        await second.restarted(starts)
+        await first.agent.registry.load()
+    told = [(line["event"], line.get("head_uid"), line.get("by")) for line in lines]
+    assert ("Head has joined", second.uid, first.uid) in told
+    assert ("Head has left", second.uid, None) in told
 
     assert left.remaining == (first.uid,)
     assert (left.steps[-1].step, left.steps[-1].result) == ("leave the list of heads", "done")
     assert (await names(second), second.agent.database.membership.engine) == (["rocky"], SQLITE)
-    await first.agent.registry.load()
     assert list(first.agent.registry.members.heads) == [first.uid]
 
 

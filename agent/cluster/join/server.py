@@ -18,6 +18,7 @@ from agent.images import compat
 from agent.peers import audit_log
 from agent.peers.head_record import HEADS
 from agent.peers.head_registry import HeadRegistry
+from agent.peers.member_changes import ChangeKind, build_change_entry
 from agent.peers.pinned_ca_client import PinnedCaClient
 from agent.records.record import Kind, Record
 from agent.records.record_collection import build_put, retry_on_stale_revision
@@ -161,8 +162,9 @@ class JoinServer:
         body = {**fields, "version": request.version[:100], "joined": rfc3339(self._clock.now())}
         if request.witness:
             body["witness"] = True
+        entry = await build_change_entry(self._store, ChangeKind.JOINED, request.uid, body, by=self._registry.self_uid)
         try:
-            revision = await self._store.commit(build_put(HEADS, request.uid, body, ABSENT), *token_updates)
+            revision = await self._store.commit(build_put(HEADS, request.uid, body, ABSENT), *token_updates, *entry)
         except (Conflict, NotFound) as err:
             raise PreconditionFailed("a record was created or deleted at the same time") from err
         return Record(Kind.HEAD, request.uid, revision, body)

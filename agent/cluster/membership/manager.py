@@ -20,7 +20,7 @@ from msgspec.structs import asdict, replace
 from agent.base.advice import Message, ctl
 from agent.base.disks import Disks
 from agent.base.environment import Clock
-from agent.base.errors import AgentError, Conflict, Forbidden, NotFound, PreconditionFailed, TimedOut, Unavailable
+from agent.base.errors import AgentError, Conflict, Forbidden, NotFound, TimedOut, Unavailable
 from agent.base.formatting import rfc3339
 from agent.cluster.join.client import JoinClient, JoinParameters, make_join_request
 from agent.cluster.join.protocol import JoinResponse, check_same_kind
@@ -33,8 +33,10 @@ from agent.database.backups import BackupManager
 from agent.heads.split_clusters import standalone_cluster
 from agent.heads.wire import RecordSource
 from agent.peers.head_registry import HeadRegistry
+from agent.peers.member_changes import ChangeKind, build_change_entry
 from agent.records.cluster_records import CLUSTER_RECORD_UID, read_all_records, select_standalone_records
 from agent.records.record import Kind, Record
+from agent.records.record_collection import retry_on_stale_revision
 from agent.records.record_store import ETCD, SQLITE, Delete, RecordStore
 from agent.tls.cluster_members import Head
 from agent.tokens.store import TokenStore
@@ -290,11 +292,20 @@ class MembershipManager:
         return LeaveResult(uid, cluster, tuple(others), steps.all)
 
     async def _delete_own_record(self) -> None:
-        record = await self._store.get(Kind.HEAD, self._registry.self_uid)
-        if record is not None:
-            # An earlier attempt may have deleted the record without an answer. Then the other heads refuse this one.
-            with contextlib.suppress(NotFound, PreconditionFailed, Forbidden):
-                await self._store.commit(Delete(record.kind, record.uid))
+        uid = self._registry.self_uid
+
+        async def attempt() -> None:
+            record = await self._store.get(Kind.HEAD, uid)
+            if record is not None:
+                entry = await build_change_entry(self._store, ChangeKind.LEFT, uid, record.body, by=uid)
+                await self._store.commit(Delete(record.kind, uid), *entry)
+
+        # An earlier attempt may have deleted the record without an answer. Then the other heads refuse this one.
+        with contextlib.suppress(NotFound, Forbidden):
+            try:
+                await retry_on_stale_revision(attempt)
+            except Conflict as err:  # The caller tries again.
+                raise Unavailable(err.message) from err
 
     async def load_newest_records(self) -> RecordSource:
         """Prepare a backup or a copy of the records. Without a quorum, this head's member may have newer ones."""
