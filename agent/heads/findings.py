@@ -60,6 +60,8 @@ class HeadFacts(Struct, frozen=True):
     """None before the first verdict."""
     answers: bool = False
     """True if its agent answered a request just now."""
+    may_be_returning: bool = False
+    """True if it answers, but not for so long that its heartbeats are overdue."""
 
 
 class HeadChecks(Struct, frozen=True, kw_only=True):
@@ -95,11 +97,14 @@ class HeadChecks(Struct, frozen=True, kw_only=True):
         }
         asked = [uid for uid in urls if states.get(uid) is not HeadState.DOWN]
         clock_offsets, errors = await self.peer_clocks.query(urls, asked)
+        for uid in urls:
+            self.detector.record_answer(uid, has_answered=uid in clock_offsets)
         facts = [
             replace(
                 self._head_facts(uid, head, view.statuses.get(uid, HeadStatus(HeadState.UNKNOWN))),
                 request_error=errors.get(uid),
                 answers=uid in clock_offsets,
+                may_be_returning=uid in clock_offsets and not self.detector.are_heartbeats_overdue(uid),
             )
             for uid, head in heads.items()
         ]
@@ -216,6 +221,10 @@ def check_head_states(
             detail = "it was registered by hand: its record has no URL of an agent, so its state is not known"
             todo = Message("install an agent there and let it join, or remove it with `{}`", evict)
             found.append(warning("heads", head.uid, detail, todo, cause="head-without-agent"))
+        elif head.state in ("down", "suspect") and head.may_be_returning:
+            detail = f"it is {head.state}, but its agent answers, so it may be coming back"
+            todo = Message("wait a few seconds, then run `{}`", ctl("status"))
+            found.append(warning("heads", head.uid, detail, todo, cause="head-not-up"))
         elif head.state == "down" and head.answers:
             detail = "it is down: its agent answers, but no head receives its heartbeats"
             doctor = Message("run there `{}`", ctl("doctor", on=head.uid))

@@ -54,7 +54,13 @@ def build_heartbeats(
     firewall = FirewallCheck(detector, peers, _describe_ports(live.config))
     verdicts = SharedFailureDetector(store, lambda: registry.members, detector, clock, firewall.is_blocked)
     service = HeartbeatService(
-        live, registry, partial(open_heartbeat, peers, connect_fallback), detector, runtime.loops, clock
+        live,
+        registry,
+        partial(open_heartbeat, peers, connect_fallback),
+        detector,
+        runtime.loops,
+        clock,
+        verdicts.is_down,
     )
     connections = HeartbeatConnections(live, service.receive, accept_fallback)
     registry.on_change(connections.recheck)

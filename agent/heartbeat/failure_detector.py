@@ -6,6 +6,8 @@ from collections.abc import Callable, Iterator
 from datetime import datetime, timedelta
 from uuid import uuid4
 
+import structlog
+
 from agent import __version__
 from agent.base.environment import Clock
 from agent.base.errors import Unavailable
@@ -17,6 +19,8 @@ from agent.heartbeat.state_rules import ObserverState, is_silent, next_state
 from agent.log.setup import run_outside_request
 from agent.peers.head_status import ClusterView, HeadState, HeadStatus, QuorumState, maintenance_end, quorum_state
 from agent.tls.cluster_members import ClusterMembers
+
+log = structlog.get_logger()
 
 TICKS_PER_INTERVAL = 4
 """How often `tick` must be called in each heartbeat interval."""
@@ -59,6 +63,8 @@ class FailureDetector:
         self._callbacks: list[StateCallback] = []
         now = clock.monotonic()
         self._last_tick = now
+        self._tick_due: float | None = None
+        """When the next tick is due. None before the first tick, and once its delay is logged."""
         self._observing_since = now
         self._pause_ended = NEVER
         self._pause_began = now
@@ -100,6 +106,7 @@ class FailureDetector:
         self._check_for_pause(now)
         self._last_tick = now
         self._update_peers()
+        self._tick_due = now + self.tick_interval
         self._evaluate(now)
 
     def next_heartbeat(self, *, stopping: bool = False, restarting: bool = False) -> HeartbeatMessage:
@@ -135,6 +142,26 @@ class FailureDetector:
         """Return whether this head itself receives heartbeats from a peer."""
         return self._clock.monotonic() - peer.last_direct < self._live.config.heartbeat.suspect
 
+    def record_answer(self, uid: str, *, has_answered: bool) -> None:
+        """Record whether the agent of a head has just answered a request."""
+        peer = self.peers.get(uid)
+        if peer is None:
+            return
+        if not has_answered:
+            peer.answers_since = NEVER
+        elif peer.answers_since <= peer.last_heard:
+            peer.answers_since = self._clock.monotonic()
+
+    def are_heartbeats_overdue(self, uid: str) -> bool:
+        """Return whether a head has answered requests for a whole timeout, and no head has heard it meanwhile.
+
+        One answer proves nothing: a head that comes back answers before it has opened its connections.
+        """
+        peer = self.peers.get(uid)
+        if peer is None or peer.answers_since <= peer.last_heard:
+            return False
+        return self._clock.monotonic() - peer.answers_since >= self._live.config.heartbeat.timeout
+
     def is_absence_planned(self, uid: str) -> bool:
         """Return whether a head is in maintenance, or announced its stop and still has time to return."""
         head = self._members.heads.get(uid) if self._members else None
@@ -155,12 +182,26 @@ class FailureDetector:
         timeouts = self._live.config.heartbeat
         if now - self._last_tick <= timeouts.interval * _MAX_TICK_GAP:
             return
+        run_outside_request(self._log_pause, now)
         self._pause_began, self._backlog_until = self._last_tick, now + timeouts.interval / 2
         if now - self._last_tick < timeouts.timeout:
             self._pause_ended = now
         else:
             self._change_states([(peer, HeadState.UNKNOWN) for peer in self.peers.values()], now)
         self._last_tick = self._observing_since = now
+
+    def _log_pause(self, now: float) -> None:
+        """Log a pause that the other heads can have noticed. It is a warning if they can have called this head down."""
+        timeouts = self._live.config.heartbeat
+        if self._tick_due is None or now - self._tick_due < timeouts.suspect:
+            return
+        seconds = round(now - self._tick_due, 1)
+        self._tick_due = None
+        if seconds < timeouts.timeout:
+            log.info("Agent was paused", seconds=seconds)
+        else:
+            todo = "check whether the machine was frozen, was swapping, or was short of processor time"
+            log.warning("Agent was paused", seconds=seconds, todo=todo)
 
     def _update_peers(self, members: ClusterMembers | None = None) -> None:
         """Follow the list of members. If it cannot be read, the last one stays in use."""

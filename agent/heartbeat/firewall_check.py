@@ -39,7 +39,9 @@ class FirewallCheck:
         try:
             await self._peers.request(uid, "GET", HEALTH.path, timeout=_TIMEOUT)
         except AgentError:
+            self._detector.record_answer(uid, has_answered=False)
             return False
+        self._detector.record_answer(uid, has_answered=True)
         return True
 
     async def run(self) -> None:

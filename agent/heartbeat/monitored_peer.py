@@ -34,6 +34,8 @@ class MonitoredPeer:
     """`last_heard` by this head's wall clock at the last change of state."""
     stopped_at: float | None = None
     """When it announced its stop. None once it is heard again."""
+    answers_since: float = NEVER
+    """When its agent first answered a request after `last_heard`. An earlier time means nothing."""
     consecutive_heartbeats: int = 0
     """Heartbeats in a row since it was last silent. Not counted while it is up."""
     run_id: str = ""

@@ -73,7 +73,10 @@ class HeartbeatService:
         detector: FailureDetector,
         loops: Loops,
         clock: Clock,
+        is_down: Callable[[str], bool] = lambda _uid: False,
     ) -> None:
+        """`is_down` returns whether a head is known to be down. That heartbeats do not reach it is then no news."""
+        self._is_down = is_down
         self._live = live
         self._registry = registry
         self._open_connection = open_connection
@@ -171,7 +174,7 @@ class HeartbeatService:
             began, heartbeat = self._clock.monotonic(), self._live.config.heartbeat
             error, seconds_open = await self._run_connection(uid, outage)
             now = self._clock.monotonic()
-            if seconds_open > heartbeat.interval or self._detector.is_absence_planned(uid):
+            if seconds_open > heartbeat.interval or self._detector.is_absence_planned(uid) or self._is_down(uid):
                 outage = Outage(now, _MAX_LOGGED_REASONS)
             if now - began > MAX_RETRY_DELAY:
                 delay = MIN_RETRY_DELAY

@@ -100,6 +100,13 @@ class SharedFailureDetector:
             log.debug("Verdict written" if isinstance(change, Put) else "Verdict taken back", head_uid=change.uid)
         self._is_database_full = False
 
+    def is_down(self, uid: str) -> bool:
+        """Return whether this head or the database says that a head is down."""
+        peer = self._detector.peers.get(uid)
+        if peer is None or peer.state is HeadState.UP:
+            return False
+        return peer.state is HeadState.DOWN or uid in (self._records or {})
+
     def cluster_view(self, members: ClusterMembers, now: datetime) -> ClusterView:
         """Return the states that all heads agree on or, if they cannot be written, those that this head observes."""
         local = self._detector.cluster_view(members, now)

@@ -167,3 +167,10 @@ def test_a_certificate_that_was_not_renewed_is_a_finding(days: float, level: Lev
     finding = check_certificate("this head", NOW + timedelta(days=days), NOW)
     assert (finding.subject, finding.level) == ("certificate of this head", level)
     assert words in finding.detail
+
+
+@pytest.mark.parametrize("state", ["down", "suspect"])
+def test_the_firewall_is_not_blamed_for_a_head_that_comes_back(state: str) -> None:
+    returning = head(A, state, answers=True, may_be_returning=True)
+    (finding,) = check_head_states(ME, [head(ME), returning], "majority", FIREWALL)
+    assert (finding.level, finding.cause) == ("warning", "head-not-up")

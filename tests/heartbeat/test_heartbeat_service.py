@@ -20,7 +20,9 @@ from agent.config.sections import HeartbeatConfig as HeartbeatSection
 from agent.heartbeat.failure_detector import FailureDetector
 from agent.heartbeat.message import HeartbeatMessage, decode
 from agent.heartbeat.service import HeartbeatService
+from agent.heartbeat.verdicts import SharedFailureDetector
 from agent.peers.head_registry import HeadRegistry
+from agent.peers.head_status import HeadState
 from agent.peers.messages import CREDENTIALS_CHANGED
 from agent.records.record import Kind
 from agent.records.record_store import Delete, Put
@@ -66,8 +68,9 @@ class Room:
         clock = self.clock
         self.registry = HeadRegistry(self.store, ME, clock)
         self.detector = FailureDetector(lambda: self.registry.members, ME, live, clock)
+        verdicts = SharedFailureDetector(self.store, lambda: self.registry.members, self.detector, clock)
         self.heartbeat = HeartbeatService(
-            live, self.registry, self.peers.open_heartbeat, self.detector, self.loops, clock
+            live, self.registry, self.peers.open_heartbeat, self.detector, self.loops, clock, verdicts.is_down
         )
 
     async def know(self, *uids: str) -> None:
@@ -172,8 +175,9 @@ async def test_a_removed_head_sends_no_heartbeats(room: Room) -> None:
 
 
 def output(lines: list[MutableMapping[str, Any]]) -> list[tuple[str, str]]:
-    """Return the journal at its usual level, without the overruns that a busy machine causes."""
-    lines = [line for line in lines if line["event"] != "Periodic work overran its interval"]
+    """Return the journal at its usual level, without what the set-up, its clock and a busy machine cause."""
+    unrelated = ("Head has joined", "Agent was paused", "Periodic work overran its interval")
+    lines = [line for line in lines if line["event"] not in unrelated]
     return [(line["event"], line["head_uid"]) for line in lines if line["log_level"] != "debug"]
 
 
@@ -201,7 +205,7 @@ async def test_a_long_outage_is_logged_once_and_so_is_its_end(room: Room) -> Non
         del room.peers.away[PEER]
         await wait_for(lambda: room.beats(PEER))
     assert output(lines) == [("Heartbeats do not reach a head", PEER), ("Heartbeats reach a head again", PEER)]
-    assert "systemctl status" in next(line["todo"] for line in lines if "todo" in line)
+    assert "systemctl status" in next(line["todo"] for line in lines if "todo" in line and "head_uid" in line)
 
 
 @pytest.mark.parametrize("plan", ["maintenance", "stop"])
@@ -227,6 +231,63 @@ async def test_a_planned_outage_is_logged_only_when_it_is_overdue(room: Room, pl
         assert output(lines) == []
         await retry_after(room.live.config.heartbeat.timeout)
     assert output(lines) == [("Heartbeats do not reach a head", PEER)]
+
+
+async def test_it_is_no_news_that_heartbeats_do_not_reach_a_head_that_is_down(room: Room) -> None:
+    room.peers.away[PEER] = "switched off"
+    await room.know(PEER)
+    await wait_for(lambda: room.peers.links)
+    with log_lines() as lines:
+        for _ in range(1000):  # Small steps are no pause.
+            room.clock.move(0.01)
+            room.detector.tick()
+        assert room.detector.peers[PEER].state is HeadState.DOWN
+        links = room.peers.links
+        await wait_for(lambda: room.peers.links > links + 1)
+    assert output(lines) == []
+
+
+@pytest.mark.parametrize(("seconds", "levels"), [(1, []), (4, ["info"]), (12, ["warning"])])
+def test_a_head_that_was_paused_says_so_once(seconds: int, levels: list[str]) -> None:
+    room = Room()
+    with log_lines() as lines:
+        room.clock.move(60)  # A slow start is no pause.
+        room.detector.tick()
+        room.clock.move(seconds)
+        room.detector.tick()
+        room.detector.tick()
+    assert [(line["event"], line["log_level"], line["seconds"]) for line in lines] == [
+        ("Agent was paused", level, seconds) for level in levels
+    ]
+
+
+@pytest.mark.parametrize(("meanwhile", "is_overdue"), [("answer", True), ("no answer", False), ("heartbeat", False)])
+async def test_heartbeats_are_overdue_after_a_timeout_of_answers(meanwhile: str, *, is_overdue: bool) -> None:
+    room = Room()
+    await room.know(ME, PEER)
+    room.detector.tick()
+    room.detector.record_answer(PEER, has_answered=True)
+    assert not room.detector.are_heartbeats_overdue(PEER)
+    room.clock.move(0.01)
+    if meanwhile == "heartbeat":
+        room.heartbeat.receive(HeartbeatMessage(PEER, "run", 1, {}, {}))
+    else:
+        room.detector.record_answer(PEER, has_answered=meanwhile == "answer")
+    room.clock.move(room.live.config.heartbeat.timeout)
+    room.detector.record_answer(PEER, has_answered=True)
+    assert room.detector.are_heartbeats_overdue(PEER) is is_overdue
+
+
+def test_a_shorter_interval_is_no_pause() -> None:
+    room = Room()
+    quick = room.live.config
+    room.live.config = Config(heartbeat=HeartbeatSection(interval=50.0, suspect=150.0, timeout=250.0))
+    room.detector.tick()
+    room.live.config = quick
+    room.clock.move(50)
+    with log_lines() as lines:
+        room.detector.tick()
+    assert lines == []
 
 
 async def test_changed_credentials_cause_a_new_connection(room: Room) -> None:
