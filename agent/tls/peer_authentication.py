@@ -24,6 +24,8 @@ HEAD_URN = "urn:clusterware:head:"
 """The prefix of the URI in a head's certificate. The head's uid follows."""
 
 _UID = re.compile(UID_PATTERN)
+_CERTIFICATE_PATH = "/var/lib/clusterware-head-agent/head.pem"
+"""Where a head has its certificate and key by default."""
 
 
 class TlsPeer(Struct, frozen=True):
@@ -77,8 +79,10 @@ def authenticate_head(
     raise Forbidden(
         Message(
             "this route is for other heads of the cluster, and the client is not one of them: {}. "
+            "A head sends its certificate (curl --cert {}), unless [access] addresses admits it by its address. "
             "On a head of the cluster, run: {}",
             Message.join("; ", reasons),
+            _CERTIFICATE_PATH,
             _with_head(members.self_uid),
         ),
         code="not-a-known-head",
@@ -93,9 +97,11 @@ def check_method(peer: AuthenticatedPeer, method: str, addresses: str, self_uid:
     if peer.mode == "address" and addresses != "all" and method != "GET":
         raise Forbidden(
             Message(
-                "the client is authenticated as {} by its address alone, which allows GET only. To send its "
-                "certificate, run: {}",
+                "the client is authenticated as {} by its address alone, which allows GET only. Send its "
+                "certificate (curl --cert {}), or set [access] addresses = all on the head that answers, "
+                "or run: {}",
                 advice.head(peer.uid, "head "),
+                _CERTIFICATE_PATH,
                 _with_head(self_uid),
             ),
             code="not-a-known-head",

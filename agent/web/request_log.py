@@ -22,6 +22,7 @@ from agent.tls.peer_authentication import normalize_address
 from agent.web.forwarding import OPERATOR_HEADER, parse_operator
 from agent.web.request_context import Caller
 from agent.web.router import Route, RouteAccess
+from agent.web.token_claims import RejectedToken
 
 log = structlog.get_logger()
 
@@ -108,6 +109,8 @@ class RequestLogger:
             log.debug("Request answered", method=entry.request.method, path=entry.request.path[:200], status=status)
             return
         fields = self._log_fields(entry, status)
+        if isinstance(error, RejectedToken):
+            fields |= {"subject": error.claims.subject, "token_id": error.claims.token_id}
         if error is None:
             if status < 400:
                 log.info("Request changed something" if entry.is_write else "Request forwarded between heads", **fields)

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
 from typing import Any
 
-from agent.base.advice import Message, ctl
+from agent.base.advice import Message, Text, ctl
 from agent.base.errors import Forbidden, Unauthorized
 from agent.base.forms import UID_PATTERN
 from agent.tls.cluster_members import ClusterMembers
@@ -61,6 +61,14 @@ class IssuedToken:
 
     token: str = field(repr=False)
     claims: Claims
+
+
+class RejectedToken(Unauthorized):
+    """A token with a valid signature is revoked, expired or not valid yet. So its `claims` can be believed."""
+
+    def __init__(self, claims: Claims, reason: Text, *, code: str | None = None) -> None:
+        super().__init__(reason, code=code)
+        self.claims = claims
 
 
 VerifyToken = Callable[[str, ClusterMembers, datetime], Claims]
@@ -117,17 +125,17 @@ def _read_time(payload: Mapping[str, Any], name: str) -> datetime | None:
 
 
 def check_validity(claims: Claims, members: ClusterMembers, now: datetime) -> None:
-    """Raise Unauthorized for a token that is revoked, expired or not valid yet. Allows for `LEEWAY`."""
+    """Raise RejectedToken for a token that is revoked, expired or not valid yet. Allows for `LEEWAY`."""
     if claims.token_id in members.revoked:
-        raise Unauthorized(
-            Message("the token was revoked. For a new one, run: {}", ctl("token", root=True)), code="revoked"
+        raise RejectedToken(
+            claims, Message("the token was revoked. For a new one, run: {}", ctl("token", root=True)), code="revoked"
         )
     if now - LEEWAY >= claims.expires:
-        raise Unauthorized(
-            Message("the token has expired. For a new one, run: {}", ctl("token", root=True)), code="expired"
+        raise RejectedToken(
+            claims, Message("the token has expired. For a new one, run: {}", ctl("token", root=True)), code="expired"
         )
     if claims.not_before is not None and now + LEEWAY < claims.not_before:
-        raise Unauthorized("the token is not valid yet: compare the clocks of the heads")
+        raise RejectedToken(claims, "the token is not valid yet: compare the clocks of the heads")
 
 
 def check_permission(claims: Claims, permission: str | None) -> None:

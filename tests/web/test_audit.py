@@ -8,15 +8,18 @@ import pwd
 import socket
 import threading
 from collections.abc import AsyncIterator, MutableMapping
+from datetime import timedelta
 from pathlib import Path
 from typing import Any
 
 import aiohttp
 import pytest
 
+from agent.base.clock import SystemClock
 from agent.base.endpoint import Endpoint
 from agent.base.errors import Conflict, Unavailable
 from agent.log.setup import CALLER
+from agent.tokens.jwt import JwtMaker
 from agent.web.request_context import RequestContext, Result
 from agent.web.request_log import UserNames
 from agent.web.router import Route, RouteAccess
@@ -24,6 +27,7 @@ from tests.support.agents.local_head import LocalHead, connected_heads
 from tests.support.fakes.cluster_members import OTHER
 from tests.support.keys.ssh import pair
 from tests.support.logs import log_lines
+from tests.support.machine.disks import DISKS
 from tests.support.waiting import eventually, wait_for
 from tests.support.web.http import client, served
 
@@ -177,6 +181,21 @@ async def test_denied_reads_are_audited(heads: list[LocalHead]) -> None:
         (401, "denied", "127.0.0.1"),
         (403, "denied", "127.0.0.1"),
         (403, "denied", "127.0.0.1"),
+    ]
+
+
+async def test_an_expired_token_is_named_only_if_its_signature_is_valid(heads: list[LocalHead]) -> None:
+    first, _ = heads
+    valid = await first.make_token("HeadsRead")
+    maker = JwtMaker(DISKS, first.live.config.auth.ssh_key, first.members, SystemClock())
+    expired = await maker.make("prometheus", ["HeadsRead"], timedelta(hours=-1))
+    forged = f"{expired.token.rpartition('.')[0]}.{valid.rpartition('.')[2]}"
+    with log_lines() as lines:
+        for token in (expired.token, forged):
+            assert await over_tls(first, "GET", "/heads", token) == 401
+    assert [(line.get("subject"), line.get("token_id")) for line in audit(lines)] == [
+        ("prometheus", expired.claims.token_id),
+        (None, None),
     ]
 
 

@@ -146,7 +146,9 @@ def test_routes_for_other_heads_need_a_certificate(setup: AuthorizerSetup) -> No
 def test_a_changed_address_setting_applies_to_open_connections(setup: AuthorizerSetup) -> None:
     request = over_tcp()
     assert setup.authorize(RouteAccess.KNOWN_HEAD, request).head_uid == PEER
-    with pytest.raises(Forbidden, match=f"GET only.* run: cw-headctl --head {ME}") as caught:
+    with pytest.raises(
+        Forbidden, match=rf"GET only.* --cert .*\[access\] addresses.* run: cw-headctl --head {ME}"
+    ) as caught:
         setup.authorize(RouteAccess.KNOWN_HEAD, request, method="POST")
     assert caught.value.code == "not-a-known-head"
     setup.live.config = replace(setup.live.config, access=AccessConfig(addresses="all"))
