@@ -22,7 +22,7 @@ class HeadLine(Struct, frozen=True):
     others: int
     version: str | None
     name: str = ""
-    """Its short name, which `cw-headctl --head` accepts."""
+    """Its short name, which no other head has."""
 
 
 class DatabaseLine(Struct, frozen=True):
