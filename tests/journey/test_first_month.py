@@ -35,6 +35,8 @@ pytestmark = [
 NEXT_VERSION = re.sub(r"\.(\d+)\.", lambda minor: f".{int(minor[1]) + 1}.", __version__)
 STORE = "/srv/images"
 SHARE = f"/usr/share/{NAME}"
+CRON_JOB = "sed -n 's/^0 .* root //p' /etc/cron.d/clusterware-heads | env -i PATH=/usr/bin:/bin sh"
+"""Runs the job of monitor.md as cron does. Its output would be the mail."""
 HEAD_IS_DOWN = "Head is down|Heartbeats do not reach a head"
 MEMBERSHIP = "Cluster formed|Joined a cluster|Left the cluster"
 HEAD3_IS_REFUSED = (
@@ -111,6 +113,7 @@ class Month:
             she.types(words)
         assert she.types("ls /srv/boot").split() == ["boot.ipxe", "image", "initramfs", "kernel"]
         assert f"NODE image {checksum(one, f'{WORK}/node.squashfs')}" in she.types("qemu-system-x86_64 -m")
+        wait_for(lambda: "Everything is well." in one.run("cw-headctl", "status", check=False).stdout, "ready", SECONDS)
         assert "Everything is well." in she.types("cw-headctl status")
 
     def install(self, page: Page) -> None:
@@ -129,6 +132,10 @@ class Month:
             she.edits(head, "[files]\nmin_age = 2s")
             assert "reload" in she.types("cw-headctl setup", head)
         assert "Agent started" in she.types("cw-headctl logs")
+        she.types("systemctl stop")
+        assert one.run("cw-headctl", "status", check=False).returncode != 0
+        assert one.run("systemctl", "is-active", "clusterware-head-agent", check=False).stdout.strip() == "inactive"
+        she.types("systemctl start")
         she.types("cockpit")
         assert list(one.path("/usr/share/cockpit").glob("clusterware*/manifest.json"))
 
@@ -252,7 +259,12 @@ class Month:
     def monitor(self, page: Page) -> None:
         she = self.she
         one = self.one
-        for words in ("cw-headctl status", "cw-headctl token", "cw-headctl ca"):
+        she.types("cw-headctl --all-heads status")
+        she.runs("mkdir -p /etc/cron.d", one)
+        for words in ("MAILTO", "0 * * * *"):
+            she.types(words)
+        assert one.run("sh", "-c", CRON_JOB).stdout == ""
+        for words in ("cw-headctl token", "cw-headctl ca"):
             she.types(words)
         she.runs(f"useradd prometheus; mkdir /etc/prometheus; cp {SHARE}/prometheus/alerts.yml .", one)
         for words in ("install -m 0400", "heads.pem /etc", "alerts.yml /etc"):
@@ -274,6 +286,7 @@ class Month:
         she.types("cw-headctl status", status=3)
         screen = she.types("cw-headctl status", status=3)  # As the operator.
         assert "cw-headctl heads evict head3" in screen
+        assert "it is down" in one.run("sh", "-c", CRON_JOB).stdout
         assert three.uid in she.runs("cw-headctl heads down | cat", one)
         assert re.search(rf"(?m)^{three.uid} +down .* not for [0-9.]+ s ", she.runs("cw-headctl heads ls | cat", one))
         finding = {"376ed9": re.search(r"it is down.*\[(\w{6})\]", screen)[1]}
