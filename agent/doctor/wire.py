@@ -21,6 +21,8 @@ class HeadLine(Struct, frozen=True):
     heard_by: int
     others: int
     version: str | None
+    name: str = ""
+    """Its short name, which no other head has."""
 
 
 class DatabaseLine(Struct, frozen=True):

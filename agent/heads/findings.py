@@ -60,6 +60,8 @@ class HeadFacts(Struct, frozen=True):
     """None before the first verdict."""
     answers: bool = False
     """True if its agent answered a request just now."""
+    may_be_returning: bool = False
+    """True if it answers, but not for so long that its heartbeats are overdue."""
 
 
 class HeadChecks(Struct, frozen=True, kw_only=True):
@@ -82,7 +84,10 @@ class HeadChecks(Struct, frozen=True, kw_only=True):
 
     async def _examine_heads(self) -> DoctorCheckResult:
         """Check the states, heartbeats, versions, clocks and certificates of the heads."""
-        heads, view = self.members().heads, self.heads.cluster_view()
+        members = self.members()
+        heads = members.heads
+        names = members.names
+        view = self.heads.cluster_view()
         self_uid, timeout = self.live.config.head.uid, self.live.config.heartbeat.timeout
         states = {uid: status.state for uid, status in view.statuses.items()}
         urls = {
@@ -92,11 +97,14 @@ class HeadChecks(Struct, frozen=True, kw_only=True):
         }
         asked = [uid for uid in urls if states.get(uid) is not HeadState.DOWN]
         clock_offsets, errors = await self.peer_clocks.query(urls, asked)
+        for uid in urls:
+            self.detector.record_answer(uid, has_answered=uid in clock_offsets)
         facts = [
             replace(
                 self._head_facts(uid, head, view.statuses.get(uid, HeadStatus(HeadState.UNKNOWN))),
                 request_error=errors.get(uid),
                 answers=uid in clock_offsets,
+                may_be_returning=uid in clock_offsets and not self.detector.are_heartbeats_overdue(uid),
             )
             for uid, head in heads.items()
         ]
@@ -108,6 +116,7 @@ class HeadChecks(Struct, frozen=True, kw_only=True):
                 sum(age < timeout for age in head.heard_by.values()),
                 len(heads) - 1,
                 head.version,
+                names[head.uid],
             )
             for head in facts
         )
@@ -212,6 +221,10 @@ def check_head_states(
             detail = "it was registered by hand: its record has no URL of an agent, so its state is not known"
             todo = Message("install an agent there and let it join, or remove it with `{}`", evict)
             found.append(warning("heads", head.uid, detail, todo, cause="head-without-agent"))
+        elif head.state in ("down", "suspect") and head.may_be_returning:
+            detail = f"it is {head.state}, but its agent answers, so it may be coming back"
+            todo = Message("wait a few seconds, then run `{}`", ctl("status"))
+            found.append(warning("heads", head.uid, detail, todo, cause="head-not-up"))
         elif head.state == "down" and head.answers:
             detail = "it is down: its agent answers, but no head receives its heartbeats"
             doctor = Message("run there `{}`", ctl("doctor", on=head.uid))
