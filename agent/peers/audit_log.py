@@ -6,6 +6,8 @@ from collections.abc import Mapping
 
 import structlog
 
+from agent.base.head_names import name_heads
+from agent.log.head_names import HEAD_NAMES
 from agent.peers.head_record import KEY_FIELDS
 from agent.records.record import Record
 from agent.tls.cluster_members import Head
@@ -16,6 +18,7 @@ log = structlog.get_logger()
 
 def log_registered(record: Record) -> None:
     """Log that a head was added to the cluster."""
+    HEAD_NAMES.update(name_heads({record.uid: record.body}))  # The registry has not read it yet.
     log.info("Head registered", head_uid=record.uid, ssh_key=ssh_fingerprint(record.body.get("ssh_public", "")))
 
 

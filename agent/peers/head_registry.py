@@ -8,11 +8,14 @@ from uuid import uuid4
 
 import msgspec
 import structlog
+from msgspec.structs import asdict
 
 from agent.base.advice import Message, Text, ctl
 from agent.base.environment import Clock
 from agent.base.errors import Conflict, NotFound, PreconditionFailed, Unavailable
 from agent.base.formatting import rfc3339
+from agent.base.head_names import name_heads
+from agent.log.head_names import HEAD_NAMES
 from agent.log.setup import run_outside_request
 from agent.peers import audit_log
 from agent.peers.compat import omit_new_fields
@@ -213,10 +216,11 @@ class HeadRegistry:
             revoked,
         ):
             return
-        if old is not None:
-            audit_log.log_changed_keys(old.heads, members)
         revision = old.revision + 1 if old is not None else 1
         self._members = ClusterMembers(cluster, self.self_uid, members, evicted, revision, revoked)
+        HEAD_NAMES.update(name_heads({uid: asdict(head) for uid, head in parsed.items()}))
+        if old is not None:
+            audit_log.log_changed_keys(old.heads, members)
         unreadable = {record.uid for record in heads} - parsed.keys()
         run_outside_request(self._member_log.update, self._members, read_changes(cluster_record), unreadable)
         if self.problem is not None and not self.is_leaving and (old is None or self.self_uid in old.heads):
