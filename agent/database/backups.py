@@ -18,6 +18,7 @@ from agent.base.errors import AgentError, Conflict, InvalidValue, NotFound, Unav
 from agent.base.formatting import rfc3339
 from agent.config import LiveConfig
 from agent.database.object_changes import compare_objects, read_objects
+from agent.database.packed_backups import describe_packed
 from agent.database.wire import RestorePlan, RestoreResult
 from agent.files.references.released_names import build_restore_releases, is_like_filename
 from agent.images import compat
@@ -71,6 +72,10 @@ class BackupManager:
     async def list_backups(self) -> list[Backup]:
         """Return all backups, the newest first. Raises Unavailable if the directory cannot be read."""
         return await self._disks.backup.attempt("list the backups", self._directory.list_backups)
+
+    async def check_link(self) -> None:
+        """Raise UnusableLink if the directory is a link through which the agent cannot write, or Unavailable."""
+        await self._disks.backup.attempt("list the backups", self._directory.check_link)
 
     async def create(self) -> Backup:
         """Write a backup that newer ones do not replace for a time. Raises Conflict or Unavailable."""
@@ -186,6 +191,8 @@ class BackupManager:
                 await self._get(name)
                 yield directory.path / name
                 return
+            if packed := describe_packed(name, content):
+                raise InvalidValue(Message("cannot read this backup: {}", packed))
             try:
                 await self._disks.backup.attempt(f"restore {name}", partial(directory.write_unfinished, content))
                 yield directory.unfinished_path
@@ -218,6 +225,7 @@ class BackupManager:
         for backup in await self.list_backups():
             if backup.name == name:
                 return backup
+        await self.check_link()  # It may hide the backup.
         raise NotFound(
             Message("there is no backup with that name. List them: {}", ctl("database", "backups")),
             code="no-such-backup",

@@ -14,12 +14,14 @@ from agent.doctor.doctor import DoctorCheck, DoctorCheckResult
 from agent.doctor.finding import Finding, failed, ok, warning
 from agent.doctor.wire import BackupLine
 from agent.files.findings import check_disk
+from agent.records.backup_directory import UnusableLink
 
 MAX_BACKUP_AGE = 30 * 86400.0
 """Seconds. A daily backup that fails is reported much earlier, by the check of the loops."""
 _STATE_DISK_TODO = "free space on the disk of the state directory: it has the database and the backups"
 _READ_ONLY_TODO = Message(
-    "`{}` shows why; repair the file system, then reboot this head", command("journalctl", "-k", "-p", "err", root=True)
+    "repair the file system, then reboot this head. To see the errors: `{}`",
+    command("journalctl", "-k", "-p", "err", root=True),
 )
 
 
@@ -40,6 +42,11 @@ async def _examine_disk(state_disk: StateDirectory) -> DoctorCheckResult:
 
 
 async def _examine_backups(manager: BackupManager, clock: Clock) -> DoctorCheckResult:
+    try:
+        await manager.check_link()
+    except UnusableLink as err:
+        detail = Message("no backup can be made: {}", err.detail)
+        return DoctorCheckResult([warning("backups", "database", detail, err.todo, cause="backups-linked")])
     backups = await manager.list_backups()
     newest = backups[0] if backups else None
     line = BackupLine(newest.name, newest.path, newest.made, newest.bytes) if newest else None

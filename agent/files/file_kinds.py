@@ -10,6 +10,7 @@ ReadAt = Callable[[int, int], bytes]
 """Takes an offset and a length, and returns at most so many bytes."""
 
 OTHER_KIND = "other"
+COMPRESSED_KINDS = ("gzip", "xz", "zstd", "lz4", "bzip2", "lzma", "lzop")
 BACKING_KINDS = ("qcow2", "disk image")
 """The kinds of files on which a qcow2 image can be based."""
 

@@ -13,11 +13,12 @@ from pathlib import Path
 
 import structlog
 
-from agent.base.advice import Message, ctl
+from agent.base.advice import Message, command, ctl, systemctl
 from agent.base.disk_usage import read_disk_usage
 from agent.base.durable_files import fsync_path, write_atomically
 from agent.base.errors import Unavailable
 from agent.base.formatting import format_bytes, rfc3339
+from agent.log.setup import CALLER
 from agent.records.wire import Backup
 
 log = structlog.get_logger()
@@ -95,6 +96,21 @@ def select_oldest_to_free_space(backups: Sequence[Backup], missing: int, valid: 
     return selected if missing <= 0 else []
 
 
+class UnusableLink(Unavailable):
+    """The directory of backups is a symbolic link to a place where the agent cannot write."""
+
+    def __init__(self, link: Path) -> None:
+        target = Path(os.path.realpath(link))
+        self.detail = Message("{} is a symbolic link to {}, where the agent cannot write", link, target)
+        fix = command("rm", link, root=True).then(command("mkdir", link)).then(command("mount", "--bind", target, link))
+        self.todo = Message(
+            "use a bind mount, because the agent's sandbox does not allow such a link. The directory must belong to "
+            "clusterware-agent. Add the mount to /etc/fstab, and run `{}`",
+            fix.then(systemctl("restart", "clusterware-head-agent")),
+        )
+        super().__init__(Message("cannot use the backup directory: {}; {}", self.detail, self.todo))
+
+
 class BackupDirectory:
     """All backups of this head. A backup exists as soon as its file has its final name."""
 
@@ -111,8 +127,14 @@ class BackupDirectory:
         now = backup_name(self._now())
         return sorted(self._scan(), key=lambda backup: (backup.name <= now, backup.name), reverse=True)
 
+    def check_link(self) -> None:
+        """Raise UnusableLink. A link is fine if the site has added its target to `ReadWritePaths=`."""
+        if self.path.is_symlink() and not os.access(self.path, os.W_OK | os.X_OK):
+            raise UnusableLink(self.path)
+
     def prepare(self) -> None:
-        """Create the directory, and remove the files of an interrupted write."""
+        """Create the directory, and remove the files of an interrupted write. Also raises UnusableLink."""
+        self.check_link()
         self.path.mkdir(mode=0o700, parents=True, exist_ok=True)
         for left in self.path.glob(f"{_UNFINISHED_NAME}*"):
             left.unlink()
@@ -177,13 +199,16 @@ class BackupDirectory:
         """Remove a backup, and log the reason."""
         (self.path / backup.name).unlink(missing_ok=True)
         (self._marks / backup.name).unlink(missing_ok=True)
-        log.info("Old backup removed", backup=backup.name, bytes=backup.bytes, reason=reason)
+        log.info("Old backup removed", backup=backup.name, bytes=backup.bytes, reason=reason, **CALLER.get())
 
     def _scan(self) -> Iterator[Backup]:
         try:
             entries = os.scandir(self.path)
         except FileNotFoundError:
             return
+        except PermissionError:
+            self.check_link()
+            raise
         with entries:
             for entry in entries:
                 if entry.is_file(follow_symlinks=False) and (made := _parse_time(entry.name)):

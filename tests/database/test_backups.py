@@ -2,8 +2,12 @@
 
 from __future__ import annotations
 
+import bz2
+import gzip
+import lzma
 import os
 import stat
+from collections.abc import Callable
 from pathlib import Path
 
 import pytest
@@ -11,6 +15,7 @@ from typing_extensions import override
 
 from agent.base.errors import Conflict, InvalidValue, NotFound, Unavailable
 from agent.database.backups import BackupManager
+from agent.database.findings import _examine_backups
 from agent.files.references.released_names import list_releases
 from agent.records.record import Kind
 from agent.records.record_store import Delete, Put
@@ -296,3 +301,36 @@ async def test_backups_work_again_after_a_failed_restore(services: DatabaseServi
     with services.backups.exclusive("clean the database"), pytest.raises(Conflict):
         await services.backups.create()
     await services.backups.create()
+
+
+@pytest.mark.parametrize(
+    ("pack", "advice"),
+    [
+        (gzip.compress, "compressed with gzip. Unpack it: gzip -dc copy > copy.unpacked"),
+        (bz2.compress, "bzip2 -dc copy"),
+        (lzma.compress, "xz -dc copy"),
+        (lambda content: b"\x28\xb5\x2f\xfd" + content, "zstd -dc copy"),
+        (lambda content: b"PK\x03\x04" + content, "unzip copy"),
+        (lambda content: bytes(257) + b"ustar" + content, "tar -xvf copy"),
+    ],
+)
+async def test_a_packed_backup_is_refused_with_the_command_that_unpacks_it(
+    services: DatabaseServices, pack: Callable[[bytes], bytes], advice: str
+) -> None:
+    content = Path((await services.backups.create()).path).read_bytes()
+    with pytest.raises(InvalidValue, match=advice):
+        await services.backups.restore("copy", pack(content))
+
+
+async def test_a_link_through_which_the_agent_cannot_write_is_named(services: DatabaseServices, tmp_path: Path) -> None:
+    services.directory.parent.mkdir()
+    services.directory.symlink_to(tmp_path / "nas")  # The sandbox hides some targets, and makes others read-only.
+    backups = services.backups
+    for attempt in (backups.create, lambda: backups.restore("copy", b"x"), lambda: backups.restore("listed")):
+        with pytest.raises(Unavailable, match=r"backups is a symbolic link to .*/nas.*mount --bind"):
+            await attempt()
+    (finding,) = (await _examine_backups(backups, services.clock)).findings
+    assert finding.cause == "backups-linked"
+
+    (tmp_path / "nas").mkdir()
+    await backups.restore((await backups.create()).name)

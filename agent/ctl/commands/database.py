@@ -10,6 +10,7 @@ from msgspec.structs import asdict
 
 from agent.base.advice import Message, Text, ctl, head, moment
 from agent.base.endpoint import Data, Endpoint
+from agent.base.errors import InvalidValue
 from agent.base.formatting import format_bytes, join_some
 from agent.cluster.wire import RECOVER
 from agent.ctl import saved_records
@@ -21,6 +22,7 @@ from agent.ctl.progress import show_progress
 from agent.ctl.recovery import describe_recovery, describe_source
 from agent.ctl.result import CliError, CommandResult, degraded_if
 from agent.ctl.screen import Prose, Table, Variant, Verbatim, age
+from agent.database.packed_backups import describe_packed
 from agent.database.wire import (
     CHECK_DATABASE,
     CLEAN,
@@ -188,12 +190,15 @@ def _describe_restore(reply: ApiResponse[RestorePlan, None]) -> CommandResult:
 def _read_backup(path: str, doing: str) -> bytes:
     try:
         with open(path, "rb") as file:
-            return file.read()
+            content = file.read()
     except OSError as err:
         why = "there is no backup of that name or path" if isinstance(err, FileNotFoundError) else err.strerror
         raise CliError(
             Message("cannot {}: {}. To list the backups: {}", doing, why, ctl("database", "backups"))
         ) from None
+    if packed := describe_packed(path, content):  # The agent would say so too, but it does not know the path.
+        raise CliError(Message("cannot {}: {}", doing, packed), code=InvalidValue.default_code)
+    return content
 
 
 def check(arguments: Namespace) -> CommandResult:
