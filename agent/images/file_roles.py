@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import re
 from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
 from typing import NamedTuple
@@ -14,7 +15,7 @@ from agent.base.formatting import join_some
 from agent.doctor.doctor import DoctorCheckResult
 from agent.doctor.finding import warning
 from agent.files.disk.stored_file import open_stored_file
-from agent.files.file_kinds import DECLARED_SIZE_BYTES, OTHER_KIND, detect_kind
+from agent.files.file_kinds import COMPRESSED_KINDS, DECLARED_SIZE_BYTES, OTHER_KIND, detect_kind
 from agent.files.objects.links import NOUNS, label
 from agent.files.references.roots import select_booted
 from agent.files.references.service import References
@@ -23,14 +24,25 @@ from agent.records.record import OBJECT_KINDS, Kind, Record
 from agent.records.record_store import RecordStore
 
 CHECK = "boot configurations"
-_COMPRESSED = ("gzip", "xz", "zstd", "lz4", "bzip2", "lzma", "lzop")
+_WEB_PAGE = "web page"
+_WEB_PAGE_START = re.compile(
+    rb"""(?:\xef\xbb\xbf)?\s*(?:
+        <(?:!doctype\s|!--|\?xml\s|(?:html|head|body|title|meta|script|h1|error)[\s>])
+        | \{[^\0]{0,200}?"(?:errors?|message|detail)"\s*:  # the JSON of an API or a registry
+        | HTTP/[\d.]+\ \d{3}  # saved with its headers
+        | (?:[45]\d\d:?\ )?(?:(?:page\ |file\ )?not\ found|forbidden|unauthorized|bad\ gateway|service\ unavailable)
+    )""",
+    re.IGNORECASE | re.VERBOSE,
+)
+"""What a download without `curl --fail` saves in place of the file."""
 _FITS: dict[str, Callable[[str], bool]] = {
     "kernel": lambda kind: kind == "kernel",
-    "initramfs": lambda kind: kind in ("cpio", *_COMPRESSED),
+    "initramfs": lambda kind: kind in ("cpio", *COMPRESSED_KINDS),
     "content": lambda kind: kind != "kernel",
     "iso": lambda kind: kind not in ("kernel", "cpio", "squashfs", "qcow2"),
 }
 """For each field, whether a known kind of file fits it."""
+_DESCRIPTIONS = {"kernel": "a kernel", _WEB_PAGE: "a web page, probably the error page of a failed download"}
 
 
 class Role(NamedTuple):
@@ -42,10 +54,10 @@ class Role(NamedTuple):
 
     def describe_misfit(self, kind: str) -> str | None:
         """Return a sentence if a file of this kind does not fit. An unknown kind may be anything."""
-        if kind == OTHER_KIND or _FITS[self.field](kind):
+        if kind == OTHER_KIND or (kind != _WEB_PAGE and _FITS[self.field](kind)):
             return None
         noun = "boot configuration" if self.record.kind is Kind.BOOTCONFIG else NOUNS[self.record.kind]
-        content = "a kernel" if kind == "kernel" else f"a file of the kind {kind}"
+        content = _DESCRIPTIONS.get(kind, f"a file of the kind {kind}")
         return f"the {self.field} of {noun} {label(self.record)} is {content}: {self.filename}"
 
 
@@ -65,7 +77,10 @@ async def read_start(disks: Disks, root: Path, filename: str) -> tuple[bytes, in
 
 def detect_kind_of(start: bytes) -> str:
     """Return the kind of the file that begins so."""
-    return detect_kind(lambda offset, length: start[offset : offset + length])
+    kind = detect_kind(lambda offset, length: start[offset : offset + length])
+    if kind == OTHER_KIND and _WEB_PAGE_START.match(start):
+        return _WEB_PAGE
+    return kind
 
 
 class RoleCheck:

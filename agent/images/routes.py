@@ -195,7 +195,7 @@ async def _check_header(disks: Disks, root: Path, role: Role) -> list[str]:
     with suppress(NotFound, Unavailable):  # Such a file has a warning or a finding of its own.
         start, size = await read_start(disks, root, role.filename)
         misfit = role.describe_misfit(detect_kind_of(start))
-        wrong_kind = [f"{misfit}. Nodes may not boot. Check that no two files were swapped."] if misfit else []
+        wrong_kind = [f"{misfit}. Nodes may not boot. Check that it is the right file."] if misfit else []
         return [*wrong_kind, *warn_about_length(role.filename, start, size)]
     return []
 

@@ -8,6 +8,7 @@ import pytest
 from msgspec.structs import replace
 
 from agent.images.change_warnings import RelatedObjects, warn_about_change
+from agent.images.file_roles import detect_kind_of
 from agent.images.object_types import BOOTCONFIGS
 from agent.images.rollback_points import read_point
 from agent.records.record import Kind, Record
@@ -205,3 +206,16 @@ async def test_the_point_goes_with_its_boot_configuration(she):
     await she.run("bootconfigs rm compute --yes")
     await site.watch.observe()
     assert await read_point(site.records, uid) is None
+
+
+async def test_an_error_page_as_the_booted_image_is_a_warning_and_a_finding(she):
+    for page in (
+        b"<html>\r\n<head><title>404 Not Found</title></head>",
+        b'\n<!DOCTYPE HTML PUBLIC "-//IETF//DTD HTML 2.0//EN">',
+        b'<?xml version="1.0"?><Error><Code>AccessDenied</Code></Error>',
+        b"404: Not Found",
+    ):
+        (she.head.directory / "page").write_bytes(page)
+        assert "is a web page" in await she.run("images set one --content ./page"), page
+    assert detect_kind_of(b'{"errors":[{"code":"UNAUTHORIZED"}]}') == "web page"  # An upload of JSON is refused.
+    assert "file-of-wrong-kind" in await she.causes()
