@@ -117,6 +117,9 @@ def parse_arguments(words: Sequence[str]) -> argparse.Namespace:
         command = next(one for one in walk(parser) if name_of(one) == arguments.command)
         command.error(f"unrecognized arguments: {' '.join(unknown)}. {advise_option(command, unknown[0])}")
     arguments.warnings = merge_repeated(arguments)
+    if arguments.all_heads and arguments.changes and not any(word.startswith("--all-") for word in words):
+        # argparse takes --all as an abbreviation, but people mean all files or all services.
+        arguments.warnings.append(f"--all is read as --all-heads: `{arguments.command}` acts on every head")
     return arguments
 
 

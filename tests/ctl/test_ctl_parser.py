@@ -60,3 +60,20 @@ def test_wrong_arguments_end_with_status_2(words: str) -> None:
     with pytest.raises(SystemExit) as end:
         parse_arguments(words.split())
     assert end.value.code == 2
+
+
+@pytest.mark.parametrize(
+    ("line", "warns"),
+    [
+        ("files rm --all --yes", True),
+        ("--all database clean", True),
+        ("files empty-trash --al", True),
+        ("services stop httpd --all", True),
+        ("files rm --all-heads --yes", False),
+        ("status --all", False),
+    ],
+)
+def test_a_change_warns_that_all_means_all_heads(line: str, *, warns: bool) -> None:
+    arguments = parse_arguments(line.split())
+    assert arguments.all_heads
+    assert any("--all-heads" in warning for warning in arguments.warnings) == warns
