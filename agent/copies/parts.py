@@ -14,6 +14,7 @@ from agent.base.checksums import Checksum
 from agent.base.disks import Disks
 from agent.base.threads import Threads
 from agent.copies.copy_state import NamedFile
+from agent.files import file_log
 
 MAX_IDLE_TIME = 7 * 86400.0
 """Seconds after which a part that has not grown is deleted."""
@@ -64,6 +65,7 @@ class Parts:
             self._name(file.filename, file.checksum) if file.checksum else self._stem(file.filename) for file in needed
         )
 
+        @file_log.caused_by(file_log.Cause.ABANDONED_FETCH)
         def work(names: set[str]) -> set[str]:
             kept = set()
             for name in names:
@@ -74,6 +76,7 @@ class Parts:
                     else:
                         with suppress(OSError):  # Then it is a leftover, which `cw-headctl files unused` lists.
                             path.unlink()
+                            file_log.record(file_log.Change.DELETED, name)
             return kept
 
         if names := await self.names():

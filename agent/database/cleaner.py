@@ -23,6 +23,7 @@ from agent.database.clean_plan import (
     plan_actions,
 )
 from agent.database.wire import CleanAction, CleanPlan, CleanResult, SkippedAction
+from agent.files.file_log import Cause, caused_by
 from agent.files.file_store import FileStoreCleaner, Leftover
 from agent.files.objects.links import find_broken_links, to_finding
 from agent.records.backup_directory import select_surplus
@@ -90,7 +91,8 @@ class DatabaseCleaner:
                     raise Conflict(reason, code="plan-changed", data=plan)
                 state = _CleanState([], [], leftovers)
                 try:
-                    await self._perform_all(plan.actions, state, lock)
+                    with caused_by(Cause.DATABASE_CLEAN):
+                        await self._perform_all(plan.actions, state, lock)
                 except (Conflict, Unavailable) as err:
                     raise type(err)(err.message, code=err.code, data=_clean_result(plan, state)) from err
                 finally:

@@ -34,6 +34,12 @@ Fields = list[tuple[str, str]]
 """Names and values. A name can occur more than once."""
 
 
+class Uncut(str):
+    """A value that is never cut, such as a name that must match. It is valid UTF-8; the caller limits its size."""
+
+    __slots__ = ()
+
+
 def build_fields(event: str, level: str, facts: Mapping[str, Any], identifier: str, trace: str | None = None) -> Fields:
     """Convert an event and its facts to fields. MESSAGE has both as one readable line."""
     known = {key: value for key, value in facts.items() if value is not None}
@@ -109,7 +115,7 @@ def _field_name(key: str) -> str:
 
 def _field_values(value: Any) -> list[str]:
     values = list(value) if isinstance(value, list | tuple | set | frozenset) else [value]
-    return [_truncate(_to_utf8_text(item)) for item in values[:MAX_VALUES]]
+    return [_truncate(item if isinstance(item, Uncut) else _to_utf8_text(item)) for item in values[:MAX_VALUES]]
 
 
 def _format_value(value: Any) -> str:
@@ -118,8 +124,10 @@ def _format_value(value: Any) -> str:
         values = list(value)
         more = f",... ({len(values)})" if len(values) > MAX_VALUES else ""
         return f"[{','.join(map(_format_value, values[:MAX_VALUES]))}{more}]"
-    text = _truncate(str(value))
+    text = _truncate(value)
     plain = text.isprintable() and not any(c.isspace() or c == '"' for c in text)
+    if isinstance(value, Uncut) and not set(text).isdisjoint(",'[]"):  # In a list, it could pass for other names.
+        plain = False
     if text and plain:
         return text
     # Like repr(), but without doubled backslashes, so that a command can be copied into a shell.
@@ -132,5 +140,8 @@ def _to_utf8_text(value: Any) -> str:
     return str(value).encode(errors="backslashreplace").decode()
 
 
-def _truncate(text: str) -> str:
-    return text if len(text) <= MAX_VALUE_LENGTH else f"{text[:MAX_VALUE_LENGTH]}..."
+def _truncate(value: Any) -> str:
+    text = str(value)
+    if len(text) <= MAX_VALUE_LENGTH or isinstance(value, Uncut):
+        return text
+    return f"{text[:MAX_VALUE_LENGTH]}..."

@@ -18,6 +18,8 @@ SYSLOG_IDENTIFIER = "clusterware-head-agent"
 LOST_EVENT = "Log lines were lost: the journal did not keep up"
 SUPPRESSED_EVENT = "Log lines suppressed: too many of one kind"
 _QUEUE_SIZE = 10_000
+_RESERVE_SIZE = 15_000
+"""Further places for lines that are never throttled, so that a flood of others does not displace them."""
 _RETRY_DELAY = 1.0
 """Seconds between two attempts while journald does not read its socket."""
 _PROBE_PAUSE = 0.2
@@ -37,7 +39,7 @@ class JournalWriter:
 
     def __init__(self, journal: str) -> None:
         self._journal = journal
-        self._queue: queue.Queue[LogLine | None] = queue.Queue(_QUEUE_SIZE)
+        self._queue: queue.Queue[LogLine | None] = queue.Queue(_QUEUE_SIZE + _RESERVE_SIZE)
         self._throttle = Throttle()
         self.lost = 0
         """The number of lines that did not reach the journal."""
@@ -49,6 +51,10 @@ class JournalWriter:
 
     def put(self, line: LogLine) -> None:
         """Queue a line. Never blocks."""
+        may_use_reserve = line.quota is None and line.level != "debug"
+        if not may_use_reserve and self._queue.qsize() >= _QUEUE_SIZE:
+            self.lost += 1
+            return
         try:
             self._queue.put_nowait(line)
         except queue.Full:

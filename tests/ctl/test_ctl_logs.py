@@ -28,7 +28,7 @@ def command(*words: str, units: tuple[str, ...] = ()) -> str:
         ("--since 2026-11-24T10:00:00.5Z", "--since=@1795514400.5"),
         ("--since 2026-11-24T11:00+01:00", "--since=@1795514400.0"),
         ("--since -2h --since -1h", "--since=-1h"),
-        ("-p warning -x --json", "--lines=100 --no-pager --priority=warning --catalog --output=json --quiet"),
+        ("-p warning -x --json", "--lines=100 --no-pager --priority=warning --catalog --output=json --quiet --all"),
     ],
 )
 def test_logs_passes_its_options_to_journalctl(words: str, options: str) -> None:

@@ -87,7 +87,7 @@ def journalctl_command(arguments: Namespace, units: Sequence[str] = ()) -> list[
     if arguments.explain:
         command.append("--catalog")
     if arguments.json:
-        command += ["--output=json", "--quiet"]  # Otherwise there are lines that are not JSON.
+        command += ["--output=json", "--quiet", "--all"]  # Only JSON lines, and no null for a long field.
     for group in _match_groups(arguments, units):
         command += [*group, "+"]  # + is "or". All matches between two of them must hold.
     return command[:-1]

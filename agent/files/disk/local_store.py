@@ -18,6 +18,7 @@ from agent.base.disks import Disks
 from agent.base.errors import Unavailable
 from agent.base.mounts import NotMountedError, require_mounted
 from agent.base.threads import Threads
+from agent.files import file_log
 from agent.files.disk.leases import (
     CHANGED,
     IN_USE,
@@ -234,6 +235,8 @@ class LocalFileStore:
                     return work(store)
                 except ForeignTrashError as err:
                     raise Unavailable(Message("cannot use the file store {}: {}", self._root, err)) from err
+                finally:
+                    file_log.flush_if_due()
 
         return await self._disks.store.attempt(
             f"use the file store {self._root}", open_and_work, threads=thread or self._thread

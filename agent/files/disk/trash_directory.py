@@ -19,6 +19,7 @@ from contextlib import suppress
 from functools import cached_property
 
 from agent.base.advice import Message, command
+from agent.files import file_log
 from agent.files.disk.renames import move_in_one_step, move_own_file
 from agent.files.disk.store_root import DIRECTORY_FLAGS, FILE_FLAGS, OpenDirectory, StoreRoot, check_path
 from agent.files.disk.syscalls import shared_bytes
@@ -138,12 +139,15 @@ class TrashDirectory(OpenDirectory):
 
     def add(self, filename: str) -> str:
         """Move a file of the store into the trash. Returns its slot."""
-        return self._move_to_slot(self._store, filename, filename)
+        slot = self._move_to_slot(self._store, filename, filename)
+        file_log.record(file_log.Change.TRASHED, filename)
+        return slot
 
     def restore(self, slot: str, filename: str) -> None:
         """Move a file back to its place, but never over another file."""
         path = path_in_trash(slot, filename)
         self._move(move_own_file, self, path, self._store, filename)
+        file_log.record(file_log.Change.RESTORED, filename)
         self._remove_empty_parents(path)
 
     def delete(self, slot: str, filename: str) -> None:
@@ -151,6 +155,7 @@ class TrashDirectory(OpenDirectory):
         path = path_in_trash(slot, filename)
         directory, name = self.open_parent(path)
         os.unlink(name, dir_fd=directory)
+        file_log.record(file_log.Change.DELETED, filename)
         self._remove_empty_parents(path)
 
     def change_slot(self, slot: str, filename: str) -> None:

@@ -16,6 +16,7 @@ from agent.config import LiveConfig
 from agent.files.batches import batches
 from agent.files.clock_jumps import ClockJumpDetector
 from agent.files.file_entries import FileStat, TrashedFile
+from agent.files.file_log import Cause, caused_by
 from agent.files.file_store import FileStore
 from agent.files.paths import escape_non_utf8
 from agent.files.references.service import References
@@ -83,7 +84,7 @@ class TrashService:
         """List the files in the trash, the oldest first."""
         return await self._store.list_trash()
 
-    async def restore(self, filenames: Sequence[str], slot: str | None = None) -> Results:
+    async def restore(self, filenames: Sequence[str], slot: str | None = None, cause: Cause = Cause.RESTORE) -> Results:
         """Restore files. Of several copies, restore the newest, or the one in `slot`.
 
         Raises InvalidValue, NotFound, or Conflict if a file exists in the place. Then nothing has changed.
@@ -114,7 +115,8 @@ class TrashService:
                 code="exists",
                 fields=_filename_errors(names, "exists"),
             )
-        restored, kept = await self._restore(files)
+        with caused_by(cause):
+            restored, kept = await self._restore(files)
         if restored:
             log.info("Files restored", files=len(restored), kept=len(kept), first=escape_non_utf8(restored[0].filename))
         return restored, kept
@@ -131,7 +133,8 @@ class TrashService:
         files = await self._store.list_trash()
         if plan is not None:
             files = [file for file in files if (escape_non_utf8(file.filename), file.slot) in plan]
-        deleted, kept = await self._delete(files, force=force)
+        with caused_by(Cause.EMPTY_TRASH):
+            deleted, kept = await self._delete(files, force=force)
         if deleted:
             log.info("Trash emptied", files=len(deleted), bytes=_total_size(deleted), kept=len(kept))
         return deleted, kept
@@ -164,8 +167,10 @@ class TrashService:
         watermark = self._live.config.files.trash_watermark
         expired = select_expired(trash, now, self._live.config.files.trash_ttl)
         if expired or (await self._store.disk_usage()).percent > watermark:
-            await self.delete_expired(expired)
-            await self._free_space([file for file in trash if file not in expired], now, watermark)
+            with caused_by(Cause.EXPIRY):
+                await self.delete_expired(expired)
+            with caused_by(Cause.WATERMARK):
+                await self._free_space([file for file in trash if file not in expired], now, watermark)
 
     async def filter_needed(self, files: Sequence[TrashedFile]) -> dict[str, Text]:
         """Return the names that must stay, with the reason: the store lacks them, or they may repair a copy."""
@@ -184,12 +189,15 @@ class TrashService:
         finally:
             self.disk_usage = usage
 
-    async def restore_referenced(self, filenames: Collection[str], moved: Collection[FileStat] = ()) -> set[str]:
+    async def restore_referenced(
+        self, filenames: Collection[str], moved: Collection[FileStat] = (), cause: Cause = Cause.REFERENCE
+    ) -> set[str]:
         """Restore one copy of each file whose place is free. Returns the names of the restored files.
 
         The copy is the one that was just `moved`, or else the newest.
         """
-        restored, kept = await self._restore_one_copy(filenames, moved)
+        with caused_by(cause):
+            restored, kept = await self._restore_one_copy(filenames, moved)
         for file in restored:
             log.warning("File restored: an object refers to it", filename=escape_non_utf8(file.filename))
         for item in kept:
@@ -198,7 +206,8 @@ class TrashService:
 
     async def undo_removal(self, moved: Collection[FileStat]) -> set[str]:
         """Restore files that were just moved, because the references are unknown. Returns the names of the restored."""
-        restored, kept = await self._restore_one_copy({file.filename for file in moved}, moved)
+        with caused_by(Cause.REMOVAL_UNDONE):
+            restored, kept = await self._restore_one_copy({file.filename for file in moved}, moved)
         if moved:
             log.warning("Removal undone: the references cannot be read", files=len(restored), left=len(kept))
         return {file.filename for file in restored}

@@ -19,6 +19,7 @@ from agent.base.loops import Loops
 from agent.base.progress import Progress
 from agent.config import LiveConfig
 from agent.files.batches import BATCH_SIZE, batches
+from agent.files.file_log import Cause, caused_by
 from agent.files.file_store import FileStore
 from agent.files.missing_files import MissingFiles
 from agent.files.paths import escape_non_utf8, unescape_non_utf8
@@ -274,7 +275,7 @@ class FileService:
         for name in sorted(others):
             reason: Text = "is not in the store, or is not a regular file"
             if name.startswith("/"):
-                reason = Message("is not below the file store. Use the name that `{}` shows", ctl("files", "unused"))
+                reason = Message("is not below the file store. Use a name from: {}", ctl("files", "unused"))
             elif search.references.is_referenced(name):
                 reason = Message("an object refers to it. See: {}", ctl("files", "references", *operands(name)))
             kept.append(KeptFile.of(name, reason))
@@ -289,7 +290,8 @@ class FileService:
             for number, files in enumerate(batches(search.unused, FILES_PER_CHECK)):
                 done = number * FILES_PER_CHECK
                 self._removal_progress = Progress(done, len(search.unused), "move files to the trash")
-                await self.remove_checked(files, removal, lock)
+                with caused_by(Cause.REMOVAL):
+                    await self.remove_checked(files, removal, lock)
         except (Unavailable, Conflict) as err:
             raise type(err)(err.message, code=err.code, data=removal.removed) from err
         finally:

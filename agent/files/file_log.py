@@ -1,0 +1,139 @@
+"""Names in the journal each file that goes to the trash, comes back, or is deleted, with the cause and the caller.
+
+The thread that changes the disk records each file. So a request that fails or is cancelled loses no name.
+"""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Iterator
+from contextlib import contextmanager
+from contextvars import ContextVar
+from enum import Enum, StrEnum, auto
+from time import monotonic
+
+import structlog
+
+from agent.files.paths import escape_non_utf8
+from agent.log.journald import MAX_VALUES, Uncut
+from agent.log.setup import CALLER
+
+log = structlog.get_logger()
+
+_MAX_LINE_BYTES = 32 * 1024
+"""The bytes of the names in one line. MESSAGE repeats them, at worst five times as long, in a datagram of 208 KiB."""
+_FLUSH_INTERVAL = 1.0
+"""Seconds between two lines that are not full. By default, journald drops all beyond 10,000 lines in 30 s."""
+
+
+class Change(Enum):
+    """What has happened to a file."""
+
+    TRASHED = auto()
+    RESTORED = auto()
+    DELETED = auto()
+
+
+class Cause(StrEnum):
+    """The values of the field CAUSE."""
+
+    REMOVAL = "removal"
+    REMOVAL_UNDONE = "removal-undone"
+    RESTORE = "restore"
+    EMPTY_TRASH = "empty-trash"
+    EXPIRY = "expiry"
+    WATERMARK = "watermark"
+    REFERENCE = "reference"
+    REPAIR = "repair"
+    DATABASE_CLEAN = "database-clean"
+    PRUNE_UNDONE = "prune-undone"
+    ROLLBACK = "rollback"
+    ABANDONED_FETCH = "abandoned-fetch"
+    UNKNOWN = "unknown"
+
+
+class _Operation:
+    """The names that one operation has not logged yet. The event loop and the store's threads share it."""
+
+    def __init__(self, cause: Cause) -> None:
+        self._cause = cause
+        self._lock = threading.Lock()
+        self._change = Change.TRASHED
+        self._names: list[Uncut] = []
+        self._bytes = 0
+        self._next_flush = 0.0
+        self._has_ended = False
+
+    def add(self, change: Change, filename: str) -> None:
+        name = Uncut(escape_non_utf8(filename))
+        size = len(name.encode())
+        with self._lock:
+            if change is not self._change or len(self._names) == MAX_VALUES or self._bytes + size > _MAX_LINE_BYTES:
+                self._flush()
+            self._change = change
+            self._names.append(name)
+            self._bytes += size
+
+    def flush_if_due(self) -> None:
+        with self._lock:
+            if self._names and (self._has_ended or monotonic() >= self._next_flush):
+                self._next_flush = monotonic() + _FLUSH_INTERVAL
+                self._flush()
+
+    def flush(self) -> None:
+        with self._lock:
+            self._flush()
+
+    def end(self) -> None:
+        """After a cancellation, a thread may still add names. It then logs them itself."""
+        with self._lock:
+            self._has_ended = True
+            self._flush()
+
+    def _flush(self) -> None:
+        if not self._names:
+            return
+        names = self._names
+        self._names = []
+        self._bytes = 0
+        cause = self._cause.value
+        caller = CALLER.get()
+        match self._change:
+            case Change.TRASHED:
+                log.info("Files moved to the trash", cause=cause, **caller, files=len(names), filename=names)
+            case Change.RESTORED:
+                log.info("Files moved out of the trash", cause=cause, **caller, files=len(names), filename=names)
+            case Change.DELETED:
+                log.info("Files deleted permanently", cause=cause, **caller, files=len(names), filename=names)
+
+
+_OPERATION: ContextVar[_Operation | None] = ContextVar("file_operation", default=None)
+
+
+@contextmanager
+def caused_by(cause: Cause) -> Iterator[None]:
+    """Give a cause to all changes of files in the block, also in threads. The innermost block counts."""
+    if outer := _OPERATION.get():
+        outer.flush()  # Keep the lines in the order of the changes.
+    operation = _Operation(cause)
+    token = _OPERATION.set(operation)
+    try:
+        yield
+    finally:
+        _OPERATION.reset(token)
+        operation.end()
+
+
+def record(change: Change, filename: str) -> None:
+    """Add a file to the next line. Call it right after the change, and `flush_if_due` before the thread's work ends."""
+    if operation := _OPERATION.get():
+        operation.add(change, filename)
+    else:
+        with caused_by(Cause.UNKNOWN):
+            record(change, filename)
+
+
+def flush_if_due() -> None:
+    """Log the recorded names, unless the operation goes on and has just logged a line."""
+    if operation := _OPERATION.get():
+        operation.flush_if_due()

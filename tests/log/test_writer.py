@@ -1,0 +1,28 @@
+"""The queue of the journal's writer."""
+
+from __future__ import annotations
+
+import socket
+from pathlib import Path
+
+from agent.log.throttle import LogLine, Quota
+from agent.log.writer import JournalWriter
+
+
+def test_a_flood_does_not_displace_lines_that_are_never_throttled(tmp_path: Path) -> None:
+    path = str(tmp_path / "socket")
+    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as journal:
+        journal.bind(path)
+        journal.settimeout(30)
+        writer = JournalWriter(path)
+        for _ in range(30_000):
+            writer.put(LogLine("Flood", "debug", {}, [("MESSAGE", "flood")], None))
+            writer.put(LogLine("Flood", "info", {}, [("MESSAGE", "flood")], Quota(1, 60.0)))
+        lost = writer.lost
+        for _ in range(2000):
+            writer.put(LogLine("Names", "info", {}, [("MESSAGE", "names")], None))
+        assert writer.lost == lost > 0
+        received = 0
+        while received < 2000:
+            received += journal.recv(4096) == b"MESSAGE=names\n"
+        writer.close()
