@@ -291,6 +291,6 @@ def _quorum_finding(voters: int, unhealthy: Sequence[str], count: str, removable
             )
         return warning(_MEMBERS, names, f"{count}; {losses}", todo, cause="member-down", items=unhealthy)
     if voters == 2:
-        todo = Message("add a third head: `{}` prints the command", ctl("token", "--join", root=True))
+        todo = Message("add a third head. To print the command: `{}`", ctl("token", "--join", root=True))
         return warning(_MEMBERS, names, f"{count}; if one fails, the database is down", todo, cause="two-members")
     return ok(_MEMBERS, names, f"{count}; {may_fail or 'none'} may fail")

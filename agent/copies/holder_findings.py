@@ -163,7 +163,7 @@ def _check_empty_store(facts: HolderFacts, alone: Finding, files: Sequence[FileH
     failure = _describe_failure(facts.view, facts.view.self_uid, files)
     todo, sync = _advise(facts, facts.view.self_uid, available, facts.own_objects)
     todo = Message(
-        "if the store has a file system of its own, check with `{}` that it is mounted; {}", command("findmnt"), todo
+        "if the store has a file system of its own, check that it is mounted: `{}`; {}", command("findmnt"), todo
     )
     return reword(replace(alone, command=str(sync) if sync else None), detail=Message.of(detail, failure), todo=todo)
 
@@ -220,9 +220,9 @@ def _advise(
             "copy them into the store, or upload them again; the objects: {}", ctl(*there, "files", "references")
         )
         if view.can_sync and any(file.filename in facts.with_checksum for file in files):
-            todo = Message("`{}` searches the trash of all heads. Otherwise {}", ctl(*there, "files", "sync"), todo)
+            todo = Message("search the trash of all heads: `{}`. Otherwise {}", ctl(*there, "files", "sync"), todo)
         if any(view.list_undecided(file.filename) for file in files):
-            todo = Message("run `{}` again when all heads answer. If none has a copy: {}", ctl("status"), todo)
+            todo = Message("when all heads answer, look again: `{}`. If none has a copy: {}", ctl("status"), todo)
         return todo, None
     # By uid, because an operator may copy this text, and anyone with HeadsWrite chooses the names.
     sources = Message.join(" or ", map(head, sorted({source for file in available for source in file.sources})))

@@ -8,8 +8,8 @@ from agent.base.advice import Message, command, systemctl
 from agent.doctor.finding import Finding, failed, warning
 
 _TODO = Message(
-    "start its file server, or thaw or repair its disk; `{}` shows the mounts, `{}` the errors. "
-    "The agent continues by itself: do not restart it",
+    "start its file server, or thaw or repair its disk. The agent continues by itself: do not restart it. "
+    "To see the mounts: `{}`. To see the errors: `{}`",
     command("cat", "/proc/mounts"),
     command("journalctl", "-k", "-p", "notice", root=True),
 )
@@ -26,7 +26,7 @@ def silent_disk(name: str, directory: Path | None, *, hangs: bool = True) -> Fin
 def lost_disk(name: str, loss: Message) -> Finding:
     """Report a directory that is not where it was at the start of the agent."""
     todo = Message(
-        "mount its disk, or put the directory back; `{}` shows the errors. If this stays afterwards, run `{}`",
+        "mount its disk, or put the directory back. To see the errors: `{}`. If this stays afterwards, run `{}`",
         command("journalctl", "-k", "-p", "notice", root=True),
         systemctl("restart", "clusterware-head-agent"),
     )

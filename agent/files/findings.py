@@ -34,7 +34,7 @@ STORE = "file store"
 _MAX_SHOWN = 3
 _EMPTY_TRASH, _LIST_MISSING, _LIST_UNUSED = ctl("files", "empty-trash"), ctl("files", "missing"), ctl("files", "unused")
 _STORE_DISK_TODO = Message(
-    "`{}` moves unused files into the trash, `{}` deletes them permanently", ctl("files", "rm"), _EMPTY_TRASH
+    "move unused files into the trash: `{}`. Then delete them permanently: `{}`", ctl("files", "rm"), _EMPTY_TRASH
 )
 # The last scan, and the platform's last answer, can be ten minutes old.
 _RESCAN = FindingAction("Rescan", "GET", "/head/files/unused")

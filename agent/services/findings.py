@@ -113,7 +113,7 @@ async def _examine_health(supervisor: Supervisor, health_checker: HealthChecker,
 def warn_of_check_without_service(name: str) -> Finding:
     """Return the finding for a health check that names no service of this head."""
     todo = Message(
-        "correct the name in [check {}] (`{}` lists the names), then run `{}`", name, ctl("services"), RELOAD_AGENT
+        "correct the name in [check {}]. To list the names: `{}`. Then run `{}`", name, ctl("services"), RELOAD_AGENT
     )
     detail = "it has a health check, but this head has no such service"
     return warning(_HEALTH_CHECKS, name, detail, todo, cause="service-missing")

@@ -221,7 +221,7 @@ def _find_run_problem(facts: ServiceFacts, state: ServiceState, *, should_run: b
         detail = "its reload has not ended within systemd's time limit"
         return Problem("reload-stuck", Level.WARNING, detail, advise_start(facts))
     if is_starting(unit):
-        advice = Message("wait; `{}` shows which jobs come first", command("systemctl", "list-jobs"))
+        advice = Message("wait. To see which jobs come first: `{}`", command("systemctl", "list-jobs"))
         return Problem("start-queued", Level.WARNING, "it is starting: systemd has queued its start", advice)
     if state is ServiceState.UNKNOWN and (is_up(unit) or not should_run):
         detail = f"it has a state that this agent does not know: {_describe_unknown_state(unit)}"

@@ -119,7 +119,7 @@ async def test_a_file_is_not_lost_while_its_holder_is_silent(heads: ThreeStores,
     heads.states[THREE] = HeadState.SUSPECT
     (finding,) = [one for one in await status(heads, ONE) if one.subject != TWO]
     assert (finding.level, finding.cause) == (Level.WARNING, "head-lacks-files")
-    assert finding.todo.startswith("run `cw-headctl status` again when all heads answer")
+    assert finding.todo.startswith("when all heads answer, look again: `cw-headctl status`")
     view = heads.copy_inventory[ONE].last
     assert (view.is_lost("a"), view.is_elsewhere("a")) == (False, False)
 

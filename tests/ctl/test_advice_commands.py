@@ -78,6 +78,18 @@ def test_a_template_is_a_literal_with_a_place_for_each_value(calls: Calls) -> No
     assert [place for place, call in calls["Message"].items() if not is_right(call)] == []
 
 
+def has_words_after_its_command(template: str) -> bool:
+    """Whether a clause begins with a command. A screen shows each command below the words before it."""
+    return re.search(r"(?:^|[.,:;] |\()`\{\}` \w|\{\}` (?:shows|lists|moves|deletes|makes) ", template) is not None
+
+
+def test_every_template_says_what_a_command_does_before_the_command(calls: Calls) -> None:
+    assert has_words_after_its_command("`{}` puts files into the trash")
+    assert has_words_after_its_command("wait; `{}` tells why")
+    templates = {place: call.args[0].value for place, call in calls["Message"].items() if call.args}
+    assert [place for place, template in templates.items() if has_words_after_its_command(template)] == []
+
+
 def test_no_template_has_a_command_in_its_words(calls: Calls) -> None:
     pattern = re.compile(r"(?:`|: )(?:cw-headctl|systemctl|journalctl) ")
     templates = {place: call.args[0].value for place, call in calls["Message"].items() if call.args}

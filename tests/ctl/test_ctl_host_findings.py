@@ -72,7 +72,7 @@ def test_an_occupied_port_is_a_finding_about_the_socket() -> None:
     (finding,) = check_service(units, None, [error])
     assert failed_unit(units) == finding.subject == SOCKET_UNIT
     assert error in finding.detail
-    assert "`ss -ltnp` shows" in str(finding.todo)
+    assert "[api] listen: `ss -ltnp`" in str(finding.todo)
 
 
 @pytest.mark.parametrize(

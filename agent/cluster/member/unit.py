@@ -133,7 +133,7 @@ class EtcdUnit:
         for key, port in (("client_port", member.client_port), ("peer_port", member.peer_port)):
             if await self._disks.system.run(is_port_taken, member.address, port):
                 return Message(
-                    "another program uses port {}, which etcd needs. Stop that program (`{}` names it), or set another "
+                    "another program uses port {}, which etcd needs. To find it: `{}`. Stop it, or set another "
                     "[etcd] {}, run `{}` and restart the agent",
                     port,
                     command("ss", "-ltnp", "sport", str(port), root=True),

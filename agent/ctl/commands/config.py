@@ -118,7 +118,7 @@ def check(arguments: Namespace) -> CommandResult:
     config = load_config(Path(arguments.config))
     todo: list[Text] = [*describe_differences(config)]
     if todo:
-        todo.append(Message("`{}` writes what is missing or differs", ctl("config", "apply", root=True)))
+        todo.append(Message("To write what is missing or differs: `{}`", ctl("config", "apply", root=True)))
     todo += storage_directories.find_problems(config)
     data = {"config": str(arguments.config), "uid": config.head.uid, "todo": list(map(str, todo))}
     file, uid = f"Configuration OK: {arguments.config}.", config.head.uid

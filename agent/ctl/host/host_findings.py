@@ -92,7 +92,7 @@ def check_service(units: UnitProperties, config_error: Text | None, errors: Sequ
         subject, detail = SOCKET_UNIT, f"it cannot listen, so the agent is not started{last_error}"
         cause = "socket-closed"
         todo = Message(
-            "`{}` shows which program has an address of [api] listen; fix that, then `{}`",
+            "find the program that has an address of [api] listen: `{}`. Fix that, then run `{}`",
             command("ss", "-ltnp", root=True),
             start,
         )
@@ -135,7 +135,7 @@ def check_unit_files(units: UnitProperties) -> list[Finding]:
 def check_socket(units: UnitProperties, permissions: tuple[int, str] | None, path: str) -> list[Finding]:
     """Check that only operators can use the socket. `permissions` are its mode and group."""
     fix = systemctl("restart", SOCKET_UNIT, SERVICE_UNIT)
-    todo = Message("`{}` makes a new one", fix)
+    todo = Message("make a new one: `{}`", fix)
     if units.get(SOCKET_UNIT, {}).get("ActiveState") not in ("active", None):
         return [failed("socket", SOCKET_UNIT, "it does not listen", todo, cause="socket-closed", command=fix)]
     if permissions is None:
@@ -178,7 +178,7 @@ def check_ssh_key(problem: str | None, path: str) -> list[Finding]:
     if problem is None:
         return [ok("SSH key", path, "it signs this head's tokens")]
     todo = Message(
-        "`{}` makes host keys; or set another in [auth] ssh_key; then `{}`",
+        "set another key in [auth] ssh_key, or make host keys: `{}`. Then run `{}`",
         command("ssh-keygen", "-A", root=True),
         _RESTART,
     )
