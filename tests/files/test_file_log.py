@@ -102,13 +102,13 @@ async def test_work_that_outlives_its_cancelled_request_is_named(setup: FilesSet
     class Paused(list[TrashedFile]):
         @override
         def __iter__(self) -> Any:
-            yield first
             reached.set()
             cancelled.wait(30)
             yield second
 
     async def purge() -> None:
         with caused_by(Cause.EMPTY_TRASH):
+            await setup.store.purge([first])  # After this line, the next one is not due for a while.
             await setup.store.purge(Paused())
 
     with log_lines() as lines:
