@@ -36,6 +36,13 @@ _EVENT_QUOTAS: dict[str, Quota | None] = {
     "Finding raised": None,
     "Finding changed": None,
     "Finding cleared": None,
+    # These name what is destroyed.
+    "Files moved to the trash": None,
+    "Files moved out of the trash": None,
+    "Files deleted permanently": None,
+    "Unfinished upload removed": None,
+    "Old backup removed": None,
+    "Image pruned": None,
 }
 """The events that have another quota, or none."""
 
