@@ -28,9 +28,10 @@ echo Attempt ${attempt} of 5 has failed.
 sleep 5
 inc attempt
 iseq ${attempt} 6 || goto load
-reboot
+isset ${cw-no-reboot} || reboot
+exit 1
 """
-"""After the reboot, the node asks DHCP again, and gets the newest script."""
+"""After the reboot, the node asks DHCP again, and gets the newest script. A site's script may have its own fallback."""
 
 
 class Cause(StrEnum):

@@ -1,6 +1,8 @@
 """The boot directory on a real disk, and the findings about each of its states."""
 
 import asyncio
+import hashlib
+import json
 import os
 import resource
 import shutil
@@ -16,7 +18,7 @@ from agent.base.loops import Loops
 from agent.boot.findings import PATIENCE, check_outcome
 from agent.boot.keeper import INTERVAL, BootDisk, BootKeeper
 from agent.boot.metrics import boot_metrics
-from agent.boot.plan import Cause, Problem
+from agent.boot.plan import Cause, Problem, is_as_written
 from agent.config import Config, LiveConfig
 from agent.records.record import Kind
 from agent.records.record_store import Delete, Put
@@ -104,6 +106,23 @@ async def site(tmp_path):
         await made.put(1)
         assert await made.problems() == []
         yield made
+
+
+async def test_a_set_with_the_script_of_0_5_0_is_still_served(site):
+    current = site.link.resolve()
+    script = (current / "boot.ipxe").read_text().replace("isset ${cw-no-reboot} || reboot\nexit 1\n", "reboot\n")
+    targets = {part: os.readlink(current / part) for part in ("kernel", "initramfs")}
+    content = json.dumps([script.replace(current.name, "\0" * 24), targets], sort_keys=True)
+    old = current.rename(current.with_name(current.name[:8] + hashlib.sha256(content.encode()).hexdigest()[8:24]))
+    (old / "boot.ipxe").write_text(script.replace(current.name, old.name))
+    site.link.unlink()
+    site.link.symlink_to(f".sets/{old.name}")
+
+    assert await site.problems() == []
+
+    assert site.link.resolve() == current != old
+    assert is_as_written(old.name, (old / "boot.ipxe").read_text(), targets)
+    assert (old / "kernel").read_text() == "kernel.1"
 
 
 async def test_the_former_set_is_served_until_all_files_are_whole_and_stays_for_min_age(site):

@@ -60,7 +60,8 @@ def test_the_script_names_only_the_files_of_its_own_set():
         "sleep 5",
         "inc attempt",
         "iseq ${attempt} 6 || goto load",
-        "reboot",
+        "isset ${cw-no-reboot} || reboot",
+        "exit 1",
     ]
     assert is_as_written(set_id, script, targets)
     assert not is_as_written(set_id, script.replace("single", "multi"), targets)
