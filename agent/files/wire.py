@@ -119,6 +119,8 @@ class FileReferrer(Struct, frozen=True, omit_defaults=True):
     """The text files in between: the field names the first, and the last one names the file."""
     size: int | None = None
     """The bytes that the object records for the file."""
+    guess: bool = False
+    """The field, or a text file in between, only may mean the file."""
 
 
 class MissingFile(FileReferrer, frozen=True, kw_only=True):

@@ -134,6 +134,28 @@ async def test_the_references_show_the_chain_of_text_files(head: LocalHead, tmp_
     assert await unused_after_min_age(head) == {"live.img"}
 
 
+async def test_guessed_references_are_listed_and_marked(head: LocalHead) -> None:
+    (head.store / "attic").mkdir()
+    (head.store / "node.ks").write_text("# tools.tar\ncurl http://head1/tools.tar $distro.img\n# spare.iso old.ks\n")
+    (head.store / "old.ks").write_text("curl http://head1/old.tar\n")
+    for name in ("tools.tar", "attic/tools.tar", "spare.iso", "old.tar", "rocky.img"):
+        (head.store / name).write_bytes(b"\0")
+    await head.answer("PATCH", "/bootconfig/boot", {"cmdline": "inst.ks=http://head1/node.ks"})
+
+    listed = {one["filename"]: one.get("guess") for one in await head.data("GET", "/head/files/references")}
+
+    guessed = dict.fromkeys(("attic/tools.tar", "spare.iso", "old.ks", "old.tar"), True)
+    assert listed == dict.fromkeys(("root.img", "vmlinuz", "tools.tar")) | guessed
+    for name, guess in (("tools.tar", None), ("old.tar", True), ("rocky.img", True)):
+        assert [one.get("guess") for one in await head.data("GET", f"/head/files/references?filename={name}")] == [
+            guess
+        ]
+    rows = [" ".join(line.split()) for line in (await head.ctl("files", "references")).stdout.splitlines()]
+    assert rows[0] == "FILE OBJECT FIELD GUESS"
+    assert "spare.iso bootconfig boot cmdline -> node.ks yes" in rows
+    assert "tools.tar bootconfig boot cmdline -> node.ks no" in rows
+
+
 async def test_the_platforms_objects_are_checked_without_a_request_for_each_status(tmp_path: Path) -> None:
     def stored(name: str) -> dict[str, Any]:
         return {"name": name, "content": {"filename": name, "size": 6}}

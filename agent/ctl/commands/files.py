@@ -200,7 +200,11 @@ def list_references(arguments: Namespace) -> CommandResult:
     filename = _resolve(arguments, arguments.filename) if arguments.filename else None
     reply = request(arguments.agent, LIST_REFERENCES.query(filename=filename), doing="list the references")
     lines = [] if reply.raw_data else [f"No object refers to {arguments.filename or 'any file'}."]
-    return CommandResult(reply.raw_data, _REFERENCE_COLUMNS, _reference_rows(reply.data), lines)
+    rows = _reference_rows(reply.data)
+    if not any(one.guess for one in reply.data):
+        return CommandResult(reply.raw_data, _REFERENCE_COLUMNS, rows, lines)
+    rows = [(*row, "yes" if one.guess else "no") for row, one in zip(rows, reply.data, strict=True)]
+    return CommandResult(reply.raw_data, (*_REFERENCE_COLUMNS, "guess"), rows, lines)
 
 
 def list_missing(arguments: Namespace) -> CommandResult:

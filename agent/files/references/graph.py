@@ -178,23 +178,27 @@ class Graph:
             for _, match in source.edges:
                 if id(match.paths) not in fits:
                     fits[id(match.paths)] = not wanted.isdisjoint(match.paths)
-                if fits[id(match.paths)]:
-                    named = next((one for one in (match.paths[0], match.spelling) if one in paths), paths[0])
-                    found += [replace(one, filename=escape_non_utf8(named)) for one in self.list_chains(source)]
-                    break
+            if matches := [match for _, match in source.edges if fits[id(match.paths)]]:
+                named = next((one for one in (matches[0].paths[0], matches[0].spelling) if one in paths), paths[0])
+                found += self._list_chains_to(named, source, is_definite=any(match.is_definite for match in matches))
         return found
 
     def list_named_by_texts(self) -> Iterator[FileReferrer]:
-        """Yield a chain for each file that a text file names literally, sorted by file."""
-        named = {
-            (path, source): None
-            for source in self.marks.texts
-            for _, match in (source.edges if source.path else ())
-            for path in (match.paths if match.is_definite else ())
-            if path != source.path and path not in self.index.subdirectories
-        }
-        for path, source in sorted(named, key=lambda pair: (pair[0], pair[1].path)):
-            yield from (replace(chain, filename=escape_non_utf8(path)) for chain in self.list_chains(source))
+        """Yield a chain for each file that a text file names, sorted by file. A pattern is left out: it may fit all."""
+        is_definite: dict[tuple[str, Source], bool] = {}
+        for source in self.marks.texts:
+            for _, match in source.edges if source.path else ():
+                for path in () if match.is_pattern else match.paths:
+                    if path != source.path and path not in self.index.subdirectories:
+                        is_definite[path, source] = match.is_definite or is_definite.get((path, source), False)
+        for path, source in sorted(is_definite, key=lambda pair: (pair[0], pair[1].path)):
+            yield from self._list_chains_to(path, source, is_definite=is_definite[path, source])
+
+    def _list_chains_to(self, path: str, source: Source, *, is_definite: bool) -> list[FileReferrer]:
+        """Return the chains through a text to a path. `is_definite` is about the last edge alone."""
+        mark = self.marks.texts[source]
+        is_guess = not is_definite or source.is_stale or bool(mark and mark.cause)
+        return [replace(chain, filename=escape_non_utf8(path), guess=is_guess) for chain in self.list_chains(source)]
 
     @cached_property
     def _roots_by_path(self) -> dict[str, dict[Source, None]]:

@@ -110,9 +110,9 @@ class Guesses:
             spelling = "/".join((word.written or word.text).rstrip("/").split("/")[-pattern.count("/") - 1 :])
             fits_directory = is_path or (word.may_be_directory and _has_literal(pattern))
             if fits_directory and (paths := self._fitting_directories.get(pattern)):
-                yield Match(path_of(word) if is_directory else spelling, paths, is_vague=not is_path)
+                yield Match(path_of(word) if is_directory else spelling, paths, is_vague=not is_path, is_pattern=True)
             if not is_directory and (paths := self._fitting_files.get(pattern)):
-                yield Match(spelling, paths)
+                yield Match(spelling, paths, is_pattern=True)
 
     def _match_name(self, word: Word) -> Iterator[Match]:
         """A word that is the path of nothing may mean its name in any directory."""

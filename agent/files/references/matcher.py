@@ -27,6 +27,8 @@ class Match(NamedTuple):
     is_definite: bool = False
     is_vague: bool = False
     """A single word that may be a directory. That is no reason to read all its texts."""
+    is_pattern: bool = False
+    """The word has a variable or a wildcard."""
 
 
 class MatchedLine(NamedTuple):
