@@ -10,15 +10,28 @@ from functools import partial
 
 from msgspec import Struct
 
-from agent.base.advice import Message, Text, command, ctl, head
+from agent.base.advice import Message, Text, command, ctl, head, systemctl
 from agent.base.environment import Clock
 from agent.base.errors import Unavailable
 from agent.base.formatting import format_bytes, format_duration, rfc3339
+from agent.base.names import ETCD_UNIT
 from agent.base.state_directory import StateDirectory
 from agent.cluster.member.interruptions import Interruptions
+from agent.cluster.member.versions import MemberVersions, find_missed_release, parse_version, version_problem
 from agent.cluster.membership.database_manager import DatabaseManager
 from agent.doctor.doctor import DoctorCheck, DoctorCheckResult
-from agent.doctor.finding import THIS_HEAD, Cause, Finding, FindingAction, failed, head_name, ok, reword, warning
+from agent.doctor.finding import (
+    ETCD_VERSION_CHECK,
+    THIS_HEAD,
+    Cause,
+    Finding,
+    FindingAction,
+    failed,
+    head_name,
+    ok,
+    reword,
+    warning,
+)
 from agent.doctor.wire import DatabaseLine, DatabaseMember, MembersLine
 from agent.heads.etcd_member import EtcdMemberStatus
 from agent.heads.service import HeadService
@@ -153,7 +166,31 @@ async def _examine_members(
     if interruptions is not None and (why := interruptions.postponed):
         todo = "bring back the other voters, or wait for the end of the other work. This head then goes on by itself"
         findings.append(warning("etcd", THIS_HEAD, why, todo, cause="work-postponed"))
+    is_answering = any(member.head_uid == self_uid and member.healthy for member in members)
+    if is_answering and (versions := await database.etcd.read_versions()):
+        findings += check_etcd_version(versions)
     return DoctorCheckResult(findings, {"members": line})
+
+
+def check_etcd_version(versions: MemberVersions) -> list[Finding]:
+    """Check an upgrade of etcd that is under way on this head. No package restarts the member."""
+    installed, running, cluster, previous = versions
+    if installed != running and version_problem(installed, cluster, running):
+        return []  # The finding about this head's member has the reason.
+    if missed := find_missed_release(installed, running):
+        detail = f"etcd {installed} is installed, and {running} runs. After that upgrade, removed members may reappear"
+        todo = f"first install etcd {missed} or a later {cluster or 'patch release'} on all heads, and let it run"
+        return [warning(ETCD_VERSION_CHECK, THIS_HEAD, detail, todo, cause="etcd-upgrade-early")]
+    # Once the cluster has the new version, no member can go back.
+    if previous.startswith(f"{cluster}.") and (missed := find_missed_release(running, previous)):
+        detail = f"etcd {running} runs on the data of {previous}. Removed members may reappear"
+        todo = f"before the other heads get etcd {running}, let them run etcd {missed} or a later {cluster}"
+        return [warning(ETCD_VERSION_CHECK, THIS_HEAD, detail, todo, cause="etcd-upgraded-early")]
+    if parse_version(installed) > parse_version(running) > ():
+        restart = ctl("heads", "ok-to-stop", "--wait", "300").then(systemctl("restart", ETCD_UNIT))
+        note = Message("etcd {} is installed, and {} still runs. To restart it: `{}`", installed, running, restart)
+        return [ok(ETCD_VERSION_CHECK, THIS_HEAD, note)]
+    return []
 
 
 def check_database(facts: DatabaseFacts) -> list[Finding]:

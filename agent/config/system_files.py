@@ -272,12 +272,13 @@ def _render_etcd_drop_in(config: Config) -> str:
             f"ConditionPathExists={escape_specifiers(directory / 'etcd.yaml')}",
         ]
     lines.append("[Service]")
-    settings, data, new_member = (
+    state, settings, data, new_member = (
         quote_word(str(directory / name)).replace("$", "$$")
-        for name in ("etcd.yaml", "etcd.data/member/snap/db", "etcd.begins")
+        for name in ("", "etcd.yaml", "etcd.data/member/snap/db", "etcd.begins")
     )
     if has_other_directory:
         lines += ["ExecCondition=", f"ExecCondition=/usr/bin/test -e {data} -o -e {new_member}"]
+        lines.append(f"ExecCondition=/usr/bin/env sh -c ${{VERSION_CHECK}} sh {state}")
     if has_other_directory and not directory.is_relative_to(StateConfig().directory):
         lines.append(f"ReadWritePaths={quote_word(f'-{directory}')}")
     if has_other_directory or binary != EtcdConfig().binary:

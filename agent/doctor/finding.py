@@ -18,6 +18,8 @@ THIS_HEAD = "this head"
 """The subject of findings about the head that reports them."""
 OPEN_FILES_CHECK = "open files"
 """The check that tells the rules of a store without leases. `doctor` shows its finding, although it is `ok`."""
+ETCD_VERSION_CHECK = "etcd version"
+"""The check that tells of a newer etcd than the running one. `doctor` shows its finding too."""
 _PATH = re.compile(r"(?<![\w:/.~-])/[^\s,;:()'\"`]+")
 """An absolute path in a text from elsewhere, such as the error of a program, but not that of a URL."""
 _REDACTED_PATH = "(a path of that head)"

@@ -5,12 +5,16 @@ from __future__ import annotations
 import re
 import signal
 from collections.abc import Callable, Iterator
+from pathlib import Path
 from typing import Any
 from uuid import uuid4
 
 import pytest
 
 from agent.base.names import ETCD_COPY_UNIT
+from agent.config import Config
+from agent.config.sections import StateConfig
+from agent.config.system_files import ETCD_DROP_IN, render
 from tests.support.heads import Head, Heads
 from tests.support.heads.cluster import ETCD, ETCD_PORT, STATE, wait_for_etcd
 from tests.support.heads.head import UNIT, wait_for
@@ -205,3 +209,64 @@ def test_systemd_starts_no_member_whose_data_are_gone(fresh: Callable[..., Head]
     head.systemctl("start", UNIT)
     assert head.api("GET", "/readyz").status == 503
     assert list(head.path(f"{STATE}/current/etcd").iterdir()) == []
+
+
+def _install_stand_in(head: Head, path: str, version: str) -> None:
+    script = f'#!/bin/sh\n[ "$1" = --version ] && exec echo etcd Version: {version}\nexec sleep infinity\n'
+    head.write(f"{path}.new", script, 0o755)
+    head.run("mv", f"{path}.new", path)
+
+
+def test_systemd_refuses_only_an_etcd_that_certainly_skips_a_version(fresh: Callable[..., Head]) -> None:
+    head = fresh(state_size="768M")
+    head.start_agent()
+    head.run("cw-headctl", "token", "--join")
+    membership = head.path(f"{STATE}/current/membership.json")
+    minor = int(wait_for(lambda: re.search(r'"etcd_version":"3.(\d+)"', membership.read_text()), "the version", 60)[1])
+    saved = membership.read_text()
+    head.run("cp", "/usr/bin/etcd", "/usr/local/bin/real-etcd")
+    _install_stand_in(head, "/usr/bin/etcd", f"3.{minor}.99")
+    assert f"systemctl restart {ETCD}" in head.run("cw-headctl", "doctor", check=False).stdout
+    head.run("systemctl", "stop", "clusterware-head-agent.socket", UNIT)
+
+    def starts(version: str) -> bool:
+        _install_stand_in(head, "/usr/bin/etcd", version)
+        head.systemctl("restart", ETCD)
+        return {"active": True, "inactive": False}[head.show(ETCD, "ActiveState")]
+
+    skipping = f"3.{minor + 2}.0"
+    assert not starts(skipping)
+    assert not starts("3.10.0")
+    wait_for(lambda: f"First install etcd 3.{minor + 1}" in head.journal(ETCD), "the reason")
+    assert starts(f"3.{minor + 1}.0")
+    assert starts("unknown")
+
+    membership.write_text(saved.replace(f'"3.{minor}"', '""'))
+    assert starts(skipping)
+    membership.write_text(saved.replace(f'"3.{minor}"', f'"3.{minor - 1}"'))  # The agent has missed an upgrade.
+    assert starts(f"3.{minor + 1}.0")
+    membership.write_text(saved)
+    new_member = head.write(f"{STATE}/etcd.begins", "")
+    assert starts(skipping)
+    new_member.unlink()
+
+    moved = Path("/var/lib/my $tate")
+    head.run("ln", "-s", STATE, str(moved))
+    head.write(f"{ETCD_DROP_IN.parent}/60-site.conf", render(Config(state=StateConfig(directory=moved)))[ETCD_DROP_IN])
+    head.systemctl("daemon-reload")
+    assert not starts(skipping)
+    assert starts(f"3.{minor + 1}.0")
+
+    other = f'[Service]\nExecStart=\nExecStart="/opt/my etcd" --config-file {STATE}/etcd.yaml\n'
+    head.write(f"{ETCD_DROP_IN.parent}/60-site.conf", other)
+    head.systemctl("daemon-reload")
+    _install_stand_in(head, "/opt/my etcd", f"3.{minor}.0")
+    assert starts(skipping)
+    _install_stand_in(head, "/opt/my etcd", skipping)
+    assert not starts(f"3.{minor}.0")
+
+    head.systemctl("start", UNIT)  # It finds no fault with its own program.
+    wait_for(lambda: "/opt/my etcd is etcd" in head.run("cw-headctl", "doctor", check=False).stdout, "the finding", 60)
+    head.run("cp", "/usr/local/bin/real-etcd", "/opt/my etcd")
+    head.systemctl("start", ETCD)
+    wait_for(lambda: _takes_changes(head), "the database to be back", 60)

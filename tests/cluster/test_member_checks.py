@@ -14,6 +14,7 @@ from agent.records.etcd.log_flush import flush_log
 from agent.records.etcd.messages import EtcdResponse, ListedMember, StatusResponse, put_op
 from tests.support.etcd.members import client, etcd, one_etcd  # noqa: F401
 from tests.support.etcd.unit import EtcdProcess
+from tests.support.logs import log_lines
 from tests.support.machine.disks import DISKS
 
 ADD_VOTER, ADD_LEARNER = 0, 3
@@ -51,6 +52,14 @@ async def test_data_of_3_5_16_need_a_later_3_5_before_3_6(tmp_path, member, new_
     assert await checks.running_member_problem(member, "3.5", StatusResponse(version="3.5.26")) is None
     install(tmp_path, "3.6.4")
     assert await new_checks().start_problem(member, "3.5") is None
+
+
+async def test_an_upgrade_from_3_5_21_is_logged_once(tmp_path, member, new_checks):
+    install(tmp_path, "3.6.14")
+    with log_lines() as lines:
+        for version in ("3.5.21", "3.6.14", "3.6.14"):
+            assert await new_checks().running_member_problem(member, "3.5", StatusResponse(version=version)) is None
+    assert [(line["previous"], line["recommended"]) for line in lines] == [("3.5.21", "3.5.32")]
 
 
 @pytest.mark.parametrize(

@@ -220,6 +220,7 @@ def test_the_drop_in_of_etcd_has_configured_paths() -> None:
         "[Service]",
         "ExecCondition=",
         'ExecCondition=/usr/bin/test -e "/srv/my state/etcd.data/member/snap/db" -o -e "/srv/my state/etcd.begins"',
+        'ExecCondition=/usr/bin/env sh -c ${VERSION_CHECK} sh "/srv/my state"',
         'ReadWritePaths="-/srv/my state"',
         "ExecStart=",
         'ExecStart=/opt/etcd --config-file "/srv/my state/etcd.yaml"',

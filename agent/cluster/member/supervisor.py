@@ -27,6 +27,7 @@ from agent.cluster.member.interruptions import Interruptions
 from agent.cluster.member.own_member import OwnMemberStep, next_own_member_step
 from agent.cluster.member.settings import LocalMember, make_local_member, permanent_settings, render_settings
 from agent.cluster.member.unit import EtcdUnit, prepare_in_thread
+from agent.cluster.member.versions import MemberVersions
 from agent.cluster.state.directories import Membership, MembershipDirectory
 from agent.config import Config
 from agent.config.system_files import ETCD_UNIT
@@ -54,6 +55,8 @@ REST_INTERVAL = 15.0
 """Seconds between two passes while a cluster with a surplus head has all its voters, and nothing changes."""
 REPLACE_AFTER = 60.0
 """Seconds after which a member that does not answer is replaced, if the others have a quorum."""
+REFUSED_START_INTERVAL = 60.0
+"""Seconds between two starts that the unit refuses. Each leaves lines in the journal."""
 VERSION_INTERVAL = 60.0
 """Seconds between two reads of the cluster's version."""
 _NO_DATA = Message(
@@ -107,6 +110,9 @@ class MemberSupervisor:
         self._quick_passes_left = MAX_QUICK_PASSES
         self._outdated_url: str | None = None
         """The client URL of this head's member while it works with former settings, and waits for its restart."""
+        self._refusal: str | None = None
+        """Why the unit has refused the last start."""
+        self._next_start = 0.0
         self._next_version_check = self._rest_until = 0.0
         self.cluster = MemberChanger(
             self._uid, client, lambda: self._client_url, self._signatures, registry, store, clock
@@ -140,6 +146,13 @@ class MemberSupervisor:
     def data_directory(self) -> Path | None:
         """The data of this head's member. None without a member."""
         return self._directory.path / "etcd" / self._membership.member if self._membership.member else None
+
+    async def read_versions(self) -> MemberVersions | None:
+        """Return the versions of etcd on this head. None if its member does not answer."""
+        status = await self.cluster.status(self._client_url)
+        if status is None:
+            return None
+        return await self._checks.read_versions(self._membership.etcd_version, status)
 
     async def remove_own_member(self) -> None:
         """Give up this head's member, and wait until the others have removed it. Raises Unavailable."""
@@ -341,7 +354,7 @@ class MemberSupervisor:
             self._unresponsive_since = self.problem = None
             return
         if status is not None and is_current:
-            self._unresponsive_since = None
+            self._unresponsive_since = self._refusal = None
             self.problem = await self._checks.running_member_problem(member, self._membership.etcd_version, status)
             await self._unit.mark_initialized()
             return
@@ -349,9 +362,17 @@ class MemberSupervisor:
             self._unresponsive_since = self._clock.monotonic()
         if problem := await self._checks.start_problem(member, self._membership.etcd_version):
             self.problem, self._unresponsive_since = problem, None  # Its data are intact, so it is not lost.
+            self._refusal = None
             await self._unit.stop()
             raise Unavailable(problem, code="member-down")
-        await self._unit.run(present if is_current and present else wanted)
+        if self._refusal is None or self._clock.monotonic() >= self._next_start:
+            await self._unit.run(present if is_current and present else wanted)
+            self._refusal = await self._checks.take_refusal(member)
+            self._next_start = self._clock.monotonic() + REFUSED_START_INTERVAL
+        if self._refusal is not None:
+            self.problem = self._refusal
+            self._unresponsive_since = None  # It is not lost, and a new member would start without the unit's check.
+            raise Unavailable(self._refusal, code="member-down")
         is_late = self._clock.monotonic() - self._unresponsive_since > READY_TIMEOUT
         self.problem = (
             Message("this head's member of the database does not answer: {}", SEE_MEMBER_JOURNAL)

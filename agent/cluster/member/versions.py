@@ -6,6 +6,7 @@ The rules are those of etcd's upgrade guides (https://etcd.io/docs/v3.6/upgrades
 from __future__ import annotations
 
 import re
+from typing import NamedTuple
 
 from agent.base.versions import describe_unsupported
 
@@ -14,9 +15,19 @@ _FIRST_UPGRADABLE: dict[tuple[int, ...], tuple[int, ...]] = {(3, 5): (3, 5, 20),
 
 3.5.1 to 3.5.19 do not save the promotion of a learner where 3.6 reads it, and every voter of ours began as a learner.
 """
-
-
+_FIRST_RECOMMENDED: dict[tuple[int, ...], tuple[int, ...]] = {**_FIRST_UPGRADABLE, (3, 5): (3, 5, 32)}
+"""The release that the upgrade guide asks for. After an older 3.5, removed members may reappear in 3.6."""
 _FIRST_WITHOUT_FALSE_VOTERS: dict[tuple[int, ...], tuple[int, ...]] = {(3, 5): (3, 5, 31), (3, 6): (3, 6, 12)}
+
+
+class MemberVersions(NamedTuple):
+    """The versions of etcd on a head whose member runs. Each is empty if it is not known."""
+
+    installed: str
+    running: str
+    cluster: str
+    previous: str = ""
+    """The release that wrote the data with which the running one started."""
 
 
 def may_list_false_voter(version: str) -> bool:
@@ -59,8 +70,17 @@ def version_problem(installed: str, cluster: str, previous: str) -> str | None:
     return None
 
 
+def find_missed_release(new: str, previous: str) -> str | None:
+    """Return the release that should run between `previous` and the next minor version `new`. None if there is none."""
+    writer = parse_version(previous)
+    recommended = _FIRST_RECOMMENDED.get(writer[:2])
+    if recommended and writer < recommended and parse_version(new)[:2] == (writer[0], writer[1] + 1):
+        return format_version(recommended)
+    return None
+
+
 def _install_first(minor: tuple[int, ...], wanted: tuple[int, ...]) -> str:
-    oldest = format_version(_FIRST_UPGRADABLE.get(minor, minor))
+    oldest = format_version(_FIRST_RECOMMENDED.get(minor, minor))
     return (
         f"First install the newest etcd {format_version(minor)} ({oldest} or later) on all heads, and let it run. "
         f"Then continue towards {format_version(wanted)}"

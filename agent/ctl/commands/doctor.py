@@ -16,6 +16,7 @@ from agent.ctl.parser import add_config_option, set_command
 from agent.ctl.result import CliError, CommandResult, ExitStatus
 from agent.ctl.screen import Variant
 from agent.doctor.finding import (
+    ETCD_VERSION_CHECK,
     OPEN_FILES_CHECK,
     THIS_HEAD,
     Cause,
@@ -68,7 +69,8 @@ def run_doctor(arguments: Namespace) -> CommandResult:
             findings = [finding for finding in findings if not _is_checked_on_host(finding)]
         findings += on_host
     findings = sort_findings(findings)
-    notable = [finding for finding in findings if finding.level is not Level.OK or finding.check == OPEN_FILES_CHECK]
+    notes = (OPEN_FILES_CHECK, ETCD_VERSION_CHECK)
+    notable = [finding for finding in findings if finding.level is not Level.OK or finding.check in notes]
     level = worst_level(findings)
     data = {
         "uid": report.get("uid"),
