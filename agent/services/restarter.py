@@ -135,6 +135,10 @@ class Restarter:
             by_unit.pop(name, None)
         self._awaiting_job.discard(name)
 
+    def is_restarting(self, name: str) -> bool:
+        """Return whether a restart of the unit is in progress."""
+        return name in self._restarting
+
     def reached_limit(self, name: str) -> bool:
         """Return whether the unit has reached the hourly limit of restarts."""
         decision = self.decisions.get(name)

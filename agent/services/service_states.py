@@ -99,6 +99,8 @@ class ServiceStates:
     def _log_change(self, old: Service | None, row: Service) -> None:
         """Log when a unit is up or down, and each change of its state that is no step of a job."""
         unit = self._units.get(row.unit, Unit(row.unit))
+        if unit.active_state == "inactive" and self._restarter.is_restarting(unit.name):
+            return  # A restart first resets the failure. Nobody has stopped the unit.
         new = to_service(self._facts(replace(unit, job_id=0))) if row.starting else row
         fields = {"unit": new.unit, "service_state": str(new.state)}
         before = self._logged.get(new.unit) or (old and (old.state, old.level))

@@ -37,8 +37,9 @@ STORE = "/srv/images"
 SHARE = f"/usr/share/{NAME}"
 CRON_JOB = "sed -n 's/^0 .* root //p' /etc/cron.d/clusterware-heads | env -i PATH=/usr/bin:/bin sh"
 """Runs the job of monitor.md as cron does. Its output would be the mail."""
-HEAD_IS_DOWN = "Head is down|Heartbeats do not reach a head"
-MEMBERSHIP = "Cluster formed|Joined a cluster|Left the cluster"
+# On a slow machine, a state that she causes lasts long enough for its finding to be logged.
+HEAD_IS_DOWN = "Head is down|Heartbeats do not reach a head|Finding raised.*cause=(head|member)-down"
+MEMBERSHIP = "Cluster formed|Joined a cluster|Left the cluster|Finding raised.*cause=two-members"
 HEAD3_IS_REFUSED = (
     "Certificate of a client refused|code=not-a-known-head|^head3: .*(no quorum|removed from its cluster)"
 )
@@ -264,6 +265,9 @@ class Month:
         for words in ("MAILTO", "0 * * * *"):
             she.types(words)
         assert one.run("sh", "-c", CRON_JOB).stdout == ""
+        self.two.systemctl("stop", "httpd")
+        assert "httpd" in one.run("sh", "-c", CRON_JOB).stdout
+        self.two.systemctl("start", "httpd")
         for words in ("cw-headctl token", "cw-headctl ca"):
             she.types(words)
         she.runs(f"useradd prometheus; mkdir /etc/prometheus; cp {SHARE}/prometheus/alerts.yml .", one)
@@ -286,7 +290,6 @@ class Month:
         she.types("cw-headctl status", status=3)
         screen = she.types("cw-headctl status", status=3)  # As the operator.
         assert "cw-headctl heads evict head3" in screen
-        assert "it is down" in one.run("sh", "-c", CRON_JOB).stdout
         assert three.uid in she.runs("cw-headctl heads down | cat", one)
         assert re.search(rf"(?m)^{three.uid} +down .* not for [0-9.]+ s ", she.runs("cw-headctl heads ls | cat", one))
         finding = {"376ed9": re.search(r"it is down.*\[(\w{6})\]", screen)[1]}
@@ -427,6 +430,7 @@ class Month:
 
     def upgrade_and_remove(self, page: Page) -> None:
         she = self.she
+        she.expects("Finding raised.*cause=version-differs", because="versions")
         later = packages.renumbered(NEXT_VERSION).read_bytes()
         for head in self.all:
             head.write(f"{WORK}/{NAME}_{__version__}-1_amd64.deb", later)

@@ -145,6 +145,7 @@ async def test_each_decision_is_logged_once(setting: Setting) -> None:
     events = [line["event"] for line in logs]
     for event in ("Unit failed", "Starting failed unit again", "Service action", "Unit started again"):
         assert events.count(event) == 1, events
+    assert "stopped" not in [line.get("service_state") for line in logs[events.index("Unit failed") :]]
 
 
 async def test_a_restart_that_polkit_refuses_names_the_next_command(setting: Setting) -> None:
