@@ -50,6 +50,7 @@ MESSAGE_IDS = {
     "Database member removed": "448b72e621335a2b9caa93f62b406a48",
     "Database member restarted, to end the connections of an evicted head": "5c1ef1dbc05b5560bcee0e6182797814",
     "Database member started": "973d4c11c7d550f28464355bfb66b8af",
+    "Database member upgraded from an old etcd": "60267de6332c49058b59c370588fe3e9",
     "Database members change": "256a2c09363a5723a2d08b4a2a3b01e5",
     "Database opened": "cb2ff164fb225ee090a42f1e3aecb383",
     "Database recovered: this head continues alone, in a new cluster": "5a325365712a56b7a1a3d6294696d5ff",
