@@ -165,6 +165,7 @@ class FindingLog:
 
 def _log_finding(finding: Finding, identity: Mapping[str, Any], *, is_new: bool, is_expected: bool) -> None:
     facts = {
+        "head_name": HEAD_NAMES.by_uid.get(finding.subject),  # First, because the detail calls the head "it".
         "check": finding.check,
         "severity": str(finding.level),
         "detail": _with_names(finding.description),

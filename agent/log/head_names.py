@@ -26,7 +26,7 @@ class HeadNames:
         self.by_uid = dict([*others, *names.items()][-MAX_NAMES:])
 
     def __call__(self, _logger: Any, _method: str, event: MutableMapping[str, Any]) -> MutableMapping[str, Any]:
-        """Put the names first in the line.
+        """Add each name after its uid.
 
         `head_uid` gives `head_name`, and another fact that is a uid, such as `peer`, gives `peer_name`. `head_names`
         has the heads that only lists and texts mention.
@@ -36,13 +36,14 @@ class HeadNames:
         named = set[str]()
         about = event.get("head_uid")
         for key, value in event.items():
+            facts[key] = value
             if isinstance(value, str) and value in known and (key == "head_uid" or value != about):
                 facts[f"{key.removesuffix('_uid')}_name"] = known[value]
                 named.add(value)
         mentioned = dict.fromkeys(uid for value in event.values() for uid in _find_uids(value))
         if others := [known[uid] for uid in mentioned if uid in known and uid not in named]:
             facts["head_names"] = others
-        return {**facts, **event} if facts else event
+        return facts
 
 
 def _find_uids(value: object) -> list[str]:

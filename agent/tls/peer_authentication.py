@@ -76,13 +76,18 @@ def authenticate_head(
             return _authenticate_by_address(members, peer, own_addresses)
         except NotAuthenticated as refusal:
             reasons.append(Message("{}: {}", mode, refusal))
+    how = Message()
+    if "certificate" in modes:
+        how = Message(
+            "A head sends its certificate (curl --cert {}), unless [access] addresses admits it by its address. ",
+            _CERTIFICATE_PATH,
+        )
     raise Forbidden(
         Message(
-            "this route is for other heads of the cluster, and the client is not one of them: {}. "
-            "A head sends its certificate (curl --cert {}), unless [access] addresses admits it by its address. "
+            "this route is for other heads of the cluster, and the client is not one of them: {}. {}"
             "On a head of the cluster, run: {}",
             Message.join("; ", reasons),
-            _CERTIFICATE_PATH,
+            how,
             _with_head(members.self_uid),
         ),
         code="not-a-known-head",

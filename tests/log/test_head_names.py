@@ -26,10 +26,10 @@ SOUTH = "4e" * 16
         ({"head_uid": "5d" * 16, "checksum": NORTH + SOUTH, "count": 3}, {}),
     ],
 )  # fmt: skip
-def test_names_come_first_and_change_no_fact(facts, added):
+def test_names_are_added_and_change_no_fact(facts, added):
     names = HeadNames()
     names.update({NORTH: "north", SOUTH: "south"})
-    assert list(names(None, "info", dict(facts)).items()) == [*added.items(), *facts.items()]
+    assert names(None, "info", dict(facts)) == facts | added
 
 
 def test_the_names_of_the_oldest_former_heads_are_forgotten():

@@ -10,7 +10,7 @@ from agent.base.advice import Message, Text, command, moment
 from agent.ctl.agent_client import request
 from agent.ctl.parser import add_command, add_subcommands, set_command
 from agent.ctl.result import CommandResult, degraded_if
-from agent.ctl.screen import Extra, Labelled, Line, Table, Variant, Verbatim, age
+from agent.ctl.screen import Extra, Labelled, Line, Table, Variant, age
 from agent.ctl.services.actions import add_action_commands
 from agent.ctl.services.compat import to_details, to_service
 from agent.ctl.services.logs import add_logs_command, last_lines
@@ -132,7 +132,7 @@ def _describe_service(details: ServiceDetails) -> Iterator[Line]:
     yield from (Labelled(f"  {name:<13} ", Message.of(value)) for name, value in fields.items() if value)
     for number, text in enumerate(details.journal):
         label = "" if number else "last lines"
-        yield Verbatim(f"  {label:<13} {text}")
+        yield Labelled(f"  {label:<13} ", text)
     if line := service.next_command:
         yield Variant(Labelled(f"  {'next':<13} ", line), "  next", Labelled("    ", line))
 
