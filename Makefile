@@ -11,6 +11,9 @@ libraries ?= build/lib
 python = .venv/bin/python
 pip_install = packaging/with-pip $(python) $(python) -m pip install --quiet --disable-pip-version-check --no-deps \
     --require-hashes
+# The Python that runs an installed agent. On RHEL 9, /usr/bin/python3 is too old.
+find_python = python=$$(packaging/find-python)
+rhel := $(shell packaging/rhel-release)
 TESTS =
 # The number of test files that run at the same time. Most tests wait.
 workers = $(shell expr $$(nproc) + 2)
@@ -45,7 +48,8 @@ help:
 	@echo 'make soak          random faults and inputs (DAYS= HEADS= LOSS=, HISTORIES=, PARSER_SECONDS=, HOURS=, SEED=)'
 	@echo 'make setup         install everything that these targets need'
 	@echo 'make install       install the files (DESTDIR=, prefix=/usr)'
-	@echo 'make deb, rpm      packages for Debian 12 and 13, for RHEL 9 and 10, in build/packages'
+	@echo 'make deb           packages for Debian 12 and 13, in build/packages'
+	@echo 'make rpm           on RHEL 9 or 10: packages for that release. Elsewhere: only the source package'
 	@echo 'make check-packages    check them with lintian and rpmlint'
 	@echo 'make man           write the manual pages into build/man'
 	@echo 'make etc, lock     write etc/head-agent.ini; update the lock files'
@@ -62,7 +66,11 @@ packages: $(if $(installs),build-packages)
 	@$(if $(installs),packaging/install-missing packaging/debian-packages $(or_leave_out))
 
 build-packages:
+ifneq ($(rhel),)
+	@packaging/dnf-install-missing packaging/rhel-packages
+else
 	@[ ! -e /etc/debian_version ] || packaging/install-missing packaging/deb/debian-packages
+endif
 
 # gi, pydbus and systemd come from the distribution. All other packages come from the lock file, also if the
 # distribution has an older version.
@@ -73,11 +81,12 @@ build-packages:
 	@$(pip_install) --ignore-installed --requirement packaging/requirements-dev.lock
 	@touch $@
 
-# For the Python versions of Debian 12 and 13: one package is for both.
+# For the Python of this machine, and for those of Debian 12 and 13: one deb is for both.
 build/lib/installed: packaging/requirements.lock packaging/fetch-libraries packaging/wheels | build-packages
 	$(say) 'Fetching the libraries that are installed with the agent'
-	@python=/usr/bin/python3 pythons='3.11 3.13' packaging/with-pip /usr/bin/python3 \
-	    packaging/fetch-libraries build/lib --require-hashes --requirement packaging/requirements.lock
+	@$(find_python) && own=$$("$$python" -c 'import sysconfig; print(sysconfig.get_python_version())') && \
+	    python=$$python pythons=$$(printf '%s\n' $(if $(rhel),,3.11 3.13) $$own | sort -u) \
+	    packaging/with-pip "$$python" packaging/fetch-libraries build/lib --require-hashes --requirement packaging/requirements.lock
 	@touch $@
 
 # Only `make test-release` needs Cockpit, a browser, and what a node boots with.
@@ -106,6 +115,10 @@ build/nfs: | packages
 build/sqlite-3.34: | packages
 	$(say) 'Fetching SQLite 3.34, the version of RHEL 9'
 	@packaging/fetch-sqlite $@
+
+build/rhel-9: packaging/fetch-rhel-9 | build/sqlite-3.34 .venv/release
+	$(say) 'Fetching the Python and the GLib of RHEL 9'
+	@packaging/fetch-rhel-9 $@ build/sqlite-3.34 $(or_leave_out)
 
 build/promtool: | packages
 	$(say) 'Fetching promtool, which checks metrics and alert rules'
@@ -180,9 +193,9 @@ test-release: setup
 test-rare: setup .venv/release
 	@$(pytest) $(parallel) -m rare
 
-test-patient: build/debian-12 build/debian-13 build/debian-13-libraries build/sqlite-3.34
+test-patient: build/debian-12 build/debian-13 build/debian-13-libraries build/sqlite-3.34 build/rhel-9
 test-patient: build/api-tools/installed build/ansible/installed
-	$(say) 'Installations by pip, and the description of the API'
+	$(say) 'Installations by pip, the build of the rpm, and the description of the API'
 	@$(pytest) --numprocesses 2 --dist loadfile -m patient $$(grep -rl --include='test_*.py' mark.patient tests)
 	$(say) 'The records on SQLite 3.34'
 	@LD_LIBRARY_PATH=$(CURDIR)/build/sqlite-3.34 $(pytest) $(parallel) -m 'not (booted or etcd or release)' \
@@ -238,21 +251,28 @@ run:
 
 # The sandbox of the unit does not allow to write compiled files.
 install: $(libraries)/installed man
-	@prefix='$(prefix)' sysconfdir='$(sysconfdir)' packaging/install . '$(DESTDIR)'
-	@/usr/bin/python3 -m compileall -q -j 0 --invalidation-mode unchecked-hash \
+	@$(find_python) && python=$$python build_python=$$python prefix='$(prefix)' sysconfdir='$(sysconfdir)' \
+	    packaging/install . '$(DESTDIR)'
+	@$(find_python) && "$$python" -m compileall -q -j 0 --invalidation-mode unchecked-hash \
 	    -s '$(DESTDIR)' -p / '$(DESTDIR)$(prefix)/lib/clusterware-head-agent'
 
 # Generated from the arguments of the programs. packaging/install installs them.
 man: $(libraries)/installed
-	@SOURCE_DATE_EPOCH=$$(packaging/epoch .) PYTHONPATH='$(libraries)' /usr/bin/python3 -B packaging/man/pages.py build/man
+	@$(find_python) && SOURCE_DATE_EPOCH=$$(packaging/epoch .) PYTHONPATH='$(libraries)' \
+	    "$$python" -B packaging/man/pages.py build/man
 
 deb: build/lib/installed man
 	@packaging/deb/build . build/packages
 	@packaging/deb/build-cockpit . build/packages
 
-# A source package, and the packages for RHEL 9 and 10 that are built from it.
-rpm: .venv/installed man
-	@packaging/install-missing packaging/rpm/debian-packages
+rpm:
+ifneq ($(rhel),)
+	@packaging/dnf-install-missing packaging/rhel-packages packaging/rpm/rhel-packages \
+	    $(wildcard packaging/rpm/rhel-$(rhel)-packages)
+else
+	@[ ! -e /etc/debian_version ] || for list in deb rpm; do packaging/install-missing packaging/$$list/debian-packages || exit; done
+endif
+	$(say) 'Building the rpm'
 	@packaging/rpm/build . build/packages
 
 check-packages: deb

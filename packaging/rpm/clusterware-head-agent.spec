@@ -44,9 +44,9 @@ BuildRequires:  python3.12
 %if %{bundled}
 BuildRequires:  gcc
 BuildRequires:  python3.12-devel
-BuildRequires:  pkgconfig(gobject-introspection-1.0)
-BuildRequires:  pkgconfig(libffi)
-BuildRequires:  pkgconfig(libsystemd)
+BuildRequires:  gobject-introspection-devel
+BuildRequires:  libffi-devel
+BuildRequires:  systemd-devel
 %endif
 Requires:       /usr/bin/python3.12
 Requires:       python(abi) = 3.12
@@ -101,6 +101,7 @@ packaging/fetch-libraries bindings --no-build-isolation %{bindings}
 cp -r bindings/. lib
 # RPM reads the dependencies of a library only if it is executable.
 find lib -name '*.so' -exec chmod 755 {} +
+PYTHONPATH=lib tools/bin/python -B packaging/man/pages.py build/man
 
 %install
 prefix=/usr sysconfdir=/etc python=/usr/bin/python3.12 zshdir=/usr/share/zsh/site-functions libraries=$PWD/lib \
@@ -109,7 +110,8 @@ install -m 644 CHANGELOG.md %{buildroot}/usr/share/doc/%{name}/CHANGELOG.md
 # The sandbox of the unit does not allow to write compiled files.
 PYTHONHASHSEED=0 tools/bin/python -m compileall -q -j 1 --invalidation-mode unchecked-hash \
     -s %{buildroot} -p / %{buildroot}%{private}
-checkmodule -M -m -o %{policy}.mod packaging/rpm/%{policy}.te
+# By default, a module gets the newest version that the compiler knows. RHEL 9 reads up to 21.
+checkmodule -M -m -c 19 -o %{policy}.mod packaging/rpm/%{policy}.te
 mkdir -p %{buildroot}/usr/share/selinux/packages
 semodule_package -m %{policy}.mod -o %{buildroot}/usr/share/selinux/packages/%{policy}.pp
 
@@ -117,16 +119,21 @@ semodule_package -m %{policy}.mod -o %{buildroot}/usr/share/selinux/packages/%{p
 tools/bin/python -I %{buildroot}%{programs}/%{name} --version
 tools/bin/python -I %{buildroot}%{programs}/cw-headctl --version
 %if %{bundled}
-# Import all modules of the daemon, with the bindings.
-tools/bin/python -I -B -c 'import sys; sys.path[:0] = sys.argv[1:]; import agent.app.daemon' \
+# The daemon starts without the bindings, so import them by name.
+tools/bin/python -I -B -c 'import sys; sys.path[:0] = sys.argv[1:]; import agent.app.daemon, pydbus, systemd.journal' \
     %{buildroot}%{private} %{buildroot}%{private}/lib
 %endif
 
 %post
-if command -v semodule > /dev/null; then
-    semodule -i /usr/share/selinux/packages/%{policy}.pp || :
+# After a failure, do the other steps too. RPM reports the status, and keeps the package installed.
+status=0
+module=/usr/share/selinux/packages/%{policy}.pp
+if command -v semodule > /dev/null && ! semodule -i $module; then
+    echo "%{name}: cannot load the SELinux module, so an enforcing system will not start the agent." \
+        "Fix the error above, then run: semodule -i $module" >&2
+    status=1
 fi
-systemd-sysusers %{name}.conf
+systemd-sysusers %{name}.conf || status=1
 if %{booted}; then
     /usr/lib/systemd/systemd-sysctl --prefix=/net/ipv4/ip_local_reserved_ports || :
     systemctl daemon-reload || :
@@ -137,10 +144,12 @@ if [ $1 -eq 1 ] && [ ! -e /usr/local/lib/systemd/system/%{name}.service ]; then
 fi
 if %{name} --check-config > /dev/null; then
     # %%posttrans restarts the service.
-    cw-headctl config apply | sed -n -e '/^To do: systemctl re\(start\|load\) %{name}.service$/d' -e '/^To do: /p' >&2 || :
+    output=$(cw-headctl config apply) || [ $? -eq 3 ] || status=1 # 3: something is left to do
+    printf '%%s\n' "$output" | sed -n -e '/^To do: systemctl re\(start\|load\) %{name}.service$/d' -e '/^To do: /p' >&2
 else
     echo "%{name}: to configure and start it: cw-headctl setup" >&2
 fi
+exit $status
 
 %preun
 if [ $1 -eq 0 ]; then

@@ -42,6 +42,7 @@ MEMBERSHIP = "Cluster formed|Joined a cluster|Left the cluster"
 HEAD3_IS_REFUSED = (
     "Certificate of a client refused|code=not-a-known-head|^head3: .*(no quorum|removed from its cluster)"
 )
+NOT_RHEL = "these heads have Debian"
 ALTERNATIVES = {"how-to/ansible.md"}
 """The pages that do what another one does. tests/packaging/test_ansible.py runs this one."""
 
@@ -119,6 +120,7 @@ class Month:
     def install(self, page: Page) -> None:
         she = self.she
         one = self.one
+        she.skips(f"dnf install ./{NAME}-0", f"dnf install ./{NAME}-cockpit", "cockpit.socket", because=NOT_RHEL)
         for head in (self.two, self.three):
             assert "cw-headctl setup" in she.types(f"install ./{NAME}_", head)
             she.types("cw-headctl setup --store", head)
@@ -215,6 +217,12 @@ class Month:
         she = self.she
         one = self.one
         two = self.two
+        # First, because she prefers a command that has not run, and some of these resemble those for Debian.
+        she.skips("dnf install", "/etc/nginx/default.d", "'/srv/boot(", "'/srv/images(", because=NOT_RHEL)
+        she.skips("restorecon -R /srv", "undionly.kpxe", "snponly.efi", "restorecon -R /var", because=NOT_RHEL)
+        she.skips(
+            "tftp-root=", "interface=", "--add-service", "firewall-cmd --reload", "enable --now", because=NOT_RHEL
+        )
         for head in self.all:
             for words in ("setup --boot", "apt-get install", "examples=", "nginx-boot.conf", "reload nginx"):
                 she.types(words, head)

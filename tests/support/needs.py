@@ -90,8 +90,8 @@ _MARKS: dict[str, tuple[str, Callable[..., str | None]]] = {
     "bus": ("a dbus-daemon and PyGObject", lambda: "PyGObject" if IMPORT_ERROR else _missing_program("dbus-daemon")),
     "etcd": ("etcd", lambda: None if shutil.which(ETCD) else "etcd"),
     "room": ("more space than the /dev/shm of a container has", _missing_room),
-    "fetched": ("the file of build/ that it names", _missing_download),
     "programs": ("the programs that it names, and starts through a shell", _missing_program),
+    "fetched": ("the file of build/ that it names", _missing_download),
 }
 """For each mark, its meaning, and a function of its arguments that returns what this machine lacks."""
 

@@ -21,8 +21,11 @@ from agent.heartbeat.message import PROTOCOL
 from tests.support.heads.layers import CHECKOUT
 
 _PREVIOUS = CHECKOUT / "packaging/previous-version"
-_KEPT = CHECKOUT / "build/packages/tests"
-_SOURCES = ("agent", "systemd", "etc", "packaging", "docs", "CHANGELOG.md", "SECURITY.md", "build/man")
+KEPT = CHECKOUT / "build/packages/tests"
+_SOURCES = (
+    *("agent", "systemd", "etc", "packaging", "docs", "build/man"),
+    *("CHANGELOG.md", "LICENSE", "Makefile", "SECURITY.md"),
+)
 _LIBRARIES = "build/lib/installed"
 _LOCK = "packaging/requirements.lock"
 NEXT = "0.99.0"
@@ -114,7 +117,7 @@ def _built(tree: Path, which: str, packaging: Path = CHECKOUT) -> Path:
     """Build the package of a tree, if it has changed, with the scripts and libraries of the tree `packaging`."""
     with _alone():
         subprocess.run(["make", "--no-print-directory", "-s", _LIBRARIES], cwd=CHECKOUT, check=True)
-        place = _KEPT / which / _digest(tree, packaging)
+        place = KEPT / which / digest(tree, packaging)
         if not (packages := list(place.glob("*.deb"))):
             shutil.rmtree(place.parent, ignore_errors=True)
             # Compression would take most of the time, and no test needs it.
@@ -137,13 +140,14 @@ def _libraries(tree: Path) -> Path:
     return tree / "lib"
 
 
-def _digest(tree: Path, packaging: Path) -> str:
-    digest = hashlib.sha256()
+def digest(tree: Path, packaging: Path) -> str:
+    """Return a name that changes with each source of a package."""
+    checksum = hashlib.sha256()
     trees = [(tree, _SOURCES), (packaging, ("packaging",))]
     for base, names in trees:
         for path in sorted(path for name in names for path in _files(base / name)):
-            digest.update(f"{path.relative_to(base)}\0{path.stat().st_mode:o}\0".encode() + path.read_bytes())
-    return digest.hexdigest()[:16]
+            checksum.update(f"{path.relative_to(base)}\0{path.stat().st_mode:o}\0".encode() + path.read_bytes())
+    return checksum.hexdigest()[:16]
 
 
 def _files(place: Path) -> Iterator[Path]:
@@ -157,7 +161,7 @@ def _files(place: Path) -> Iterator[Path]:
 @contextmanager
 def _alone() -> Iterator[None]:
     """Lock the directory of the packages, because other test runs may use it."""
-    _KEPT.mkdir(parents=True, exist_ok=True)
-    with open(_KEPT / "lock", "w") as lock:
+    KEPT.mkdir(parents=True, exist_ok=True)
+    with open(KEPT / "lock", "w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
         yield

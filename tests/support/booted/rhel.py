@@ -1,0 +1,96 @@
+"""A stand-in for RHEL 9: this machine's Debian, with the versions that packaging/fetch-rhel-9 has downloaded."""
+
+from __future__ import annotations
+
+import os
+import shutil
+import subprocess
+import tempfile
+from pathlib import Path
+
+from tests.support.booted import packages
+from tests.support.heads import Head, Heads
+from tests.support.heads.layers import CHECKOUT
+
+VERSIONS = CHECKOUT / "build/rhel-9"
+MOUNTED = "/opt/rhel-9"
+"""The place of VERSIONS in a head. The unit's sandbox would hide a checkout below /home or /root."""
+
+_OS_RELEASE = 'ID="rocky"\nID_LIKE="rhel centos fedora"\nVERSION_ID="9.4"\nPLATFORM_ID="platform:el9"\n'
+_DNF = """#!/bin/sh
+case " $* " in
+*" repolist "*) printf '%s\\n' 'appstream  AppStream  enabled' 'crb-debug  CRB  disabled' 'crb  CRB  disabled' ;;
+*) echo "$*" >> "$DNF_LOG" ;;
+esac
+"""
+_MAKE = """
+mount --bind "$0/os-release" /etc/os-release
+mount --bind "$0/bin/python3" /usr/bin/python3
+make rpm
+make install "DESTDIR=$0/installed"
+"""
+
+
+def build() -> Path:
+    """Run `make rpm` and `make install` in a new copy of the checkout, unless no source has changed.
+
+    Returns a directory with the packages, with the arguments of dnf in dnf.log, and with the installed programs.
+    """
+    with tempfile.TemporaryDirectory() as directory:
+        work = Path(directory)
+        tree = work / "checkout"
+        tree.mkdir()
+        packages.current_tree(tree)
+        kept = packages.KEPT / "rpm" / packages.digest(tree, CHECKOUT)
+        if kept.exists():
+            return kept
+        shutil.rmtree(tree / "build")
+        _make(work, tree)
+        results = tree / "build/packages"
+        shutil.move(work / "dnf.log", results)
+        shutil.move(work / "installed/usr/libexec/clusterware-head-agent", results / "programs")
+        shutil.rmtree(kept.parent, ignore_errors=True)
+        kept.parent.mkdir(parents=True)
+        shutil.move(results, kept.with_suffix(".new"))
+        return kept.with_suffix(".new").rename(kept)
+
+
+def boot(run: Heads, name: str) -> Head:
+    """Boot a head that has RHEL 9's two Pythons, and none of Debian's."""
+    head = run.boot(name, shared=[VERSIONS])
+    head.run("mount", "--bind", "--mkdir", str(VERSIONS), MOUNTED)
+    head.run("ln", "-sf", f"{MOUNTED}/python3.12/bin/python3.12", "/usr/bin/python3.12")
+    head.run("ln", "-sf", f"{MOUNTED}/python3.9/bin/python3.9", "/usr/bin/python3")
+    head.path("/etc/os-release").unlink()
+    head.write("/etc/os-release", _OS_RELEASE)
+    return head
+
+
+def _make(work: Path, tree: Path) -> None:
+    (work / "os-release").write_text(_OS_RELEASE)
+    _link_programs(work / "bin")
+    environment = {
+        **os.environ,
+        "PATH": str(work / "bin"),
+        "PKG_CONFIG_PATH": str(VERSIONS / "glib/lib/pkgconfig"),
+        "DNF_LOG": str(work / "dnf.log"),
+        "MAKEFLAGS": "",  # Those of `make test-release`.
+    }
+    argv = ["unshare", "--mount", "sh", "-ec", _MAKE, str(work)]
+    done = subprocess.run(argv, cwd=tree, env=environment, capture_output=True, text=True, check=False)
+    if done.returncode:
+        raise RuntimeError(f"cannot build the rpm: {done.stdout[-2000:]}{done.stderr[-4000:]}")
+
+
+def _link_programs(directory: Path) -> None:
+    """Fill a directory for the PATH: this machine's programs, but RHEL's Pythons and package manager."""
+    directory.mkdir()
+    programs = {path.name: path for place in ("/usr/sbin", "/usr/bin") for path in Path(place).iterdir()}
+    for name, path in programs.items():
+        if not name.startswith(("apt", "dpkg", "dnf", "python", "pip")):
+            (directory / name).symlink_to(path)
+    (directory / "python3.12").symlink_to(VERSIONS / "python3.12/bin/python3.12")
+    scripts = {"dnf": _DNF, "python3": f'#!/bin/sh\nexec "{VERSIONS}/python3.9/bin/python3.9" "$@"\n'}
+    for name, text in scripts.items():
+        (directory / name).write_text(text)
+        (directory / name).chmod(0o755)
