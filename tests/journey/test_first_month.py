@@ -273,9 +273,9 @@ class Month:
         for words in ("MAILTO", "0 * * * *"):
             she.types(words)
         assert one.run("sh", "-c", CRON_JOB).stdout == ""
-        self.two.systemctl("stop", "httpd")
-        assert "httpd" in one.run("sh", "-c", CRON_JOB).stdout
-        self.two.systemctl("start", "httpd")
+        self.two.systemctl("stop", "dnsmasq")
+        assert "dnsmasq" in one.run("sh", "-c", CRON_JOB).stdout
+        self.two.systemctl("start", "dnsmasq")
         for words in ("cw-headctl token", "cw-headctl ca"):
             she.types(words)
         she.runs(f"useradd prometheus; mkdir /etc/prometheus; cp {SHARE}/prometheus/alerts.yml .", one)
