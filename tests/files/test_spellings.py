@@ -224,6 +224,8 @@ async def test_base64_in_a_field_is_searched_too() -> None:
     [
         ("url=$api/image/gpu-$ver\ncurl $url/content", {"gpu-*"}),
         ("base=http://head1/api/v1/image/\ncurl $base$name/content", {"*"}),
+        ("curl ${base}/image/${name}/content", {"*"}),
+        ("curl $server/$api/$name/content", {"*"}),
         ("initrd ${base}gpu/content", {"*gpu"}),
         ("oscap eval $dir/$profile/content.xml", set()),
         ("cp $dir/content /srv/image/gpu", set()),

@@ -7,15 +7,18 @@ from collections.abc import Iterator, Mapping
 from typing import Any
 from urllib.parse import unquote
 
-_KEY = r"[^\s/?#\"',;$<>{}*]+"
-_API_PATH = re.compile(rf"/api/v1/(image|repo)/({_KEY})(?![^\s/?#\"',;])")
-"""The platform's URL of an object or of its content, by uid or name. A key with a variable does not match."""
+from agent.files.objects.object_urls import iter_object_urls
+
+_KINDS = ("image", "repo")
+_LITERAL_KEY = re.compile(r"""[^\s?#"',;$<>{}*]++(?=["']|\Z)""")
+"""A key ends at a quote. One with a variable does not match."""
 
 
 def iter_link_targets(bootconfig: Mapping[str, Any]) -> Iterator[tuple[str, tuple[str, str]]]:
     """Yield the fields `image` and `repo`, and such URLs in `cmdline`: each field with a kind, and a uid or name."""
-    for kind in ("image", "repo"):
+    for kind in _KINDS:
         if key := bootconfig.get(kind):
             yield kind, (kind, str(key))
-    for kind, key in dict.fromkeys(_API_PATH.findall(str(bootconfig.get("cmdline")))):
-        yield "cmdline", (kind, unquote(key))
+    urls = (url for url in iter_object_urls(str(bootconfig.get("cmdline"))) if url.is_api and url.kind in _KINDS)
+    targets = ((url.kind, unquote(literal[0])) for url in urls if (literal := _LITERAL_KEY.match(url.key)))
+    yield from (("cmdline", target) for target in dict.fromkeys(targets))

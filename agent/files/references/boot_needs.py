@@ -6,7 +6,6 @@
 from __future__ import annotations
 
 import asyncio
-import re
 from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import NamedTuple
@@ -20,6 +19,7 @@ from agent.doctor.finding import Finding, failed, warning
 from agent.files.file_store import FileStore
 from agent.files.objects.filename_fields import iter_filename_fields, list_suffixes
 from agent.files.objects.links import StoredObject, Target, iter_links, label
+from agent.files.objects.object_urls import parse_file_url
 from agent.files.paths import escape_non_utf8, unescape_non_utf8
 from agent.files.references.graph_builder import list_unread
 from agent.files.references.matcher import may_be_head, shorten_host
@@ -31,7 +31,6 @@ from agent.records.file_references import has_file
 from agent.records.record import Kind
 
 CHECK = "needs of boot configurations"
-_OBJECT_FILE = re.compile(r"(?:/api/v1)?/(image|repo|bootconfig)/([^/]+)/(content|iso|kernel|initramfs)")
 _NOUNS: dict[str, str] = {Kind.IMAGE: "image", Kind.REPO: "repository", Kind.BOOTCONFIG: "boot configuration"}
 
 
@@ -97,7 +96,7 @@ class BootNeeds:
         for url, (user, text) in users.items():
             names = [url.removeprefix(start) for start in starts if url.startswith(start)]
             paths = {*names, url.lstrip("/")}
-            if names and paths.isdisjoint(found) and paths.isdisjoint(recorded) and not _OBJECT_FILE.fullmatch(url):
+            if names and paths.isdisjoint(found) and paths.isdisjoint(recorded) and not parse_file_url(url):
                 lacks.append(Lack(user, names[0], "is not in this head's store", text))
         return lacks
 
@@ -137,12 +136,12 @@ def _find_lacking_objects(urls: _Urls, objects: Sequence[StoredObject]) -> tuple
         link.target for link in links if link.target[0] == Kind.IMAGE or link.resolve(by_target) not in by_target
     }
     for url, (user, text) in urls.items():
-        if (match := _OBJECT_FILE.fullmatch(url.path)) and (match[1], match[2]) not in reported:
-            found = by_target.get((match[1], match[2])) or by_target.get((match[1], normalize_uid(match[2])), [])
-            is_tree = (match[1], match[3]) == (Kind.REPO, "content")  # The platform serves it from the ISO.
-            if not any(is_tree or one.body.get(match[3]) for one in found):
-                problem = f"has no {match[3]}" if found else "does not exist"
-                lacks.append(Lack(user, f"{_NOUNS[match[1]]} {match[2]}", problem, text))
+        if (named := parse_file_url(url.path)) and (named.kind, named.key) not in reported:
+            found = by_target.get((named.kind, named.key)) or by_target.get((named.kind, normalize_uid(named.key)), [])
+            is_tree = named.kind == Kind.REPO and named.file == "content"  # The platform serves it from the ISO.
+            if not any(is_tree or one.body.get(named.file) for one in found):
+                problem = f"has no {named.file}" if found else "does not exist"
+                lacks.append(Lack(user, f"{_NOUNS[named.kind]} {named.key}", problem, text))
     return empty, lacks
 
 
