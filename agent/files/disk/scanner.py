@@ -16,7 +16,7 @@ from pathlib import Path
 
 from agent.base.advice import command
 from agent.files.disk.permission_problems import read_problem
-from agent.files.disk.store_root import REMOVED_ERRORS, StoreRoot, path_in_store
+from agent.files.disk.store_root import REMOVED_ERRORS, StoreRoot, path_in_store, real_path
 from agent.files.disk.trash_directory import TRASH_NAME, path_in_trash
 from agent.files.file_entries import Obstacle, TrashedFile
 from agent.files.file_kinds import backing_file
@@ -26,7 +26,6 @@ from agent.files.wire import KeptFile
 
 _LOST_AND_FOUND = "lost+found"
 """The directory in which fsck puts files that it repaired. Only root can read it."""
-_RESOLVE_ATTEMPTS = 3
 
 
 class Scanner:
@@ -110,19 +109,10 @@ def resolve_symlinks(root: str, links: Sequence[str]) -> dict[str, str]:
     A link to the root has the path "".
     """
     status = os.stat(root)
-    resolved = {link: _resolve(f"{root}/{link}") for link in links}
+    resolved = {link: real_path(f"{root}/{link}") for link in links}
     targets = {link: path_in_store(path, root, status) for link, path in resolved.items()}
     # The target of an endless link is itself.
     return {link: target for link, target in targets.items() if target is not None and target != link}
-
-
-def _resolve(path: str) -> str:
-    """Return the path without links. One that cannot be resolved stays as it is."""
-    for _ in range(_RESOLVE_ATTEMPTS):
-        # `realpath` fails if a link vanishes between its lstat and its readlink. It recurses for each link in a chain.
-        with suppress(OSError, RecursionError):
-            return os.path.realpath(path)
-    return os.path.normpath(path)
 
 
 def find_overlays(store: StoreRoot, bases: Sequence[str], trash: Sequence[TrashedFile]) -> dict[str, str]:
@@ -133,7 +123,7 @@ def find_overlays(store: StoreRoot, bases: Sequence[str], trash: Sequence[Trashe
         filename = places.get(place, place)
         if (backing := _read_backing_file(store, place)) is None:
             continue
-        path = _resolve(str(Path(store.full_path(filename)).parent / backing))
+        path = real_path(str(Path(store.full_path(filename)).parent / backing))
         target = path_in_store(path, store.path, os.fstat(store.fd))
         for base in bases:
             # A path outside the store may be the path at which the nodes mount the store.

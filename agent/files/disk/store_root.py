@@ -22,6 +22,7 @@ from agent.files.disk.syscalls import BTRFS, XFS, filesystem_type, read_attribut
 from agent.files.file_entries import FileStat
 from agent.files.file_store import FileVersion, PathStatus
 
+_RESOLVE_ATTEMPTS = 3
 DIRECTORY_FLAGS = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC
 FILE_FLAGS = os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC
 """O_NONBLOCK: do not wait for the other end of a FIFO or for the end of a lease."""
@@ -95,10 +96,10 @@ class StoreRoot(OpenDirectory):
 
     def leads_outside(self, path: str) -> bool:
         """Return whether a link takes the path out of the store. What is there makes no difference."""
-        with suppress(OSError, RecursionError):
+        with suppress(OSError):
             starts = accumulate(check_path(path).split("/"), "{}/{}".format)
             if any(stat.S_ISLNK(os.lstat(start, dir_fd=self.fd).st_mode) for start in starts):
-                return path_in_store(os.path.realpath(self.full_path(path)), self.path, os.fstat(self.fd)) is None
+                return path_in_store(real_path(self.full_path(path)), self.path, os.fstat(self.fd)) is None
         return False
 
     def stat_path(self, path: str) -> PathStatus | None:
@@ -169,6 +170,15 @@ def _is_below_root(path: str) -> bool:
     if "//" in enclosed or ("/." in enclosed and ("/./" in enclosed or "/../" in enclosed)):
         return False
     return "\0" not in path and (path.isascii() or not _INVALID_CHARACTER.search(path))
+
+
+def real_path(path: str) -> str:
+    """Return an absolute path without links. One that cannot be resolved stays as it is."""
+    for _ in range(_RESOLVE_ATTEMPTS):
+        # `realpath` fails if a link vanishes between its lstat and its readlink. It recurses for each link in a chain.
+        with suppress(OSError, RecursionError):
+            return os.path.realpath(path)
+    return os.path.normpath(path)
 
 
 def path_in_store(path: str, root: str, root_status: os.stat_result) -> str | None:
