@@ -53,12 +53,3 @@ def add_aliases(paths: list[str], links: Links) -> list[str]:
                     passed[alias] = (*passed[path], step)
                     paths.append(alias)
     return paths
-
-
-def resolve_links(path: str, targets: Mapping[str, str]) -> str:
-    """Return the path without symbolic links. `targets` has the path to which each link leads in the end."""
-    resolved = ""
-    for part in path.split("/") if targets else [path]:
-        resolved = f"{resolved}/{part}" if resolved else part
-        resolved = targets.get(resolved, resolved)
-    return resolved

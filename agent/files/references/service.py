@@ -17,12 +17,12 @@ from agent.files.file_entries import FileStat
 from agent.files.file_store import REFERENCES_UNKNOWN, FileStore, ObjectSource, ScanResult
 from agent.files.objects.filename_fields import iter_filename_fields, possible_paths
 from agent.files.objects.links import NOUNS, Link, StoredObject, find_broken_links
-from agent.files.paths import Links, add_aliases, escape_non_utf8, resolve_links
+from agent.files.paths import Links, add_aliases, escape_non_utf8
 from agent.files.references.graph_builder import GraphBuilder, Inputs
 from agent.files.references.keep_patterns import KeepPatterns, compile_keep
 from agent.files.references.other_heads import Hosts, OtherHeads
 from agent.files.references.search import ReferenceSearch
-from agent.files.references.store_index import signed_file
+from agent.files.references.store_index import StoreIndex, signed_file
 from agent.files.references.text_memory import TextMemory, TextsAnswer
 from agent.files.references.walk import Walk
 from agent.files.typed_names import store_paths
@@ -182,9 +182,16 @@ class References:
     async def stat_targets(self, filenames: Iterable[str]) -> dict[str, FileStat]:
         """Return the status of the files that these fields `filename` lead to, also through the last scan's links."""
         targets, root = await self._store.symlink_targets(), f"{self._live.config.files.root}/"
-        paths = await asyncio.to_thread(
-            lambda: {name: resolve_links(name.removeprefix(root), targets) for name in filenames}
-        )
+
+        def follow_links() -> dict[str, str]:
+            links: dict[str, list[str]] = {}
+            for link, target in targets.items():
+                links.setdefault(target, []).append(link)
+            index = StoreIndex((), links)
+            # Without former targets, a path leads to one place.
+            return {name: index.follow_links(name.removeprefix(root))[0] for name in filenames}
+
+        paths = await asyncio.to_thread(follow_links)
         found = {one.filename: one for one in await self._store.stat_files(list(paths.values()))} if paths else {}
         return {name: found[path] for name, path in paths.items() if path in found}
 
