@@ -37,6 +37,7 @@ from agent.copies.wire import CopyState, CopyStep, FailureCause, FileProgress
 from agent.files.disk.store_root import REMOVED_ERRORS, StoreRoot, check_path
 from agent.files.disk.stored_file import open_stored_file
 from agent.files.objects.filename_fields import possible_paths
+from agent.files.references.named_path import match_filename
 
 log = structlog.get_logger()
 
@@ -78,7 +79,8 @@ class Checker:
 
         def work() -> dict[str, Copy]:
             with StoreRoot(self._root) as store:
-                return {one.filename: _examine(store, one, measured.get(one.filename)) for one in files}
+                name = self._root.name
+                return {one.filename: _examine(store, name, one, measured.get(one.filename)) for one in files}
 
         action = f"use the file store {self._root}"
         copies = await self._disks.store.attempt(action, work, threads=self._thread) if files else {}
@@ -242,17 +244,16 @@ def _is_checkable(copy: Copy) -> bool:
     return bool(copy.file.checksums or (copy.reading and copy.reading.failure))
 
 
-def _examine(store: StoreRoot, file: NamedFile, last: Measurement | None) -> Copy:
+def _examine(store: StoreRoot, store_name: str, file: NamedFile, last: Measurement | None) -> Copy:
     """A file inside the store comes first. Of one outside, only its existence is used."""
-    paths = sorted(possible_paths(file.filename), key=lambda path: path != file.filename)
-    outside = []
-    for path in paths:
-        if store.leads_outside(path):
-            outside.append(path)
-        elif found := _find(store, path):
-            return judge(file, found, last)
+    paths = possible_paths(file.filename)
+    outside = set(filter(store.leads_outside, paths))
+    inside = {path: found for path in paths if path not in outside and (found := _find(store, path))}
+    if named := match_filename(file.filename, inside, store_name):
+        return judge(file, inside[named], last)
     if outside:
-        return judge_outside(file, next((Found(path, None) for path in outside if _find(store, path)), None))
+        named = match_filename(file.filename, {path for path in outside if _find(store, path)}, store_name)
+        return judge_outside(file, Found(named, None) if named else None)
     return judge(file, None, last)
 
 

@@ -14,6 +14,7 @@ from agent.files.batches import batches
 from agent.files.file_store import FileStore, PathStatus
 from agent.files.objects.filename_fields import iter_filename_fields, possible_paths
 from agent.files.objects.links import StoredObject, find_broken_links, label
+from agent.files.references.named_path import match_filename
 from agent.files.references.service import References
 from agent.files.wire import FileReferrer, MissingFile, MissingObject
 
@@ -84,17 +85,19 @@ class MissingFiles:
         """
         missing = []
         for batch in batches(uses):
-            paths = {use.filename: possible_paths(use.filename) for use in batch}
-            statuses = await self._store.stat_paths(sorted(set[str]().union(*paths.values())))
+            paths = {path for use in batch for path in possible_paths(use.filename)}
+            statuses = await self._store.stat_paths(sorted(paths))
             statuses = {
                 path: PathStatus(None) if status.is_outside else status
                 for path, status in statuses.items()
                 if for_operator or not status.is_outside
             }
             for use in batch:
-                found = [statuses[path] for path in paths[use.filename] if path in statuses]
-                if not any(_is_complete(status, use.size) for status in found):
-                    missing.append(MissingFile(**asdict(use), found=found[0].size if found else None))
+                path = match_filename(use.filename, statuses, self.root.name)
+                if path is None:
+                    missing.append(MissingFile(**asdict(use), found=None))
+                elif not _is_complete(statuses[path], use.size):
+                    missing.append(MissingFile(**asdict(use), found=statuses[path].size))
         return missing
 
 

@@ -9,11 +9,17 @@ from uuid import UUID
 
 import pytest
 
+from agent.base.clock import SystemClock
+from agent.base.formatting import join_some
+from agent.copies.catalog import list_named_files
+from agent.copies.checker import Checker
 from agent.files.references.boot_needs import BootNeeds
-from agent.records.record import Kind
+from agent.records.record import Kind, Record
 from agent.records.record_schema import json_roundtrip
 from tests.support.agents.image_site import ImageSite, image_site
+from tests.support.fakes.memory_state import MemoryState
 from tests.support.fakes.memory_store import MemoryStore
+from tests.support.machine.disks import DISKS
 
 
 @pytest.fixture
@@ -103,3 +109,40 @@ async def test_the_urls_in_a_chain_of_text_files_are_needed(site: ImageSite) -> 
     }.items():
         (site.store / "el 9/next.ipxe").write_text(text)
         assert await details(site) == ([f"boot names {lack}"] if lack else []), text
+
+
+async def test_a_namesake_does_not_stand_in_for_the_file_of_a_url(site: ImageSite) -> None:
+    site.write("store/inner.img")
+    urls = ["pxe/whole.img", "pxe/store/inner.img", "pxe/el8/whole.img", "store/el7/whole.img"]
+    await site.add_bootconfig("boot", cmdline=" ".join(f"http://head1/{url}" for url in urls))
+    lacks = [f"boot names {name}/whole.img, which is not in this head's store" for name in ("el7", "el8")]
+    assert await details(site) == [join_some(lacks)]
+
+
+@pytest.mark.parametrize(
+    ("filename", "state"),
+    [
+        ("{store}/el 9/root.img", "there"),
+        ("/var/www/el 9/root.img", "there"),
+        ("/store/inner.img", "there"),
+        ("./el 9//root.img", "there"),
+        ("el8/whole.img", "missing"),
+        ("root.img", "missing"),
+        ("{store}/el8/whole.img", "missing"),
+        ("{store}/cut/whole.img", "empty"),
+        ("/var/www/cut/whole.img", "empty"),
+    ],
+)
+async def test_the_checks_agree_on_the_file_of_a_field(site: ImageSite, filename: str, state: str) -> None:
+    filename = filename.format(store=site.store)
+    site.write("store/inner.img")
+    site.write("cut/whole.img")
+    (site.store / "cut/whole.img").write_bytes(b"")
+    image = Record(Kind.IMAGE, "c" * 32, 1, {"content": {"filename": filename}})
+
+    missing = await site.files.missing.check(await site.files.missing.list_uses([image]))
+    assert [use.found for use in missing] == {"there": [], "missing": [None], "empty": [0]}[state]
+
+    checker = Checker(DISKS, site.store, MemoryState(), SystemClock())
+    copies = await checker.look(list_named_files([image], site.store).values())
+    assert (copies[filename].found is None) == (state == "missing")

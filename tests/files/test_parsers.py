@@ -15,11 +15,13 @@ from agent.files.disk.trash_directory import original_path, path_in_trash
 from agent.files.file_kinds import backing_file, declared_size, detect_kind
 from agent.files.objects.filename_fields import possible_paths
 from agent.files.objects.link_targets import iter_link_targets
+from agent.files.objects.object_urls import parse_file_url
 from agent.files.paths import add_aliases, escape_non_utf8, unescape_non_utf8
 from agent.files.references.guesses import Guesses
 from agent.files.references.keep_patterns import KeepPatterns
 from agent.files.references.lines import MAX_WORD_LENGTH, PIECE_LENGTH, iter_written_lines
 from agent.files.references.matcher import Matcher, may_be_head
+from agent.files.references.named_path import match_filename
 from agent.files.references.scanner import Scan, Scanner, scan_field, scan_names
 from agent.files.references.store_index import StoreIndex
 from agent.files.references.text_memory import KnownText, TextTable
@@ -99,7 +101,9 @@ def test_any_text_file(text: str) -> None:
 @for_any(text=FIELDS, is_file=st.booleans(), is_free_text=st.booleans())
 def test_any_field(text: str, *, is_file: bool, is_free_text: bool) -> None:
     use(scan_field(text, is_file=is_file, is_free_text=is_free_text))
-    assert possible_paths(text)
+    assert (paths := possible_paths(text))
+    assert match_filename(text, paths, "store") in (None, *paths)
+    parse_file_url(text)
     list(iter_link_targets({"cmdline": text}))
 
 

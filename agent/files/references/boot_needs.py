@@ -6,7 +6,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
@@ -16,13 +16,14 @@ from agent.base.formatting import join_some
 from agent.base.forms import normalize_uid
 from agent.doctor.doctor import DoctorCheckResult
 from agent.doctor.finding import Finding, failed, warning
-from agent.files.file_store import FileStore
+from agent.files.file_store import FileStore, PathStatus
 from agent.files.objects.filename_fields import iter_filename_fields, list_suffixes
 from agent.files.objects.links import StoredObject, Target, iter_links, label
 from agent.files.objects.object_urls import parse_file_url
 from agent.files.paths import escape_non_utf8, unescape_non_utf8
 from agent.files.references.graph_builder import list_unread
 from agent.files.references.matcher import may_be_head, shorten_host
+from agent.files.references.named_path import match_path
 from agent.files.references.other_heads import Hosts
 from agent.files.references.service import References
 from agent.files.references.walk import Walk
@@ -79,26 +80,42 @@ class BootNeeds:
         return DoctorCheckResult(findings, is_complete=walk.is_complete)
 
     async def _find_lacking_files(self, urls: _Urls, objects: Sequence[StoredObject]) -> list[Lack]:
-        """Find the URLs that lead into the store, and to no file there.
-
-        Such a URL begins with the store's path, with the last part of that, or like another URL that leads to a file.
-        """
+        """Find the URLs that lead into the store, and to no file there."""
         users = {url.path.rstrip("/"): user for url, user in urls.items() if url.may_be_here}
         if not users:
             return []
-        ends = {url: list_suffixes(url) for url in users}
-        found = await self._store.stat_paths(sorted(set[str]().union(*ends.values())))
-        known = {url.removesuffix(end) for url in users for end in ends[url] if end in found and found[end].size}
-        known = {start for start in known if start.count("/") == 2}  # A longer one may lead to a mere namesake.
-        starts = sorted({f"{self._root}/", f"/{self._root.name}/", *known}, key=len, reverse=True)
-        recorded = await asyncio.to_thread(lambda: {use.filename for use in iter_filename_fields(objects, self._root)})
-        lacks = []
-        for url, (user, text) in users.items():
-            names = [url.removeprefix(start) for start in starts if url.startswith(start)]
-            paths = {*names, url.lstrip("/")}
-            if names and paths.isdisjoint(found) and paths.isdisjoint(recorded) and not parse_file_url(url):
-                lacks.append(Lack(user, names[0], "is not in this head's store", text))
-        return lacks
+        # The index of the walk would not do: it also has the texts that are gone, and those of other heads.
+        found = await self._store.stat_paths(sorted({path for url in users for path in list_suffixes(url)}))
+        dead = await asyncio.to_thread(_find_dead_urls, list(users), found, self._root, objects)
+        return [Lack(users[url][0], name, "is not in this head's store", users[url][1]) for url, name in dead.items()]
+
+
+def _find_dead_urls(
+    urls: Sequence[str], found: Mapping[str, PathStatus], root: Path, objects: Sequence[StoredObject]
+) -> dict[str, str]:
+    """Return the URLs that lead into the store and to no file, each with the path that it has there.
+
+    Such a URL begins with the store's path, with the last part of that, or like another URL that leads to a file.
+    """
+    served = set[str]()
+    for url in urls:
+        first, _, rest = url.removeprefix("/").partition("/")  # A longer prefix may lead to a mere namesake.
+        prefix = f"/{first}/"
+        if prefix not in served and rest in found and found[rest].size and match_path(url, found, root.name) == rest:
+            served.add(prefix)
+    prefixes = sorted({f"{root}/", f"/{root.name}/", *served}, key=len, reverse=True)
+    dead = {}
+    for url in urls:
+        name = next((url.removeprefix(prefix) for prefix in prefixes if url.startswith(prefix)), None)
+        if not name or name in found or parse_file_url(url):
+            continue
+        # A match that is shorter than the name is a namesake in another directory.
+        if len(match_path(url, found, root.name) or "") < len(name):
+            dead[url] = name
+    if not dead:
+        return {}
+    recorded = {use.filename for use in iter_filename_fields(objects, root)}  # These have a finding of their own.
+    return {url: name for url, name in dead.items() if recorded.isdisjoint((name, url.lstrip("/")))}
 
 
 def _list_urls(walk: Walk, objects: Sequence[StoredObject], hosts: Hosts) -> _Urls:
