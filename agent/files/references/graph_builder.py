@@ -21,7 +21,7 @@ from agent.files.references.keep_patterns import KeepPatterns
 from agent.files.references.matcher import Matcher, path_of
 from agent.files.references.other_heads import Hosts
 from agent.files.references.roots import KEEP, find_kept, scan_objects, scan_released, select_booted
-from agent.files.references.store_index import StoreIndex
+from agent.files.references.store_index import StoreIndex, name_of
 from agent.files.references.text_memory import KnownText, TextMemory
 from agent.files.references.text_reader import TextCache, TextReader, Unread
 from agent.files.references.walk import Site, Walk
@@ -172,7 +172,9 @@ def list_unread(walk: Walk) -> list[UnreadText]:
 def _make_index(scan: ScanResult, links: Links, roots: Mapping[Source, FileReferrer], absent: list[str]) -> StoreIndex:
     """A file that a field names counts also where this head lacks it: a text may name it too."""
     words = {path_of(word) for root in roots for line in root.scan.lines for word in line}
-    index = StoreIndex(chain(scan.unreferenced, filter(words.__contains__, scan.referenced)), links)
+    # The scan has a hidden file only because the records name it. It must never become unused.
+    listed = (path for path in scan.referenced if path in words or not name_of(path).startswith("."))
+    index = StoreIndex(chain(scan.unreferenced, listed), links)
     named = (normalize_path(referrer.filename) for referrer in roots.values() if referrer.filename)
     for path in chain(absent, named):
         if path.strip(".") and not path.startswith("/"):

@@ -32,7 +32,9 @@ MAX_DECODED_SIZE = 24 * 2**20
 _WHITESPACE = b" \t\r\n"
 _PRINTABLE = re.compile(r"[\t-\r -~]{9}")
 _BACKSLASH = re.compile(rb"\\(?:x([0-9a-fA-F]{2})|0?([0-3][0-7]{2})|u\{?([0-9a-fA-F]{4})\}?|U([0-9a-fA-F]{8})|(.))")
-_HAS_ESCAPE = re.compile(r"[%\\]|&#?\w+;|=[0-9A-F]{2}|\w\+\w")
+_POSSIBLE_SPACE = re.compile(r"(?<=\w)\+(?![+=])|\+(?=[\w-]++[./])|[\u2018-\u201f]")
+"""The space in a URL's query, and typographic quotes, around which some languages put no spaces."""
+_HAS_ESCAPE = re.compile(r"[%\\]|&#?\w+;|=[0-9A-F]{2}|" + _POSSIBLE_SPACE.pattern)
 _VALUE = re.compile(
     r"(?:%2[0-9A-Ca-c]|%3[A-Fa-f]|\\(?:x20|u0020|040| )|[\udc80-\udcff][@-~]?|\ufffd)+"
     r"""|(?<=[^\W_][-_])(?=["'])|\$(?=["'$])"""
@@ -131,7 +133,7 @@ _DECODERS: tuple[Callable[[str], str], ...] = (
     _on_bytes(lambda line: _BACKSLASH.sub(_undo_backslash, line)),
     lambda line: re.sub(r"&#?\w{1,10};", lambda entity: html.unescape(entity[0]), line),
     lambda line: line.replace("\\", "/"),
-    lambda line: re.sub(r"(?<=\w)\+(?=\w)", " ", line),
+    lambda line: _POSSIBLE_SPACE.sub(" ", line),
     _on_bytes(lambda line: re.sub(rb"(?:=[0-9A-F]{2})+", lambda run: quopri.decodestring(run[0]), line)),
 )
 
