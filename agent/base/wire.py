@@ -7,6 +7,12 @@ from typing import Self, TypedDict
 
 from agent.base.advice import AdviceStep, Command, Message, Text
 
+QUESTION_HEADER = "X-Question"
+"""A random token on the requests of one command to several heads. Each head then searches its store once for all.
+
+It is a header because an agent of 0.5.0 refuses an unknown parameter.
+"""
+
 
 def steps_of(text: Text | Command | None) -> tuple[AdviceStep, ...]:
     """Return the field `NAME_steps` for the text of the field `NAME`. It is empty if the plain text says all."""

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any, Generic, TypeVar
 
 from agent.base.advice import CTL, Message, Part, Text, command, ctl, head, read_steps
 from agent.base.unix_socket import call_with_address
+from agent.base.wire import QUESTION_HEADER
 from agent.ctl.compat import add_missing_fields
 from agent.ctl.display.output import print_error
 from agent.ctl.result import CliError, ExitStatus, after_changes
@@ -76,6 +77,8 @@ class AgentEndpoint:
     """Sent to the other head, for routes that need a token."""
     timeout: float | None = None
     """Seconds for each answer, from --timeout."""
+    question: str | None = None
+    """Sent in `QUESTION_HEADER`."""
 
     def on(self, head: str | None) -> AgentEndpoint:
         """Return the agent of that head, None for this one."""
@@ -217,6 +220,8 @@ def begin_request(
     headers = {**headers, "X-Head": agent.head} if agent.head else dict(headers)
     if agent.head and agent.token:
         headers["Authorization"] = f"Bearer {agent.token}"
+    if agent.question:
+        headers[QUESTION_HEADER] = agent.question
     connection.sock = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
     connection.sock.settimeout(agent.timeout or timeout)
     call_with_address(connection.sock.connect, agent.socket)

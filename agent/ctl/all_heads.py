@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import os
 import sys
 import traceback
 from argparse import Namespace
 from collections.abc import Callable, Mapping, Sequence
+from dataclasses import replace
 from itertools import dropwhile
 from typing import Any
 
@@ -27,6 +29,7 @@ def run_on_all_heads(arguments: Namespace, agent: AgentEndpoint, run_on_head: Ru
     """Run a command on all heads: at the same time if it only reads, otherwise one after the other. Raises CliError."""
     reply = request(agent, LIST_HEADS, doing="list the heads")
     labels = {uid: head_label(uid, reply.raw_data) for uid in sorted(reply.raw_data)}
+    agent = _with_new_question(agent)
 
     def run(uid: str, **options: object) -> Outcome:
         endpoint = agent.on(None if uid == reply.raw_meta["self"] else uid)
@@ -49,9 +52,14 @@ def run_on_all_heads(arguments: Namespace, agent: AgentEndpoint, run_on_head: Ru
         if not arguments.dry_run:
             plans = {uid: plan for uid, plan in results.items() if isinstance(plan, CommandResult)}
             _confirm_plans(arguments, plans, labels, [uid for uid in labels if uid not in plans])
+            agent = _with_new_question(agent)  # The operator may have taken hours to confirm.
             # Each head plans again, because the heads before it may have changed the database or a shared store.
             results |= {uid: run(uid, shown_plan=plan) for uid, plan in plans.items()}
     return merge_results(results, labels)
+
+
+def _with_new_question(agent: AgentEndpoint) -> AgentEndpoint:
+    return replace(agent, question=os.urandom(16).hex())
 
 
 def _report_bug(err: Exception, command: str, uid: str) -> CliError:

@@ -5,9 +5,11 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Any, TypedDict
+from uuid import uuid4
 
 from agent.base.advice import Message, head
 from agent.base.errors import AgentError, Forbidden, InvalidValue
+from agent.base.wire import QUESTION_HEADER
 from agent.peers.head_status import HeadState
 from agent.peers.messages import MAX_LIST_RESPONSE_BYTES, PeerClient
 from agent.web.forwarding import operator_headers
@@ -50,6 +52,7 @@ async def answer_in_scope(
             code="not-a-known-head",
         )
     heads, headers = await list_heads(), operator_headers(request, self_uid)
+    headers[QUESTION_HEADER] = uuid4().hex
     own = await route.handler(request)
     # A change takes the cluster's maintenance lock, so the heads make it one after the other.
     turn = asyncio.Semaphore(1 if route.is_write else _CONCURRENT_READS)

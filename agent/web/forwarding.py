@@ -9,6 +9,7 @@ import msgspec
 
 from agent.base.advice import Message, head
 from agent.base.errors import AgentError, Forbidden, InvalidValue, Unauthorized
+from agent.base.wire import QUESTION_HEADER
 from agent.config import Config
 from agent.log.setup import REQUEST_ID
 from agent.peers.messages import MAX_LIST_RESPONSE_BYTES, PeerClient, PeerResponse
@@ -18,7 +19,7 @@ from agent.web.router import API_PREFIX, Route, RouteAccess
 
 OPERATOR_HEADER = "X-Operator"
 """The operator who sent the request, for the other head's journal. It has no influence on access."""
-_REQUEST_HEADERS = ("Authorization", "If-Match")
+_REQUEST_HEADERS = ("Authorization", "If-Match", QUESTION_HEADER)
 _RESPONSE_HEADERS = ("ETag", "Location", "Allow", "Cache-Control", "WWW-Authenticate", "X-Stale")
 _EXTRA_TIMEOUT = 30.0
 """Seconds beyond `services.timeout`, the longest job of the other head."""
