@@ -26,6 +26,7 @@ from agent.database.wire import CleanAction, CleanPlan, CleanResult, SkippedActi
 from agent.files.file_log import Cause, caused_by
 from agent.files.file_store import FileStoreCleaner, Leftover
 from agent.files.objects.links import find_broken_links, to_finding
+from agent.files.references.question import one_question
 from agent.records.backup_directory import select_surplus
 from agent.records.maintenance_lock import MaintenanceLock, RenewableLock
 from agent.records.record import OBJECT_KINDS, Kind, RecordFinding
@@ -91,7 +92,7 @@ class DatabaseCleaner:
                     raise Conflict(reason, code="plan-changed", data=plan)
                 state = _CleanState([], [], leftovers)
                 try:
-                    with caused_by(Cause.DATABASE_CLEAN):
+                    with caused_by(Cause.DATABASE_CLEAN), one_question():
                         await self._perform_all(plan.actions, state, lock)
                 except (Conflict, Unavailable) as err:
                     raise type(err)(err.message, code=err.code, data=_clean_result(plan, state)) from err

@@ -87,6 +87,7 @@ def build_files(
         clock_is_synchronized,
         select_spares,
     )
+    store.on_change(references.on_change)
     store.on_change(service.on_change)
     needs = boot_needs.BootNeeds(file_store, references, live.config.files.root, lambda: registry.is_witness)
     return Files(

@@ -21,6 +21,7 @@ from agent.doctor.wire import ScanLine, StoreLine
 from agent.files.objects.links import NOUNS
 from agent.files.platform.client import PlatformClient, token_command
 from agent.files.platform.objects import PlatformObjects
+from agent.files.trash.service import explain_unanswered
 from agent.files.unused.file_service import SCAN_JOB, FileService
 from agent.files.unused_rules import effective_min_age
 from agent.files.wire import KeptFile
@@ -115,7 +116,9 @@ async def _examine_disk(
     oldest = clock.now().timestamp() - trashed[0].deleted_at / 1e9 if trashed else 0.0
     findings = [
         check_disk("file store", usage, _STORE_DISK_TODO, settings.trash_watermark),
-        check_trash(len(trashed), size, oldest, settings.trash_ttl, trash.expiry_blocked_reason),
+        check_trash(
+            len(trashed), size, oldest, settings.trash_ttl, trash.expiry_blocked_reason, trash.expiry_waits_for
+        ),
     ]
     if not files.has_reliable_leases:
         findings.append(describe_store_without_leases(settings.min_age))
@@ -245,11 +248,17 @@ def check_disk(subject: str, usage: DiskUsage, todo: Text, watermark: float = NE
     return ok("disk", subject, space)
 
 
-def check_trash(files: int, size: int, oldest: float, ttl: float, expiry_blocked_reason: str | None) -> Finding:
-    """Check whether the trash expires. `oldest` and `ttl` are seconds."""
+def check_trash(
+    files: int, size: int, oldest: float, ttl: float, expiry_blocked_reason: str | None, unanswered: Sequence[str] = ()
+) -> Finding:
+    """Check whether the trash expires. `oldest` and `ttl` are seconds. The expiry waits for the `unanswered` heads."""
     if not files:
         return ok("trash", STORE, "the trash is empty")
     detail = f"{files} files, {format_bytes(size)} in the trash"
+    if unanswered and oldest > ttl:
+        waiting = Message("{} do not expire: {}", detail, explain_unanswered(unanswered))
+        todo = Message.of(ctl("status", on=unanswered[0]))
+        return warning("trash", STORE, waiting, todo, cause="trash-waits-for-head", items=unanswered)
     if oldest <= ttl + DAY:
         return ok("trash", STORE, detail)
     reason = expiry_blocked_reason or "the agent cannot tell which files are needed"

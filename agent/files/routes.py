@@ -3,17 +3,19 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
+from contextlib import AbstractContextManager
 
 from msgspec import UNSET
 
 from agent.base.disks import Disks
 from agent.base.errors import FieldError, InvalidValue
 from agent.base.progress import Progress
-from agent.base.wire import Changed
+from agent.base.wire import QUESTION_HEADER, Changed
 from agent.config import LiveConfig
 from agent.files.file_entries import TrashedFile, format_timestamp
 from agent.files.paths import escape_non_utf8
 from agent.files.platform.objects import COLLECTION_NAMES, PlatformObjects
+from agent.files.references.question import Question, one_question
 from agent.files.references.service import References
 from agent.files.references.text_memory import READ_TEXTS, TextsAnswer
 from agent.files.typed_names import resolve_typed_names
@@ -45,7 +47,8 @@ _KIND_BY_COLLECTION = {name: kind for kind, name in COLLECTION_NAMES.items()}
 @Route(LIST_UNUSED, RouteAccess.KNOWN_HEAD, parameters=(SCOPE,))
 async def list_unused(request: RequestContext, files: FileService) -> Result[list[StoredFile]]:
     """List the files that no object refers to and no process uses."""
-    scan = await files.find_unused(ask=True)
+    with _question_of(request):
+        scan = await files.find_unused(ask=True)
     return Result([candidate.stored_file for candidate in scan.unused], meta=scan.meta)
 
 
@@ -74,6 +77,12 @@ async def remove_named(
     return await _remove(request, files, frozenset(filenames))
 
 
+def _question_of(request: RequestContext) -> AbstractContextManager[Question]:
+    """Share the question of the caller. A route that deletes permanently puts its own."""
+    token = request.http.headers.get(QUESTION_HEADER, "")
+    return one_question(token if token.isascii() and token.isalnum() else "")
+
+
 async def _names_in_store(disks: Disks, live: LiveConfig, typed: Iterable[str]) -> list[str]:
     return await resolve_typed_names(disks, typed, live.config.files.root)
 
@@ -87,7 +96,8 @@ async def _remove(
     dry_run = request.flag("dry_run")
     force = request.flag("force")
     overrule = filenames is not None and request.flag("overrule")
-    removal = await files.remove(filenames, modified=modified, dry_run=dry_run, force=force, overrule=overrule)
+    with _question_of(request):
+        removal = await files.remove(filenames, modified=modified, dry_run=dry_run, force=force, overrule=overrule)
     request.audit_fields |= {"files": len(removal.removed), "bytes": removal.meta["bytes"]}
     return Result(removal.removed, meta={**removal.meta, **(plan_meta(request) if dry_run else {})})
 
@@ -110,7 +120,8 @@ async def list_references(
 @Route(READ_TEXTS, RouteAccess.OTHER_HEAD, parameters=("known",), flags=("fresh",), has_transient_refusals=True)
 async def tell_texts(request: RequestContext, references: References) -> Result[TextsAnswer]:
     """Tell another head the words of the text files that are needed here. With `fresh`, after a new search."""
-    return Result(await references.tell_texts(request.query_param("known"), fresh=request.flag("fresh")))
+    with _question_of(request):
+        return Result(await references.tell_texts(request.query_param("known"), fresh=request.flag("fresh")))
 
 
 @Route(ACCEPT_EMPTY, RouteAccess.ROOT)

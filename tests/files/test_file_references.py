@@ -2,16 +2,21 @@
 
 from __future__ import annotations
 
+from contextlib import closing
+from pathlib import Path
 from typing import Any
 
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
+from typing_extensions import override
 
+from agent.files.disk.dev_store import TrustingFileStore
 from agent.records.file_references import find_references
 from agent.records.record import Kind, Record
 from tests.support.fakes.file_service import FilesSetup, SetReferences
 from tests.support.fakes.memory_files import MemoryFiles
+from tests.support.machine.disks import DISKS
 
 
 async def is_kept(filename: str, body: dict[str, Any]) -> bool:
@@ -79,6 +84,8 @@ def test_names_never_contain_the_separators_of_the_database(text: str) -> None:
         ({"script": "kernel http://h/vmlinuz-$(uname -r)"}, "vmlinuz-5.14"),
         ({"script": r"wimboot \\head1\store\winpe\boot.wim"}, "winpe/boot.wim"),
         ({"description": "needs “rescue.iso” too"}, "rescue.iso"),
+        ({"description": "需要“rescue.iso”文件"}, "rescue.iso"),
+        ({"urls": ["http://h/get?file=+rescue.iso+&x=1"]}, "rescue.iso"),
         ({"urls": ["http://h/get?file=my+image.iso"]}, "my image.iso"),
         ({"urls": ["http://h/repos/Bob%E2%80%99s"]}, "repos/Bob\u2019s/x.rpm"),
         ({"urls": ["http://h/repos/my%20repo"]}, "repos/my repo/x.rpm"),
@@ -108,3 +115,18 @@ async def test_a_file_is_referenced_in_doubt(body: dict[str, Any], filename: str
 )
 async def test_a_similar_path_elsewhere_keeps_no_file(text: str, filename: str) -> None:
     assert not await is_kept(filename, {"text": text})
+
+
+class StaleIndex(SetReferences):
+    """The index has names that no object has."""
+
+    @override
+    async def list_references(self) -> set[str]:
+        return {"old.iso", ".hidden"}
+
+
+async def test_the_index_of_names_keeps_no_file_and_lists_no_hidden_one(tmp_path: Path) -> None:
+    for name in ("old.iso", ".hidden"):
+        (tmp_path / name).write_bytes(b"\0")
+    with closing(TrustingFileStore(DISKS, tmp_path)) as store:
+        assert await FilesSetup(store, StaleIndex()).unused() == ["old.iso"]

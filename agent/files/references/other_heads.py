@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import asyncio
 import socket
-from collections.abc import Callable, Container, Mapping
+from collections.abc import Callable, Container
 from typing import NamedTuple
 from urllib.parse import urlsplit
 
 import msgspec
 
 from agent.base.errors import AgentError
+from agent.base.wire import QUESTION_HEADER
 from agent.files.references.matcher import shorten_host
 from agent.files.references.text_memory import READ_TEXTS, TextsAnswer
 from agent.files.wire import UnaskedHead
@@ -37,8 +38,6 @@ class OtherHeads:
         self._peers = peers
         self._members = members
         self._status = status
-        self._failed = set[str]()
-        """The heads that ran, and did not answer the last question."""
 
     @property
     def heads(self) -> dict[str, Head]:
@@ -55,35 +54,34 @@ class OtherHeads:
             (hosts.own if uid == members.self_uid else hosts.others).update(map(shorten_host, names))
         return hosts
 
-    async def ask(self, digests: Mapping[str, str], *, fresh: bool) -> dict[str, TextsAnswer]:
-        """Return the answers of the heads that can give one. With `fresh`, each searches its store first."""
-        heads = self.heads
-        uids = [uid for uid in heads if heads[uid].url and _tells_texts(heads[uid]) and not self._status.is_gone(uid)]
-        answers = await asyncio.gather(*(self._ask_one(uid, digests.get(uid, ""), fresh=fresh) for uid in uids))
-        found = {uid: answer for uid, answer in zip(uids, answers, strict=True) if answer is not None}
-        self._failed = set(uids) - found.keys()
-        return found
+    def list_askable(self) -> list[str]:
+        """Return the uids of the heads that should answer: they are not down, and have an agent that can."""
+        heads = self.heads.items()
+        return [uid for uid, head in heads if head.url and _tells_texts(head) and not self._status.is_gone(uid)]
 
-    def list_unasked(self, answered: Container[str]) -> list[UnaskedHead]:
-        """Return the heads whose texts are not known, or that run and did not answer."""
+    def list_unasked(self, current: Container[str], remembered: Container[str]) -> list[UnaskedHead]:
+        """Return the heads whose texts are not `current`. Of those `remembered`, there is an earlier answer."""
         return [
-            UnaskedHead(uid, self._explain(uid, head, has_answered=uid in answered))
+            UnaskedHead(uid, self._explain(uid, head, is_remembered=uid in remembered))
             for uid, head in self.heads.items()
-            if uid not in answered or uid in self._failed
+            if uid not in current
         ]
 
-    def _explain(self, uid: str, head: Head, *, has_answered: bool) -> str:
+    def _explain(self, uid: str, head: Head, *, is_remembered: bool) -> str:
         if not _tells_texts(head):
             return "its agent is older than 0.5.0"
-        if has_answered:
-            return "it does not answer, so its last answer counts"
-        return "it is down" if self._status.is_gone(uid) else "it does not answer"
+        reason = "it is down" if self._status.is_gone(uid) else "it does not answer"
+        return f"{reason}, so its last answer counts" if is_remembered else reason
 
-    async def _ask_one(self, uid: str, digest: str, *, fresh: bool) -> TextsAnswer | None:
-        path = READ_TEXTS.query(known=digest, fresh=fresh).path
-        timeout = _SEARCH_TIMEOUT if fresh else _TIMEOUT
+    async def ask(self, uid: str, digest: str, question: str = "") -> TextsAnswer | None:
+        """Return the answer of a head, or None. With the token of a `question`, it is from a search after that."""
+        path = READ_TEXTS.query(known=digest, fresh=bool(question)).path
+        timeout = _SEARCH_TIMEOUT if question else _TIMEOUT
+        headers = {QUESTION_HEADER: question} if question else None
         try:
-            response = await self._peers.request(uid, "GET", path, timeout=timeout, largest=MAX_LIST_RESPONSE_BYTES)
+            response = await self._peers.request(
+                uid, "GET", path, timeout=timeout, headers=headers, largest=MAX_LIST_RESPONSE_BYTES
+            )
             return await asyncio.to_thread(_check_answer, response.data) if response.status == 200 else None
         except (AgentError, msgspec.ValidationError):
             return None

@@ -26,11 +26,12 @@ class ReferenceSearch:
     objects: Sequence[StoredObject]
     fields: Mapping[int, Sequence[Source]]
     """The roots of each object, by its `id`."""
-    indexed: Container[str]
-    """The names in the index of the records. A file with such a path stays, whatever the graph says."""
     overruled: Container[str]
     unread: Sequence[UnreadText] = ()
     unasked: Sequence[UnaskedHead] = ()
+    """If the other heads were asked: those whose texts are not known, or only from an earlier answer."""
+    unanswered: Sequence[str] = ()
+    """The uids of those among them that should have answered. They may need any file."""
 
     def list_files(self) -> Iterator[str]:
         """Yield all files of the store."""
@@ -40,8 +41,12 @@ class ReferenceSearch:
         """Return whether a root leads to a file. For one that was overruled, only definite edges count."""
         mark = self.graph.marks.find(filename)
         if mark is None:
-            return filename in self.indexed
+            return False
         return mark.cause is None or escape_non_utf8(filename) not in self.overruled
+
+    def filter_referenced(self, filenames: Iterable[str]) -> set[str]:
+        """Return the files to which a root leads."""
+        return set(filter(self.is_referenced, filenames))
 
     def find_guesses(self, filenames: Iterable[str]) -> dict[str, Mark]:
         """Return those files of the store that only guesses keep, each with the last of these."""
@@ -62,7 +67,7 @@ class ReferenceSearch:
         guessed: dict[Mark, list[str]] = {}
         for mark, files in self.graph.marks.group_files():
             if mark is None:
-                unreferenced += [filename for filename in files if filename not in self.indexed]
+                unreferenced += files
             elif cause := mark.cause:
                 guessed.setdefault(cause, []).extend(files)
         return unreferenced, guessed

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Collection, Container, Iterable, Sequence, Set
+from collections.abc import Callable, Collection, Container, Iterable, Mapping, Sequence, Set
 from contextlib import suppress
+from dataclasses import replace
 from math import inf
 
 from agent.base.advice import Text
@@ -21,15 +22,17 @@ from agent.files.paths import Links, add_aliases, escape_non_utf8, resolve_links
 from agent.files.references.graph_builder import GraphBuilder, Inputs
 from agent.files.references.keep_patterns import KeepPatterns, compile_keep
 from agent.files.references.other_heads import Hosts, OtherHeads
+from agent.files.references.question import Question, one_question
 from agent.files.references.search import ReferenceSearch
 from agent.files.references.store_index import signed_file
-from agent.files.references.text_memory import TextMemory, TextsAnswer
+from agent.files.references.text_memory import KnownText, TextMemory, TextsAnswer
 from agent.files.references.walk import Walk
 from agent.files.typed_names import store_paths
 from agent.files.unused_rules import effective_min_age
 from agent.files.wire import FileReferrer
+from agent.records.record import OBJECT_KINDS, Kind
 
-_MAX_ROUNDS = 3
+_MAX_ROUNDS = 30
 """Of questions to the other heads. A text on one head can name a text on another, which that head then reads."""
 
 
@@ -63,6 +66,10 @@ class References:
         """For each change of the memory."""
         self._links: dict[tuple[str, str], float] = {}
         """Each link and its target, with the monotonic time at which the link was found changed, or else infinity."""
+        self._answer_lock = asyncio.Lock()
+        self._answered = ""
+        """The token of the question for which this head has searched. Empty if it has learned something since."""
+        self._answer_callbacks: list[Callable[[], object]] = []
 
     @property
     def min_age(self) -> float:
@@ -74,33 +81,35 @@ class References:
 
         With `ask`, the other heads search their stores first. Otherwise their last answers count.
         """
-        if not ask:
+        if not ask or self._other_heads is None:
             return await self._search(filenames)
-        if self._other_heads is None or not self._other_heads.heads:
-            await self.ask_other_heads()  # This forgets those that have left.
-            return await self._search(filenames)
-        rounds = 0
-        while True:
-            told = await self._memory.answer()
-            await self.ask_other_heads(fresh=True)
-            search = await self._search(filenames)
-            rounds += 1
-            if rounds == _MAX_ROUNDS or (await self._memory.answer()).digest == told.digest:
-                return search
+        with one_question() as question:
+            return await self._search_with(self._other_heads, question, filenames)
 
-    async def ask_other_heads(self, *, fresh: bool = False) -> bool:
-        """Get the text files of the other heads, and store them. Returns whether any has changed."""
+    async def ask_other_heads(self) -> bool:
+        """Get and store the text files of the other heads, as of their last search. Returns whether any has changed."""
         if self._other_heads is None:
             return False
-        answers = await self._other_heads.ask((await self._memory.load()).digests, fresh=fresh)
-        async with self._lock:
-            return await self._memory.save_answers(answers, self._other_heads.heads)
+        before = (await self._memory.load()).digests
+        await self._ask(self._other_heads, self._other_heads.list_askable())
+        return (await self._memory.load()).digests != before
+
+    def on_answer(self, callback: Callable[[], object]) -> None:
+        """Call `callback` when this head has learned that the text files of another head have changed."""
+        self._answer_callbacks.append(callback)
+
+    def on_change(self, kinds: frozenset[Kind]) -> None:
+        """Search again for the next head that asks, if objects have changed."""
+        if not kinds.isdisjoint(OBJECT_KINDS):
+            self._answered = ""
 
     async def tell_texts(self, known: str, *, fresh: bool) -> TextsAnswer:
         """Return this head's text files for another head, which has those with the digest `known`."""
         if fresh:
             await self.ask_other_heads()
-        if fresh or (await self._memory.load()).table is None:
+            with one_question() as question:
+                await self._search_once(question)
+        elif (await self._memory.load()).table is None:
             await self._search(())
         answer = await self._memory.answer()
         return TextsAnswer(known) if answer.digest == known else answer
@@ -115,7 +124,7 @@ class References:
         if not filenames:
             return set()
         search = await self.search(filenames)
-        return await asyncio.to_thread(lambda: set(filter(search.is_referenced, filenames)))
+        return await asyncio.to_thread(search.filter_referenced, filenames)
 
     async def explain_needed(self, filenames: Collection[str]) -> dict[str, Text]:
         """Return the files to which a root leads now, or led a short time ago, each with the reason."""
@@ -212,6 +221,68 @@ class References:
                 return self._other_heads.list_hosts()
         return Hosts(set(), set())
 
+    async def _search_with(self, heads: OtherHeads, question: Question, filenames: Collection[str]) -> ReferenceSearch:
+        """Ask and search in rounds, until no head finds a further text."""
+        uids = heads.list_askable()
+        search = None
+        searched_with = None
+        seen: set[KnownText] | None = None
+        for _ in range(_MAX_ROUNDS):
+            before = await self._memory.list_digests()
+            asked = [uid for uid in uids if uid not in question.unanswered]
+            question.unanswered.update(await self._ask(heads, asked, question.token))
+            digests = (await self._memory.load()).digests
+            if search is None or digests != searched_with:
+                search = await self._search(filenames)
+                searched_with = digests
+            current = set(uids) - question.unanswered
+            if not current or await self._memory.list_digests() == before:
+                break
+            # After the first round, all texts are newer than the question. One that only changes needs no more.
+            places = await self._memory.list_places()
+            if seen is not None and places <= seen:
+                break
+            seen = places.union(seen or ())
+        else:
+            current = set()  # The chain goes on, so no head has told all.
+        assert search is not None
+        unasked = heads.list_unasked(current, (await self._memory.load()).digests)
+        unanswered = [uid for uid in heads.list_askable() if uid not in current]
+        return replace(search, unasked=unasked, unanswered=unanswered)
+
+    async def _ask(self, heads: OtherHeads, uids: Sequence[str], question: str = "") -> list[str]:
+        """Store the answers of these heads, and forget the heads that have left. Returns those without an answer."""
+
+        async def ask(uid: str) -> bool:
+            answer = await heads.ask(uid, digests.get(uid, ""), question)
+            if answer is not None:  # At once: after a wait for the other heads, it might replace a newer answer.
+                await self._save_answers({uid: answer}, heads)
+            return answer is not None
+
+        await self._save_answers({}, heads)
+        digests = (await self._memory.load()).digests
+        results = await asyncio.gather(*map(ask, uids))
+        return [uid for uid, has_answered in zip(uids, results, strict=True) if not has_answered]
+
+    async def _save_answers(self, answers: Mapping[str, TextsAnswer], heads: OtherHeads) -> None:
+        async with self._lock:
+            if await self._memory.save_answers(answers, heads.heads):
+                self._answered = ""
+                for callback in self._answer_callbacks:
+                    callback()
+
+    async def _search_once(self, question: Question) -> None:
+        """Search, unless that was done for this question and with all that this head knows."""
+        async with self._answer_lock:
+            if self._answered == question.token:
+                return
+            self._answered = question.token  # Before the search, so that a change during it resets this.
+            try:
+                await self._search(())
+            except BaseException:
+                self._answered = ""
+                raise
+
     async def _search(self, filenames: Collection[str]) -> ReferenceSearch:
         self._check_known()
         found = await asyncio.gather(*(source.list_references() for source in self._sources))
@@ -231,10 +302,7 @@ class References:
         async with self._lock:
             built = await self._builder.build(inputs)
             state = await self._memory.load()
-        unasked = self._other_heads.list_unasked(state.digests) if self._other_heads else []
-        return ReferenceSearch(
-            built.graph, scan, inputs.objects, built.fields, indexed, state.overruled, built.unread, unasked
-        )
+        return ReferenceSearch(built.graph, scan, inputs.objects, built.fields, state.overruled, built.unread)
 
     async def _keep_patterns(self, keep: tuple[str, ...]) -> KeepPatterns | None:
         if not keep:

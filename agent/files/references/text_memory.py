@@ -148,6 +148,15 @@ class TextMemory:
             self._answer = answer if texts is self._texts else None
         return answer
 
+    async def list_digests(self) -> dict[str, str]:
+        """Return the digest of the texts of each head, by uid. This head's uid is empty."""
+        return {"": (await self.answer()).digest, **(await self.load()).digests}
+
+    async def list_places(self) -> set[KnownText]:
+        """Return the texts of all heads without their words."""
+        texts = await self.list_texts()
+        return await asyncio.to_thread(lambda: {text._replace(scan=Scan()) for text in texts})
+
     async def save_names(
         self, named: Set[str], guessed: Set[str], exists: Callable[[str], bool], now: float, min_age: float
     ) -> None:

@@ -2,23 +2,25 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections import Counter
-from collections.abc import Awaitable, Callable, Collection, Iterable, Sequence
+from collections.abc import Awaitable, Callable, Collection, Iterable, Sequence, Set
 from dataclasses import dataclass
 
 import structlog
 
-from agent.base.advice import Message, Text, ctl
+from agent.base.advice import Message, Text, ctl, head
 from agent.base.environment import Clock
-from agent.base.errors import Conflict, FieldError, InvalidValue, NotFound
+from agent.base.errors import Conflict, FieldError, InvalidValue, NotFound, Unavailable
 from agent.base.formatting import join_some
 from agent.config import LiveConfig
 from agent.files.batches import batches
 from agent.files.clock_jumps import ClockJumpDetector
 from agent.files.file_entries import FileStat, TrashedFile
 from agent.files.file_log import Cause, caused_by
-from agent.files.file_store import FileStore
+from agent.files.file_store import REFERENCES_UNKNOWN, FileStore
 from agent.files.paths import escape_non_utf8
+from agent.files.references.question import one_question
 from agent.files.references.service import References
 from agent.files.trash.expiry import select_expired, select_for_early_removal
 from agent.files.wire import KeptFile
@@ -79,6 +81,8 @@ class TrashService:
         """Percent of the store's disk in use at the last `measure`."""
         self.expiry_blocked_reason: str | None = None
         """Why expired files are still in the trash, or None."""
+        self.expiry_waits_for: Sequence[str] = ()
+        """The uids of the heads that gave no answer when files were last due to expire."""
 
     async def list_files(self) -> list[TrashedFile]:
         """List the files in the trash, the oldest first."""
@@ -124,12 +128,12 @@ class TrashService:
     async def empty(self, plan: Collection[tuple[str, str]] | None = None, *, force: bool = False) -> Results:
         """Delete all files in the trash, except those to which an object refers. `force` skips this check.
 
-        With `plan`, only the files with these names and slots are deleted.
+        With `plan`, only the files with these names and slots are deleted. Raises Unavailable while another head
+        should answer and does not.
         """
         if not force:
             self._maintenance_lock.check_quorum("empty the trash")
-            await self._references.ask_other_heads(fresh=True)
-            await self._restore_all_referenced()
+            _require_answers(await self._restore_all_referenced(ask=True))
         files = await self._store.list_trash()
         if plan is not None:
             files = [file for file in files if (escape_non_utf8(file.filename), file.slot) in plan]
@@ -146,16 +150,15 @@ class TrashService:
         return expired if await self._is_clock_reliable(now) else []
 
     async def delete_expired(self, files: Sequence[TrashedFile]) -> list[KeptFile]:
-        """Delete expired files. Returns those that were kept."""
-        deleted, kept = await self._delete(files)
-        if deleted:
-            log.info("Trash expired", files=len(deleted), bytes=_total_size(deleted), kept=len(kept))
-        return kept
+        """Delete expired files. Returns those that were kept. Raises Unavailable as `empty` does."""
+        _require_answers(await self._restore_all_referenced(ask=True, leave={file.filename for file in files}))
+        return await self._expire(files)
 
     async def maintain(self) -> None:
         """Restore files to which an object refers again, and delete expired files."""
         if not await self._store.list_trash():
             self.expiry_blocked_reason = None
+            self._note_unanswered(())
             return
         await self._restore_all_referenced()
         self._maintenance_lock.check_quorum("empty the trash")
@@ -164,13 +167,22 @@ class TrashService:
             return
         if future := [file for file in trash if file.deleted_at > now]:
             await self._store.reset_trash_age(future)
-        watermark = self._live.config.files.trash_watermark
-        expired = select_expired(trash, now, self._live.config.files.trash_ttl)
-        if expired or (await self._store.disk_usage()).percent > watermark:
+        settings = self._live.config.files
+        is_full = (await self._store.disk_usage()).percent > settings.trash_watermark
+        if not select_expired(trash, now, settings.trash_ttl) and not (
+            is_full and select_for_early_removal(trash, now)
+        ):
+            self._note_unanswered(())
+            return
+        unanswered = await self._restore_all_referenced(ask=True)
+        expired = select_expired(await self._store.list_trash(), now, settings.trash_ttl)
+        self._note_unanswered(unanswered if expired else ())
+        if not unanswered:
             with caused_by(Cause.EXPIRY):
-                await self.delete_expired(expired)
-            with caused_by(Cause.WATERMARK):
-                await self._free_space([file for file in trash if file not in expired], now, watermark)
+                await self._expire(expired)
+        # A full disk stops all uploads, so this waits for no head.
+        with caused_by(Cause.WATERMARK):
+            await self._free_space(await self._store.list_trash(), now, settings.trash_watermark)
 
     async def filter_needed(self, files: Sequence[TrashedFile]) -> dict[str, Text]:
         """Return the names that must stay, with the reason: the store lacks them, or they may repair a copy."""
@@ -223,14 +235,35 @@ class TrashService:
             self.expiry_blocked_reason = None
         return self.expiry_blocked_reason is None
 
-    async def _restore_all_referenced(self) -> None:
+    def _note_unanswered(self, uids: Sequence[str]) -> None:
+        for uid in uids:
+            if uid not in self.expiry_waits_for:
+                log.warning("Trash not expired: a head does not tell which files it needs", head_uid=uid)
+        self.expiry_waits_for = uids
+
+    async def _expire(self, files: Sequence[TrashedFile]) -> list[KeptFile]:
+        deleted, kept = await self._delete(files)
+        if deleted:
+            log.info("Trash expired", files=len(deleted), bytes=_total_size(deleted), kept=len(kept))
+        return kept
+
+    async def _restore_all_referenced(self, *, ask: bool = False, leave: Set[str] = frozenset()) -> Sequence[str]:
         """Repeat until no file comes back, because a restored text file can name further files.
 
         A former reference restores nothing: it counts again after a restart, a clock jump or a change of `min_age`.
+        With `ask`, the other heads search first. Returns the uids of those that should have answered, and did not.
+        The files in `leave` stay in the trash.
         """
         filenames = {file.filename for file in await self._store.list_trash()}
-        while restored := await self.restore_referenced(await self._references.filter_referenced(filenames)):
-            filenames -= restored
+        with one_question():
+            while filenames:
+                search = await self._references.search(filenames, ask=ask)
+                referenced = await asyncio.to_thread(search.filter_referenced, filenames - leave)
+                restored = await self.restore_referenced(referenced)
+                if not restored:
+                    return search.unanswered
+                filenames -= restored
+        return ()
 
     async def _restore_one_copy(self, filenames: Collection[str], moved: Collection[FileStat]) -> Results:
         if not filenames:
@@ -277,6 +310,19 @@ class TrashService:
                 bytes=_total_size(deleted),
                 todo="free space on the file store's disk, or raise files.trash_watermark",
             )
+
+
+def explain_unanswered(uids: Sequence[str]) -> Message:
+    """Return why nothing is deleted permanently while these heads give no answer."""
+    heads = Message.join(", ", [head(uid, "head ") for uid in uids])
+    return Message("{} may need files in the trash, and gave no answer", heads)
+
+
+def _require_answers(unanswered: Sequence[str]) -> None:
+    if unanswered:
+        status = ctl("status", on=unanswered[0])
+        reason = Message("{}. To see why: {}", explain_unanswered(unanswered), status)
+        raise Unavailable(reason, code=REFERENCES_UNKNOWN)
 
 
 async def _for_each_batch(
