@@ -88,6 +88,7 @@ class FileService:
         self._scan_loop = loops.add(SCAN_JOB, SCAN_INTERVAL, may_wait=True, max_retry_delay=MAX_RETRY_DELAY)
         self._trash_loop = loops.add("trash", SCAN_INTERVAL, may_wait=True, max_retry_delay=MAX_RETRY_DELAY)
         self._scan_wakeup, self._trash_wakeup = asyncio.Event(), asyncio.Event()
+        references.on_answer(self._trash_wakeup.set)  # A text on another head may name a file in the trash.
         self.first_scan = asyncio.Event()
         """Set when the first periodic scan has ended, with or without success."""
         self._is_removing = False
