@@ -193,6 +193,17 @@ async def test_a_new_chain_through_three_heads_keeps_its_file_at_the_first_quest
     assert "unasked" not in answer["meta"]
 
 
+async def test_a_chain_that_is_too_long_for_one_question_loses_no_file(heads) -> None:
+    names = ["node.ks", *(f"step{number}.ks" for number in range(70)), "root.img"]
+    for number, (name, following) in enumerate(pairwise(names)):
+        (heads[number % 2].store / name).write_text(f"%include {URL}/{following}\n")
+
+    await heads[0].answer("DELETE", "/head/files/trash", status=503)
+    await heads[0].data("DELETE", "/head/files/trash")
+
+    assert (heads[0].store / "root.img").exists()
+
+
 async def test_a_question_gets_a_new_search_after_an_object_has_changed(heads) -> None:
     one, two = heads
     one.write("gpu.img")
