@@ -19,10 +19,9 @@ from agent.base.forms import normalize_uid
 from agent.copies.upload_names import contradicts_name
 from agent.files.file_kinds import declared_size
 from agent.files.objects.filename_fields import iter_filename_fields
-from agent.files.objects.links import NOUNS, Link, Target, iter_links, label, targets_of
+from agent.files.objects.links import NOUNS, Link, Target, has_file, iter_links, label, targets_of
 from agent.files.wire import FileReferrer, MissingFile
 from agent.images.image_uses import parent_of
-from agent.records.file_references import has_file
 from agent.records.record import Kind, Record
 
 _MAX_NAMED = 20

@@ -1,7 +1,7 @@
-"""Finds the files to which an object refers: in a field `filename`, or in any text.
+"""The index of names that the database stores with each object: its words, and paths that begin with "/".
 
-`find_references` extracts *names* from an object: the words of its texts, and paths that begin with "/".
-The database stores them with the object. Earlier releases delete by them, so they must not change.
+Earlier releases delete by these names, so they must not change. This release decides by the graph
+(`agent.files.references`). It uses such names only for what an object named before a change, and as hints for a scan.
 """
 
 from __future__ import annotations
@@ -64,11 +64,6 @@ def iter_texts(body: dict[str, Any]) -> Iterator[tuple[str, str, bool]]:
             pending += [(f"{field}[{number}]", item, is_file) for number, item in enumerate(value)]
         elif isinstance(value, str) and value:
             yield field, value, is_file
-
-
-def has_file(body: dict[str, Any]) -> bool:
-    """Return whether an object has a field `filename`."""
-    return any(is_file for _, _, is_file in iter_texts(body))
 
 
 def extract_names(text: str, *, is_file: bool = False) -> set[str]:

@@ -7,7 +7,7 @@ from typing import Any, NamedTuple, Protocol
 
 from agent.base.forms import normalize_uid
 from agent.files.objects.link_targets import iter_link_targets
-from agent.records.file_references import has_file
+from agent.records.file_references import iter_texts
 from agent.records.record import Kind, RecordFinding
 
 NOUNS: dict[str, str] = {Kind.IMAGE: "image", Kind.REPO: "repository"}
@@ -116,3 +116,8 @@ def hold_reason(link: Link) -> str:
     """Return why a former file of the link's target is still needed."""
     kind, key = link.target
     return f"was a file of {NOUNS[kind]} {key}, which boot configuration {label(link.bootconfig)} still names"
+
+
+def has_file(body: dict[str, Any]) -> bool:
+    """Return whether an object has a field `filename`."""
+    return any(is_file for _, _, is_file in iter_texts(body))

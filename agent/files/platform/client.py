@@ -27,9 +27,10 @@ from agent.base.formatting import format_duration
 from agent.base.forms import FormError
 from agent.base.token_file import MAX_BYTES, find_token
 from agent.config import LiveConfig
+from agent.files.objects.links import has_file
 from agent.files.platform.answers import AnswerBudget, check_complete, failure_reason, parse_object, parse_page
 from agent.files.platform.objects import COLLECTION_NAMES, OPTIONAL_KINDS, Objects, ObjectsByKind
-from agent.records.file_references import has_file, iter_texts
+from agent.records.file_references import iter_texts
 from agent.tls.client_errors import Failure, classify_error, describe_error
 from agent.tls.site_trust import client_context
 

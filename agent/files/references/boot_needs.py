@@ -19,7 +19,7 @@ from agent.doctor.doctor import DoctorCheckResult
 from agent.doctor.finding import Finding, failed, warning
 from agent.files.file_store import FileStore
 from agent.files.objects.filename_fields import iter_filename_fields, list_suffixes
-from agent.files.objects.links import StoredObject, Target, iter_links, label
+from agent.files.objects.links import StoredObject, Target, has_file, iter_links, label
 from agent.files.paths import escape_non_utf8, unescape_non_utf8
 from agent.files.references.graph_builder import list_unread
 from agent.files.references.matcher import may_be_head, shorten_host
@@ -27,7 +27,6 @@ from agent.files.references.other_heads import Hosts
 from agent.files.references.service import References
 from agent.files.references.walk import Walk
 from agent.files.wire import UnreadText
-from agent.records.file_references import has_file
 from agent.records.record import Kind
 
 CHECK = "needs of boot configurations"
