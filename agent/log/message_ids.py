@@ -176,6 +176,7 @@ MESSAGE_IDS = {
     "Trash deleted early: the disk is fuller than files.trash_watermark": "202cc40e791e54c7926641e75457bc65",
     "Trash emptied": "cde9f0711ea059a6a0db294999bb9fac",
     "Trash expired": "065a0ce6bf1756fdb38d2026d49fa6be",
+    "Trash not expired: a head does not tell which files it needs": "303cd983038243b3865e6c23ef7472aa",
     "Two machines run as one head": "ddfb6d4a7f654ac1860cef54f58457ab",
     "Unfinished upload removed": "6b0ea03c440849b9bfdae27cb3e9abf5",
     "Unit could not be started again": "128989c594d55d9682520adcd581a1cd",
