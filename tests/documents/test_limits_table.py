@@ -112,8 +112,18 @@ LIMITS = {
     "different words of a field, and four more for each of its characters": scanner.MAX_FIELD_WORDS,
     "words of a text file that `status` follows": walk.MAX_UNSCANNED_WORDS,
     "paths that `status` follows from the boot configurations": walk.MAX_UNSCANNED_PATHS,
-    "all referenced text files of up to 1 MiB": (text_reader.MAX_TOTAL_SIZE, text_reader.MAX_WORDS, walk.MAX_DEPTH),
-    "all larger text files, and those that only `[files] keep` leads to": (
+    "files in a directory tree whose texts are all read": walk.MAX_SMALL_TREE,
+    "all text files that only small trees lead to, each of up to 1 MiB": (
+        text_reader.MAX_TENTATIVE_SIZE,
+        text_reader.MAX_WORDS,
+        walk.MAX_DEPTH,
+    ),
+    "all text files of up to 1 MiB with certain references": (
+        text_reader.MAX_TOTAL_SIZE,
+        text_reader.MAX_WORDS,
+        walk.MAX_DEPTH,
+    ),
+    "all larger text files, and those that only a guess or `[files] keep` leads to": (
         text_reader.MAX_TOTAL_SIZE,
         text_reader.MAX_WORDS,
         walk.MAX_DEPTH,

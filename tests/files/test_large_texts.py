@@ -23,6 +23,7 @@ from agent.files.references.text_reader import (
     MAX_REQUIRED_SIZE,
     MAX_TOTAL_SIZE,
     MAX_WORDS,
+    Priority,
     TextCache,
     TextReader,
 )
@@ -155,10 +156,10 @@ async def test_a_large_text_is_scanned_once_although_its_readers_give_up() -> No
     store.put("large", b"root.img".ljust(MAX_REQUIRED_SIZE + 1))
     store.may_read.clear()
     cache = TextCache()
-    first = asyncio.create_task(TextReader(store, cache).read(["large"], is_required=False))
+    first = asyncio.create_task(TextReader(store, cache).read(["large"], Priority.OPTIONAL))
     await store.is_reading.wait()
     first.cancel()
-    second = asyncio.create_task(TextReader(store, cache).read(["large"], is_required=False))
+    second = asyncio.create_task(TextReader(store, cache).read(["large"], Priority.OPTIONAL))
     store.may_read.set()
     await second
     assert store.read == ["large"]

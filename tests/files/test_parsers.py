@@ -82,13 +82,13 @@ def use(scan: Scan) -> None:
     matcher = Matcher(index, "store", {"h"})
     place = matcher.place_of("a1/text")
     matched = matcher.match_lines(scan.lines, place)
-    guesses = Guesses(index, "store", (), matched)
+    guesses = Guesses(index, "store", set(), (), matched)
     for line, looked_up in zip(scan.lines, matched, strict=True):
         list(guesses.match_line(line, looked_up))
         for word in line:
             matcher.list_candidates(word, place)
             may_be_head(word.host or "", {"h"})
-    list(guesses.match_pieces([scan]))
+    list(guesses.match_pieces([scan], set()))
 
 
 @for_any(TEXTS)

@@ -8,7 +8,7 @@ import pytest
 
 from agent.base.errors import Unavailable
 from agent.files.references.text_reader import MAX_FILE_SIZE, MAX_REQUIRED_SIZE, MAX_TOTAL_SIZE, MAX_WORDS
-from agent.files.references.walk import MAX_DEPTH
+from agent.files.references.walk import MAX_DEPTH, MAX_SMALL_TREE
 from tests.files.small_store import setup, store
 from tests.support.fakes.file_service import FilesSetup, SetReferences
 from tests.support.fakes.memory_files import MemoryFiles
@@ -65,10 +65,12 @@ async def test_a_referenced_text_file_refers_to_files(
         ("tree/ks.cfg", b"\0 unused"),
         ("tree/usr/share/README", b"unused"),
     ],
-    ids=["large", "binary", "deep in a tree"],
+    ids=["large", "binary", "deep in a large tree"],
 )
 async def test_other_files_refer_to_nothing(setup: FilesSetup, store: MemoryFiles, path: str, content: bytes) -> None:
     store.put(path, content)
+    for number in range(MAX_SMALL_TREE):
+        store.put(f"tree/Packages/{number}.rpm", BINARY)
     setup.references.filenames.add("/tree/")
     assert await setup.unused() == ["unused"]
 

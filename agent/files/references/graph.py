@@ -11,9 +11,11 @@ from msgspec.structs import replace
 
 from agent.base.advice import Text
 from agent.files.paths import escape_non_utf8
+from agent.files.references.checksums import iter_signed_files
 from agent.files.references.matcher import Match
 from agent.files.references.scanner import Scan
-from agent.files.references.store_index import StoreIndex, iter_parents, parent_of, signed_file
+from agent.files.references.store_index import StoreIndex, iter_parents, parent_of
+from agent.files.references.text_reader import Unread
 from agent.files.unused_rules import is_rsync_leftover
 from agent.files.wire import FileReferrer
 
@@ -33,6 +35,13 @@ class Source:
     """The file could not be read, and `scan` is the last one that is known."""
     edges: list[tuple[int, Match]] = field(default_factory=list)
     """Each with the number of its line."""
+    is_tentative: bool = False
+    """Only a small tree leads to it."""
+
+    @property
+    def is_guess(self) -> bool:
+        """Whether all its edges are only possible."""
+        return self.is_stale or self.is_tentative
 
 
 @dataclass(frozen=True, eq=False, slots=True)
@@ -70,7 +79,7 @@ class Marks:
         """Return the best mark of a file: its own, that of the file whose checksum it is, or that of a directory."""
         if is_rsync_leftover(filename):  # It is no part of the repository in whose directory it is.
             return self.paths.get(filename)
-        return _choose(map(self.paths.get, (filename, signed_file(filename), *iter_parents(filename))))
+        return _choose(map(self.paths.get, (*iter_signed_files(filename), *iter_parents(filename))))
 
     def group_files(self) -> Iterator[tuple[Mark | None, Sequence[str]]]:
         """Yield all files of the scan with their marks. Those of a directory come together, if it decides for all."""
@@ -107,6 +116,14 @@ class Graph:
     """By their path. Heads may have different texts at one path."""
     implied: dict[str, list[str]] = field(default_factory=dict)
     """What a directory leads to: the text files below it that count, and the targets of its links."""
+    small_trees: dict[str, list[str]] = field(default_factory=dict)
+    """The other files below each small directory. Those that are texts count as guesses."""
+    checksum_lists: dict[str, Sequence[str]] = field(default_factory=dict)
+    """Each with the files that it lists. It stays while one of them does."""
+    skipped_trees: set[str] = field(default_factory=set)
+    """The large directories below which some files were not read."""
+    skipped_texts: dict[str, Unread] = field(default_factory=dict)
+    """The files that were not read, and that are not worth a warning."""
 
     @cached_property
     def marks(self) -> Marks:
@@ -128,7 +145,7 @@ class Graph:
         def follow(source: Source, before: Mark | None, *, is_certain: bool) -> None:
             texts[source] = before
             for line, match in source.edges:
-                is_guess = source.is_stale or not match.is_definite
+                is_guess = source.is_guess or not match.is_definite
                 is_definite = is_certain and not is_guess
                 if (key := (id(match.paths), is_definite)) not in queued:
                     queued.add(key)
@@ -145,10 +162,18 @@ class Graph:
                     paths[path] = mark
                     if path in self.implied:
                         queue.append((mark, self.implied[path]))
+                    if others := [one for one in self.small_trees.get(path, ()) if one in self.texts]:
+                        guess = Mark(mark.source, mark.line, mark.spelling, is_guess=True, before=mark.before)
+                        queues[False].append((guess if is_definite else mark, others))
                     for text in self.texts.get(path, ()):
                         if text not in texts:
                             follow(text, mark, is_certain=is_definite)
-        return Marks(self.index, paths, texts)
+        # These come last, so that their words keep nothing.
+        marks = Marks(self.index, paths, texts)
+        for path, listed in self.checksum_lists.items():
+            if best := _choose(map(marks.find, (path, *listed))):
+                paths[path] = best
+        return marks
 
     def root_of(self, mark: Mark) -> FileReferrer:
         """Return the root at which the way to a mark begins."""
@@ -170,7 +195,8 @@ class Graph:
 
         Its `filename` is the path that the text has, or else the first.
         """
-        wanted = {one for path in paths for one in (path, signed_file(path), *iter_parents(path))}
+        wanted = {one for path in paths for one in (*iter_signed_files(path), *iter_parents(path))}
+        wanted.update([one for path in wanted for one in self.checksum_lists.get(path, ())])
         wanted.update(path for path, implied in self.implied.items() if not wanted.isdisjoint(implied))
         fits: dict[int, bool] = {}
         found = []
@@ -197,7 +223,7 @@ class Graph:
     def _list_chains_to(self, path: str, source: Source, *, is_definite: bool) -> list[FileReferrer]:
         """Return the chains through a text to a path. `is_definite` is about the last edge alone."""
         mark = self.marks.texts[source]
-        is_guess = not is_definite or source.is_stale or bool(mark and mark.cause)
+        is_guess = not is_definite or source.is_guess or bool(mark and mark.cause)
         return [replace(chain, filename=escape_non_utf8(path), guess=is_guess) for chain in self.list_chains(source)]
 
     @cached_property

@@ -21,6 +21,7 @@ from agent.files.references.keep_patterns import KeepPatterns
 from agent.files.references.matcher import Matcher, path_of
 from agent.files.references.other_heads import Hosts
 from agent.files.references.roots import KEEP, find_kept, scan_objects, scan_released, select_booted
+from agent.files.references.scanner import demote_words
 from agent.files.references.store_index import StoreIndex
 from agent.files.references.text_memory import KnownText, TextMemory
 from agent.files.references.text_reader import TextCache, TextReader, Unread
@@ -78,15 +79,17 @@ class GraphBuilder:
         graph = walk.graph
         graph.roots |= roots
         await walk.follow(list(roots), is_required=True)
-        await self._follow_text_roots(walk, inputs.keep)
+        kept = await asyncio.to_thread(find_kept, index, inputs.keep) if inputs.keep else {}
+        await self._follow_text_roots(walk, kept)
+        await walk.follow_small_trees()
+        await walk.read_checksum_lists()
+        graph.roots |= await asyncio.to_thread(_list_tentative_roots, graph, kept)
         unread = list_unread(walk)
         origins = await asyncio.to_thread(lambda: {path: self._find_origin(graph, path) for path in walk.unread})
 
         named, guessed = await asyncio.to_thread(_list_named_by_texts, graph, set(inputs.absent))
         await self._memory.save_names(named, guessed, partial(_exists, index), self._clock.monotonic(), inputs.min_age)
-        released = {**await self.list_released(), **inputs.released}
-        graph.former_roots |= await asyncio.to_thread(scan_released, released)
-        await walk.follow(list(graph.former_roots), is_required=True)
+        await self._follow_former_roots(walk, inputs.released)
 
         shared = {root for one, root, _ in fields if isinstance(one, Record)}
         await self._memory.save_texts(await asyncio.to_thread(_list_own_texts, graph, shared))
@@ -111,7 +114,7 @@ class GraphBuilder:
         walk = await self._start(TextReader(self._store, self._cache), StoreIndex((), links), hosts, None)
         walk.graph.roots |= roots
         await walk.follow(list(roots), is_required=False)
-        await walk.read(dict.fromkeys(paths, False), is_required=False)
+        await walk.read(dict.fromkeys(paths, False))
         return walk
 
     async def match_fields(self, objects: Sequence[StoredObject], paths: Sequence[str], links: Links) -> Graph:
@@ -136,7 +139,7 @@ class GraphBuilder:
         site = Site(self._live.config.files.root.name, hosts.own | hosts.others, unscanned, texts)
         return await asyncio.to_thread(Walk, self._store, reader, index, site)
 
-    async def _follow_text_roots(self, walk: Walk, keep: KeepPatterns | None) -> None:
+    async def _follow_text_roots(self, walk: Walk, kept: Mapping[str, str]) -> None:
         """The texts that `keep` matches are roots, and so are those that another head calls so."""
         graph = walk.graph
 
@@ -146,15 +149,25 @@ class GraphBuilder:
                 for text in known
                 if text.head and text.is_root
             }
-            for path, pattern in find_kept(graph.index, keep).items() if keep else ():
-                found |= dict.fromkeys(walk.list_texts(path), FileReferrer("", KEEP, "", pattern, "[files] keep"))
+            for path, pattern in kept.items():
+                found |= dict.fromkeys(walk.list_texts(path), _describe_keep(pattern))
             return dict(sorted(found.items()))
 
         known = await self._memory.list_texts()
         referrers = await asyncio.to_thread(list_texts)
-        new = await walk.read(dict.fromkeys(referrers, False), is_required=False)
+        new = await walk.read(dict.fromkeys(referrers, False))
         graph.roots |= {text: referrer for path, referrer in referrers.items() for text in graph.texts.get(path, ())}
         await walk.follow(new, is_required=False)
+
+    async def _follow_former_roots(self, walk: Walk, released: Mapping[str, Text]) -> None:
+        """What a text named may have been a guess, so it is not required. An earlier search has read it."""
+        by_texts = {name: reason for name, reason in (await self.list_released()).items() if name not in released}
+        for reasons, is_required in ((released, True), (by_texts, False)):
+            roots = await asyncio.to_thread(scan_released, reasons)
+            walk.graph.former_roots |= roots
+            await walk.follow(list(roots), is_required=is_required)
+        await walk.follow_small_trees()
+        await walk.read_checksum_lists()
 
     def _find_origin(self, graph: Graph, path: str) -> object:
         mark = graph.marks.paths.get(path)
@@ -167,6 +180,21 @@ def list_unread(walk: Walk) -> list[UnreadText]:
     found = [UnreadText(escape_non_utf8(path), problem.value) for path, problem in sorted(walk.unread.items())]
     stale = (text for texts in walk.graph.texts.values() for text in texts if text.head and text.is_stale)
     return [*found, *(UnreadText(escape_non_utf8(text.path), Unread.UNREADABLE.value, text.head) for text in stale)]
+
+
+def _describe_keep(pattern: str) -> FileReferrer:
+    return FileReferrer("", KEEP, "", pattern, "[files] keep")
+
+
+def _list_tentative_roots(graph: Graph, kept: Mapping[str, str]) -> dict[Source, FileReferrer]:
+    """Return the texts that were read only because `keep` matches their small tree."""
+    return {
+        text: _describe_keep(pattern)
+        for directory, pattern in kept.items()
+        for path in graph.small_trees.get(directory, ())
+        for text in graph.texts.get(path, ())
+        if text.is_tentative
+    }
 
 
 def _make_index(scan: ScanResult, links: Links, roots: Mapping[Source, FileReferrer], absent: list[str]) -> StoreIndex:
@@ -203,9 +231,14 @@ def _list_own_texts(graph: Graph, shared: Iterable[Source]) -> list[KnownText]:
     own_roots = [root for root, referrer in graph.roots.items() if referrer.kind != TEXT_FILE]
     reached = graph.mark(own_roots).texts if graph.texts else {}
     private = reached.keys() - graph.mark(shared).texts.keys() if reached else ()
-    return [
-        KnownText(path, text.scan, "", tuple(graph.index.aliases_of(path)[1:]), text in private, text.is_stale)
-        for path, texts in sorted(graph.texts.items())
-        for text in texts
-        if not text.head
-    ]
+    known = []
+    for path, texts in sorted(graph.texts.items()):
+        for text in texts:
+            if text.head:
+                continue
+            # On another head it is a root, and its literal words would be definite.
+            scan = demote_words(text.scan) if text.is_tentative and text in private else text.scan
+            known.append(
+                KnownText(path, scan, "", tuple(graph.index.aliases_of(path)[1:]), text in private, text.is_stale)
+            )
+    return known

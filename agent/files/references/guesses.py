@@ -7,12 +7,12 @@ from __future__ import annotations
 
 import re
 from collections import Counter
-from collections.abc import Container, Iterable, Iterator, Sequence
+from collections.abc import Container, Iterable, Iterator, Sequence, Set
 from functools import cache, lru_cache
 from itertools import chain
 
 from agent.files.batches import batches
-from agent.files.references.matcher import Match, MatchedLine, path_of
+from agent.files.references.matcher import Match, MatchedLine, may_be_head, path_of
 from agent.files.references.path_patterns import PathPatterns
 from agent.files.references.readings import fold
 from agent.files.references.scanner import Line, Scan, Word
@@ -23,8 +23,8 @@ PACKAGES = (".rpm", ".drpm", ".deb", ".udeb", ".ddeb", ".apk", ".whl", ".conda",
 """The files of a mirror. They are not text, so a search need not look at each."""
 _EXTENSIONS = re.compile(r"(?:\.[\w*]{1,8}){1,3}\Z")
 _SYSTEM_PATH = re.compile(r"/(?:mnt/sys\w+/)?(?:dev|etc|lib\d*|proc|root|run|sys|tmp|usr|var/(?:cache|log|tmp))/")
-_VERSIONED_NAME = re.compile(r"(?!x86.64|i.86|(?:aarch|amd|arm|ppc|riscv|lib)64|s390)[^\W\d_].*\d")
-"""Such as `rocky9`. Nearly every tree has a directory for its architecture, or one that is only a number."""
+_DISTINCTIVE_NAME = re.compile(r"(?!x86.64|i.86|(?:aarch|amd|arm|ppc|riscv|lib)64|s390)[^\W\d_](?:\d|..)")
+"""Such as `rocky` or `f9`. Nearly every tree has a directory for its architecture, a number, or one such as `os`."""
 _ATOM = re.compile(r"[^\W\d_]+|\d+")
 _SEPARATOR = re.compile(r"[^\w.+~-]")
 _MIN_LITERAL = 3
@@ -42,8 +42,11 @@ Entries = list[tuple[str, str]]
 class Guesses:
     """For the texts of one round. Files below the directories that are `named` already need no further reason."""
 
-    def __init__(self, index: StoreIndex, store_name: str, named: Container[str], lines: Iterable[MatchedLine]) -> None:
+    def __init__(
+        self, index: StoreIndex, store_name: str, heads: Set[str], named: Container[str], lines: Iterable[MatchedLine]
+    ) -> None:
         self._index = index
+        self._heads = heads
         folded_name = fold(store_name)
         self._patterns_of = lru_cache(_WORDS_PER_PASS)(lambda word: tuple(_iter_patterns(word, folded_name)))
         words = {word for line in lines for word in line.unmatched if "*" in path_of(word)}
@@ -52,8 +55,7 @@ class Guesses:
         named_now = {path for paths in self._fitting_directories.values() for path in paths}
         files, texts = list[str](), list[str]()
         for directory in index.walk(""):
-            paths = index.files.get(directory, ())
-            files += index.added.get(directory, ())
+            paths = index.list_paths(directory)
             if any(one in named or one in named_now for one in (directory, *iter_parents(directory))):
                 texts += [path for path in paths if not path.endswith(PACKAGES)]  # They may name other files.
             else:
@@ -62,21 +64,31 @@ class Guesses:
         self._fitting_files = self._fit(words, [*entries, *self._spell(texts)]) if words else {}
         self._files_by_name = _group_by_name(entries)
         self._directories_by_name = _group_by_name(directories)
+        self._directories_at: dict[str, list[str]] = {}
+        for spelling, path in directories:
+            self._directories_at.setdefault(spelling, []).append(path)
+        self._directories_by_ending = cache(lambda name: _group_by_ending(self._spell(self._directories_by_name[name])))
 
     def match_line(self, line: Line, looked_up: MatchedLine) -> Iterator[Match]:
         """Yield what the words of a line may mean beyond their paths."""
         for word in looked_up.unmatched:
-            yield from self._match_pattern(word) if "*" in path_of(word) else self._match_name(word)
+            yield from self._match_pattern(word) if "*" in path_of(word) else self._match_name(word, line)
         for word in line:
+            if "/" in word.text and fold(name_of(path_of(word))) in self._directories_by_name:
+                yield from self._match_ending(word, looked_up)
             if word.text[0] == "/" and word.text.count("/") == 1:  # The root of a server may be any directory.
                 yield from self._match_files(word.text[1:])
 
-    def match_pieces(self, scans: Sequence[Scan]) -> Iterator[list[tuple[int, Match]]]:
-        """Yield for each text the names that a program can put together from its words, each with a line's number."""
+    def match_pieces(self, scans: Sequence[Scan], kept: set[str]) -> Iterator[list[tuple[int, Match]]]:
+        """Yield for each text the names that a program can put together from its words, each with a line's number.
+
+        What is `kept` already is left out. Names of MAC addresses consist of few pieces, so each text would try most.
+        """
         pieces_of = {id(line): _list_pieces(line) for line in {id(x): x for one in scans for x in one.lines}.values()}
         all_pieces = set[str]().union(*pieces_of.values())
         by_name = (self._files_by_name, self._directories_by_name)
-        names = {name: _ATOM.findall(name) for name in chain(*by_name) if len(_split_into(name, all_pieces)) > 1}
+        wanted = (name for one in by_name for name, paths in one.items() if not kept.issuperset(paths))
+        names = {name: _ATOM.findall(name) for name in wanted if len(_split_into(name, all_pieces)) > 1}
         frequency = Counter(chain.from_iterable(names.values()))
         by_rarest_atom: dict[str, list[str]] = {}
         for name, atoms in names.items():
@@ -107,14 +119,17 @@ class Guesses:
         is_directory = word.text.endswith(("/", "/*"))
         is_path = "/" in word.text
         for pattern in self._patterns_of(word):
-            spelling = "/".join((word.written or word.text).rstrip("/").split("/")[-pattern.count("/") - 1 :])
+            parts = (word.written or word.text).rstrip("/").split("/")[-pattern.count("/") - 1 :]
+            if pattern.startswith("*/") and parts[0] in word.text.split("/") and "*" not in parts[0]:
+                del parts[0]  # It stands before an alias, and fits nothing in the store.
+            spelling = "/".join(parts)
             fits_directory = is_path or (word.may_be_directory and _has_literal(pattern))
             if fits_directory and (paths := self._fitting_directories.get(pattern)):
                 yield Match(path_of(word) if is_directory else spelling, paths, is_vague=not is_path, is_pattern=True)
             if not is_directory and (paths := self._fitting_files.get(pattern)):
                 yield Match(spelling, paths, is_pattern=True)
 
-    def _match_name(self, word: Word) -> Iterator[Match]:
+    def _match_name(self, word: Word, line: Line) -> Iterator[Match]:
         """A word that is the path of nothing may mean its name in any directory."""
         path = path_of(word)
         name = name_of(path)
@@ -123,10 +138,30 @@ class Guesses:
         if not (directories := self._directories_by_name.get(fold(name))):
             return
         if "/" in word.text:
-            if same := [one for one in directories if f"/{fold(path)}".endswith(f"/{fold(one)}")]:
+            if same := [one for ending in _list_endings(fold(path)) for one in self._directories_at.get(ending, ())]:
                 yield Match(name, same)
-        elif word.may_be_directory and _VERSIONED_NAME.match(name):
-            yield Match(name, directories, is_vague=True)
+        elif word.may_be_directory and _DISTINCTIVE_NAME.match(name):
+            # Without a digit it is also a word of prose, such as "Packages" in a comment.
+            is_code = word.is_literal or any("*" in one.text for one in line)
+            if any(map(str.isdigit, name)) or (is_code and name in self._index.by_name):
+                yield Match(name, directories, is_vague=True)
+
+    def _match_ending(self, word: Word, looked_up: MatchedLine) -> Iterator[Match]:
+        """A web server may have a directory under an alias. So a path may mean those with the longest common ending."""
+        path = fold(path_of(word))
+        if "*" in path or (word.host is None and _SYSTEM_PATH.match(f"{path}/")):
+            return
+        by_ending = self._directories_by_ending(name_of(path))
+        ending = next((one for one in _list_endings(path) if one in by_ending), "")
+        parts = ending.split("/")
+        is_ours = word.host is not None and may_be_head(word.host, self._heads)
+        if not ending or not (is_ours or any(map(_DISTINCTIVE_NAME.match, parts))):
+            return
+        if word not in looked_up.unmatched:  # The word has a path. Only a longer ending is a better reading.
+            found = [fold(one) for match in looked_up.matches for one in match.paths]
+            if len(parts) == 1 or any(f"/{one}".endswith(f"/{ending}") for one in found):
+                return
+        yield Match("/".join(path_of(word).split("/")[-len(parts) :]), by_ending[ending])
 
     def _match_files(self, name: str) -> Iterator[Match]:
         if files := self._files_by_name.get(fold(name)):
@@ -149,7 +184,8 @@ def _iter_patterns(word: Word, store_name: str) -> Iterator[str]:
         is_below_root = (word.host is not None and start <= 1) or (start and parts[start - 1] == store_name)
         if any(map(str.isalnum, end)):
             if _has_literal(end) or is_below_root or (not _SYSTEM_PATH.match(path) and _has_anchor(end)):
-                yield from (end, f"*/{end}") if not start or "*" in parts[start - 1] else (end,)
+                has_alias = word.host is not None and "*" in end and _has_literal(part)
+                yield from (end, f"*/{end}") if not start or "*" in parts[start - 1] or has_alias else (end,)
         elif is_below_root and end.strip("*/."):
             yield end
 
@@ -168,6 +204,20 @@ def _group_by_name(entries: Entries) -> dict[str, list[str]]:
     for spelling, path in entries:
         by_name.setdefault(name_of(spelling), []).append(path)
     return by_name
+
+
+def _group_by_ending(entries: Entries) -> dict[str, list[str]]:
+    by_ending: dict[str, list[str]] = {}
+    for spelling, path in entries:
+        for ending in _list_endings(spelling):
+            by_ending.setdefault(ending, []).append(path)
+    return by_ending
+
+
+def _list_endings(path: str) -> list[str]:
+    """Return `a/b` and `b` for `/a/b`."""
+    parts = path.strip("/").split("/")[-_MAX_PARTS:]
+    return ["/".join(parts[start:]) for start in range(len(parts))]
 
 
 def _has_literal(pattern: str) -> bool:

@@ -13,6 +13,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from agent.files.paths import escape_non_utf8
+from agent.files.references.checksums import is_checksum_line
 from agent.files.references.image_urls import find_image_keys, find_keys_in_paths
 from agent.files.references.lines import MAX_WORD_LENGTH, iter_decoded_lines, iter_written_lines, split_comment
 from agent.files.references.readings import MAX_DECODED_SIZE, mark_computed_parts, undo_escapes, unquote_shape
@@ -63,7 +64,7 @@ class Word(Struct, frozen=True, array_like=True, gc=False):
 
     text: str
     is_literal: bool = False
-    """It stands so in the text, outside of comments and descriptions."""
+    """It stands so in the text, outside of comments, descriptions and lists of checksums."""
     host: str | None = None
     """If it is the path of a URL. Empty for what is known to be a path on this head."""
     is_whole_url: bool = False
@@ -215,6 +216,12 @@ def scan_names(names: Iterable[str]) -> Scan:
     return Scan((tuple(words),), (0,))
 
 
+def demote_words(scan: Scan) -> Scan:
+    """Return a scan in which no word is literal, so that all are guesses."""
+    lines = tuple(tuple(replace(word, is_literal=False) for word in line) for line in scan.lines)
+    return replace(scan, lines=lines)
+
+
 def _iter_lines(text: str) -> Iterator[tuple[int, str]]:
     """Yield the lines in base64 last, so that a limit cuts off only those. Raises TextTooLarge."""
     yield from iter_written_lines(text)
@@ -245,6 +252,9 @@ def _iter_words(line: str, images: set[str]) -> Iterator[Word]:
     """Yield the words of a line, the most certain first, and add the keys of its images."""
     line = _YUM_DIRECTORY.sub(r"\g<0>/", _NFS.sub(r"nfs://\1", _BACKUP_COPY.sub(r"\1", line)))
     code, *comments = split_comment(line)
+    if is_checksum_line(code):  # The list has all files of a release, whether or not anybody fetches them.
+        comments.append(code)
+        code = ""
     if command := _COMMAND.match(code):  # Such as `boot` or `kernel`, which are also common names of files.
         yield Word(command[1], may_be_anywhere=True)
     yield from _iter_written_words(code)

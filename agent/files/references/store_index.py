@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import groupby
 
 from agent.files.paths import Links, add_aliases
+from agent.files.references.checksums import iter_signed_files
 
 _MAX_TARGETS = 50
-_CHECKSUM = re.compile(r"\.(?:asc|sig|(?:md5|sha1|sha256|sha512)(?:sum)?)\Z", re.IGNORECASE)
 
 
 def parent_of(path: str) -> str:
@@ -36,7 +35,7 @@ def iter_parents(path: str) -> Iterator[str]:
 
 def signed_file(path: str) -> str:
     """Return the file whose checksum or signature this is, as `a.iso` for `a.iso.sha256`, or else the same path."""
-    return _CHECKSUM.sub("", path) or path
+    return [*iter_signed_files(path)][-1]
 
 
 class StoreIndex:
@@ -77,7 +76,9 @@ class StoreIndex:
         if directory not in self._names:
             paths = (*self.list_paths(directory), *self.subdirectories.get(directory, ()))
             names = set(map(name_of, paths))
-            self._names[directory] = names.union(map(signed_file, filter(_CHECKSUM.search, names)))
+            # `rocky.gpg` is more often a key than the signature of a file `rocky`.
+            signed = (one for name in names if name.partition(".")[2] != "gpg" for one in iter_signed_files(name))
+            self._names[directory] = names.union(signed)
         return self._names[directory]
 
     def files_named(self, path: str) -> Sequence[str]:
@@ -86,7 +87,7 @@ class StoreIndex:
         if directory not in self._by_signed_file:
             self._by_signed_file[directory] = {}
             for file in self.files.get(directory, ()):
-                for key in {file, signed_file(file)}:
+                for key in iter_signed_files(file):
                     self._by_signed_file[directory].setdefault(key, []).append(file)
         return self._by_signed_file[directory].get(path, ())
 

@@ -6,7 +6,7 @@ import asyncio
 import re
 from collections.abc import Iterator, Mapping, Sequence, Set
 from contextlib import suppress
-from enum import StrEnum
+from enum import Enum, StrEnum, auto
 from typing import NamedTuple
 
 from agent.base.advice import Message, ctl, operands
@@ -22,9 +22,11 @@ MAX_FILE_SIZE = 16 * 2**20
 MAX_REQUIRED_SIZE = 2**20
 """Bytes. A larger file is rarely a script, so it never makes a search fail."""
 MAX_TOTAL_SIZE = 64 * 2**20
-"""Bytes of all texts that a search requires, and again of all others."""
+"""Bytes of all required texts, and again of all optional ones."""
+MAX_TENTATIVE_SIZE = 16 * 2**20
+"""Bytes of all tentative texts. Each may have `MAX_REQUIRED_SIZE`."""
 MAX_WORDS = 500_000
-"""Different words in all texts that a search requires, and again in all others."""
+"""Different words in all texts of one priority."""
 _WORDS = f"{MAX_WORDS:,} different words"
 _BATCH_BYTES = 4 * 2**20
 _BOOT_FILE = re.compile(
@@ -44,6 +46,17 @@ class Unread(StrEnum):
 
 
 Content = Scan | Unread
+
+
+class Priority(Enum):
+    """Why a text is read. Each priority has its own budget, so that a lower one never crowds out a higher one."""
+
+    REQUIRED = auto()
+    """Definite edges lead to it. If it cannot be read, the search fails."""
+    OPTIONAL = auto()
+    """A guess or `[files] keep` leads to it. If it cannot be read, the doctor warns."""
+    TENTATIVE = auto()
+    """Only a small tree leads to it. If it cannot be read, the answer names it."""
 
 
 class _Known(NamedTuple):
@@ -83,7 +96,9 @@ def refuse_search(why: str, path: str) -> Unavailable:
 class _Budget:
     """What a search has spent on one kind of texts."""
 
-    def __init__(self) -> None:
+    def __init__(self, max_size: int, max_file_size: int) -> None:
+        self.max_size = max_size
+        self.max_file_size = max_file_size
         self.scanner = Scanner()
         self.size = 0
         self._words = set[str]()
@@ -92,9 +107,14 @@ class _Budget:
         self._lines = set[int]()
 
     @property
+    def room(self) -> int:
+        """The bytes that the next text may have."""
+        return min(self.max_size - self.size, self.max_file_size)
+
+    @property
     def is_exceeded(self) -> bool:
         """Whether the texts so far are over a limit."""
-        return self.size > MAX_TOTAL_SIZE or max(len(self._words), len(self._further_uses)) > MAX_WORDS
+        return self.size > self.max_size or max(len(self._words), len(self._further_uses)) > MAX_WORDS
 
     def spend(self, known: _Known) -> None:
         """Count a text. The words of one that is over the limit by itself are not kept, so they do not count."""
@@ -114,25 +134,28 @@ class TextReader:
         self._cache = cache
         self.versions = set[int]()
         """Those that this search has met."""
-        self._budgets = {is_required: _Budget() for is_required in (True, False)}
+        self._budgets = {
+            Priority.REQUIRED: _Budget(MAX_TOTAL_SIZE, MAX_REQUIRED_SIZE),
+            Priority.OPTIONAL: _Budget(MAX_TOTAL_SIZE, MAX_FILE_SIZE),
+            Priority.TENTATIVE: _Budget(MAX_TENTATIVE_SIZE, MAX_REQUIRED_SIZE),
+        }
 
-    async def read(self, paths: Sequence[str], *, is_required: bool) -> dict[str, Content]:
-        """Return the content of each path. If `is_required`, a small text that cannot be read raises Unavailable."""
+    async def read(self, paths: Sequence[str], priority: Priority) -> dict[str, Content]:
+        """Return the content of each path. Raises Unavailable if a small text is required and cannot be read."""
         contents: dict[str, Content] = dict.fromkeys(paths, Unread.LOST)
         for batch in batches(paths):
             for files in _split_by_size(await self._store.stat_versions(batch)):
-                required = {path for path, (size, _) in files.items() if is_required and _is_small(size)}
                 if all(_is_small(size) or version in self._cache.known for size, version in files.values()):
-                    contents |= await self._read_files(files, required)
+                    contents |= await self._read_files(files, priority)
                 else:
-                    contents |= await self._read_large_files(files, required)
+                    contents |= await self._read_large_files(files, priority)
         return contents
 
-    async def _read_large_files(self, files: Mapping[str, FileVersion], required: set[str]) -> dict[str, Content]:
+    async def _read_large_files(self, files: Mapping[str, FileVersion], priority: Priority) -> dict[str, Content]:
         """Hold the lock until the scan has ended. Its thread goes on if the caller is cancelled."""
         lock = self._cache.large_text_lock
         await lock.acquire()
-        reading = asyncio.create_task(self._read_files(files, required))
+        reading = asyncio.create_task(self._read_files(files, priority))
         reading.add_done_callback(lambda _: lock.release())
         try:
             return await asyncio.shield(reading)
@@ -140,14 +163,22 @@ class TextReader:
             reading.add_done_callback(_ignore_unavailable)
             raise
 
-    async def _read_files(self, files: Mapping[str, FileVersion], required: set[str]) -> dict[str, Content]:
-        found = await self._open(files, required)
-        return await asyncio.to_thread(self._scan_all, files, found, required)
+    async def _read_files(self, files: Mapping[str, FileVersion], priority: Priority) -> dict[str, Content]:
+        required = set[str]()
+        if priority is Priority.REQUIRED:
+            required = {path for path, (size, _) in files.items() if _is_small(size)}
+            priority = Priority.OPTIONAL
+        budget = self._budgets[priority]
+        found = await self._open(files, required, budget)
+        return await asyncio.to_thread(self._scan_all, files, found, required, budget)
 
-    async def _open(self, files: Mapping[str, FileVersion], required: set[str]) -> dict[str, _Known | Unread | str]:
-        """Return the text of each file, or what is known of it."""
+    async def _open(
+        self, files: Mapping[str, FileVersion], required: set[str], budget: _Budget
+    ) -> dict[str, _Known | Unread | str]:
+        """Return the text of each file, or what is known of it. `budget` is for those that are not required."""
         found: dict[str, _Known | Unread | str] = {}
         together = []
+        optional: dict[str, int] = {}
         for path, (size, version) in files.items():
             known = self._cache.known.get(version) if version is not None else None
             if size == 0:
@@ -159,41 +190,53 @@ class TextReader:
             elif path in required:
                 together.append(path)
             else:
-                found[path] = await self._open_optional(path, size or 0)
-        texts = await self._store.read_texts(together, MAX_FILE_SIZE) if together else {}
-        return found | {path: texts.get(path, Unread.BINARY) for path in together}
+                optional[path] = size or 0
+        return found | await self._read_whole(together) | await self._open_optional(optional, budget)
 
-    async def _open_optional(self, path: str, size: int) -> Unread | str:
+    async def _read_whole(self, paths: Sequence[str]) -> dict[str, Unread | str]:
+        texts = await self._store.read_texts(paths, MAX_FILE_SIZE) if paths else {}
+        return {path: texts.get(path, Unread.BINARY) for path in paths}
+
+    async def _open_optional(self, sizes: Mapping[str, int], budget: _Budget) -> dict[str, Unread | str]:
+        """Read the files in one call if possible. After an error, read each alone to find the unreadable ones."""
         try:
-            return await self._read_within_limits(path, size)
+            found = await self._read_whole([path for path, size in sizes.items() if size <= budget.room])
+            for path in sizes.keys() - found.keys():
+                found[path] = await self._read_start(path, sizes[path], budget.room)
         except Unavailable as err:
             if err.code != REFERENCES_UNKNOWN:
                 raise
-            return Unread.UNREADABLE
+            found = dict.fromkeys(sizes, Unread.UNREADABLE)
+            for path, size in sizes.items() if len(sizes) > 1 else ():
+                found |= await self._open_optional({path: size}, budget)
+        return found
 
-    async def _read_within_limits(self, path: str, size: int) -> Unread | str:
+    async def _read_start(self, path: str, size: int, room: int) -> Unread | str:
+        """Look at a file that is larger than the room for it."""
         is_too_large = size > MAX_FILE_SIZE
-        room = MAX_TOTAL_SIZE - self._budgets[False].size
-        if not is_too_large and size <= room:
-            return (await self._store.read_texts([path], MAX_FILE_SIZE)).get(path, Unread.BINARY)
         head = (await self._store.read_texts([path], HEAD_SIZE)).get(path)
         if head is None or (is_too_large and "\n" not in head and not is_boot_file(path)):
             return Unread.BINARY
         if head.startswith(SHEBANG) and room > 0:  # It may end early, at an archive.
-            limit = min(room, MAX_FILE_SIZE)
-            script = (await self._store.read_texts([path], limit + HEAD_SIZE)).get(path)
+            script = (await self._store.read_texts([path], room + HEAD_SIZE)).get(path)
             if script is None:
                 return Unread.BINARY
-            if len(script.encode(errors="surrogateescape")) <= limit:
+            if len(script.encode(errors="surrogateescape")) <= room:
                 return script
+            if room < MAX_FILE_SIZE:  # With more room, its end may be found. So the cache must not remember this.
+                return Unread.OVER_LIMIT
         return Unread.TOO_LARGE if is_too_large else Unread.OVER_LIMIT
 
     def _scan_all(
-        self, files: Mapping[str, FileVersion], found: Mapping[str, _Known | Unread | str], required: set[str]
+        self,
+        files: Mapping[str, FileVersion],
+        found: Mapping[str, _Known | Unread | str],
+        required: set[str],
+        other_budget: _Budget,
     ) -> dict[str, Content]:
         contents: dict[str, Content] = {}
         for path, (_, version) in files.items():
-            budget = self._budgets[path in required]
+            budget = self._budgets[Priority.REQUIRED] if path in required else other_budget
             known = _scan(found[path], budget)
             content: Content = Unread.OVER_LIMIT
             if known is not None:

@@ -8,17 +8,20 @@ from collections.abc import Collection, Iterable, Mapping, Sequence, Set
 from dataclasses import dataclass
 
 from agent.files.file_store import FileStore
+from agent.files.references.checksums import is_checksum_list
 from agent.files.references.graph import Graph, Source
 from agent.files.references.guesses import PACKAGES, Guesses
-from agent.files.references.matcher import NO_PLACE, Match, MatchedLine, Matcher, Place
+from agent.files.references.matcher import NO_PLACE, Match, MatchedLine, Matcher, Place, path_of
 from agent.files.references.scanner import Line, Scan, Word
-from agent.files.references.store_index import StoreIndex, iter_parents, join, name_of
+from agent.files.references.store_index import StoreIndex, iter_parents, join, name_of, parent_of
 from agent.files.references.text_memory import KnownText
-from agent.files.references.text_reader import Content, TextReader, Unread, is_boot_file, refuse_search
+from agent.files.references.text_reader import Content, Priority, TextReader, Unread, is_boot_file, refuse_search
 from agent.files.unused_rules import is_rsync_leftover
 
 MAX_DEPTH = 100
 """Text files in one chain."""
+MAX_SMALL_TREE = 1000
+"""Files in a tree that is read whole. People write small trees. Mirrors and root file systems are large."""
 MAX_UNSCANNED_PATHS = 20_000
 """The paths that a walk without a scan looks for. The doctor gives it two seconds."""
 MAX_UNSCANNED_WORDS = 50_000
@@ -64,44 +67,102 @@ class Walk:
         self._named: dict[str, bool] = {}
         """The directories that edges name, and whether all do so vaguely."""
         self._followed = set[int]()
+        self._in_small_trees = set[str]()
+        """The files that are still to be read as tentative texts."""
+        self._parents_of_named = set[str]()
+        """The directories in which an edge names something."""
+        self._searched_for_lists = set[str]()
         for text in site.texts:
             for path in (text.path, *text.aliases) if text.head else (text.path,):
-                index.add(path)
+                if path not in index.files_named(path):
+                    index.add(path)
                 if text.head:
                     self._of_other_heads.setdefault(path, []).append(text)
 
     async def follow(self, sources: Sequence[Source], *, is_required: bool) -> None:
-        """Add the edges of these sources, and all texts that they lead to. Guesses come when no literal is left."""
+        """Add the edges of these sources, and the texts that they lead to.
+
+        With `is_required`, the texts to which only definite edges lead are required.
+        """
+        await self._follow(sources, Priority.REQUIRED if is_required else Priority.OPTIONAL)
+
+    async def read(self, paths: Mapping[str, bool]) -> list[Source]:
+        """Add optional texts, and return the new ones. Each path has whether it is certainly named."""
+        return await self._read(paths, Priority.OPTIONAL)
+
+    async def follow_small_trees(self) -> None:
+        """Add the other texts of the small trees so far. Call this after `follow`, whose reasons are better."""
+        await self._follow([], Priority.TENTATIVE)
+
+    async def read_checksum_lists(self) -> None:
+        """Find the lists of checksums beside and above what edges name. Their words are no edges."""
+        index = self._index
+
+        def find() -> list[str]:
+            directories = {one for start in self._parents_of_named for one in (start, *iter_parents(start))}
+            directories -= self._searched_for_lists
+            self._searched_for_lists |= directories
+            return sorted(path for one in directories for path in index.files.get(one, ()) if is_checksum_list(path))
+
+        contents = await self._reader.read(await asyncio.to_thread(find), Priority.TENTATIVE)
+        self.graph.checksum_lists |= await asyncio.to_thread(
+            lambda: {path: _list_checked_files(index, parent_of(path), one) for path, one in contents.items()}
+        )
+
+    async def _follow(self, sources: Sequence[Source], priority: Priority) -> None:
+        """Take the best edges first: definite ones, other paths, guesses, and at last small trees."""
         looked_up: dict[Source, list[MatchedLine]] = {}
+        postponed: list[Match] = []
         depth = 0
-        while sources or looked_up:
+        while True:
             if sources:
                 await self._add_unscanned(await asyncio.to_thread(self._list_unscanned, sources))
                 matches = await asyncio.to_thread(self._match, sources, looked_up)
-            else:
-                matches = await asyncio.to_thread(self._guess, looked_up) if self._site.unscanned is not None else []
+                if priority is Priority.REQUIRED:
+                    postponed += matches
+                    matches = await asyncio.to_thread(_select_definite, sources)
+                paths = await asyncio.to_thread(self._select_texts, matches)
+            elif priority is Priority.REQUIRED:
+                priority = Priority.OPTIONAL
+                paths = await asyncio.to_thread(self._select_texts, postponed)
+            elif looked_up and self._site.unscanned is not None:
+                paths = await asyncio.to_thread(self._select_texts, await asyncio.to_thread(self._guess, looked_up))
                 looked_up = {}
-            sources = await self.read(await asyncio.to_thread(self._select_texts, matches), is_required=is_required)
+            elif priority is Priority.TENTATIVE and self._in_small_trees:
+                paths = dict.fromkeys(sorted(self._in_small_trees), False)
+                self._in_small_trees.clear()
+            else:
+                return
+            sources = await self._read(paths, priority)
             if self._site.unscanned is None:
                 small = [source for source in sources if sum(map(len, source.scan.lines)) <= MAX_UNSCANNED_WORDS]
                 self.is_complete &= len(small) == len(sources)
                 sources = small
             depth += bool(sources)
-            if depth > MAX_DEPTH and is_required:
-                raise refuse_search(f"more than {MAX_DEPTH} text files name each other in a row", sources[0].path)
-            if depth > MAX_DEPTH:
-                self.unread |= {source.path: Unread.OVER_LIMIT for source in sources if not source.head}
+            if depth > MAX_DEPTH and sources:
+                if priority is Priority.REQUIRED:
+                    raise refuse_search(f"more than {MAX_DEPTH} text files name each other in a row", sources[0].path)
+                self._unread_of(priority).update({one.path: Unread.OVER_LIMIT for one in sources if not one.head})
                 sources = []
 
-    async def read(self, paths: Mapping[str, bool], *, is_required: bool) -> list[Source]:
-        """Add the texts at these paths, and return the new ones. Each path has whether it is certainly named."""
+    async def _read(self, paths: Mapping[str, bool], priority: Priority) -> list[Source]:
         new = [path for path in paths if path not in self._looked_at]
-        contents = await self._reader.read(new, is_required=is_required)
-        return await asyncio.to_thread(
-            lambda: [source for path in new for source in self._add_text(path, contents[path], is_certain=paths[path])]
-        )
+        contents = await self._reader.read(new, priority)
 
-    def _add_text(self, path: str, content: Content, *, is_certain: bool) -> list[Source]:
+        def add() -> list[Source]:
+            sources = []
+            for path in new:
+                sources += self._add_text(path, contents[path], priority, is_certain=paths[path])
+            for source in sources:
+                source.is_tentative = priority is Priority.TENTATIVE
+            return sources
+
+        return await asyncio.to_thread(add)
+
+    def _unread_of(self, priority: Priority) -> dict[str, Unread]:
+        return self.graph.skipped_texts if priority is Priority.TENTATIVE else self.unread
+
+    def _add_text(self, path: str, content: Content, priority: Priority, *, is_certain: bool) -> list[Source]:
         sources = [Source(content, path)] if isinstance(content, Scan) else []
         others = self._of_other_heads.get(path, ())
         for text in others:
@@ -114,8 +175,10 @@ class Walk:
         if isinstance(content, Unread) and not (content is Unread.LOST and sources):
             last = self._remembered.get(path)
             if _is_missed(path, content, last):
-                self.unread[path] = content
+                self._unread_of(priority)[path] = content
                 sources += [Source(last, path, is_stale=True)] if last else []
+            elif content is Unread.UNREADABLE and path in self._index.files_named(path):
+                self.graph.skipped_texts[path] = content
         if not sources:
             sources = [Source(text.scan, path, text.head, is_stale=True) for text in others[:1]]
         if sources:
@@ -138,10 +201,12 @@ class Walk:
         lines: dict[int, tuple[Line, MatchedLine]] = {}
         for source, matched in looked_up.items():
             lines.update(zip(map(id, matched), zip(source.scan.lines, matched, strict=True), strict=True))
-        guesses = Guesses(self._index, self._site.store_name, self._named, (matched for _, matched in lines.values()))
+        site = self._site
+        guesses = Guesses(self._index, site.store_name, site.hosts, self._named, (one for _, one in lines.values()))
         by_line = {key: list(guesses.match_line(*pair)) for key, pair in lines.items()}
         matches = [match for of_line in by_line.values() for match in of_line]
-        assembled = guesses.match_pieces([source.scan for source in looked_up])
+        kept = self._looked_at.union(*{id(match.paths): match.paths for match in matches}.values())
+        assembled = guesses.match_pieces([source.scan for source in looked_up], kept)
         for (source, matched), edges in zip(looked_up.items(), assembled, strict=True):
             numbered = zip(source.scan.numbers, matched, strict=True)
             source.edges += [(number, match) for number, line in numbered for match in by_line[id(line)]]
@@ -166,10 +231,11 @@ class Walk:
     def list_texts(self, path: str, *, is_vague: bool = False) -> set[str]:
         """Return a file, or the files in a directory that was not yet named. They may be texts.
 
-        Deep below a directory, only boot files count. The rest is a mirror or a root file system, whose thousands of
-        texts would name nearly anything.
+        Deep below a directory, only boot files count. The rest of a small tree is left for `follow_small_trees`. A
+        large one is a mirror or a root file system, whose thousands of texts would name nearly anything.
         """
         index = self._index
+        self._parents_of_named.add(parent_of(path))
         if path not in index.subdirectories:
             return set() if index.targets_of(path) or path.endswith(PACKAGES) else {path}
         if path in self._named and self._named[path] <= is_vague:
@@ -177,13 +243,27 @@ class Walk:
         self._named[path] = is_vague
         texts = {join(path, _TREEINFO)}
         targets = set[str]()
+        others = []
+        count = 0
         for directory in index.walk(path):
             takes_all = directory == path and not is_vague
-            files = [one for one in index.list_paths(directory) if not one.endswith(PACKAGES)]
-            files = [one for one in files if not is_rsync_leftover(one)]
-            texts.update(one for one in files if (takes_all or is_boot_file(one)) and not index.targets_of(one))
+            files = index.list_paths(directory)
+            count += len(files)
+            for file in files:
+                if file.endswith(PACKAGES) or is_rsync_leftover(file) or index.targets_of(file):
+                    continue
+                if takes_all or is_boot_file(file):
+                    texts.add(file)
+                else:
+                    others.append(file)
             targets.update(target for one in index.added.get(directory, ()) for target in index.targets_of(one))
         self.graph.implied[path] = sorted(texts | targets)
+        self.graph.skipped_trees.discard(path)
+        if count <= MAX_SMALL_TREE:
+            self.graph.small_trees[path] = others
+            self._in_small_trees.update(others)
+        elif others:
+            self.graph.skipped_trees.add(path)
         return texts.union(*(self.list_texts(target, is_vague=is_vague) for target in targets))
 
     def _list_unscanned(self, sources: Sequence[Source]) -> list[str]:
@@ -219,6 +299,20 @@ class Walk:
                 self._index.add(path)
                 if status.is_outside:
                     self.outside.add(path)
+
+
+def _select_definite(sources: Iterable[Source]) -> list[Match]:
+    return [match for source in sources if not source.is_guess for _, match in source.edges if match.is_definite]
+
+
+def _list_checked_files(index: StoreIndex, directory: str, content: Content) -> Sequence[str]:
+    """Return the files that a list of checksums in a directory has. One that was not read may have all beside it."""
+    beside = index.files.get(directory, ())
+    if not isinstance(content, Scan):
+        return () if content in (Unread.LOST, Unread.EMPTY, Unread.BINARY) else beside
+    names = {path_of(word).lstrip("*").removeprefix("./") for line in content.lines for word in line}
+    with_spaces = [path for path in beside if " " in path and path.rpartition(" ")[2] in names]
+    return [*with_spaces, *(path for name in names for path in index.look_up(join(directory, name)))]
 
 
 def _is_missed(path: str, problem: Unread, last: Scan | None) -> bool:
