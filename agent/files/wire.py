@@ -66,6 +66,8 @@ class KeptGroup(Struct, frozen=True):
     first: str
     head: str | None = None
     """The uid of the head that has the text file, if that is another one."""
+    overrule: str | None = None
+    """`first` or its directory, if `overrule` would remove it. Only the largest groups are tested."""
 
 
 _UNREAD = {
@@ -209,6 +211,8 @@ class UnusedMeta(Totals):
     """All files that only guesses keep, by guess: at most 1000 groups, the largest first."""
     unread: NotRequired[list[UnreadText]]
     unasked: NotRequired[list[UnaskedHead]]
+    unsearched: NotRequired[list[str]]
+    """Large directories, each with a final slash, and files that were not searched for references: at most 1000."""
     dangling: NotRequired[list[DanglingLink]]
     """The links to the files in `data`."""
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from agent.ctl.images.kept_files import format_kept
 from tests.files.small_store import BINARY, HOUR, URL, make_site
 from tests.support.fakes.file_service import FilesSetup
 
@@ -18,6 +19,9 @@ CERTAIN = [
     ("inst.repo=nfs:head1:/srv/store/el9", "el9/Packages/a.rpm"),
     ("url --url=http://head1/el9/os", "www/el9/os/Packages/a.rpm"),
     (f"sanboot {URL}/a.iso", "a.iso.sha256"),
+    (f"sanboot {URL}/a.iso", "a.iso.gpg"),
+    (f"sanboot {URL}/a.iso", "a.iso.sha256.asc"),
+    (f"curl {URL}/a.iso.sha256", "a.iso.sha256.asc"),
     ('cp "Rocky 9.iso" /mnt', "Rocky 9.iso"),
     (f"sanboot {URL}/caf%E9.iso", "caf\udce9.iso"),
 ]
@@ -35,6 +39,14 @@ POSSIBLE = [
     ("url --url=https://mirror.example.org/pub/el9", "el9/Packages/a.rpm", "el9"),
     (f"# liveimg --url={URL}/former.img", "former.img", "former.img"),
     ("boot", "boot", "boot"),
+    ("set os rocky", "www/rocky/Packages/a.rpm", "rocky"),
+    ("tree=${os:-rocky}", "www/rocky/Packages/a.rpm", "rocky"),
+    ("url --url=http://10.0.0.1/pub/rocky/9/os", "mirrors/rocky/9/os/a.rpm", "rocky/9/os"),
+    ("url --url=http://10.0.0.1/el9/x86_64/os", "mirrors/9/x86_64/os/a.rpm", "x86_64/os"),
+    ("url --url=https://boot.example.org/pub/rocky/", "mirrors/rocky/a.rpm", "rocky"),
+    ("url --url=http://10.0.0.1/pub/rocky-$v/os", "mirrors/rocky-9/os/a.rpm", "rocky-$v/os"),
+    (f"{'a' * 64}  former.iso", "ks/former.iso", "former.iso"),
+    (f"SHA256 (former.iso) = {'a' * 64}", "ks/former.iso", "former.iso"),
 ]
 UNUSED = [
     ("hostnamectl set-hostname $rack-$slot", "debian-11.iso"),
@@ -47,6 +59,10 @@ UNUSED = [
     ("set arch x86_64", "el7/x86_64/Packages/a.rpm"),
     ("url --url=https://example.org/rocky/$releasever/BaseOS/$basearch/os/", "el7/x86_64/os/a.rpm"),
     (f"kernel {URL}/el9/vmlinuz", "el9/vmlinuz.old"),
+    (f"sanboot {URL}/a.iso", "a.iso.old.00"),
+    ("url --url=https://example.org/rocky/9/BaseOS/x86_64/os/", "el7/x86_64/os/a.rpm"),
+    ("# Packages\n%packages", "el7/Packages/a.rpm"),
+    ("mkdir /var/log", "attic/log/a.gz"),
 ]
 
 
@@ -72,6 +88,35 @@ async def test_the_value_of_a_variable_may_be_in_another_text() -> None:
     setup = make_site("set os rocky9\nchain boot.ipxe", "rocky9/Packages/a.rpm", "alma8/Packages/a.rpm")
     setup.store.put("ks/boot.ipxe", b"kernel vmlinuz inst.repo=${base}/${os}")
     assert await setup.unused() == ["alma8/Packages/a.rpm"]
+
+
+@pytest.mark.parametrize("shorter", ["mirrors/rocky/8/os/a.rpm", "os/a.rpm"])
+async def test_the_directory_with_the_longest_common_ending_is_kept(shorter: str) -> None:
+    trees = ("mirrors/rocky/9/os/a.rpm", "mirrors/alma/9/os/a.rpm", shorter)
+    unused = await make_site("url --url=http://10.0.0.1/pub/rocky/9/os", *trees).unused()
+    assert set(unused) == set(trees[1:]) - {"os/a.rpm"}
+
+
+async def test_a_key_does_not_hide_the_directory_of_its_name() -> None:
+    assert await make_site("set os rocky", "rocky.gpg", "www/rocky/a.rpm").unused() == ["rocky.gpg"]
+
+
+@pytest.mark.parametrize(
+    ("path", "line"),
+    [
+        ("media/SHA256SUMS", "{sum}  {name}"),
+        ("media/md5sum.txt", "{sum} *{name}"),
+        ("media/Rocky-9-CHECKSUM", "SHA256 ({name}) = {sum}"),
+        ("SHA256SUMS", "{sum}  ./media/{name}"),
+    ],
+)
+async def test_a_list_of_checksums_stays_with_its_file_and_keeps_no_other(path: str, line: str) -> None:
+    setup = make_site(f"sanboot {URL}/media/a.iso", "media/a.iso", "media/former.iso", f"{path}.gpg")
+    lines = [line.format(sum="a" * 64, name=name) for name in ("a.iso", "former.iso")]
+    setup.store.put(path, "\n".join(lines).encode())
+    setup.store.put(f"{path}.old", lines[1].encode())
+    assert (sorted(await setup.unused()), await setup.kept()) == (sorted(["media/former.iso", f"{path}.old"]), {})
+    assert [use.name for use in await setup.all_references.uses(path)] == ["boot"]
 
 
 async def test_a_treeinfo_leads_to_the_other_repository_of_its_release() -> None:
@@ -139,6 +184,30 @@ async def test_overruling_bypasses_no_other_guard() -> None:
         "young.iso": "is only 0 s old",
         "dropped.iso": "a text file named it less than files.min_age ago",
     }
+
+
+async def test_overruling_takes_a_directory() -> None:
+    guessed = ["old/a.rpm", "old/el6/b.rpm"]
+    setup = make_site(f"# the old way\nsanboot {URL}/old/needed.iso", *guessed, "old/needed.iso", "older/c.rpm")
+    (group,) = (await setup.service.find_unused()).meta["kept_groups"]
+    assert group.overrule == "old"
+    assert (await setup.service.remove({"old"}, force=True)).removed == []
+    assert (await setup.service.remove({""}, overrule=True, force=True)).removed == []
+    assert (await setup.service.remove({"old"}, modified={"old": "x"}, overrule=True, force=True)).removed == []
+
+    removal = await setup.service.remove({"old"}, overrule=True, force=True)
+
+    assert [file.filename for file in removal.removed] == guessed
+    assert [file.filename for file in removal.meta["kept"]] == ["old/needed.iso"]
+
+
+async def test_overruling_is_not_advised_for_a_file_that_another_rule_keeps() -> None:
+    setup = make_site("sanboot $distro.iso", "a.iso")
+    assert "--overrule a.iso" in str(format_kept((await setup.service.find_unused()).meta)[-1])
+    setup.set(keep=("a.iso",))
+    assert not any("--overrule" in str(line) for line in format_kept((await setup.service.find_unused()).meta))
+    (kept,) = (await setup.service.remove({"a.iso"}, force=True)).meta["kept"]
+    assert (kept.reason, kept.command) == ("matches `a.iso` of files.keep", None)
 
 
 async def test_a_removal_names_the_links_that_it_leaves_dangling() -> None:

@@ -64,7 +64,7 @@ def add_arguments(parser: ArgumentParser) -> None:
         "--force", action="store_true", help="remove the files even if their number looks like a mistake"
     )
     removal.add_argument(
-        "--overrule", action="store_true", help="remove the named files even if a pattern or a similar name keeps them"
+        "--overrule", action="store_true", help="remove the named files or directories even if a guess keeps them"
     )
     references = add_command(commands, "references", list_references, "List which objects refer to which files")
     references.add_argument("filename", metavar="FILE", nargs="?", help="only this file")
@@ -94,7 +94,7 @@ def list_unused(arguments: Namespace) -> CommandResult:
         reply = request(arguments.agent, LIST_UNUSED, doing=doing)
     files, meta = reply.data, reply.meta
     data = {"unused": reply.raw_data, "kept": reply.raw_meta["kept"], "skipped": reply.raw_meta["skipped"]}
-    data |= _select_details(reply, "kept_groups")
+    data |= _select_details(reply, "kept_groups", "unsearched")
     summary = Message("{}. To remove: {}", _format_total(meta), ctl("files", "rm")) if files else "No file is unused."
     return CommandResult(data, _FILE_COLUMNS, _file_rows(files), [summary, *format_kept(meta)])
 
@@ -105,7 +105,7 @@ def remove(arguments: Namespace) -> CommandResult:
         f"remove {format_count(len(arguments.filename), 'file')}" if arguments.filename else "remove the unused files"
     )
     if arguments.overrule and not arguments.filename:
-        raise CliError(f"cannot {doing}: --overrule needs the names of the files", ExitStatus.USAGE)
+        raise CliError(f"cannot {doing}: --overrule needs the names of the files or directories", ExitStatus.USAGE)
     reply = _request_removal(arguments, doing, dry_run=True)
     due = {file.filename for file in reply.data}
     if due:
@@ -171,8 +171,8 @@ def _request_removal(arguments: Namespace, doing: str, *, dry_run: bool) -> _Rem
 
 
 def _resolve(arguments: Namespace, name: str) -> str:
-    """Return the absolute path if `./NAME` or `../NAME` is a file here. Other names are relative to the store."""
-    if arguments.agent.head or not name.startswith(("./", "../")) or not os.path.isfile(name):
+    """Return the absolute path if `./NAME` or `../NAME` exists here. Other names are relative to the store."""
+    if arguments.agent.head or not name.startswith(("./", "../")) or not os.path.exists(name):
         return name
     return os.path.join(os.path.realpath(os.path.dirname(name)), os.path.basename(name))
 

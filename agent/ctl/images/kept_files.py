@@ -32,6 +32,7 @@ def format_kept(meta: UnusedMeta, *, named: bool = False) -> list[Line]:
         *_format_groups(groups[:_MAX_REASONS]),
         *_format_reasons("Kept", others, total),
         *_format_reasons("Not scanned:", meta["skipped"], len(meta["skipped"])),
+        *_format_unsearched(meta.get("unsearched", [])),
         *warnings,
     ]
 
@@ -60,6 +61,13 @@ def _format_unread(text: UnreadText) -> Line:
     return about(f"Warning: {text.filename}", reason)
 
 
+def _format_unsearched(paths: Sequence[str]) -> list[Line]:
+    if not paths:
+        return []
+    reason = "too large or unreadable. Protect files that only these name with [files] keep."
+    return [about(f"Not fully searched for references: {join_some(paths)}", reason)]
+
+
 def _format_groups(groups: Sequence[KeptGroup]) -> list[Line]:
     lines = []
     for group in groups:
@@ -70,9 +78,9 @@ def _format_groups(groups: Sequence[KeptGroup]) -> list[Line]:
             place = Message(" on {}", head(group.head)) if group.head else ""
             cause = Message('"{}" in {}{} may refer to them, such as {}', group.word, group.place, place, group.first)
             lines.append(about(f"Kept {format_count(group.files, 'file')}{size}", cause))
-    if groups:
-        removal = ctl("files", "rm", "--overrule", *operands(groups[0].first))
-        lines.append(Message("If such a guess is wrong, remove the file by name: {}", removal))
+    if name := next((group.overrule for group in groups if group.overrule), None):
+        removal = ctl("files", "rm", "--overrule", *operands(name))
+        lines.append(Message("If such a guess is wrong, remove the file or directory by name: {}", removal))
     return lines
 
 

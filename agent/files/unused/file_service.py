@@ -24,6 +24,7 @@ from agent.files.file_store import FileStore
 from agent.files.missing_files import MissingFiles
 from agent.files.paths import escape_non_utf8, unescape_non_utf8
 from agent.files.references.service import References
+from agent.files.references.store_index import StoreIndex
 from agent.files.trash.service import FileTotals, SelectSpares, TrashService
 from agent.files.unused.disk_space import DiskSpace
 from agent.files.unused.finder import SearchResult, SearchTotals, UnusedFile, UnusedFileFinder, result_meta
@@ -130,7 +131,8 @@ class FileService:
     ) -> RemovalResult:
         """Move the unused files to the trash, or only those that are in `filenames`.
 
-        A named file stays if `modified` has another time for it than the store. With `overrule`, no guess keeps it.
+        A named file stays if `modified` has another time for it than the store. With `overrule`, no guess keeps it,
+        and a directory stands for all files below it.
 
         Raises Conflict before any change: `busy` during another removal, and `suspicious` without `force` if so many
         files would go that it looks like a mistake. Conflict or Unavailable can also end a removal in the middle. Then
@@ -259,11 +261,16 @@ class FileService:
         if filenames is None:
             return search
         graph = search.references.graph
+        if overrule and not modified:  # A plan has only files.
+            filenames = await asyncio.to_thread(_expand_directories, graph.index, filenames)
         causes = await asyncio.to_thread(search.references.find_guesses, map(unescape_non_utf8, filenames))
         if overrule:
             await self.finder.classify(sorted(causes), search, is_overruled=True)
         else:
-            search.kept += [_advise_overruling(describe_file(graph, name, cause)) for name, cause in causes.items()]
+            trial = await self.finder.try_overruling(search.references, sorted(causes))
+            removable = (file.stat.filename for file in trial.unused)
+            search.kept += [_advise_overruling(describe_file(graph, name, causes[name])) for name in removable]
+            search.kept += trial.kept
         unused, kept = [], [file for file in search.kept if file.filename in filenames]
         for file in search.unused:
             name, time = file.stored_file.filename, file.stored_file.modified
@@ -276,7 +283,7 @@ class FileService:
             reason: Text = "is not in the store, or is not a regular file"
             if name.startswith("/"):
                 reason = Message("is not below the file store. Use a name from: {}", ctl("files", "unused"))
-            elif search.references.is_referenced(name):
+            elif search.references.is_referenced(unescape_non_utf8(name)):
                 reason = Message("an object refers to it. See: {}", ctl("files", "references", *operands(name)))
             kept.append(KeptFile.of(name, reason))
         return replace(search, unused=unused, kept=kept, guessed=GuessedFiles())
@@ -301,6 +308,16 @@ class FileService:
                 size = sum(file.size for file in removal.removed)
                 log.info("Unused files removed", files=len(removal.removed), bytes=size, kept=len(removal.kept))
         return removal
+
+
+def _expand_directories(index: StoreIndex, names: Collection[str]) -> set[str]:
+    """Replace each directory by the files below it. The store itself is no such directory."""
+    expanded = set[str]()
+    for name in names:
+        directories = index.walk(unescape_non_utf8(name)) if name else ()
+        below = [escape_non_utf8(path) for one in directories for path in index.files.get(one, ())]
+        expanded.update(below or [name])
+    return expanded
 
 
 def _advise_overruling(file: KeptFile) -> KeptFile:

@@ -21,8 +21,10 @@ from agent.files.file_entries import FileInspection, FileStat, format_timestamp
 from agent.files.file_kinds import BACKING_KINDS
 from agent.files.file_store import FileStore
 from agent.files.paths import escape_non_utf8
+from agent.files.references.graph import Graph
 from agent.files.references.search import ReferenceSearch
 from agent.files.references.service import References
+from agent.files.references.store_index import iter_parents
 from agent.files.unused.guessed_files import MAX_KEPT_LISTED, GuessedFiles, describe_guessed
 from agent.files.unused_rules import hard_link_reason, keep_reason, untraced_reason, unused_reason
 from agent.files.wire import DanglingLink, KeptFile, StoredFile, UnusedMeta
@@ -86,9 +88,16 @@ def result_meta(files: Sequence[StoredFile], kept: Sequence[KeptFile], search: S
         meta["unread"] = list(search.references.unread[:MAX_KEPT_LISTED])
     if search.references.unasked:
         meta["unasked"] = list(search.references.unasked)
+    if unsearched := _list_unsearched(search.references.graph):
+        meta["unsearched"] = unsearched
     if dangling:
         meta["dangling"] = dangling[:MAX_KEPT_LISTED]
     return meta
+
+
+def _list_unsearched(graph: Graph) -> list[str]:
+    trees = [f"{one}/" for one in graph.skipped_trees if graph.skipped_trees.isdisjoint(iter_parents(one))]
+    return [escape_non_utf8(one) for one in (*sorted(trees), *sorted(graph.skipped_texts))[:MAX_KEPT_LISTED]]
 
 
 @dataclass(slots=True)
@@ -174,8 +183,20 @@ class UnusedFileFinder:
         result.keep = self._live.config.files.keep
         result.unmatched_keep = await self._references.unmatched_keep(result.keep, search.scan)
         await self.classify(unreferenced, result)
-        result.guessed = await describe_guessed(self._store, search.graph, guessed)
+        result.guessed = await describe_guessed(
+            self._store, search.graph, guessed, partial(self._list_removable, search)
+        )
         return result
+
+    async def try_overruling(self, search: ReferenceSearch, filenames: Sequence[str]) -> SearchResult:
+        """Return which of these files would be unused without the guesses that keep them, and why the others stay."""
+        result = SearchResult(search)
+        if filenames:
+            await self.classify(filenames, result, is_overruled=True)
+        return result
+
+    async def _list_removable(self, search: ReferenceSearch, filenames: Sequence[str]) -> set[str]:
+        return {file.stat.filename for file in (await self.try_overruling(search, filenames)).unused}
 
     async def classify(self, filenames: Sequence[str], result: SearchResult, *, is_overruled: bool = False) -> None:
         """Add each unreferenced file to the unused or the kept files. These are rules 2 to 7 of `unused_rules`."""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import heapq
-from collections.abc import Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence, Set
 from typing import NamedTuple
 
 from msgspec.structs import replace
@@ -12,14 +12,20 @@ from msgspec.structs import replace
 from agent.files.batches import batches
 from agent.files.file_store import FileStore
 from agent.files.objects.filename_fields import is_free_text
-from agent.files.paths import escape_non_utf8
+from agent.files.paths import escape_non_utf8, unescape_non_utf8
 from agent.files.references.graph import Graph, Mark, Source
+from agent.files.references.store_index import iter_parents
 from agent.files.wire import KeptFile, KeptGroup
 
 MAX_KEPT_LISTED = 1000
 """The number of kept files that an answer lists, and of their groups."""
 MAX_MEASURED = 20_000
 """Files whose sizes are added up. To measure a whole mirror would take longer than the search."""
+_MAX_TRIED = 20
+"""The largest groups, for which the search tests whether overruling would remove the first file."""
+
+ListRemovable = Callable[[Sequence[str]], Awaitable[Set[str]]]
+"""Returns those files that nothing but a guess keeps."""
 
 
 class GuessedFiles(NamedTuple):
@@ -30,7 +36,9 @@ class GuessedFiles(NamedTuple):
     total: int = 0
 
 
-async def describe_guessed(store: FileStore, graph: Graph, guessed: Mapping[Mark, Sequence[str]]) -> GuessedFiles:
+async def describe_guessed(
+    store: FileStore, graph: Graph, guessed: Mapping[Mark, Sequence[str]], list_removable: ListRemovable
+) -> GuessedFiles:
     """Measure and describe the files that each guess keeps."""
     guessed = await asyncio.to_thread(_merge_descriptions, graph, guessed)
     first, measured = await asyncio.to_thread(_select, guessed)
@@ -49,7 +57,21 @@ async def describe_guessed(store: FileStore, graph: Graph, guessed: Mapping[Mark
         listed = [describe_file(graph, name, cause, sizes.get(name)) for name, cause in first]
         return GuessedFiles(listed, groups[:MAX_KEPT_LISTED], sum(group.files for group in groups))
 
-    return await asyncio.to_thread(describe)
+    described = await asyncio.to_thread(describe)
+    groups = list(described.groups)
+    tried = [unescape_non_utf8(group.first) for group in groups[:_MAX_TRIED]]
+    removable = await list_removable(tried)
+    for number, filename in enumerate(tried):
+        if filename in removable:
+            name = _find_guessed_path(graph, filename) if groups[number].files > 1 else filename
+            groups[number] = replace(groups[number], overrule=escape_non_utf8(name))
+    return described._replace(groups=groups)
+
+
+def _find_guessed_path(graph: Graph, filename: str) -> str:
+    """Return the directory that the guess names, or the file if the guess names that."""
+    mark = graph.marks.find(filename)
+    return next((one for one in iter_parents(filename) if one and graph.marks.paths.get(one) is mark), filename)
 
 
 def describe_file(graph: Graph, filename: str, cause: Mark, size: int | None = None) -> KeptFile:
