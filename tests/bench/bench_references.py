@@ -19,6 +19,8 @@ from tests.support.agents.daemon import configure, ready
 Case = tuple[list[tuple[str, dict[str, Any]]], dict[str, bytes]]
 """The path and the body of each object, and the files."""
 BINARY = b"\0"
+SETTLING_TIME = 3.0
+"""Seconds. The agent does not cache the text of a file that has only just changed."""
 KICKSTART = """\
 text
 lang en_US.UTF-8
@@ -65,6 +67,18 @@ def many_nodes(count: int) -> Case:
     return [("/bootconfigs", {"name": "nodes", "cmdline": "inst.ks=http://head1/store/ks/${hostname}.ks"})], files
 
 
+def many_menus(count: int) -> Case:
+    """Each node has a menu, named by its MAC address, and a kickstart file."""
+    files = {"images/compute.squashfs": BINARY}
+    for number in range(count):
+        mac = f"aa:bb:cc:00:{number >> 8:02x}:{number & 255:02x}"
+        menu = f"label install\n  append inst.ks=http://head1/store/ks/node{number}.ks\n"
+        kickstart = KICKSTART.format(number=number, high=number // 250, low=number % 250)
+        files[f"pxelinux.cfg/01-{mac.replace(':', '-')}"] = menu.encode()
+        files[f"ks/node{number}.ks"] = f"network --device={mac}\n{kickstart}".encode()
+    return [("/bootconfigs", {"name": "nodes", "cmdline": "url=http://head1/store/pxelinux.cfg/"})], files
+
+
 def minified_json(megabytes: int) -> Case:
     """A conda repository whose index is one line."""
     random_bytes = random.Random(1).randbytes
@@ -91,7 +105,7 @@ def _usage(pid: int) -> tuple[float, float]:
 
 
 async def measure(title: str, case: Case, directory: Path) -> None:
-    """Print the cost of one search."""
+    """Print the cost of the first search, and of a later one."""
     objects, files = case
     with ready(configure(directory, "[files]\nmin_age = 1s\n")) as head:
         for path, body in objects:
@@ -99,12 +113,16 @@ async def measure(title: str, case: Case, directory: Path) -> None:
         for name, content in files.items():
             (head.store / name).parent.mkdir(parents=True, exist_ok=True)
             (head.store / name).write_bytes(content)
+        await asyncio.sleep(SETTLING_TIME)
         pid = head.process.pid
         await asyncio.to_thread(Path(f"/proc/{pid}/clear_refs").write_text, "5")
         before = _usage(pid)
         await head.unused()
         seconds, memory = (after - start for start, after in zip(before, _usage(pid), strict=True))
-        print(f"{title}: {seconds:.2f} s, +{memory:.0f} MiB", flush=True)
+        start = processor_time(pid)
+        await head.unused()
+        later = processor_time(pid) - start
+        print(f"{title}: first {seconds:.2f} s, +{memory:.0f} MiB, later {later:.2f} s", flush=True)
 
 
 def main() -> None:
@@ -113,6 +131,7 @@ def main() -> None:
         many_urls: (1200, 12_000),
         many_objects: (500, 5000),
         many_nodes: (1000, 10_000),
+        many_menus: (1000, 10_000),
         minified_json: (1, 10),
     }
     for build, counts in sizes.items():
