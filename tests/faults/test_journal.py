@@ -99,5 +99,6 @@ async def test_the_journal_is_slow(head: Head, journal: Journal) -> None:
         journal.resume()
         await journal.has_all_changes_of(head)
 
-    await rest_works(head, [stall])
+    # The agent's probe looks for its answer in real time. Time that is skipped between the stalls would outrun it.
+    await rest_works(head, [stall], pause=0)
     await is_well(head)
