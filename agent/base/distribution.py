@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import importlib.util
 import os
 import platform
 import site
@@ -61,6 +62,8 @@ class Interpreter:
     environment: str | None
     """The directory of the virtual environment."""
     sees_system_packages: bool
+    has_pip: bool
+    """The environments of uv and pipx may have none."""
 
 
 def find_packages(families: Iterable[str]) -> Packages | None:
@@ -80,6 +83,8 @@ def bindings_command(python: Interpreter, packages: Packages | None) -> Command:
         commands = (
             [f"sudo {packages.install} {packages.headers.format(python=python.version)}".split()] if packages else []
         )
+        if not python.has_pip:
+            commands.append([python.executable, "-m", "ensurepip"])
         commands.append([python.executable, "-m", "pip", "install", *BINDINGS])
     return reduce(Command.then, (command(*words) for words in commands))
 
@@ -98,5 +103,6 @@ def local_bindings_command() -> Command:
         is_distributions=os.path.realpath(base) == os.path.realpath(_SYSTEM_PYTHON),
         environment=sys.prefix if sys.prefix != sys.base_prefix else None,
         sees_system_packages=sys.base_prefix in site.PREFIXES,
+        has_pip=importlib.util.find_spec("pip") is not None,
     )
     return bindings_command(python, find_packages(families))

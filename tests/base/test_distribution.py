@@ -7,7 +7,7 @@ from pathlib import Path
 
 from agent.base.distribution import BINDINGS, Interpreter, bindings_command, find_packages
 
-VENV = Interpreter("/opt/a b/bin/python", "3.12", True, "/opt/a b", sees_system_packages=True)  # noqa: FBT003
+VENV = Interpreter("/opt/a b/bin/python", "3.12", True, "/opt/a b", sees_system_packages=True, has_pip=True)  # noqa: FBT003
 DEBIAN, RHEL = find_packages(["ubuntu", "debian"]), find_packages(["rocky", "rhel", "centos", "fedora"])
 
 
@@ -29,6 +29,12 @@ def test_another_python_compiles_them():
     headers, pip = advised(replace(VENV, is_distributions=False), RHEL).split(" && ")
     assert "python3.12-devel" in headers.split()
     assert shlex.split(pip) == ["/opt/a b/bin/python", "-m", "pip", "install", *BINDINGS]
+
+
+def test_an_environment_without_pip_gets_it_first():
+    _, bootstrap, pip = advised(replace(VENV, is_distributions=False, has_pip=False), DEBIAN).split(" && ")
+    assert shlex.split(bootstrap) == ["/opt/a b/bin/python", "-m", "ensurepip"]
+    assert shlex.split(pip)[:4] == ["/opt/a b/bin/python", "-m", "pip", "install"]
 
 
 def test_an_unknown_distribution_gets_the_command_of_pip():
