@@ -76,7 +76,7 @@ def _list_cluster_commands(site: Site, power: str) -> list[tuple[str, str]]:
     name = site.heads[-1].name
     return [
         (f"Simulate a power failure of {name}", f"{power} off {name}"),
-        ("Wait until the other heads report it", f"until {first} heads down | grep ^{name}; do sleep 1; done"),
+        ("Wait until the other heads report it", f"until {first} heads down | grep -w {name}; do sleep 1; done"),
         ("Show what to do (status 3: there is a problem)", f"{first} status"),
         (f"Remove {name} from the cluster", _request(site, "DELETE", "/heads/down")),
         (f"Switch {name} on", f"{power} on {name}"),
