@@ -26,21 +26,19 @@ say = @printf '\n\033[1m== %s\033[0m\n'
 ifeq ($(shell id -u),0)
 # Only root on Debian gets the missing packages and programs. Elsewhere, the tests that need them are left out.
 installs := $(shell grep -sx ID=debian /etc/os-release)
-else ifneq ($(filter test-system test-release test-rare record-release,$(MAKECMDGOALS)),)
+else ifneq ($(filter test-release test-rare record-release,$(MAKECMDGOALS)),)
 $(error these tests need root. Without root, run: make test)
 endif
 
-.PHONY: help setup packages build-packages lock lint test test-without-root test-unit test-system test-release test-patient test-rare record-release coverage bench soak demo run install man deb rpm check-packages etc clean
+.PHONY: help setup quick-setup packages release-packages build-packages lock lint test test-without-root test-release test-patient test-rare mutate record-release coverage bench soak demo run install man deb rpm check-packages etc clean
 
 help:
 	@echo 'make demo          send the ten requests of the specification to three temporary heads, and check the answers'
 	@echo 'make run           run a temporary head (HEADS=3: a cluster): as root in containers, else with --dev'
-	@echo 'make test          lint, and all tests that this user and machine can run, but those of a release'
-	@echo 'make test-without-root  for root: `make test` as an ordinary user on a minimal Debian 13'
-	@echo 'make test-unit     the tests that boot no head    (TESTS="tests/files -k name" to select)'
-	@echo 'make test-system   tests on booted heads only'
-	@echo 'make test-release  clusters, upgrades, both releases of Debian, a browser (ETCD=/path: with that etcd)'
+	@echo 'make test          the linters and the quick tests        (TESTS="tests/files -k name": only these tests)'
+	@echo 'make test-release  the slow tests: clusters, packages, upgrades, a browser (ETCD=/path: with that etcd)'
 	@echo 'make test-rare     rare faults of booted clusters, and upgrades from the releases before the last'
+	@echo 'make mutate        break each condition of MODULES="agent/...", and show the breaks that TESTS="tests/..." miss'
 	@echo 'make record-release COMMIT=...  record the names and the state that later versions must keep'
 	@echo 'make coverage      the lines of agent/ that the tests run'
 	@echo 'make lint          ruff, mypy, import-linter'
@@ -57,13 +55,19 @@ help:
 
 # --- Setup: missing Debian packages, and locked packages from PyPI --------------------------------------------------
 
-setup: .venv/installed
+# `make test` needs only `quick-setup`.
+quick-setup: .venv/installed
+setup: quick-setup release-packages
 ifneq ($(installs),)
-setup: build/lib/installed build/kernel/vmlinuz build/promtool build/chronyd build/etcd-3.5 build/etcdctl-3.5
+quick-setup: build/lib/installed build/kernel/vmlinuz build/etcd
+setup: build/promtool build/chronyd build/etcd-3.5 build/etcdctl-3.5
 endif
 
 packages: $(if $(installs),build-packages)
 	@$(if $(installs),packaging/install-missing packaging/debian-packages $(or_leave_out))
+
+release-packages: packages
+	@$(if $(installs),packaging/install-missing tests/debian-packages-release $(or_leave_out))
 
 build-packages:
 ifneq ($(rhel),)
@@ -91,14 +95,17 @@ build/lib/installed: packaging/requirements.lock packaging/fetch-libraries packa
 
 # Only `make test-release` needs Cockpit, a browser, and what a node boots with.
 test-release: build/kernel/modules build/nfs build/nginx build/repository .venv/release
-.venv/release: packaging/requirements-release.lock tests/debian-packages-release | .venv/installed
-	@packaging/install-missing tests/debian-packages-release
+.venv/release: packaging/requirements-release.lock | .venv/installed release-packages
 	@$(pip_install) --requirement packaging/requirements-release.lock
 	@touch $@
 
 build/kernel/vmlinuz build/kernel/modules: | packages
 	$(say) 'Fetching a kernel, for stores with real images'
 	@packaging/fetch-kernel $(@D) $(or_leave_out)
+
+build/etcd: | packages
+	$(say) 'Fetching etcd, for tests with clusters'
+	@packaging/fetch-program $@ /usr/bin etcd-server $(or_leave_out)
 
 build/etcd-3.5: | packages
 	$(say) 'Fetching the etcd of Debian 13, for tests with two versions'
@@ -137,7 +144,7 @@ build/chronyd: | packages
 	@packaging/fetch-program $@ /usr/sbin chrony $(or_leave_out)
 
 # Minimal installations for tests of the package. The one of Debian 12 has the packages for an upgrade to 13.
-build/debian-12 build/debian-13: packaging/fetch-debian packaging/deb/control.in | packages
+build/debian-12 build/debian-13: packaging/fetch-debian packaging/deb/control.in | release-packages
 	$(say) 'Fetching a minimal Debian $(@F:debian-%=%)'
 	@packaging/fetch-debian $@ $(if $(filter %12,$@),bookworm trixie,trixie)
 
@@ -148,7 +155,7 @@ build/debian-13-libraries: packaging/requirements-dev.lock packaging/wheels | .v
 	@mv $@.new $@
 
 # In their own environments, because these programs need other versions of some libraries.
-build/api-tools/installed build/ansible/installed: build/%/installed: packaging/requirements-%.lock
+build/api-tools/installed build/ansible/installed build/mutation/installed: build/%/installed: packaging/requirements-%.lock
 	$(say) 'Fetching the programs of $<'
 	@/usr/bin/python3 -m venv $(@D)
 	@$(@D)/bin/pip install --quiet --disable-pip-version-check --no-deps --require-hashes --requirement $<
@@ -166,21 +173,28 @@ lock:
 	    --output-file packaging/requirements-api-tools.lock
 	uv pip compile --quiet --generate-hashes --no-header --python-version 3.11 packaging/requirements-ansible.in \
 	    --output-file packaging/requirements-ansible.lock
+	uv pip compile --quiet --generate-hashes --no-header --python-version 3.11 packaging/requirements-mutation.in \
+	    --output-file packaging/requirements-mutation.lock
 
 # --- Tests -----------------------------------------------------------------------------------------------------------
 
-lint: setup
+lint: quick-setup
 	$(say) 'Lint: style, types, layers'
 	@.venv/bin/ruff check --quiet .
 	@.venv/bin/ruff format --quiet --check . || { .venv/bin/ruff format --check .; exit 1; }
 	@.venv/bin/mypy
 	@.venv/bin/lint-imports | tail -n 3
 
+ifeq ($(TESTS),)
 test: lint
-	$(say) 'Tests'
+	$(say) 'Quick tests'
 	@$(pytest) $(parallel) -m 'not release'
+else
+test: quick-setup
+	@$(pytest) $(TESTS)
+endif
 
-# Slow by nature: clusters of booted heads, upgrades, other releases of Debian, a browser.
+# All other tests: booted heads, clusters, upgrades, other releases of Debian, a browser.
 # The tests that must run alone mostly wait. Their idle time goes to work that does not mind a delay.
 test-release: setup
 	$(say) 'Alone: the first month of an administrator, and restarts under load'
@@ -198,8 +212,8 @@ test-patient: build/api-tools/installed build/ansible/installed
 	$(say) 'Installations by pip, the build of the rpm, and the description of the API'
 	@$(pytest) --numprocesses 2 --dist loadfile -m patient $$(grep -rl --include='test_*.py' mark.patient tests)
 	$(say) 'The records on SQLite 3.34'
-	@LD_LIBRARY_PATH=$(CURDIR)/build/sqlite-3.34 $(pytest) $(parallel) -m 'not (booted or etcd or release)' \
-	    tests/records tests/database tests/compat tests/releases/test_state.py
+	@LD_LIBRARY_PATH=$(CURDIR)/build/sqlite-3.34 $(pytest) $(parallel) -m 'not (booted or etcd or rare)' \
+	    --ignore tests/database/test_daily_backup.py tests/records tests/database tests/compat tests/releases/test_state.py
 
 record-release: setup
 	@tests/with-tmp $(python) -m tests.releases.add '$(COMMIT)'
@@ -208,13 +222,14 @@ record-release: setup
 coverage: setup
 	@rm -rf .coverage .coverage.* build/coverage
 	@HEADS_COVERAGE=$(CURDIR)/build/coverage COVERAGE_CORE=ctrace tests/with-tmp $(python) -m coverage run -m \
-	    pytest -q -m 'not release' $(TESTS)
+	    pytest -q $(or $(TESTS),-m 'not release')
 	@$(python) -m coverage combine --quiet . build/coverage
 	@$(python) -m coverage report
 
-test-unit: setup
-	@$(pytest) -m 'not (booted or release)' $(or $(TESTS),$(parallel))
+mutate: quick-setup build/mutation/installed
+	@tests/mutate '$(MODULES)' '$(TESTS)'
 
+# For CI: the quick tests once more, as an ordinary user.
 ifeq ($(installs),)
 test-without-root: test
 else
@@ -222,9 +237,6 @@ test-without-root: setup build/debian-13 build/debian-13-libraries
 	$(say) 'An ordinary user on a minimal Debian 13'
 	@tests/in-debian build/debian-13 build/debian-13-libraries make --assume-old=lint test
 endif
-
-test-system: setup
-	@$(pytest) -m 'booted and not release' $(or $(TESTS),$(parallel))
 
 bench: setup
 	@packaging/install-missing tests/debian-packages-bench

@@ -2,9 +2,13 @@
 
 from __future__ import annotations
 
+import pytest
+
 from tests.support.heads import Head
 from tests.support.heads.head import SOCKET, wait_for
 from tests.support.web.exposition import Scraped
+
+pytestmark = pytest.mark.release
 
 DNS = "clusterware-dns"
 

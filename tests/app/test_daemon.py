@@ -16,6 +16,8 @@ from agent import __version__
 from tests.support.agents.daemon import ROOT, UID, Daemon, configure, started
 from tests.support.web.http import client
 
+pytestmark = pytest.mark.release
+
 DAEMON = [sys.executable, "-m", "agent"]
 
 

@@ -11,6 +11,8 @@ from agent.cluster.join.protocol import check_same_kind
 from tests.support.agents.dev_agent import TIMEOUT, find_processes, ordinary_user
 from tests.support.heads.head import wait_for
 
+pytestmark = pytest.mark.release
+
 DEV = {"url": "https://127.0.0.1:40001", "addresses": []}
 
 

@@ -14,6 +14,8 @@ import pytest
 from tests.support.agents.dev_agent import AS_USER, TIMEOUT, ordinary_user
 from tests.support.heads.head import wait_for
 
+pytestmark = pytest.mark.release
+
 
 @pytest.fixture
 def user():

@@ -7,7 +7,7 @@ from tests.support.waiting import wait_for
 from tests.support.web.exposition import Scraped, list_firing
 from tests.support.web.http import client
 
-pytestmark = pytest.mark.fetched("promtool")
+pytestmark = [pytest.mark.fetched("promtool"), pytest.mark.release]
 
 
 def series(name, value=1, **labels):

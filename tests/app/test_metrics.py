@@ -27,6 +27,8 @@ from tests.support.web.exposition import (
 )
 from tests.support.web.http import client
 
+pytestmark = pytest.mark.release
+
 OPENMETRICS = "application/openmetrics-text;version=1.0.0;q=0.8,text/plain;version=0.0.4;q=0.5"
 SECRET = "eyJhbGciOiJFZERTQSJ9.planted"
 BY_PROMETHEUS = {"up"}

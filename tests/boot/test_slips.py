@@ -16,6 +16,8 @@ from agent.records.record_collection import build_put
 from tests.support.agents.image_site import ImageSite, image_site
 from tests.support.agents.local_head import LocalHead
 
+pytestmark = pytest.mark.release
+
 URL = "http://${next-server}/boot/compute/boot.ipxe"
 
 

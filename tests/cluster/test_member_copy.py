@@ -18,6 +18,8 @@ from tests.support.etcd.program import ETCD
 from tests.support.etcd.unit import EtcdProcess
 from tests.support.machine.disks import DISKS
 
+pytestmark = pytest.mark.release
+
 
 async def version_of(directory, binary):
     return await EtcdUnit(DISKS, directory, EtcdProcess(directory / "etcd.yaml"), binary).installed_version()

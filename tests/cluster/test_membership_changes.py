@@ -26,6 +26,8 @@ from tests.support.keys.pki import authority
 from tests.support.logs import log_lines
 from tests.support.waiting import wait_for
 
+pytestmark = pytest.mark.release
+
 IMAGE = Put(Kind.IMAGE, "i" * 32, {"name": "rocky"}, "rocky")
 
 

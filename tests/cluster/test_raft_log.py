@@ -12,6 +12,8 @@ from agent.cluster.member.raft_log import is_raft_learner
 from agent.records.etcd.messages import put_op
 from tests.support.etcd.members import etcd
 
+pytestmark = pytest.mark.release
+
 
 async def eventually(attempt):
     async with asyncio.timeout(60):

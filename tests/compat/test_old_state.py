@@ -36,6 +36,8 @@ from tests.support.agents.local_head import LocalHead
 from tests.support.etcd.unit import EtcdProcess
 from tests.support.machine.disks import DISKS
 
+pytestmark = pytest.mark.release
+
 
 class OldHead:
     """The state directory that the first release left."""

@@ -17,6 +17,7 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import Any
 
+import pytest
 from hypothesis import HealthCheck, Phase, seed, settings
 from hypothesis import strategies as st
 from hypothesis.stateful import (
@@ -31,6 +32,8 @@ from hypothesis.stateful import (
 from agent.copies.copy_inventory import QUICK_TIMEOUT
 from agent.copies.upload_names import is_upload_name, is_uploaded
 from tests.copies.three_heads import StoreHead, three_heads
+
+pytestmark = pytest.mark.release
 
 HEADS, NUMBERS = st.integers(0, 2), st.integers(0, 11)
 IMAGES = st.sampled_from(["compute", "login", "spare"])

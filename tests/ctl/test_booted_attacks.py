@@ -11,6 +11,8 @@ import pytest
 from tests.support.heads import Head
 from tests.support.heads.head import CONFIG, UNIT, wait_for
 
+pytestmark = pytest.mark.release
+
 STATE = "/var/lib/clusterware-head-agent"
 MALLORY = ["setpriv", "--reuid=nobody", "--regid=clusterware-agent", "--clear-groups"]
 """Somebody in the store's group, who may write there."""

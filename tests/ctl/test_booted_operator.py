@@ -10,6 +10,8 @@ import pytest
 from tests.support.heads import Head, Heads
 from tests.support.heads.head import CONFIG, UNIT
 
+pytestmark = pytest.mark.release
+
 STORE = "/srv/another/store"
 
 

@@ -23,6 +23,8 @@ from tests.support.systemd.private_bus import PrivateBus
 from tests.support.systemd.unit_specs import Behaviour, Spec
 from tests.support.waiting import eventually
 
+pytestmark = pytest.mark.release
+
 SERVICE = "clusterware-provisioning-dnsmasq"
 NAME = "rocky-9.4-compute-gpu-a100-mofed-24.04"
 FILE = f"images/{NAME}-2026-11-24.squashfs"

@@ -14,6 +14,8 @@ import pytest
 from tests.support.ctl.running import ONE, ROOT, THREE, THREE_HEADS, TWO, heads_answer, service
 from tests.support.ctl.scripted_agent import Answers, Script, ok, scripted
 
+pytestmark = pytest.mark.release
+
 HOSTILE = "$(touch pwned).iso"
 ANSWERS: Answers = {
     "GET /heads": heads_answer(THREE_HEADS),

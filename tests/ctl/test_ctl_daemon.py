@@ -23,7 +23,7 @@ from tests.support.systemd.unit_specs import Spec
 from tests.support.waiting import eventually
 from tests.support.web.http import client
 
-pytestmark = pytest.mark.asyncio(loop_scope="module")
+pytestmark = [pytest.mark.asyncio(loop_scope="module"), pytest.mark.release]
 
 
 @dataclass

@@ -23,6 +23,8 @@ from tests.support.ctl.scripted_agent import ok, refused, scripted
 from tests.support.ctl.terminal import at_terminal
 from tests.support.waiting import wait_for
 
+pytestmark = pytest.mark.release
+
 TWO = hashlib.sha256(b"two").hexdigest()
 
 

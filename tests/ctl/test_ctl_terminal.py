@@ -18,6 +18,8 @@ from tests.support.ctl.running import ROOT, down_head, evicted, files, service
 from tests.support.ctl.scripted_agent import Answers, Envelope, Request, ok, restarting, scripted
 from tests.support.ctl.terminal import at_terminal
 
+pytestmark = pytest.mark.release
+
 FAILED = service("chronyd", "down", active_state="failed", sub_state="failed", description="d" * 300)
 SERVICES: Answers = {"GET /head/services": ok([FAILED])}
 

@@ -12,7 +12,7 @@ import pytest
 from tests.support.heads.head import wait_for
 from tests.support.heads.layers import CHECKOUT
 
-pytestmark = pytest.mark.booted
+pytestmark = [pytest.mark.booted, pytest.mark.release]
 
 _PROGRAM = """
 import signal

@@ -8,7 +8,7 @@ from tests.demo import samples
 from tests.demo.make_run import STOPPED, assert_no_traces, on_terminal, try_make_demo, try_make_run
 from tests.support.agents.dev_agent import AS_USER
 
-pytestmark = [pytest.mark.unprivileged, pytest.mark.programs("make", "curl")]
+pytestmark = [pytest.mark.unprivileged, pytest.mark.programs("make", "curl"), pytest.mark.release]
 
 
 def as_user(*argv: str) -> tuple[str, ...]:
@@ -33,7 +33,6 @@ def test_each_printed_command_works_on_one_head() -> None:
     assert any(all(name in output for name in samples.UNUSED) for output in outputs)
 
 
-@pytest.mark.release
 @pytest.mark.root
 def test_each_printed_command_works_in_a_cluster_of_root_without_containers() -> None:
     screen, _ = try_make_run("HEADS=3", wrap=lambda *argv: ("setpriv", "--bounding-set=-sys_admin", *argv))
@@ -42,7 +41,6 @@ def test_each_printed_command_works_in_a_cluster_of_root_without_containers() ->
     assert "power off head3" in screen
 
 
-@pytest.mark.release
 @pytest.mark.etcd
 def test_ctrl_c_ends_the_demo_and_leaves_nothing() -> None:
     with on_terminal(as_user("make", "demo")) as make:
@@ -56,7 +54,7 @@ def test_ctrl_c_ends_the_demo_and_leaves_nothing() -> None:
 @pytest.mark.parametrize(
     ("argv", "reason"),
     [
-        (as_user("make", "test-system"), "Without root, run: make test"),
+        (as_user("make", "test-release"), "Without root, run: make test"),
         (("make", "run", "HEADS=2"), "3 heads or more"),
         (("make", "run", "HEADS=three"), "3 heads or more"),
     ],

@@ -10,6 +10,8 @@ import pytest
 from tests.support.heads import Head, Heads
 from tests.support.heads.head import SOCKET, UNIT
 
+pytestmark = pytest.mark.release
+
 OK, DEGRADED, UNREACHABLE = 0, 3, 4
 UNITS = ("clusterware-head-agent.socket", UNIT)
 STATE = "/var/lib/clusterware-head-agent"

@@ -16,7 +16,7 @@ from tests.faults.heads import Head, Site
 from tests.support.fakes.platform_server import application, from_objects, serving, tls
 from tests.support.keys.pki import authority, certificate
 
-pytestmark = pytest.mark.bus
+pytestmark = [pytest.mark.bus, pytest.mark.release]
 NAME = "127-0-0-1.test"
 OBJECTS = {kind: {"1" * 32: {"content": {"filename": "file"}}} for kind in ("images", "bootconfigs", "repos")}
 
@@ -76,7 +76,6 @@ async def query(head: Head) -> None:
     assert (await head.daemon.ask("GET", "/head/files/unused"))[0] == 503
 
 
-@pytest.mark.release
 async def test_the_platform_is_gone(head: Head, platform: Platform) -> None:
     platform.is_gone = True
     await query(head)
@@ -101,7 +100,6 @@ async def test_the_platform_hangs(head: Head, platform: Platform) -> None:
     await is_well(head)
 
 
-@pytest.mark.release
 async def test_the_platform_is_slow(head: Head, platform: Platform) -> None:
     platform.runs.clear()
     before, search = platform.requests, asyncio.create_task(head.lists_files())

@@ -18,7 +18,7 @@ from tests.support.machine.disk_faults import disconnected, frozen, full, read_o
 from tests.support.machine.loop_disk import loop_disk
 from tests.support.web.http import client
 
-pytestmark = pytest.mark.bus
+pytestmark = [pytest.mark.bus, pytest.mark.release]
 
 Fault = Callable[[Path], AbstractContextManager[object]]
 _numbers = itertools.count()
@@ -58,7 +58,6 @@ async def recovers(head: Head) -> None:
     await head.lists_files()
 
 
-@pytest.mark.release
 async def test_the_store_is_gone(head: Head, store: Path) -> None:
     with disconnected(store):
         await is_named(head, f"{re.escape(str(store))}.*is mounted", "cw-headctl config check")
@@ -66,7 +65,7 @@ async def test_the_store_is_gone(head: Head, store: Path) -> None:
     await recovers(head)
 
 
-@pytest.mark.parametrize("hang", [unanswered, pytest.param(frozen, marks=pytest.mark.release)])
+@pytest.mark.parametrize("hang", [unanswered, frozen])
 async def test_the_store_hangs(head: Head, store: Path, hang: Fault) -> None:
     async def names_the_path(path: str) -> None:
         status, answer = await head.daemon.ask("GET", path)
@@ -86,7 +85,6 @@ async def test_the_store_is_slow(head: Head, store: Path) -> None:
     await recovers(head)
 
 
-@pytest.mark.release
 async def test_the_store_is_full(head: Head, store: Path) -> None:
     with full(store):
         assert (await is_named(head, "the disk is full", "cw-headctl files rm"))["subject"] == "file store"
@@ -94,7 +92,6 @@ async def test_the_store_is_full(head: Head, store: Path) -> None:
     await recovers(head)
 
 
-@pytest.mark.release
 async def test_the_store_is_read_only(head: Head, store: Path) -> None:
     with read_only(store):
         await is_named(head, f"{re.escape(str(store))}.*read-only.*findmnt", "cw-headctl config check")

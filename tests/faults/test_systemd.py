@@ -15,7 +15,7 @@ from tests.faults.checks import is_named, is_well, raises_no_alarm, rest_works
 from tests.faults.heads import SERVICE, Head, Site, slowed
 from tests.support.waiting import wait_for
 
-pytestmark = pytest.mark.bus
+pytestmark = [pytest.mark.bus, pytest.mark.release]
 UNIT = f"{SERVICE}.service"
 
 
@@ -49,7 +49,6 @@ async def has_restarted_the_service(head: Head) -> None:
     assert "StartUnit" in head.systemd.calls
 
 
-@pytest.mark.release
 async def test_the_bus_is_gone(head: Head) -> None:
     await head.systemd.disconnect()
     head.bus.stop()
@@ -73,7 +72,6 @@ async def test_the_bus_hangs(head: Head) -> None:
     await has_restarted_the_service(head)
 
 
-@pytest.mark.release
 async def test_the_agent_starts_while_the_bus_hangs(head: Head) -> None:
     head.bus.send_signal(signal.SIGSTOP)
     await head.site.skip(MAX_SILENCE)
@@ -87,7 +85,6 @@ async def test_the_agent_starts_while_the_bus_hangs(head: Head) -> None:
     await is_well(head)
 
 
-@pytest.mark.release
 async def test_systemd_is_gone(head: Head) -> None:
     await head.systemd.disconnect()
     head.systemd.kill(UNIT)
@@ -98,7 +95,6 @@ async def test_systemd_is_gone(head: Head) -> None:
     await has_restarted_the_service(head)
 
 
-@pytest.mark.release
 async def test_systemd_hangs(head: Head) -> None:
     head.systemd.hang()
     head.systemd.kill(UNIT)
@@ -110,7 +106,6 @@ async def test_systemd_hangs(head: Head) -> None:
     await has_restarted_the_service(head)
 
 
-@pytest.mark.release
 async def test_the_bus_or_systemd_is_slow(head: Head) -> None:
     head.systemd.next["ListUnitsByPatterns"] = head.systemd.hang  # In the reading that follows a reload.
     head.systemd.reload()

@@ -25,6 +25,8 @@ from tests.support.machine.disks import DISKS
 from tests.support.machine.small_disk import SmallDisk, small_disk
 from tests.support.machine.sqlite_files import UID, create_first_version, execute, fill
 
+pytestmark = pytest.mark.release
+
 
 @pytest.fixture
 def state(tmp_path: Path) -> Iterator[SmallDisk]:

@@ -10,6 +10,8 @@ import pytest
 from tests.support.heads import Head, Heads
 from tests.support.heads.head import wait_for
 
+pytestmark = pytest.mark.release
+
 UNUSED = "/head/files/unused"
 _WRITE = """umask 002; content=$1; shift
 for path; do mkdir -p "$(dirname "$path")" && printf %s "$content" > "$path"; done"""

@@ -6,6 +6,8 @@ import pytest
 
 from tests.support.heads.head import CONFIG, UNIT, wait_for
 
+pytestmark = pytest.mark.release
+
 GID = 45001
 
 

@@ -12,6 +12,8 @@ from tests.support.heads import Head, Heads
 from tests.support.heads.head import CONFIG, UNIT, wait_for
 from tests.support.keys.pki import authority, certificate
 
+pytestmark = pytest.mark.release
+
 SERVER = """\
 import http.server, os, socket, ssl, sys, time
 kind, port = sys.argv[1], int(sys.argv[2])

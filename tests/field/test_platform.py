@@ -17,6 +17,8 @@ from tests.support.heads.head import CONFIG
 from tests.support.heads.layers import CHECKOUT
 from tests.support.keys.pki import authority
 
+pytestmark = pytest.mark.release
+
 SETTINGS = """[files]
 min_age = 1s
 platform_url = https://127.0.0.1:8443/api/v1

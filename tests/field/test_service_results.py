@@ -10,6 +10,8 @@ from tests.support.booted.unit_files import INSTALL, SLEEP, UNITS, UnitFiles
 from tests.support.heads import Head, Heads
 from tests.support.heads.head import UNIT, wait_for
 
+pytestmark = pytest.mark.release
+
 LOOP = "Restart=always\nRestartSec=100ms\n"
 NO_LIMIT = "StartLimitIntervalSec=0"
 

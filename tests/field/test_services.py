@@ -11,6 +11,8 @@ from tests.support.booted.unit_files import SLEEP, UnitFiles
 from tests.support.heads import Head, Heads
 from tests.support.heads.head import UNIT, wait_for
 
+pytestmark = pytest.mark.release
+
 CONFIG = "[services]\nheal_backoff = 1s\n"
 ONCE = "test -e /run/{0} || {{ touch /run/{0}; exit 1; }}; systemd-notify --ready; exec sleep infinity"
 """Fails at its first start after a boot."""
@@ -213,7 +215,6 @@ def test_a_restart_started_what_needs_a_person_in_rescue_mode(units: UnitFiles) 
     units.wait("clusterware-x", "active")
 
 
-@pytest.mark.release
 @pytest.mark.parametrize("agent", ["busy", "away"])
 def test_a_new_service_had_failed_for_its_requirement_before_it_was_listed(units: UnitFiles, agent: str) -> None:
     pid = units.head.show(UNIT, "MainPID")

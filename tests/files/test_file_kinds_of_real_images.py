@@ -11,7 +11,7 @@ import pytest
 
 from agent.files.file_kinds import detect_kind
 
-pytestmark = [pytest.mark.root, pytest.mark.fetched("kernel/vmlinuz")]
+pytestmark = [pytest.mark.root, pytest.mark.fetched("kernel/vmlinuz"), pytest.mark.release]
 
 KERNEL = Path(__file__).parents[2] / "build/kernel/vmlinuz"
 """A distribution's kernel, which `make setup` fetches."""

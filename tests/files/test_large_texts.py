@@ -33,6 +33,8 @@ from tests.files.small_store import BINARY, URL, make_site
 from tests.support.fakes.file_service import FilesSetup, SetReferences
 from tests.support.fakes.memory_files import MemoryFiles
 
+pytestmark = pytest.mark.release
+
 SCRIPT = f"#!/bin/sh\ncurl -O {URL}/root.img\nexit\n".encode()
 
 

@@ -246,5 +246,6 @@ async def count_searches(directory: Path, count: int) -> tuple[int, int]:
     return max(searches.values()), in_scope
 
 
+@pytest.mark.release
 async def test_the_searches_of_a_head_do_not_grow_with_the_number_of_heads(tmp_path: Path) -> None:
     assert await count_searches(tmp_path / "three", 3) == await count_searches(tmp_path / "four", 4) == (7, 3)

@@ -10,6 +10,8 @@ from tests.simulator.faults import FAULTS
 from tests.simulator.link import Network
 from tests.simulator.soak import Order, percentile, simulate
 
+pytestmark = pytest.mark.release
+
 CALM, LOSSY = Network(), Network(loss=0.1)
 DEATHS = ("power-off", "agent killed")
 

@@ -33,6 +33,8 @@ from tests.support.agents.local_head import (
 from tests.support.logs import log_lines
 from tests.support.waiting import wait_for
 
+pytestmark = pytest.mark.release
+
 TRIO = 3
 SECOND = round(1 / INTERVAL)
 """Beats in it: what has to be done within a second has so many, and as long as they take where a machine is busy."""

@@ -35,6 +35,8 @@ from tests.support.logs import log_lines
 from tests.support.machine.disks import DISKS
 from tests.support.waiting import wait_for
 
+pytestmark = pytest.mark.release
+
 
 class CountingPeers(MemoryPeers):
     """Counts the connections."""

@@ -19,6 +19,8 @@ from tests.support.agents.daemon import UID, Daemon, configure, ready, started
 from tests.support.keys.ssh import pair
 from tests.support.web.routes import ROUTES
 
+pytestmark = pytest.mark.release
+
 OTHER = "1other11111111111111111111111111"
 SECRET_FIELDS = ("token", "ca", "ca_pem", "ssh_public", "password", "key_sha256")
 """Where people paste what they should not, too: a private key where the public one belongs."""

@@ -5,7 +5,11 @@ from __future__ import annotations
 import re
 from pathlib import Path
 
+import pytest
+
 from tests.support.agents.daemon import configure, ready
+
+pytestmark = pytest.mark.release
 
 PASSWORD = "hush-0f3a9c"
 """Of the platform's database, in its base.ini; of a URL."""

@@ -4,11 +4,15 @@ from __future__ import annotations
 
 import re
 
+import pytest
+
 from agent import __version__
 from agent.config.system_files import POLKIT_RULE
 from agent.log.message_ids import MESSAGE_IDS
 from tests.support.heads import Head
 from tests.support.heads.head import CONFIG, SOCKET, UNIT, wait_for
+
+pytestmark = pytest.mark.release
 
 
 def test_both_units_run_and_the_sockets_are_the_configured_ones(head: Head) -> None:

@@ -9,6 +9,8 @@ import pytest
 from tests.support.heads import Head
 from tests.support.heads.head import wait_for
 
+pytestmark = pytest.mark.release
+
 OURS, OTHER = "clusterware-sample", "other-sample"
 _UNIT = "[Service]\nExecStart=/bin/sleep infinity\nExecReload=/bin/true\n[Install]\nWantedBy=multi-user.target\n"
 

@@ -10,6 +10,8 @@ import pytest
 from tests.support.heads import Head, captive
 from tests.support.heads.head import UNIT, wait_for
 
+pytestmark = pytest.mark.release
+
 _CAP_LEASE = 1 << 28
 
 

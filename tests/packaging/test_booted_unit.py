@@ -9,6 +9,8 @@ import pytest
 from tests.support.heads import Head
 from tests.support.heads.head import UNIT
 
+pytestmark = pytest.mark.release
+
 ENGINE = "clusterware-head-agent-etcd.service"
 GOAL = 1.5
 """The most exposure, on systemd's scale from 0 to 10."""

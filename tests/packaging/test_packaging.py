@@ -12,7 +12,7 @@ import pytest
 
 from tests.support.documents import MESSAGES, links
 
-pytestmark = pytest.mark.root
+pytestmark = [pytest.mark.root, pytest.mark.release]
 
 CHECKOUT = Path(__file__).parents[2]
 NAME = "clusterware-head-agent"

@@ -18,6 +18,8 @@ from tests.support.etcd.members import Etcd, one_etcd, open_store, root
 from tests.support.etcd.relay import Relay, relaying
 from tests.support.waiting import wait_for
 
+pytestmark = pytest.mark.release
+
 __all__ = ["one_etcd", "root"]
 
 A, B = "a" * 32, "b" * 32

@@ -26,6 +26,8 @@ from tests.support.etcd.members import etcd
 from tests.support.machine.disks import DISKS
 from tests.support.waiting import wait_for
 
+pytestmark = pytest.mark.release
+
 UID = "a" * 32
 
 

@@ -20,6 +20,8 @@ from tests.support.etcd.members import Etcd, EtcdMember, etcd
 from tests.support.machine.disks import DISKS
 from tests.support.waiting import wait_for
 
+pytestmark = pytest.mark.release
+
 A, B = "a" * 32, "b" * 32
 ALL = frozenset(Kind)
 

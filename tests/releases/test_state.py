@@ -13,6 +13,8 @@ from tests.support.heads import Heads
 from tests.support.heads.cluster import PORT, STATE, stop_with_etcd
 from tests.support.heads.head import SOCKET, UNIT, wait_for
 
+pytestmark = pytest.mark.release
+
 SET = r"\.sets/[0-9a-f]+"
 
 

@@ -12,6 +12,8 @@ import pytest
 from tests.support.heads import Head
 from tests.support.heads.head import UNIT
 
+pytestmark = pytest.mark.release
+
 SUBJECT = "clusterware-followed"
 
 

@@ -11,6 +11,8 @@ from tests.support.booted.unit_files import unit_files
 from tests.support.heads import Head
 from tests.support.heads.head import UNIT, wait_for
 
+pytestmark = pytest.mark.release
+
 NAME = "clusterware-subject"
 PATH = f"/etc/systemd/system/{NAME}.service"
 TEXT = """\

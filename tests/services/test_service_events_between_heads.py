@@ -19,6 +19,8 @@ from tests.support.waiting import wait_for
 from tests.support.web.events import PATH, events, next_of, rest_of
 from tests.support.web.http import client
 
+pytestmark = pytest.mark.release
+
 UNIT = Unit("clusterware-a.service", active_state="active", main_pid=7)
 
 

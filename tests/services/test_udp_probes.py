@@ -17,6 +17,8 @@ from tests.services.udp_servers import chronyd, dnsmasq
 from tests.support.machine.disks import DISKS
 from tests.support.machine.private_network import private_network
 
+pytestmark = pytest.mark.release
+
 REFUSED = ProbeResult("the connection is refused: no process listens there")
 
 

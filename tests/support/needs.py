@@ -70,7 +70,7 @@ def _missing_download(name: str) -> str | None:
 @functools.cache
 def _missing_for_booting() -> str | None:
     has_cgroups = _succeeds("sh", "-c", '[ -w "$(findmnt --noheadings --first-only --types cgroup2 --output TARGET)" ]')
-    missing_program = _missing_program("systemd-nspawn", "ip", "iptables", "dbus-daemon", "pkaction", "etcd")
+    missing_program = _missing_program("systemd-nspawn", "ip", "iptables", "dbus-daemon", "pkaction", str(ETCD))
     return _missing_for_root() or missing_program or (None if has_cgroups else "writable cgroups")
 
 

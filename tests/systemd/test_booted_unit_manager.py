@@ -14,6 +14,8 @@ from tests.support.heads import Head, Heads
 from tests.support.machine.disks import DISKS
 from tests.support.systemd.unit_specs import MAY_FINISH_START, Spec
 
+pytestmark = pytest.mark.release
+
 UNITS = "/etc/systemd/system"
 
 

@@ -20,6 +20,8 @@ from tests.support.agents.daemon import Daemon, configure, ready
 from tests.support.web.routes import ROUTES
 from tests.web.hostile import RAW, UID, exchange, faults, request, requests, sound, taken_apart
 
+pytestmark = pytest.mark.release
+
 RESTARTING = ("POST", "/heads/ca/rotate")
 """It has no input that could be invalid, and ends the agent that all tests share."""
 IN_JSON = [

@@ -20,6 +20,8 @@ from tests.support.heads import Head, Heads, Host
 from tests.support.heads.head import UNIT, wait_for
 from tests.support.keys import pki, ssh
 
+pytestmark = pytest.mark.release
+
 PEER = "c" * 32
 TIMES = {"since", "last_seen", "joined", "modified", "removed", "made", "down_since", "expires"}
 RFC3339 = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{3}Z")

@@ -4,4 +4,6 @@ import os
 from pathlib import Path
 
 SYSTEM_ETCD = Path("/usr/bin/etcd")
-ETCD = Path(os.environ.get("ETCD") or SYSTEM_ETCD).absolute()
+_UNPACKED_ETCD = Path(__file__).parents[3] / "build/etcd"
+_DEFAULT_ETCD = SYSTEM_ETCD if SYSTEM_ETCD.exists() else _UNPACKED_ETCD
+ETCD = Path(os.environ.get("ETCD") or _DEFAULT_ETCD).absolute()
