@@ -10,13 +10,14 @@ from typing import Any
 from agent.config import Config, LiveConfig
 from agent.heads.etcd_member import EtcdMemberStatus
 from agent.heads.service import HeadService
+from agent.heartbeat.firewall_check import FirewallCheck
 from agent.peers.head_registry import HeadRegistry
 from agent.peers.head_status import ClusterView, HeadStatus, QuorumState
 from agent.tls.cluster_members import ClusterMembers, Head
 from tests.heads.no_detector import view_without_detector
 from tests.support.fakes.clock import StillClock
 from tests.support.fakes.cluster_members import ME
-from tests.support.fakes.memory_store import MemoryStore
+from tests.support.fakes.interleaved_store import InterleavedStore
 from tests.support.keys.ssh import pair
 
 
@@ -29,17 +30,28 @@ def body(uid: str, **fields: Any) -> dict[str, Any]:
 class HeadRecords:
     """The head service and what it needs. `seen` is the report of the failure detector."""
 
-    store: MemoryStore = field(default_factory=MemoryStore)
+    store: InterleavedStore = field(default_factory=InterleavedStore)
     clock: StillClock = field(default_factory=StillClock)
     seen: ClusterView | None = None
     live: LiveConfig = field(default_factory=lambda: LiveConfig(Config()))
     members: Callable[[], Awaitable[Sequence[EtcdMemberStatus]]] | None = None
     """Returns the members of etcd."""
+    has_member: Callable[[str], Awaitable[bool]] | None = None
+    firewall: FirewallCheck | None = None
 
     def __post_init__(self) -> None:
         self._view_without_detector = view_without_detector(self.clock.now())
         self.membership = HeadRegistry(self.store, ME, self.clock)
-        self.service = HeadService(self.store, self.membership, self.clock, self._watch, self.live, self.members)
+        self.service = HeadService(
+            self.store,
+            self.membership,
+            self.clock,
+            self._watch,
+            self.live,
+            self.members,
+            self.has_member,
+            self.firewall,
+        )
 
     def see(
         self, standing: QuorumState, conditions: Mapping[str, HeadStatus], stopped: Mapping[str, float] | None = None

@@ -4,10 +4,13 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
+from functools import partial
+from types import SimpleNamespace
+from typing import Any
 
 import pytest
 
-from agent.base.errors import Conflict, TimedOut, Unavailable
+from agent.base.errors import Conflict, NotFound, PreconditionFailed, TimedOut, Unavailable
 from agent.heads.etcd_member import EtcdMemberStatus
 from agent.heads.eviction import check_quorum
 from agent.heads.eviction import reason_to_keep as keep_reason
@@ -67,9 +70,11 @@ def test_the_error_without_a_quorum_names_the_next_command() -> None:
     assert refused.value.code == "no-quorum"
 
 
-async def cluster(members: Callable[[], Awaitable[Sequence[EtcdMemberStatus]]] | None = None) -> HeadRecords:
+async def cluster(
+    members: Callable[[], Awaitable[Sequence[EtcdMemberStatus]]] | None = None, **parts: Any
+) -> HeadRecords:
     """Three heads, one of them down."""
-    records = await HeadRecords(members=members).start()
+    records = await HeadRecords(members=members, **parts).start()
     for uid in (PEER, OTHER):
         await records.service.register(body(uid))
     records.see(QuorumState.MAJORITY, {ME: HeadStatus(HeadState.UP), PEER: DOWN, OTHER: HeadStatus(HeadState.UP)})
@@ -207,3 +212,98 @@ async def test_a_head_that_was_just_evicted_removes_no_other_head() -> None:
     with pytest.raises(Conflict, match="this head was removed"):
         await records.service.remove(PEER)
     assert PEER in await records.service.all()
+
+
+async def test_a_witness_is_neither_listed_nor_removed_as_down() -> None:
+    records = await cluster()
+    await records.store.update(Kind.HEAD, PEER, witness=True)
+    await records.membership.load()
+    assert records.service.list_down() == []
+    with pytest.raises(Conflict, match="witness"):
+        await records.service.remove(PEER, only_down=True)
+
+
+async def test_a_head_that_only_a_firewall_silences_is_kept() -> None:
+    async def is_blocked(_uid: str) -> bool:
+        return True
+
+    records = await cluster(firewall=SimpleNamespace(is_blocked=is_blocked, todo="open the port"))
+    done = await records.service.remove_down()
+    assert (done.removed, [row.uid for row in done.kept]) == ([], [PEER])
+
+
+async def test_one_of_two_heads_is_told_that_the_other_is_in_maintenance() -> None:
+    records = await cluster()
+    await records.service.remove(OTHER)
+    await records.service.set_maintenance(PEER, 3600)
+    records.store.staleness = 7.0
+    with pytest.raises(Unavailable, match="in maintenance"):
+        await records.service.remove_down()
+
+
+async def test_a_head_that_is_being_removed_is_not_found() -> None:
+    records = await cluster()
+    await records.store.update(Kind.HEAD, PEER, evicted=True)
+    with pytest.raises(NotFound, match="being removed"):
+        await records.service.get(PEER)
+
+
+async def test_the_start_of_a_maintenance_does_not_undo_an_eviction() -> None:
+    records = await cluster()
+    records.store.before_commit = partial(records.store.update, Kind.HEAD, PEER, evicted=True)
+    await records.service.set_maintenance(PEER, 3600)
+    assert PEER in records.membership.members.evicted
+
+
+@pytest.mark.parametrize("has_member", [False, True])
+async def test_a_head_that_changes_after_the_check_of_its_etag_is_kept(*, has_member: bool) -> None:
+    records = await cluster()
+    if has_member:
+        await offering(records)
+    read = await records.service.get(PEER)
+    records.store.before_commit = partial(records.store.update, Kind.HEAD, PEER, description="new")
+    records.store.on_change(lambda _kinds: records.clock.move(EVICTION_TIMEOUT))
+    with pytest.raises(PreconditionFailed):
+        await records.service.remove(PEER, read.revision)
+    assert not (await records.store.body(Kind.HEAD, PEER)).get("evicted")
+
+
+async def test_a_head_that_was_just_evicted_marks_no_other_head() -> None:
+    records = await cluster()
+    await offering(records)
+    records.store.before_commit = partial(records.store.update, Kind.HEAD, ME, evicted=True)
+    records.store.on_change(lambda _kinds: records.clock.move(EVICTION_TIMEOUT))
+    with pytest.raises(Conflict, match="this head was removed"):
+        await records.service.remove(PEER)
+    assert PEER in await records.service.all()
+
+
+async def test_an_evicted_head_cannot_stop_its_eviction_by_evicting_this_head() -> None:
+    records = await cluster()
+    await offering(records)
+    heads = [await records.store.body(Kind.HEAD, uid) for uid in (ME, PEER)]
+    marked = asyncio.Event()
+    records.store.on_change(lambda _kinds: marked.set())
+    removing = asyncio.create_task(records.service.remove(PEER))
+    await marked.wait()
+    await records.store.commit(Put(Kind.HEAD, ME, {**heads[0], "evicted": True}), Put(Kind.HEAD, PEER, heads[1]))
+    records.clock.move(EVICTION_TIMEOUT)
+    with pytest.raises(TimedOut):
+        await removing
+    assert PEER in records.membership.members.evicted
+
+
+@pytest.mark.parametrize("deletes_its_record", [False, True])
+async def test_an_eviction_is_not_done_while_the_head_has_a_member(*, deletes_its_record: bool) -> None:
+    """The head has withdrawn its peer URL, or even its record, and still votes."""
+
+    async def has_member(uid: str) -> bool:
+        if deletes_its_record and await records.store.get(Kind.HEAD, uid):
+            await records.store.commit(Delete(Kind.HEAD, uid))
+        records.clock.move(EVICTION_TIMEOUT)
+        return True
+
+    records = await cluster(has_member=has_member)
+    records.store.on_change(lambda _kinds: records.clock.move(EVICTION_TIMEOUT))
+    with pytest.raises(TimedOut, match="still has its etcd member"):
+        await records.service.remove(PEER)

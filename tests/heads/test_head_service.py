@@ -259,3 +259,14 @@ async def test_an_unknown_uid_is_not_found(records: HeadRecords) -> None:
     for attempt in (records.service.get(PEER), records.service.patch(PEER, {}), records.service.remove("..")):
         with pytest.raises(NotFound):
             await attempt
+
+
+async def test_the_tokens_of_a_head_are_revoked_in_the_commit_that_removes_it(records: HeadRecords) -> None:
+    def lose_quorum(_kinds: object) -> None:
+        records.store.staleness = 7.0
+
+    await records.service.register(body(PEER))
+    tokens = await add_tokens(records, PEER, 1)
+    records.store.on_change(lose_quorum)
+    await records.service.remove(PEER)
+    assert (await tokens.all())["t0"].revoked

@@ -295,3 +295,7 @@ def test_a_member_that_lags_gets_neither_a_vote_nor_the_lead() -> None:
     assert next_member_change(_heads(A, B), [*_voters(A), _learner(B)], "ab", "", connected=True, unwell=B) is None
     change = next_member_change(_heads(A, B, c=True), _voters(A, B, C, leader=C), "abc", "", connected=True, unwell=A)
     assert change == (MemberAction.MOVE_LEADER, B, ord(B), None)
+
+
+def test_the_record_of_an_evicted_head_stays_while_it_has_the_only_member() -> None:
+    assert next_member_change(_heads(a=True), _voters(A), {A}, (), connected=True) is None

@@ -8,7 +8,13 @@ import pytest
 
 from agent.base.errors import Forbidden
 from agent.tls.cluster_members import ClusterMembers
-from agent.tls.peer_authentication import AuthenticatedPeer, TlsPeer, authenticate_head
+from agent.tls.peer_authentication import (
+    AuthenticatedPeer,
+    NotAuthenticated,
+    TlsPeer,
+    authenticate_head,
+    authenticate_server,
+)
 from agent.tls.peer_certificate import PeerCertificate
 from tests.support.fakes.cluster_members import ME, OTHER, PEER, UNKNOWN_UID, head, members
 from tests.support.keys.pki import Holder, around_now, authority, certificate
@@ -164,3 +170,20 @@ def test_invalid_certificate_has_its_own_reason() -> None:
             (),
             NOW,
         )
+
+
+def test_a_server_must_have_the_certificate_of_the_head_that_was_called() -> None:
+    ca = authority()
+    shown = PeerCertificate(certificate(ca, OTHER).certificate)
+    now = datetime.now(UTC)
+    assert authenticate_server(shown, OTHER, head(ca.pem), now).uid == OTHER
+    with pytest.raises(NotAuthenticated, match="belongs to"):
+        authenticate_server(shown, PEER, head(ca.pem), now)
+    with pytest.raises(NotAuthenticated, match="cannot be read"):
+        authenticate_server(None, PEER, head(ca.pem), now)
+
+
+def test_a_certificate_is_not_valid_before_its_ca() -> None:
+    ca = authority(valid=around_now(begins=timedelta(hours=1)))
+    with pytest.raises(NotAuthenticated, match="not valid yet"):
+        authenticate_server(PeerCertificate(certificate(ca, PEER).certificate), PEER, head(ca.pem), datetime.now(UTC))

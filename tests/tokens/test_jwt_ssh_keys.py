@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import subprocess
+from dataclasses import replace
 from datetime import timedelta
 from pathlib import Path
 
@@ -108,3 +109,9 @@ def test_changed_host_key_is_detected(tmp_path: Path) -> None:
     assert not has_ssh_key_changed(auth, environ)  # cannot be told
     path.unlink()
     assert has_ssh_key_changed(auth, environ)
+
+
+async def test_a_head_without_a_record_makes_no_token(tmp_path: Path) -> None:
+    make = maker(pair("ed25519").write(tmp_path / "key"), replace(members(), heads={}))
+    with pytest.raises(Conflict, match="not the ssh_public of its record"):
+        await make.make("alice", ["HeadsRead"], DAY)

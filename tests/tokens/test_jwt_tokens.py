@@ -241,3 +241,13 @@ def test_a_token_in_use_is_refused_after_a_change() -> None:
 )
 def test_unusable_key_in_the_record_is_reported(ssh_public: str) -> None:
     assert "ssh_public of the token's issuer" in refusal(_good(), members(me=head(ssh_public=ssh_public)))
+
+
+def test_a_long_token_is_refused_although_its_signature_is_valid() -> None:
+    assert "longer than" in refusal(signed(payload(padding="x" * MAX_TOKEN_BYTES), ED.key, "EdDSA"))
+
+
+@pytest.mark.parametrize("extension", [{"b64": True}, {"b64": True, "crit": ["b64"]}])
+def test_a_header_extension_is_refused_although_the_signature_is_valid(extension: dict[str, Any]) -> None:
+    text = f"{segment({'alg': 'EdDSA', **extension})}.{segment(payload())}"
+    assert refusal(f"{text}.{segment(ED_KEY.sign(text.encode()))}")

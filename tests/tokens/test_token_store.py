@@ -3,26 +3,30 @@
 from __future__ import annotations
 
 from datetime import timedelta
+from functools import partial
 
 import pytest
 
-from agent.base.errors import NotFound
+from agent.base.errors import Conflict, NotFound
 from agent.peers.head_registry import HeadRegistry
+from agent.records.record import Kind
+from agent.records.record_store import Put
 from agent.tokens.store import KEPT_RECORDS, TokenStore
 from agent.tokens.wire import TokenRecord
 from agent.web.token_claims import Claims
 from tests.support.fakes.clock import StillClock
-from tests.support.fakes.cluster_members import ME
-from tests.support.fakes.memory_store import MemoryStore
+from tests.support.fakes.cluster_members import ME, PEER
+from tests.support.fakes.interleaved_store import InterleavedStore
 
 
 class Room:
     """The tokens of a head."""
 
     def __init__(self) -> None:
-        self.clock, store = StillClock(), MemoryStore()
-        self.registry = HeadRegistry(store, ME, self.clock)
-        self.tokens = TokenStore(store, self.registry, self.clock)
+        self.clock = StillClock()
+        self.store = InterleavedStore()
+        self.registry = HeadRegistry(self.store, ME, self.clock)
+        self.tokens = TokenStore(self.store, self.registry, self.clock)
 
     async def add(self, token_id: str, minutes: float) -> None:
         """Note a token that is valid for so long."""
@@ -61,3 +65,53 @@ async def test_a_revoked_token_stays_in_the_list() -> None:
     assert (await room.tokens.all())["lost"].revoked
     with pytest.raises(NotFound, match="token ls"):
         await room.tokens.revoke("unknown")
+
+
+async def test_the_clean_up_keeps_a_token_that_was_revoked_meanwhile() -> None:
+    room = Room()
+    await room.add("oldest", 1)
+    for number in range(KEPT_RECORDS):
+        await room.add(str(number), 2)
+    room.clock.move(3600)
+    room.store.before_commit = partial(room.tokens.revoke, "oldest")
+    await room.add("new", 1)
+    assert (await room.store.body(Kind.TOKEN, "oldest"))["revoked"]
+
+
+async def test_a_new_token_does_not_overwrite_a_revocation() -> None:
+    room = Room()
+    await room.add("lost", 60)
+    await room.tokens.revoke("lost")
+    with pytest.raises(Conflict):
+        await room.add("lost", 60)
+
+
+async def test_a_revocation_keeps_the_head_that_has_just_used_the_token() -> None:
+    room = Room()
+    await room.add("join", 60)
+    room.store.before_commit = partial(room.store.update, Kind.TOKEN, "join", head=PEER)
+    await room.tokens.revoke("join")
+    record = await room.store.body(Kind.TOKEN, "join")
+    assert (record["head"], record["revoked"]) == (PEER, True)
+
+
+async def test_the_tokens_of_other_heads_stay_valid() -> None:
+    room = Room()
+    await room.add("mine", 60)
+    await room.tokens.revoke_issued_by(PEER)
+    assert not (await room.tokens.all())["mine"].revoked
+
+
+async def test_the_revocations_of_one_commit_fit_the_default_limit_of_etcd() -> None:
+    room = Room()
+    record = {"issuer": ME, "expires": "2031-01-01T00:00:00.000Z"}
+    await room.store.commit(*(Put(Kind.TOKEN, str(number), record) for number in range(129)))
+    assert len(await room.tokens.build_revocations(ME)) < 128
+
+
+async def test_a_token_without_a_record_is_revoked_only_by_a_valid_id() -> None:
+    room = Room()
+    tokens = TokenStore(room.store, room.registry, room.clock, room.clock.now() + timedelta(days=1))
+    assert (await tokens.revoke("0123456789abcdef"))[0].revoked
+    with pytest.raises(NotFound):
+        await tokens.revoke("0123456789abcde")

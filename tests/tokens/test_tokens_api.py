@@ -95,6 +95,7 @@ async def test_a_huge_token_is_refused(tls: TlsSessions) -> None:
         ("lifespan", {"permissions": ["HeadsRead"], "lifespan": 1e300}),
         ("lifespan", {"permissions": ["HeadsRead"], "lifespan": 10**400}),
         ("lifespan", {"permissions": ["HeadsRead"], "lifespan": "367d"}),
+        ("lifespan", {"permissions": ["HeadsJoin"], "lifespan": "13h"}),
         ("lifespan", {"permissions": ["HeadsRead"], "lifespan": None}),
         ("lifespan", {"permissions": ["HeadsRead"], "lifespan": True}),
         ("subject", {"permissions": ["HeadsRead"], "subject": ""}),

@@ -6,6 +6,8 @@ import socket
 import struct
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
+from datetime import timedelta
+from types import SimpleNamespace
 from typing import Any, cast
 
 import msgspec
@@ -25,6 +27,7 @@ from agent.web.request_context import RequestContext, Result
 from agent.web.router import Route, RouteAccess
 from tests.support.fakes.clock import StillClock
 from tests.support.fakes.cluster_members import CLUSTER, ME, PEER, Roster, head, members
+from tests.support.keys.pki import authority, certificate
 from tests.support.keys.ssh import pair, signed
 
 SSH = pair("ed25519")
@@ -48,8 +51,16 @@ class Socket:
 class Transport:
     """A connection's transport."""
 
-    def __init__(self, sock: Socket, peer: str = "192.0.2.9", here: str = "192.0.2.1") -> None:
-        self.facts: Mapping[str, Any] = {"socket": sock, "peername": (peer, 40000), "sockname": (here, 52390)}
+    def __init__(
+        self, sock: Socket, peer: str = "192.0.2.9", here: str = "192.0.2.1", certificate: bytes | None = None
+    ) -> None:
+        tls = SimpleNamespace(getpeercert=lambda **_: certificate)
+        self.facts: Mapping[str, Any] = {
+            "ssl_object": tls,
+            "socket": sock,
+            "peername": (peer, 40000),
+            "sockname": (here, 52390),
+        }
 
     def get_extra_info(self, name: str) -> Any:
         """One of the facts."""
@@ -277,3 +288,29 @@ def test_the_retired_known_heads_lets_only_heads_without_a_ca_send_changes(setup
     setup.roster.now = members({PEER: msgspec.structs.replace(head(None, "192.0.2.9"), ca_pem="a CA")})
     with pytest.raises(Forbidden, match="allows GET only"):
         setup.authorize(RouteAccess.KNOWN_HEAD, over_tcp(), method="POST")
+
+
+def test_an_open_connection_ends_with_its_certificate(setup: AuthorizerSetup) -> None:
+    now = setup.clock.now()
+    ca = authority(valid=(now, now + timedelta(days=1)))
+    shown = certificate(ca, PEER, valid=(now, now + timedelta(hours=1)))
+    setup.roster.now = members({PEER: head(ca.pem)})
+    request = Request(Transport(Socket(socket.AF_INET6), certificate=shown.der))
+    assert setup.authorize(RouteAccess.KNOWN_HEAD, request).authenticated_by == "certificate"
+    setup.clock.move(3601)
+    with pytest.raises(Forbidden, match="has expired"):
+        setup.authorize(RouteAccess.KNOWN_HEAD, request)
+
+
+@pytest.mark.parametrize("headers", [["Basic {}"], ["Bearer {}", "Bearer {}"], ["Bearer "]])
+def test_a_token_counts_only_in_a_single_bearer_header(setup: AuthorizerSetup, headers: list[str]) -> None:
+    request = over_tcp(*(header.format(setup.token()) for header in headers))
+    with pytest.raises(Unauthorized, match="invalid Authorization header"):
+        setup.authorize(RouteAccess.TOKEN, request, "HeadsRead")
+
+
+def test_heads_write_includes_only_the_permission_to_join(setup: AuthorizerSetup) -> None:
+    request = over_tcp(f"Bearer {setup.token(perms=['HeadsWrite'])}")
+    setup.authorize(RouteAccess.TOKEN, request, "HeadsJoin")
+    with pytest.raises(Forbidden, match="ImagesWrite"):
+        setup.authorize(RouteAccess.TOKEN, request, "ImagesWrite")

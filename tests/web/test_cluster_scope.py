@@ -2,11 +2,16 @@
 
 from __future__ import annotations
 
+import asyncio
 import os
+from types import SimpleNamespace
 
 import pytest
+from aiohttp.test_utils import make_mocked_request
 
 from agent.base.endpoint import Endpoint
+from agent.peers.messages import PeerResponse
+from agent.web.cluster_scope import answer_in_scope
 from agent.web.request_context import Caller, Result
 from agent.web.router import SCOPE, Route, RouteAccess
 from tests.support.agents.local_head import LocalHead
@@ -95,3 +100,29 @@ async def test_an_address_does_not_get_the_rights_of_this_heads_certificate(tmp_
         assert (refused.status, (await refused.json())["code"]) == (403, "not-a-known-head")
         assert (await http.delete(f"{UNUSED}?scope=head")).status == 200
     assert removals == ["head"]
+
+
+async def test_a_change_goes_to_one_head_after_the_other_and_to_none_that_is_down():
+    events = []
+
+    async def send(uid, *_, **__):
+        events.append(f"{uid} begins")
+        await asyncio.sleep(0)  # Lets a concurrent request begin.
+        events.append(f"{uid} ends")
+        return PeerResponse(200, {"data": []})
+
+    async def list_heads():
+        return {"a": {"state": "up"}, "b": {"state": "up"}, "c": {"state": "down"}, "d": {"state": "up"}}
+
+    async def remove(request):
+        return Result([])
+
+    route = Route(Endpoint("DELETE", UNUSED, list[str]), RouteAccess.KNOWN_HEAD, handler=remove)
+    request = SimpleNamespace(
+        caller=Caller(local=True, address="local", uid=0),
+        http=make_mocked_request("DELETE", UNUSED),
+        query_param=lambda *_: "cluster",
+    )
+    result = await answer_in_scope(route, request, SimpleNamespace(request=send), list_heads, "a")
+    assert events == ["b begins", "b ends", "d begins", "d ends"]
+    assert result.data["c"]["code"] == "down"

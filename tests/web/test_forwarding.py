@@ -5,10 +5,17 @@ from __future__ import annotations
 import os
 from collections.abc import AsyncIterator
 from pathlib import Path
+from types import SimpleNamespace
 
 import aiohttp
 import pytest
 
+from agent.base.endpoint import Endpoint
+from agent.base.errors import AgentError
+from agent.config import Config
+from agent.web.forwarding import forward
+from agent.web.request_context import Caller
+from agent.web.router import Route, RouteAccess
 from tests.support.agents.local_head import LocalHead, connected_heads
 from tests.support.fakes.cluster_members import UNKNOWN_UID
 from tests.support.fakes.memory_store import MemoryStore
@@ -173,3 +180,17 @@ async def test_a_stale_response_has_its_age(tmp_path: Path) -> None:
         records.staleness = None
         answer = await first.agent.peers.request(second.uid, "GET", "/test/known-head")
         assert "X-Stale" not in answer.headers
+
+
+@pytest.mark.parametrize(
+    ("route", "code"),
+    [
+        (Route(Endpoint("GET", "/x"), RouteAccess.TOKEN, "HeadsRead"), "unauthenticated"),
+        (Route(Endpoint("GET", "/x"), RouteAccess.OTHER_HEAD), "another-head"),
+    ],
+)
+async def test_a_request_that_must_fail_is_not_sent_with_this_heads_certificate(route: Route, code: str) -> None:
+    request = SimpleNamespace(caller=Caller(local=True, address="local", uid=0), http=SimpleNamespace(headers={}))
+    with pytest.raises(AgentError) as refused:
+        await forward(route, request, UNKNOWN_UID, None, Config())
+    assert refused.value.code == code
