@@ -5,6 +5,7 @@ from __future__ import annotations
 import base64
 import hashlib
 from datetime import UTC, datetime, timedelta
+from functools import partial
 from typing import Any
 
 import pytest
@@ -16,6 +17,7 @@ from agent.base.errors import AgentError, Conflict, Forbidden, InvalidValue, Una
 from agent.cluster.join.client import JoinClient, JoinParameters, make_join_request
 from agent.cluster.join.protocol import ClusterInfo, JoinRequest, check_clocks, check_protocol
 from agent.cluster.join.server import MAX_HEADS, JoinServer
+from agent.config.mode import DEV_ADDRESS
 from agent.heartbeat.message import PROTOCOL
 from agent.peers.head_registry import HeadRegistry
 from agent.peers.messages import PeerResponse
@@ -26,7 +28,7 @@ from agent.tokens.store import TokenStore
 from agent.web.token_claims import ADMIN_PERMISSION, JOIN_PERMISSION, Claims
 from tests.support.fakes.clock import StillClock
 from tests.support.fakes.cluster_members import ME, OTHER, PEER, SOME_KEY
-from tests.support.fakes.memory_store import MemoryStore
+from tests.support.fakes.interleaved_store import InterleavedStore
 from tests.support.keys.pki import authority
 from tests.support.keys.ssh import pair
 
@@ -108,10 +110,13 @@ class Cluster:
     """A head of a cluster, and one that wants to join it."""
 
     def __init__(self) -> None:
-        self.store, self.clock, self.newcomer = MemoryStore(backend="etcd"), StillClock(), OtherAgent(PEER)
+        self.store = InterleavedStore(backend="etcd")
+        self.clock = StillClock()
+        self.newcomer = OtherAgent(PEER)
+        self.joining_url: str | None = None
         self.registry = HeadRegistry(self.store, ME, self.clock, shared=True)
         self.join_server = JoinServer(
-            self.store, self.registry, self.newcomer, self.clock, "e7cd", lambda: None, site_etcd=False
+            self.store, self.registry, self.newcomer, self.clock, "e7cd", lambda: self.joining_url, site_etcd=False
         )
         self.request = make_join_request(OWN, PEER, self.clock.now(), witness=False)
 
@@ -224,3 +229,75 @@ async def test_a_joining_head_needs_an_https_url() -> None:
     with pytest.raises(InvalidValue, match="https"):
         await cluster.join_server.add_head(replace(cluster.request, url="http://192.0.2.9:80"), await cluster.token())
     assert cluster.newcomer.asked == []
+
+
+@pytest.mark.parametrize("field", ["ca_pem", "key_sha256"])
+def test_a_head_without_a_certificate_cannot_join(field: str) -> None:
+    with pytest.raises(Unavailable):
+        make_join_request(replace(OWN, **{field: None}), PEER, datetime.now(UTC), witness=False)
+
+
+async def test_the_joining_head_believes_only_the_verified_answer() -> None:
+    agent = OtherAgent(OTHER)
+    agent.answer = PeerResponse(403, {"reason": "no", "code": "permission", "data": to_builtins(agent.shown)})
+    with pytest.raises(Forbidden, match="the cluster refused: no"):
+        await JoinClient(agent, StillClock()).fetch_cluster_info(invitation(_hash(CA.pem)))
+
+
+async def test_the_joining_head_compares_the_clocks_first() -> None:
+    agent = OtherAgent(OTHER)
+    agent.time = StillClock().now() + timedelta(hours=1)
+    with pytest.raises(Conflict, match="3600 s apart"):
+        await JoinClient(agent, StillClock()).fetch_cluster_info(invitation(_hash(CA.pem)))
+
+
+async def test_a_head_that_is_joining_or_removed_adds_no_head() -> None:
+    cluster = await Cluster().start()
+    cluster.joining_url = URL
+    assert await cluster.refusal(None) == "busy"
+    cluster.joining_url = None
+    await cluster.store.update(Kind.HEAD, ME, evicted=True)
+    await cluster.registry.load()
+    assert await cluster.refusal(None) == "no-member"
+
+
+async def test_a_server_that_is_no_agent_is_not_added() -> None:
+    cluster = await Cluster().start()
+    cluster.newcomer.answer = PeerResponse(200, {"data": "hello"})
+    assert await cluster.refusal(None) == "unreachable"
+
+
+async def test_an_agent_for_development_is_not_added() -> None:
+    cluster = await Cluster().start()
+    request = replace(cluster.request, addresses=(), url=f"https://{DEV_ADDRESS}:52390")
+    assert await cluster.refusal(None, request) == "unsupported"
+
+
+@pytest.mark.parametrize("difference", [{"ca_pem": IMPOSTOR.pem}, {"key_sha256": "b" * 64}])
+async def test_a_request_with_another_ca_or_key_is_no_repetition(difference: dict[str, str]) -> None:
+    cluster = await Cluster().start()
+    await cluster.join_server.add_head(cluster.request, None)
+    assert await cluster.refusal(None, replace(cluster.request, **difference)) == "uid-taken"
+
+
+async def test_a_url_belongs_to_one_head() -> None:
+    cluster = await Cluster().start()
+    await cluster.store.commit(Put(Kind.HEAD, OTHER, {"ssh_public": SOME_KEY, "url": URL}))
+    assert await cluster.refusal(None) == "url-taken"
+
+
+async def test_a_join_does_not_overwrite_a_head_that_has_just_taken_the_uid() -> None:
+    cluster = await Cluster().start()
+    cluster.store.before_commit = partial(cluster.store.commit, Put(Kind.HEAD, PEER, {"ssh_public": SOME_KEY}))
+    with pytest.raises(Conflict) as refused:
+        await cluster.join_server.add_head(cluster.request, None)
+    assert refused.value.code == "uid-taken"
+
+
+async def test_of_two_heads_that_use_one_token_at_once_the_second_is_refused() -> None:
+    cluster = await Cluster().start()
+    claims = await cluster.token()
+    cluster.store.before_commit = partial(cluster.store.update, Kind.TOKEN, claims.token_id, head=OTHER)
+    with pytest.raises(Forbidden, match="valid for one head"):
+        await cluster.join_server.add_head(cluster.request, claims)
+    assert await cluster.store.get(Kind.HEAD, PEER) is None

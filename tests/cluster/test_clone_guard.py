@@ -1,0 +1,34 @@
+"""A copy of a head that notices the original late writes nothing to that head's record."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+from typing_extensions import override
+
+from agent.base.errors import Conflict, Unavailable
+from agent.cluster.membership.clone_guard import CloneGuard
+from agent.peers.head_registry import HeadRegistry
+from tests.cluster.memory_member import HEADS, MemoryMember
+from tests.support.fakes.cluster_members import ME
+
+
+class GuardOfCopy(CloneGuard):
+    """The original answers."""
+
+    @override
+    async def check(self) -> None:
+        raise Conflict("another machine runs as this head", code="copy")
+
+
+async def test_a_copy_restarts_instead_of_changing_the_record(tmp_path: Path) -> None:
+    member = MemoryMember(tmp_path)
+    await member.load(ME)
+    guard = GuardOfCopy(member, lambda: None, lambda: member.registry.members)
+    guard.watch()
+    registry = HeadRegistry(member.store, ME, member.clock, shared=True, check_write=guard.check_write)
+    with pytest.raises(Unavailable, match="another machine"):
+        await registry.set_peer_url("https://192.0.2.77:52392")
+    await registry.load()
+    assert (registry.members.heads[ME], member.restarts) == (HEADS[ME], 1)

@@ -1,0 +1,75 @@
+"""Which signatures of other heads this head keeps, and whose word it takes that it was removed."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+from msgspec.structs import replace
+
+from agent.cluster.member.cross_signatures import CrossSignatures
+from agent.peers.messages import PeerResponse
+from tests.cluster.memory_member import HEADS
+from tests.support.fakes.cluster_members import CLUSTER, ME, OTHER, PEER, UNKNOWN_UID
+from tests.support.machine.disks import DISKS
+
+TWO_HEADS = {uid: HEADS[uid] for uid in (ME, PEER)}
+
+
+class Peers:
+    """A fake of `PinnedCaClient` and of `PeerTlsFiles`."""
+
+    def __init__(self, state: Path) -> None:
+        self.signatures = {PEER: "valid"}
+        self.valid = "valid"
+        self._file = state / "signatures.json"
+
+    def start_agent(self) -> CrossSignatures:
+        return CrossSignatures(DISKS, ME, self._file, self, self)
+
+    async def request(self, *_: object, head: str, **__: object) -> PeerResponse:
+        return PeerResponse(200, {"data": {"cluster": CLUSTER, "signature": self.signatures.get(head)}})
+
+    def is_valid_signature(self, pem: str, *_: object) -> bool:
+        return pem == self.valid
+
+    def write(self, *_: object) -> bool:
+        return False
+
+
+@pytest.fixture
+def peers(tmp_path: Path) -> Peers:
+    return Peers(tmp_path)
+
+
+async def test_an_invalid_signature_is_not_kept(peers: Peers) -> None:
+    peers.signatures[PEER] = "of another CA"
+    signatures = peers.start_agent()
+    await signatures.exchange(TWO_HEADS, [PEER])
+    assert signatures.signers == set()
+
+
+async def test_a_signature_ends_with_the_ca_that_made_it(peers: Peers) -> None:
+    signatures = peers.start_agent()
+    await signatures.exchange(TWO_HEADS, [PEER])
+    assert signatures.signers == {PEER}
+    await signatures.exchange({**TWO_HEADS, PEER: replace(HEADS[PEER], ca_pem="a new CA")}, [])
+    assert signatures.signers == set()
+
+
+@pytest.mark.parametrize(("valid", "signers"), [("valid", {PEER}), ("of this head's new CA", set())])
+async def test_a_stored_signature_is_checked_again_after_a_restart(peers: Peers, valid: str, signers: set[str]) -> None:
+    await peers.start_agent().exchange(TWO_HEADS, [PEER])
+    peers.valid = valid
+    signatures = peers.start_agent()
+    await signatures.exchange(TWO_HEADS, [])
+    assert signatures.signers == signers
+
+
+@pytest.mark.parametrize(
+    ("others", "is_listed"), [([OTHER], False), ([PEER, OTHER], True), ([PEER, OTHER, UNKNOWN_UID], False)]
+)
+async def test_it_takes_two_heads_to_outvote_one_that_lists_this_head(
+    peers: Peers, others: list[str], *, is_listed: bool
+) -> None:
+    assert await peers.start_agent().is_listed(dict.fromkeys(others, HEADS[PEER])) == is_listed

@@ -1,0 +1,246 @@
+"""When a member of etcd is removed, replaced or promoted, and when it is left alone. etcd is a fake."""
+
+from __future__ import annotations
+
+import dataclasses
+from collections.abc import Callable
+from functools import partial
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+from msgspec.structs import replace
+
+from agent.base.errors import Unavailable
+from agent.cluster.member.checks import REFUSAL_FILE
+from agent.cluster.member.settings import DATABASE_FILE
+from agent.cluster.member.supervisor import REPLACE_AFTER, MemberSupervisor
+from agent.cluster.member.vote_keeper import VoteKeeper
+from agent.cluster.state.directories import Membership
+from agent.config import Config
+from agent.heads.voters import MemberAction, MemberChange
+from agent.peers.head_status import ClusterView, HeadState, HeadStatus, QuorumState
+from agent.peers.messages import PeerResponse
+from agent.records.etcd.messages import ListedMember, ResponseHeader, StatusResponse
+from agent.records.record import Kind
+from agent.records.record_store import ETCD, Put
+from tests.cluster.memory_member import HEADS, MemoryMember
+from tests.support.fakes.clock import StillClock
+from tests.support.fakes.cluster_members import CLUSTER, ME, OTHER, PEER
+from tests.support.machine.disks import DISKS
+
+MEMBERS = {uid: ListedMember(number, uid, (HEADS[uid].peer_url,)) for number, uid in enumerate(HEADS, 1)}
+ALL_UP = ClusterView(QuorumState.MAJORITY, "agreed", dict.fromkeys(HEADS, HeadStatus(HeadState.UP)))
+
+
+class FakeEtcd:
+    """A fake of `EtcdClient`. The member of this head never answers."""
+
+    def __init__(self, clock: StillClock) -> None:
+        self.clock = clock
+        self.listed = dict(MEMBERS)
+        self.is_down = False
+        self.silent = {ME}
+        self.endpoints = SimpleNamespace(replace=lambda _urls: None)
+
+    async def members(self) -> tuple[ListedMember, ...]:
+        if self.is_down:
+            raise Unavailable("no member answers")
+        return tuple(self.listed.values())
+
+    def member_url(self, member: ListedMember) -> str:
+        return member.name
+
+    async def status(self, url: str, *_: object) -> StatusResponse:
+        if url not in HEADS.keys() - self.silent:
+            raise Unavailable("the member does not answer")
+        return StatusResponse()
+
+    async def call(self, *_: object) -> StatusResponse:
+        return StatusResponse()
+
+    async def txn(self, *_: object) -> None:
+        pass
+
+    async def wait_until_ready(self, *_: object) -> None:
+        pass
+
+
+class FakeUnit:
+    """A fake of `EtcdUnit`."""
+
+    def __init__(self, data: Path) -> None:
+        self.problem: str | None = None
+        self.refuses = False
+        self.stops = 0
+        self._data = data
+
+    async def run(self, *_: object, **__: object) -> None:
+        if self.refuses:
+            (self._data / REFUSAL_FILE).write_text("this etcd is too old for the data")
+
+    async def stop(self) -> None:
+        self.stops += 1
+
+    async def read_settings(self) -> None:
+        return None
+
+    async def installed_version(self) -> str:
+        return ""
+
+    async def start_problem(self, _member: object) -> str | None:
+        return self.problem
+
+
+class Member(MemoryMember):
+    """A head with its `MemberSupervisor`. It also stands for the agents of the other heads."""
+
+    def __init__(self, state: Path) -> None:
+        super().__init__(state)
+        directory = self.database.membership_directory
+        self.data_file = directory.path / "etcd/1" / DATABASE_FILE
+        self.data_file.parent.mkdir(parents=True)
+        self.data_file.touch()
+        self.etcd = FakeEtcd(self.clock)
+        self.unit = FakeUnit(directory.path / "etcd/1")
+        self.answer: Callable[[], dict[str, object]] = lambda: {"cluster": CLUSTER, "signature": "signed"}
+        self.supervisor = MemberSupervisor(
+            DISKS,
+            Config(head=dataclasses.replace(Config().head, uid=ME)),
+            directory,
+            Membership(ETCD, member="1"),
+            self.etcd,
+            self.unit,
+            SimpleNamespace(is_valid_signature=lambda *_: True, write=lambda *_: False),
+            lambda: SimpleNamespace(uid=ME, address=HEADS[ME].addresses[0]),
+            self.registry,
+            self.store,
+            self,
+            self.clock,
+        )
+        self.changer = self.supervisor.cluster
+
+    async def request(self, *_: object, **__: object) -> PeerResponse:
+        return PeerResponse(200, {"data": self.answer()})
+
+    async def reconcile(self) -> None:
+        await self.supervisor.reconcile(lambda: ALL_UP, SimpleNamespace(end_wait=lambda: None))
+
+    async def next_change(self, *, leader: str) -> MemberChange | None:
+        status = StatusResponse(ResponseHeader(member_id=MEMBERS[ME].id), leader=MEMBERS[leader].id)
+        return await self.changer.next_change(await self.etcd.members(), status, lambda: ALL_UP)
+
+    @property
+    def is_retired(self) -> bool:
+        """True if the head has asked the others to remove its member."""
+        return self.registry.members.heads[ME].peer_url is None
+
+
+@pytest.fixture
+async def member(tmp_path: Path) -> Member:
+    member = Member(tmp_path)
+    await member.load(ME, PEER)
+    del member.etcd.listed[OTHER]
+    return member
+
+
+async def test_time_without_a_quorum_does_not_count_against_a_silent_member(member: Member) -> None:
+    member.etcd.is_down = True
+    with pytest.raises(Unavailable, match="no member answers"):
+        await member.reconcile()
+    member.clock.move(REPLACE_AFTER + 1)
+    member.etcd.is_down = False
+    await member.reconcile()
+    assert not member.is_retired
+    member.clock.move(REPLACE_AFTER + 1)
+    await member.reconcile()
+    assert member.is_retired
+
+
+@pytest.mark.parametrize(("problem", "refuses"), [("another program uses its port", False), (None, True)])
+async def test_a_member_that_may_not_start_is_not_replaced(
+    member: Member, problem: str | None, *, refuses: bool
+) -> None:
+    member.unit.problem = problem
+    member.unit.refuses = refuses
+    for _ in range(2):
+        with pytest.raises(Unavailable) as refused:
+            await member.reconcile()
+        assert refused.value.code == "member-down"
+        member.clock.move(REPLACE_AFTER + 1)
+    assert not member.is_retired
+
+
+async def test_a_new_member_keeps_its_data_if_its_start_is_repeated(member: Member) -> None:
+    member.etcd.listed[ME] = replace(MEMBERS[ME], name="", learner=True)
+    await member.reconcile()
+    assert member.data_file.exists()
+
+
+async def test_a_member_is_not_stopped_as_removed_if_the_quorum_has_just_returned(member: Member) -> None:
+    def deny() -> dict[str, object]:
+        member.store.staleness = None
+        return {"cluster": CLUSTER}
+
+    await member.reconcile()
+    member.store.staleness = 60.0
+    member.answer = deny
+    await member.reconcile()
+    assert (member.supervisor.is_removed, member.unit.stops) == (False, 0)
+
+
+@pytest.mark.timeout(60)  # No other head would end the wait.
+async def test_the_last_head_keeps_its_member_when_it_leaves(tmp_path: Path) -> None:
+    member = Member(tmp_path)
+    await member.load(ME)
+    await member.supervisor.remove_own_member()
+    assert member.unit.stops == 0
+
+
+async def test_another_heads_leader_is_removed_only_after_its_eviction(member: Member) -> None:
+    assert await member.next_change(leader=PEER) is None
+    await member.store.update(Kind.HEAD, PEER, evicted=True)
+    await member.registry.load()
+    assert await member.next_change(leader=PEER) == MemberChange(MemberAction.REMOVE, PEER, MEMBERS[PEER].id)
+
+
+@pytest.mark.parametrize(
+    ("signed_by", "silent", "is_promoted"), [([ME], [], True), ([], [], False), ([ME], [PEER], False)]
+)
+async def test_a_learner_gets_a_vote_only_if_it_is_trusted_and_applies_writes(
+    member: Member, signed_by: list[str], silent: list[str], *, is_promoted: bool
+) -> None:
+    member.answer = lambda: {"signature": "signed", "signed_by": signed_by}
+    await member.reconcile()
+    member.etcd.listed[PEER] = replace(MEMBERS[PEER], learner=True)
+    member.etcd.silent = set(silent)
+    promotion = MemberChange(MemberAction.PROMOTE, PEER, MEMBERS[PEER].id)
+    assert await member.next_change(leader=ME) == (promotion if is_promoted else None)
+
+
+@pytest.mark.parametrize("moment", ["before the read", "before the commit"])
+async def test_the_record_of_an_evicted_head_that_has_joined_again_is_not_deleted(member: Member, moment: str) -> None:
+    join_again = partial(member.store.commit, Put(Kind.HEAD, PEER, await member.store.body(Kind.HEAD, PEER)))
+    await member.store.update(Kind.HEAD, PEER, evicted=True)
+    if moment == "before the read":
+        await join_again()
+    else:
+        member.store.before_commit = join_again
+    await member.changer.apply(MemberChange(MemberAction.DELETE_RECORD, PEER))
+    assert await member.store.get(Kind.HEAD, PEER) is not None
+
+
+@pytest.mark.parametrize(
+    ("voters", "staleness", "gives_up"),
+    [([ME, PEER], None, True), ([ME, PEER], 60.0, False), (list(HEADS), None, False)],
+)
+async def test_at_a_shutdown_only_one_of_two_voters_with_a_quorum_gives_up_its_member(
+    member: Member, voters: list[str], staleness: float | None, *, gives_up: bool
+) -> None:
+    member.etcd.listed = {uid: MEMBERS[uid] for uid in voters}
+    member.store.staleness = staleness
+    keeper = VoteKeeper(
+        member.changer, member.registry, member.store, lambda: ALL_UP, member.database.remove_own_member
+    )
+    await keeper.prepare_shutdown()
+    assert (ME not in {one.head_uid for one in member.database.etcd_members}) == gives_up

@@ -1,0 +1,417 @@
+"""When a head does not form, join or leave a cluster, or continue alone, and what it secures before it does."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import AsyncIterator, Awaitable
+from dataclasses import replace
+from datetime import timedelta
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+import pytest
+from msgspec import to_builtins
+
+from agent.base.errors import AgentError, Conflict, Forbidden, Unavailable
+from agent.cluster.join.client import JoinParameters
+from agent.cluster.join.protocol import ClusterInfo, HeadEndpoint, JoinResponse
+from agent.cluster.membership.manager import MembershipManager
+from agent.cluster.state.directories import JoinAttempt, Membership
+from agent.config.mode import DEV_ADDRESS
+from agent.heads.wire import RecordSource
+from agent.records.record import Kind
+from agent.records.record_store import ETCD, SQLITE, Delete, Put
+from agent.tls.cluster_members import Head
+from agent.tokens.store import TokenStore
+from agent.web.token_claims import Claims
+from tests.cluster.memory_member import HEADS, MemoryMember
+from tests.support.fakes.cluster_members import CLUSTER, ME, OTHER, PEER, UNKNOWN_UID
+from tests.support.machine.disks import DISKS
+from tests.support.waiting import wait_for
+
+pytestmark = pytest.mark.timeout(60)  # A change that should have been refused may try again for ever.
+
+IMAGE = Put(Kind.IMAGE, "i" * 32, {"name": "rocky"}, "rocky")
+INVITATION = JoinParameters("https://192.0.2.9:52390", "a token", "0" * 64)
+FORCED = replace(INVITATION, force=True)
+NO_QUORUM = 60.0
+"""The staleness of a store without a quorum."""
+
+
+class InvitingCluster:
+    """A fake of `JoinClient`. By default its head is a stranger, in another cluster."""
+
+    def __init__(self) -> None:
+        self.uid = UNKNOWN_UID
+        self.cluster = "d" * 32
+        self.heads: dict[str, dict[str, Any]] = {}
+        self.site_etcd = False
+        self.refusal: AgentError | None = None
+
+    async def fetch_cluster_info(self, parameters: JoinParameters) -> tuple[ClusterInfo, HeadEndpoint]:
+        return ClusterInfo(self.uid, self.cluster, ETCD, "0.5.0", ""), HeadEndpoint(parameters.url, "")
+
+    async def fetch_heads(self, *_: object) -> JoinResponse:
+        return JoinResponse(self.cluster, "e7cd", self.heads, self.site_etcd)
+
+    async def join(self, *_: object) -> JoinResponse:
+        if self.refusal is not None:
+            raise self.refusal
+        return await self.fetch_heads()
+
+    def list_this_head(self, **fields: object) -> None:
+        """Become this head's own cluster."""
+        self.cluster = CLUSTER
+        self.heads[ME] = {**to_builtins(HEADS[ME]), **fields}
+
+
+class Member(MemoryMember):
+    """A head with its `MembershipManager`."""
+
+    def __init__(self, state: Path, engine: str, *, site_etcd: bool = False) -> None:
+        super().__init__(state)
+        self.inviting = InvitingCluster()
+        self.is_copy = False
+        self.manager = MembershipManager(
+            DISKS,
+            self.memberships,
+            Membership(engine),
+            self.store,
+            self.database,
+            self.registry,
+            self.inviting,
+            self.backups,
+            self.clock,
+            self.restart,
+            self._check_not_copy,
+            site_etcd=site_etcd,
+        )
+
+    async def _check_not_copy(self, _record: Head) -> None:
+        if self.is_copy:
+            raise Conflict("another machine runs as this head", code="copy")
+
+    async def refusal(self, change: Awaitable[object]) -> str:
+        """Return the code with which a change is refused. The head stays as it was."""
+        with pytest.raises(AgentError) as refused:
+            await change
+        assert self.is_unchanged
+        assert await self.accepts_writes()
+        return refused.value.code
+
+    async def accepts_writes(self) -> bool:
+        with contextlib.suppress(Unavailable):
+            async with self.store.gate.write():
+                return True
+        return False
+
+    @contextlib.asynccontextmanager
+    async def held_in(self, method: str, change: Awaitable[object]) -> AsyncIterator[asyncio.Task[object]]:
+        """Run a change up to a method of the database. It continues after the block."""
+        arrived = asyncio.Event()
+        released = asyncio.Event()
+
+        async def hold() -> None:
+            arrived.set()
+            await released.wait()
+
+        self.database.meanwhile[method] = hold
+        task = asyncio.ensure_future(change)
+        task.add_done_callback(lambda _task: arrived.set())
+        await arrived.wait()
+        try:
+            assert not task.done(), task.result()
+            yield task
+        finally:
+            released.set()
+            await asyncio.wait([task])
+
+
+@pytest.fixture
+async def member(tmp_path: Path) -> Member:
+    """One of three heads."""
+    member = Member(tmp_path, ETCD)
+    await member.load(ME, PEER, OTHER)
+    return member
+
+
+@pytest.fixture
+async def single(tmp_path: Path) -> Member:
+    """A head on SQLite."""
+    single = Member(tmp_path, SQLITE)
+    await single.load(ME)
+    return single
+
+
+# --- Leave ---
+
+
+async def test_a_head_stays_if_the_others_would_lose_their_quorum(member: Member) -> None:
+    member.database.hung = {OTHER}
+    assert await member.refusal(member.manager.leave()) == "quorum"
+
+
+async def test_a_head_does_not_leave_without_a_quorum(member: Member) -> None:
+    member.store.staleness = NO_QUORUM
+    assert await member.refusal(member.manager.leave()) == "no-quorum"
+
+
+async def test_a_head_does_not_leave_while_its_database_has_a_problem(member: Member) -> None:
+    member.store.problem = "etcd has reached its quota"
+    with pytest.raises(Unavailable, match="cannot leave: etcd has reached its quota"):
+        await member.manager.leave()
+
+
+@pytest.mark.parametrize(("engine", "heads"), [(ETCD, [ME]), (SQLITE, [ME, PEER])])
+async def test_a_head_that_shares_no_database_cannot_leave(tmp_path: Path, engine: str, heads: list[str]) -> None:
+    member = Member(tmp_path, engine)
+    await member.load(*heads)
+    assert await member.refusal(member.manager.leave()) == "alone"
+
+
+async def test_a_head_that_leaves_has_a_backup_and_no_valid_tokens(member: Member) -> None:
+    tokens = TokenStore(member.store, member.registry, member.clock)
+    claims = Claims(ME, "alice", frozenset(), member.clock.now() + timedelta(hours=1), token_id="before")
+    await tokens.add(claims)
+    async with member.held_in("remove_own_member", member.manager.leave()) as leaving:
+        with pytest.raises(Unavailable, match="leaving"):
+            await tokens.add(replace(claims, token_id="meanwhile"))
+    assert leaving.exception() is None
+    assert {name: token.revoked for name, token in (await tokens.all()).items()} == {"before": True}
+    assert len(await member.backups.list_backups()) == 1
+
+
+@pytest.mark.parametrize("knows_it", [False, True])
+async def test_an_evicted_head_leaves_without_a_write(member: Member, *, knows_it: bool) -> None:
+    member.database.is_evicted = not knows_it
+    member.registry.set_evicted_by_peers(is_denied=knows_it)
+    revision = member.store.revision
+    await member.manager.leave()
+    assert (member.store.revision, member.restarts) == (revision, 1)
+
+
+async def test_a_resumed_leave_keeps_the_copy_that_it_made_as_a_member(member: Member) -> None:
+    directory = member.memberships.create(Membership(leaving=True))
+    directory.records_path.touch()
+    member.memberships.begin_change(directory)
+    member.database.is_evicted = True
+    await member.manager.resume()
+    assert (member.database.copies, member.restarts) == ({}, 1)
+
+
+async def test_no_other_change_begins_or_ends_a_leave(member: Member) -> None:
+    async with member.held_in("remove_own_member", member.manager.leave()) as leaving:
+        for change in (member.manager.leave, partial(member.manager.join, INVITATION)):
+            with pytest.raises(Conflict, match="joining or leaving"):
+                await change()
+        assert not await member.manager.abort_join()
+    assert leaving.exception() is None
+
+
+@pytest.mark.parametrize("change", ["leave", "recover"])
+async def test_the_data_of_a_member_that_was_not_read_are_kept(member: Member, change: str) -> None:
+    member.database.origin = RecordSource("copy", "its log is damaged", unread_data="etcd/1")
+    member.database.is_evicted = True
+    member.store.staleness = NO_QUORUM
+    await getattr(member.manager, change)()
+    assert member.database.membership_directory.keep_path.exists()
+
+
+# --- Recover ---
+
+
+@pytest.mark.parametrize("change", ["plan_recovery", "recover"])
+@pytest.mark.parametrize(
+    ("engine", "site_etcd", "staleness", "code"),
+    [(ETCD, False, None, "has-quorum"), (ETCD, True, NO_QUORUM, "adopted"), (SQLITE, False, None, "not-etcd")],
+)
+async def test_only_the_heads_etcd_without_a_quorum_is_recovered(
+    tmp_path: Path, change: str, engine: str, staleness: float | None, code: str, *, site_etcd: bool
+) -> None:
+    member = Member(tmp_path, engine, site_etcd=site_etcd)
+    await member.load(ME, PEER)
+    member.store.staleness = staleness
+    assert await member.refusal(getattr(member.manager, change)()) == code
+    assert await member.backups.list_backups() == []
+
+
+async def test_a_recovery_is_given_up_if_the_quorum_returns_during_the_copy(member: Member) -> None:
+    async def regain_quorum() -> None:
+        member.store.staleness = None
+
+    member.store.staleness = NO_QUORUM
+    member.database.meanwhile["create_sqlite"] = regain_quorum
+    assert await member.refusal(member.manager.recover()) == "has-quorum"
+
+
+async def test_a_recovered_head_writes_nothing_more_to_its_former_cluster(member: Member) -> None:
+    member.store.staleness = NO_QUORUM
+    await member.manager.recover()
+    assert member.restarts == 1
+    assert not await member.accepts_writes()
+
+
+async def test_a_recovery_ends_a_leave_that_waits_for_the_quorum(member: Member) -> None:
+    async with member.held_in("remove_own_member", member.manager.leave()) as leaving:
+        member.store.staleness = NO_QUORUM
+        await member.manager.recover()
+    with pytest.raises(Conflict, match="aborted"):
+        leaving.result()
+    assert member.restarts == 1
+
+
+async def test_a_recovery_does_not_abort_a_resumed_join(member: Member) -> None:
+    member.store.staleness = NO_QUORUM
+    member.inviting.refusal = Unavailable("no answer")
+    attempt = JoinAttempt("a token", {}, {UNKNOWN_UID: HeadEndpoint(INVITATION.url, "")}, "d" * 32)
+    member.memberships.begin_change(member.memberships.create(Membership(ETCD, join=attempt)))
+    resuming = asyncio.create_task(member.manager.resume())
+    await wait_for(lambda: member.manager.steps)
+    try:
+        with pytest.raises(Conflict, match="joining or leaving"):
+            await member.manager.recover()
+    finally:
+        await member.manager.abort_join()
+        await resuming
+
+
+# --- Form a cluster ---
+
+
+async def test_no_cluster_is_formed_without_etcd(single: Member) -> None:
+    single.database.is_installed = False
+    assert await single.refusal(single.manager.form_cluster()) == Unavailable.default_code
+
+
+async def test_no_write_is_accepted_while_the_records_move_to_etcd(single: Member) -> None:
+    async with single.held_in("create_etcd", single.manager.form_cluster()):
+        assert not await single.accepts_writes()
+
+
+async def test_no_membership_changes_during_a_restore(single: Member) -> None:
+    with single.backups.exclusive("restore a backup"):
+        assert await single.refusal(single.manager.form_cluster()) == "busy"
+        assert await single.refusal(single.manager.join(INVITATION)) == "busy"
+
+
+async def test_a_member_neither_leaves_nor_recovers_during_a_restore(member: Member) -> None:
+    with member.backups.exclusive("restore a backup"):
+        assert await member.refusal(member.manager.leave()) == "busy"
+        member.store.staleness = NO_QUORUM
+        assert await member.refusal(member.manager.recover()) == "busy"
+
+
+# --- Join ---
+
+
+async def test_a_head_does_not_join_itself(single: Member) -> None:
+    single.inviting.uid = ME
+    assert await single.refusal(single.manager.join(FORCED)) == "self"
+
+
+async def test_a_head_without_a_certificate_does_not_join(single: Member) -> None:
+    single.registry.own_head = None
+    assert await single.refusal(single.manager.join(FORCED)) == "no-record"
+
+
+async def test_a_head_does_not_join_a_cluster_with_another_kind_of_etcd(single: Member) -> None:
+    single.inviting.site_etcd = True
+    assert await single.refusal(single.manager.join(FORCED)) == "other-etcd"
+
+
+async def test_a_head_does_not_join_an_agent_for_development(single: Member) -> None:
+    single.inviting.heads[UNKNOWN_UID] = {"url": f"https://{DEV_ADDRESS}:52390"}
+    assert await single.refusal(single.manager.join(FORCED)) == "unsupported"
+
+
+async def test_a_copy_of_a_running_head_does_not_join(single: Member) -> None:
+    single.inviting.list_this_head()
+    single.is_copy = True
+    assert await single.refusal(single.manager.join(FORCED)) == "copy"
+
+
+async def test_objects_are_replaced_only_by_force_and_after_a_backup(single: Member) -> None:
+    await single.store.commit(IMAGE)
+    assert await single.refusal(single.manager.join(INVITATION)) == "has-objects"
+    await single.manager.join(FORCED)
+    assert len(await single.backups.list_backups()) == 1
+
+
+async def test_a_head_with_a_database_of_its_own_brings_its_objects_to_its_cluster(single: Member) -> None:
+    await single.store.commit(IMAGE)
+    single.inviting.list_this_head()
+    assert not (await single.manager.join(INVITATION)).already
+    kept = single.database.copies[single.memberships.current().own_objects_path]
+    assert IMAGE.uid in {record.uid for record in kept}
+
+
+async def test_a_join_that_the_cluster_refuses_is_not_resumed(single: Member) -> None:
+    single.inviting.refusal = Forbidden("the token is used", code="token-used")
+    assert await single.refusal(single.manager.join(INVITATION)) == "token-used"
+
+
+async def test_an_accepted_join_refuses_writes_and_cannot_be_aborted(single: Member) -> None:
+    async with single.held_in("create_sqlite", single.manager.join(INVITATION)) as joining:
+        assert not await single.accepts_writes()
+        with pytest.raises(Conflict, match="joining or leaving"):
+            await single.manager.abort_join()
+    assert joining.exception() is None
+
+
+async def test_writes_are_refused_from_the_start_if_a_join_was_interrupted(single: Member) -> None:
+    attempt = JoinAttempt("a token", {}, {UNKNOWN_UID: HeadEndpoint(INVITATION.url, "")}, "d" * 32)
+    single.memberships.begin_change(single.memberships.create(Membership(ETCD, join=attempt)))
+    await single.manager.pause_writes_if_joining()
+    assert not await single.accepts_writes()
+
+
+@pytest.mark.parametrize(("parameters", "staleness"), [(INVITATION, None), (FORCED, None), (INVITATION, NO_QUORUM)])
+async def test_a_member_joins_another_cluster_only_by_force_and_without_a_quorum(
+    member: Member, parameters: JoinParameters, staleness: float | None
+) -> None:
+    member.store.staleness = staleness
+    assert await member.refusal(member.manager.join(parameters)) == "joined-elsewhere"
+    member.store.staleness = NO_QUORUM
+    assert not (await member.manager.join(FORCED)).already
+
+
+async def test_a_member_keeps_its_vote_if_it_is_forced_to_join_its_own_cluster(member: Member) -> None:
+    member.inviting.list_this_head()
+    assert (await member.manager.join(FORCED)).already
+    member.store.staleness = NO_QUORUM
+    assert await member.refusal(member.manager.join(FORCED)) == "joined-elsewhere"
+
+
+@pytest.mark.parametrize("difference", ["cluster", "key_sha256", "ca_pem"])
+async def test_a_record_with_its_uid_does_not_make_a_head_a_member(member: Member, difference: str) -> None:
+    member.inviting.list_this_head()
+    if difference == "cluster":
+        member.inviting.cluster = "d" * 32
+    else:
+        member.inviting.heads[ME][difference] = getattr(HEADS[PEER], difference)
+    assert await member.refusal(member.manager.join(INVITATION)) == "joined-elsewhere"
+
+
+@pytest.mark.parametrize(
+    ("parameters", "staleness", "objects"),
+    [(FORCED, NO_QUORUM, [IMAGE]), (FORCED, None, []), (INVITATION, NO_QUORUM, [])],
+)
+async def test_a_member_does_not_follow_a_head_that_was_installed_anew(
+    member: Member, parameters: JoinParameters, staleness: float | None, objects: list[Put]
+) -> None:
+    await member.store.commit(*objects)
+    member.store.staleness = staleness
+    member.inviting.uid = PEER
+    member.inviting.heads[PEER] = {**to_builtins(HEADS[PEER]), "key_sha256": "f" * 64}
+    with pytest.raises(Conflict, match="has lost its state"):
+        await member.manager.join(parameters)
+    assert member.is_unchanged
+
+
+async def test_a_head_does_not_join_if_another_has_just_joined_it(member: Member) -> None:
+    await member.store.commit(Delete(Kind.HEAD, PEER), Delete(Kind.HEAD, OTHER))
+    await member.registry.load()
+    member.database.meanwhile["pause_writes"] = partial(member.load, PEER)
+    assert await member.refusal(member.manager.join(INVITATION)) == "joined-elsewhere"
