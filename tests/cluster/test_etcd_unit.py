@@ -3,26 +3,32 @@
 from __future__ import annotations
 
 import json
+import socket
 import sys
 from pathlib import Path
 from typing import cast
 
-from agent.cluster.member.settings import NEW_MEMBER_FILE
+import pytest
+
+from agent.base.errors import Unavailable
+from agent.cluster.member.certificates import RELOAD_FILE
+from agent.cluster.member.settings import DATABASE_FILE, NEW_MEMBER_FILE, LocalMember
 from agent.cluster.member.unit import EtcdUnit
 from agent.systemd.units import JobType, UnitManager
 from tests.support.machine.disks import DISKS
 
 
 class RecordingUnits:
-    """Records the jobs, which all succeed."""
+    """Records the jobs, which all end with `result`."""
 
     def __init__(self) -> None:
         self.jobs: list[JobType] = []
+        self.result = "done"
 
     async def run_job(self, verb: JobType, _unit: str, _timeout: float) -> str:
         """Record a job."""
         self.jobs.append(verb)
-        return "done"
+        return self.result
 
 
 async def test_new_member_is_not_restarted_while_it_receives_the_records(tmp_path: Path) -> None:
@@ -33,3 +39,60 @@ async def test_new_member_is_not_restarted_while_it_receives_the_records(tmp_pat
         await unit.run(settings, fresh=True)
     assert units.jobs == [JobType.STOP, JobType.START, JobType.START, JobType.START]
     assert (tmp_path / NEW_MEMBER_FILE).exists()
+
+
+@pytest.fixture
+def units() -> RecordingUnits:
+    return RecordingUnits()
+
+
+@pytest.fixture
+def unit(tmp_path: Path, units: RecordingUnits) -> EtcdUnit:
+    return EtcdUnit(DISKS, tmp_path, cast("UnitManager", units), Path(sys.executable))
+
+
+@pytest.fixture
+def settings(tmp_path: Path) -> str:
+    return json.dumps({"data-dir": str(tmp_path / "etcd" / "1")})
+
+
+async def test_a_member_that_has_lost_its_data_may_not_start_empty(
+    tmp_path: Path, unit: EtcdUnit, settings: str
+) -> None:
+    await unit.run(settings)
+    assert not (tmp_path / NEW_MEMBER_FILE).exists()
+
+
+async def test_a_new_member_with_data_may_not_start_empty(tmp_path: Path, unit: EtcdUnit, settings: str) -> None:
+    data = tmp_path / "etcd" / "1" / DATABASE_FILE
+    data.parent.mkdir(parents=True)
+    data.touch()
+    await unit.run(settings, fresh=True)
+    assert not (tmp_path / NEW_MEMBER_FILE).exists()
+
+
+async def test_a_member_that_has_run_may_not_start_empty(tmp_path: Path, unit: EtcdUnit, settings: str) -> None:
+    await unit.run(settings, fresh=True)
+    await unit.mark_initialized()
+    assert not (tmp_path / NEW_MEMBER_FILE).exists()
+
+
+async def test_nothing_starts_a_member_again_whose_stop_has_failed(
+    unit: EtcdUnit, units: RecordingUnits, settings: str
+) -> None:
+    await unit.run(settings)
+    units.result = "canceled"
+    with pytest.raises(Unavailable, match="systemd says canceled"):
+        await unit.stop()
+    assert await unit.read_settings() is None
+
+
+async def test_a_member_is_restarted_if_a_revoked_connection_survives_the_reload(
+    tmp_path: Path, unit: EtcdUnit, units: RecordingUnits
+) -> None:
+    (tmp_path / RELOAD_FILE).touch()
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        address, port = listener.getsockname()
+        with socket.create_connection((address, port)), listener.accept()[0]:
+            await unit.close_peer_connections(LocalMember("a" * 32, address, address, 0, port, tmp_path, tmp_path))
+    assert units.jobs == [JobType.RELOAD, JobType.STOP, JobType.START]

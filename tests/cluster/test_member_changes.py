@@ -12,7 +12,7 @@ import pytest
 from msgspec.structs import replace
 
 from agent.base.errors import Unavailable
-from agent.cluster.member.checks import REFUSAL_FILE
+from agent.cluster.member.checks import REFUSAL_FILE, MemberChecks
 from agent.cluster.member.settings import DATABASE_FILE
 from agent.cluster.member.supervisor import REPLACE_AFTER, MemberSupervisor
 from agent.cluster.member.vote_keeper import VoteKeeper
@@ -244,3 +244,19 @@ async def test_at_a_shutdown_only_one_of_two_voters_with_a_quorum_gives_up_its_m
     )
     await keeper.prepare_shutdown()
     assert (ME not in {one.head_uid for one in member.database.etcd_members}) == gives_up
+
+
+@pytest.mark.parametrize(("committed", "is_ahead"), [([5, 5], True), ([], False), ([5], False), ([5, 100], False)])
+async def test_a_member_is_ahead_only_of_a_quorum_of_the_others(
+    member: Member, committed: list[int], *, is_ahead: bool
+) -> None:
+    async def read_applied_index(*_: object) -> int:
+        return 100
+
+    async def statuses(_voters: object) -> dict[int, StatusResponse]:
+        return {number: StatusResponse(raft_index=index) for number, index in enumerate(committed)}
+
+    disks = SimpleNamespace(state=SimpleNamespace(run=read_applied_index))
+    checks = MemberChecks(disks, SimpleNamespace(txn=member.etcd.txn, statuses=statuses), member.unit)
+    own = SimpleNamespace(uid=ME, data_directory=member.state)
+    assert await checks.is_ahead(own, list(MEMBERS.values())) == is_ahead

@@ -5,13 +5,16 @@ from __future__ import annotations
 import subprocess
 from datetime import UTC, datetime
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 from cryptography import x509
+from cryptography.hazmat.primitives.serialization import Encoding
 
 from agent.cluster.member.certificates import CRL_FILE, PEER_CERTIFICATE_FILE, RELOAD_FILE, PeerTlsFiles
+from agent.tls.certificate_authority import make_ca, sign_ca
 from agent.tls.identity_files import HeadAddresses, IdentityFiles
-from agent.tls.key_files import CA_FILE
+from agent.tls.key_files import CA_FILE, CA_KEY_FILE, read_key_file
 
 
 class OneHead:
@@ -116,3 +119,31 @@ def test_a_damaged_signature_is_revoked_and_made_again(heads: list[OneHead], con
     assert a.revoked() == {serial_number}
     assert b.files.is_valid_signature(a.sign(b), a.uid, a.ca_pem)
     assert x509.load_pem_x509_certificate(a.sign(b).encode()).serial_number == serial_number
+
+
+@pytest.mark.parametrize("wrong", ["name", "key"])
+def test_a_signature_needs_the_name_and_the_key_of_this_heads_ca(heads: list[OneHead], wrong: str) -> None:
+    a, b, c = heads
+    own, other = (x509.load_pem_x509_certificate(one.ca_pem.encode()) for one in (a, c))
+    mixed = SimpleNamespace(subject=own.subject, public_key=other.public_key)
+    if wrong == "name":
+        mixed = SimpleNamespace(subject=other.subject, public_key=own.public_key)
+    signature = sign_ca(read_key_file(b.state / CA_KEY_FILE), mixed)
+    assert not a.files.is_valid_signature(signature.public_bytes(Encoding.PEM).decode(), b.uid, b.ca_pem)
+
+
+def test_a_head_signs_again_with_its_new_ca(heads: list[OneHead]) -> None:
+    a, b, _ = heads
+    a.sign(b)
+    new = make_ca(a.uid)
+    (a.state / CA_KEY_FILE).write_bytes(new.pem())
+    assert b.files.is_valid_signature(a.sign(b), a.uid, new.certificate_pem)
+
+
+def test_a_revocation_of_unknown_heads_stays_unknown(heads: list[OneHead]) -> None:
+    """One of them may be evicted, so the connections must not wait for a turn."""
+    a, b, _ = heads
+    a.sign(b)
+    (a.state / RELOAD_FILE).write_text("")
+    assert a.show({})
+    assert (a.state / RELOAD_FILE).read_text() == ""

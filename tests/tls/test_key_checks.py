@@ -5,6 +5,9 @@ from __future__ import annotations
 from datetime import timedelta
 
 import pytest
+from cryptography import x509
+from cryptography.hazmat.primitives import hashes
+from cryptography.hazmat.primitives.serialization import Encoding
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -99,3 +102,12 @@ def test_any_text_is_a_valid_ca_or_a_value_error(text: str) -> None:
             check_ca_pem(pem)
         except ValueError:
             continue
+
+
+def test_a_certificate_that_says_it_is_no_ca_is_refused() -> None:
+    ca = authority("ca")
+    name = ca.certificate.subject
+    builder = x509.CertificateBuilder(name, name, ca.key.public_key(), 1, *around_now())
+    leaf = builder.add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
+    with pytest.raises(ValueError, match="not a CA's"):
+        check_ca_pem(leaf.sign(ca.key, hashes.SHA256()).public_bytes(Encoding.PEM).decode())
