@@ -40,7 +40,7 @@ help:
 	@echo 'make test-rare     rare faults of booted clusters, and upgrades from the releases before the last'
 	@echo 'make mutate        break each condition of MODULES="agent/...", and show the breaks that TESTS="tests/..." miss'
 	@echo 'make record-release COMMIT=...  record the names and the state that later versions must keep'
-	@echo 'make coverage      the lines of agent/ that the tests run'
+	@echo 'make coverage      the lines of agent/ that the quick tests run, or those of TESTS'
 	@echo 'make lint          ruff, mypy, import-linter'
 	@echo 'make bench         benchmarks, against the last release (BENCH="ctl scan", AGAINST=COMMIT or none)'
 	@echo 'make soak          random faults and inputs (DAYS= HEADS= LOSS=, HISTORIES=, PARSER_SECONDS=, HOURS=, SEED=)'
