@@ -13,7 +13,7 @@ from agent.base.errors import Conflict, Unavailable
 from agent.base.progress import Progress
 from agent.files.batches import BATCH_SIZE
 from agent.files.file_entries import FileInspection, FileStat, Obstacle
-from agent.records.record import Kind
+from agent.records.record import Kind, Record
 from tests.files.small_store import setup, store
 from tests.support.fakes.file_service import FailLater, FilesSetup, SetReferences
 from tests.support.fakes.memory_files import MemoryFiles
@@ -213,3 +213,23 @@ async def test_the_progress_counts_files_by_batch() -> None:
     checked = [Progress(done, unused, "check the files") for done in (0, BATCH_SIZE)]
     assert store.progress == [*checked, *[Progress(0, unused, "move files to the trash")] * 2]
     assert setup.service.progress is None
+
+
+async def test_a_file_that_may_be_of_a_missing_image_is_kept(setup: FilesSetup, store: MemoryFiles) -> None:
+    store.put("root.img", b"hsqs\0")
+    setup.references.others.append(Record(Kind.BOOTCONFIG, "b" * 32, 1, {"image": "c" * 32}, "boot"))
+    assert "may be the file of image" in (await setup.kept())["root.img"]
+    assert await setup.unused() == ["unused"]
+
+
+async def test_an_empty_name_does_not_stand_for_the_whole_store(setup: FilesSetup) -> None:
+    assert (await setup.service.remove([""], overrule=True, force=True)).removed == []
+
+
+async def test_a_planned_file_that_is_a_directory_now_stands_for_no_files(
+    setup: FilesSetup, store: MemoryFiles
+) -> None:
+    (planned,) = (await setup.service.remove(dry_run=True)).removed
+    store.files["unused/new"] = store.files.pop("unused")
+    removal = await setup.service.remove(["unused"], modified={"unused": planned.modified}, overrule=True)
+    assert removal.removed == []

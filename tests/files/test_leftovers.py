@@ -85,3 +85,23 @@ async def test_a_bug_in_the_second_check_puts_the_file_back(setup: FilesSetup, s
     with pytest.raises(KeyError):
         await keeper.remove_leftover(upload)
     assert ("a.part" in store.files, bool(store.trashed)) == (True, False)
+
+
+async def test_no_trash_is_a_leftover_while_the_clock_is_unreliable(setup: FilesSetup, store: MemoryFiles) -> None:
+    await setup.service.remove()
+    await setup.wait(1000 * HOUR)
+    (expired,) = await setup.leftovers.list_leftovers()
+    setup.synchronized = False
+    assert await setup.leftovers.list_leftovers() == []
+    with pytest.raises(NotFound):
+        await setup.leftovers.remove_leftover(expired)
+    assert store.trashed
+
+
+async def test_only_the_named_trash_is_deleted(setup: FilesSetup, store: MemoryFiles) -> None:
+    store.put("other")
+    await setup.service.remove()
+    await setup.wait(1000 * HOUR)
+    _, second = await setup.leftovers.list_leftovers()
+    await setup.leftovers.remove_leftover(second)
+    assert set(store.trashed) == {("1", "other")}

@@ -248,3 +248,10 @@ async def count_searches(directory: Path, count: int) -> tuple[int, int]:
 
 async def test_the_searches_of_a_head_do_not_grow_with_the_number_of_heads(tmp_path: Path) -> None:
     assert await count_searches(tmp_path / "three", 3) == await count_searches(tmp_path / "four", 4) == (7, 3)
+
+
+async def test_a_removal_asks_the_other_heads_first(heads) -> None:
+    one, two = heads
+    one.write("new.img")
+    (two.store / "node.ks").write_text(f"liveimg --url={URL}/new.img\n")
+    assert await one.data("DELETE", "/head/files/unused?dry_run=1") == []

@@ -1,0 +1,33 @@
+"""The API skips a check only with its flag."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+from pathlib import Path
+
+import pytest
+
+from tests.records.racing_store import RacingStore, records
+from tests.support.agents.image_site import ImageSite, image_site
+
+__all__ = ["records"]
+
+
+@pytest.fixture
+async def site(tmp_path: Path, records: RacingStore) -> AsyncIterator[ImageSite]:
+    async with image_site(tmp_path, records) as site:
+        site.write("old/root.img")
+        yield site
+
+
+async def test_a_directory_is_removed_only_with_overrule(site: ImageSite) -> None:
+    body = {"filenames": ["old"]}
+    assert await site.data("POST", "/head/files/remove?force=1", body) == []
+    assert len(await site.data("POST", "/head/files/remove?force=1&overrule=1", body)) == 1
+
+
+async def test_without_a_quorum_the_trash_is_emptied_only_with_force(site: ImageSite, records: RacingStore) -> None:
+    await site.files.remove(force=True)
+    await records.lose_quorum()
+    await site.answer("DELETE", "/head/files/trash", status=503)
+    assert len(await site.data("DELETE", "/head/files/trash?force=1")) == 1
