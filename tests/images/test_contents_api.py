@@ -28,8 +28,10 @@ from agent.images.dead_uploads import DeadUploads
 from agent.images.modification_dates import ModificationDates
 from agent.images.object_types import object_records
 from agent.images.uploads import Uploads
+from agent.records.record import Kind
 from agent.records.sqlite.store import SqliteStore
 from agent.web.transfers import MAX_TRANSFERS
+from tests.records.racing_store import RacingStore
 from tests.support.etcd.members import etcd, open_store
 from tests.support.fakes.memory_state import MemoryState
 from tests.support.fakes.memory_store import MemoryStore
@@ -330,6 +332,15 @@ async def test_without_a_quorum_at_the_end_the_file_waits_for_the_outcome(tmp_pa
             assert await head.dead.sweep()
             in_force = only(await ask(head, "GET", "/image/a"))["content"]["filename"]
             assert set(os.listdir(head.root)) == {head.old, in_force}
+
+
+async def test_a_sweep_leaves_a_whole_file_whose_record_is_being_written(tmp_path):
+    store = RacingStore()
+    async with serving(tmp_path, database=nullcontext(store)) as head:
+        store.backend = "sqlite"  # Then one sweep decides.
+        store.race("before commit", Kind.IMAGE, head.dead.sweep)
+        content = only(await ask(head, "PUT", CONTENT, data=b"new"))["content"]
+        assert (head.root / content["filename"]).read_bytes() == b"new"
 
 
 async def test_a_sweep_removes_only_the_marked_files_that_no_record_has_or_had(head):

@@ -1,0 +1,105 @@
+"""A rollback overwrites no other change, and names only files that have their former content."""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import AsyncIterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from agent.images.former_files import FormerFiles
+from agent.images.wire import FileReference
+from agent.records.record import Kind
+from tests.records.racing_store import RacingStore, records
+from tests.support.agents.image_site import BLOCK, ImageSite, image_site
+from tests.support.fakes.peers import MemoryPeers, answers
+from tests.support.machine.disks import DISKS
+
+__all__ = ["records"]
+
+ROLLBACK = "/bootconfig/boot/rollback"
+
+
+@pytest.fixture
+async def site(tmp_path: Path, records: RacingStore) -> AsyncIterator[ImageSite]:
+    """The last change of `boot` has replaced its kernel and its image."""
+    async with image_site(tmp_path, records) as site:
+        for name in ("vmlinuz", "old.img"):
+            site.write(name)
+        digits = hashlib.sha256((site.store / "vmlinuz").read_bytes()).hexdigest()
+        await site.add_image("old", content={"filename": "old.img", "size": BLOCK})
+        await site.add_bootconfig("boot", image="old", kernel={"filename": "vmlinuz", "chksum": f"sha256:{digits}"})
+        await site.objects[Kind.BOOTCONFIG].patch("boot", {"image": None, "kernel": None})
+        yield site
+
+
+async def refusal(site: ImageSite, status: int, headers: dict[str, str] | None = None) -> str:
+    """Return the code of a rollback that must fail and leave the boot configuration without its former kernel."""
+    got, envelope = await site.ask("POST", ROLLBACK, headers=headers)
+    assert got == status, envelope
+    assert not (await site.objects[Kind.BOOTCONFIG].get("boot")).body.get("kernel")
+    return envelope["code"]
+
+
+async def trash_kernel(site: ImageSite) -> None:
+    store = site.agent.files.store
+    assert await store.move_to_trash(await store.stat_files(["vmlinuz"])) == [None]
+
+
+async def test_a_change_during_a_rollback_is_not_overwritten(site: ImageSite, records: RacingStore) -> None:
+    bootconfigs = site.objects[Kind.BOOTCONFIG]
+    records.race("after get", Kind.RELEASE, lambda: bootconfigs.patch("boot", {"cmdline": "theirs"}))
+    await refusal(site, 412)
+
+
+async def test_a_rollback_requires_the_revision_of_the_client(site: ImageSite) -> None:
+    revision = (await site.objects[Kind.BOOTCONFIG].get("boot")).revision
+    await refusal(site, 412, {"If-Match": f'"{revision - 1}"'})
+
+
+async def test_no_file_leaves_the_trash_if_the_database_fails_meanwhile(site: ImageSite, records: RacingStore) -> None:
+    async def fail() -> None:
+        records.problem = "it is damaged"
+
+    await trash_kernel(site)
+    records.race("after get", Kind.IMAGE, fail)
+    await site.answer("POST", ROLLBACK, status=503)
+    assert not (site.store / "vmlinuz").exists()
+
+
+async def test_a_file_that_cannot_leave_the_trash_stops_the_rollback(site: ImageSite) -> None:
+    site.write("boot/initrd")
+    for initramfs in ({"filename": "boot/initrd"}, None):
+        await site.objects[Kind.BOOTCONFIG].patch("boot", {"initramfs": initramfs})
+    store = site.agent.files.store
+    await store.move_to_trash(await store.stat_files(["boot/initrd"]))
+    (site.store / "boot").rmdir()
+    site.write("boot")
+    assert "cannot leave the trash" in (await site.answer("POST", ROLLBACK, status=409))["reason"]
+
+
+async def test_other_content_in_the_trash_is_not_the_former_file(site: ImageSite) -> None:
+    site.write("vmlinuz", blocks=2)
+    await trash_kernel(site)
+    assert await refusal(site, 409) == "file-gone"
+
+
+async def test_a_truncated_file_of_the_former_image_stops_the_rollback(site: ImageSite) -> None:
+    (site.store / "old.img").write_bytes(b"hsqs")
+    assert await refusal(site, 409) == "file-gone"
+
+
+@pytest.mark.parametrize("content", [{"filename": "new.img", "size": BLOCK}, {"filename": "old.img", "size": 1}])
+async def test_without_checksums_the_name_and_the_size_identify_the_image(
+    site: ImageSite, content: dict[str, Any]
+) -> None:
+    await site.objects[Kind.IMAGE].patch("old", {"content": content})
+    assert await refusal(site, 409) == "image-changed"
+
+
+@pytest.mark.parametrize("has_it", [False, True])
+async def test_another_head_counts_only_if_it_has_the_file(tmp_path: Path, *, has_it: bool) -> None:
+    former = FormerFiles(DISKS, tmp_path, None, MemoryPeers({"other": answers(has_it)}), lambda: ["other"])
+    assert await former.is_elsewhere(FileReference("vmlinuz")) is has_it
