@@ -12,6 +12,8 @@ from agent.base.formatting import rfc3339
 from agent.config import Config, LiveConfig
 from agent.database.backups import BackupManager
 from agent.database.cleaner import DatabaseCleaner
+from agent.database.record_transfer import RecordTransfer
+from agent.images.object_types import BOOTCONFIGS, IMAGES, REPOS
 from agent.records.record import Kind
 from agent.records.record_store import Put, RecordStore
 from agent.tls.cluster_members import Head
@@ -45,6 +47,8 @@ class DatabaseServices:
     def __post_init__(self) -> None:
         self.backups = self.make_backups(self.store)
         self.cleaner = self.make_cleaner(self.store)
+        schemas = {schema.kind: schema for schema in (IMAGES, BOOTCONFIGS, REPOS)}
+        self.transfer = RecordTransfer(self.store, schemas, self.backups, uid(9), self.clock)
 
     def make_cleaner(self, engine: RecordStore) -> DatabaseCleaner:
         """Return a cleaner whose backups are of another database."""

@@ -7,14 +7,18 @@ from pathlib import Path
 
 import aiohttp
 import pytest
+from aiohttp import web
+from typing_extensions import override
 
 from agent.base.loops import Loops
+from agent.database.load_plan import FORMAT
 from agent.files.file_store import Leftover
 from agent.records.record import Kind
 from agent.records.record_store import Put
+from agent.web.request_context import Caller
 from tests.database.database_services import DatabaseServices, uid
 from tests.support.machine.disks import DISKS
-from tests.support.web.http import client, served
+from tests.support.web.http import AllowAll, client, served
 from tests.support.web.routes import agent_routes
 
 
@@ -29,7 +33,12 @@ async def services(tmp_path: Path) -> DatabaseServices:
 @pytest.fixture
 async def http(services: DatabaseServices, tmp_path: Path) -> AsyncIterator[aiohttp.ClientSession]:
     routes = agent_routes(
-        loops=Loops(DISKS), dependencies=(), cleaner=services.cleaner, backups=services.backups, store=services.store
+        loops=Loops(DISKS),
+        dependencies=(),
+        cleaner=services.cleaner,
+        backups=services.backups,
+        store=services.store,
+        transfer=services.transfer,
     )
     async with served(tmp_path / "s", routes), client(tmp_path / "s") as session:
         yield session
@@ -126,3 +135,41 @@ async def test_health_answers(http: aiohttp.ClientSession) -> None:
     for path in ("/healthz", "/readyz"):
         async with http.get(path) as answer:
             assert (answer.status, (await answer.json())["success"]) == (200, True)
+
+
+async def test_the_dry_run_of_a_restore_changes_nothing(
+    http: aiohttp.ClientSession, services: DatabaseServices
+) -> None:
+    made = await services.backups.create()
+    await services.store.commit(Put(Kind.IMAGE, uid(7), {}, "later"))
+    async with http.post("/database/restore?dry_run=1", json={"name": made.name}) as answer:
+        assert answer.status == 200
+    assert await services.store.get(Kind.IMAGE, uid(7))
+
+
+async def test_a_load_writes_only_the_plan_that_was_shown(
+    http: aiohttp.ClientSession, services: DatabaseServices
+) -> None:
+    saved = {"format": FORMAT, "version": 1, "records": [{"kind": "image", "uid": uid(7), "body": {"name": "a"}}]}
+    async with http.post("/database/load?dry_run=1", json={"saved": saved}) as answer:
+        plan = (await answer.json())["data"]["plan"]
+    async with http.post("/database/load", json={"saved": saved, "plan": "0"}) as answer:
+        assert answer.status == 409
+    assert await services.store.list_records(Kind.IMAGE) == []
+    async with http.post("/database/load", json={"saved": saved, "plan": plan}) as answer:
+        assert (await answer.json())["data"]["written"] == 1
+
+
+async def test_a_clean_shows_a_remote_caller_no_path(services: DatabaseServices, tmp_path: Path) -> None:
+    class Remote(AllowAll):
+        @override
+        def identify_peer(self, request: web.BaseRequest) -> Caller:
+            return Caller(local=False, address="127.0.0.1")
+
+    routes = agent_routes(cleaner=services.cleaner)
+    async with (
+        served(tmp_path / "s", routes, authorizer=Remote()),
+        client(tmp_path / "s") as http,
+        http.post("/database/clean") as answer,
+    ):
+        assert not (await answer.json())["data"]["backup"].get("path")

@@ -152,3 +152,8 @@ async def test_a_restore_writes_nothing_that_an_older_head_cannot_read(store, ba
     await store.commit(Put(Kind.HEAD, uid(5), {"version": "0.4.0"}))
     await backups.restore(with_key.name)
     assert (await store.get(Kind.REPO, uid(1))).body["rhel_entitlement"] == "k3y"
+
+
+async def test_a_document_of_another_version_is_not_loaded(transfer):
+    with pytest.raises(InvalidValue, match="version 2"):
+        await transfer.load(SavedRecords(format=FORMAT, version=2, records=[image(1, "a")]))
