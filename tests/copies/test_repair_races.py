@@ -1,0 +1,192 @@
+"""A fetch or a repair replaces only the damaged copy that it has read, and only by the recorded content."""
+
+from __future__ import annotations
+
+import asyncio
+import hashlib
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable
+from pathlib import Path
+
+import pytest
+
+from agent.base.checksums import Checksum
+from agent.base.errors import Conflict
+from agent.base.jobs import JobMonitor
+from agent.config import Config, FilesConfig, LiveConfig
+from agent.config.values import DiskShare
+from agent.copies.catalog import Catalog
+from agent.copies.checker import Checker
+from agent.copies.fetcher import Fetcher
+from agent.copies.own_copies import OwnCopies
+from agent.copies.parts import Parts
+from agent.copies.service import CopyService
+from agent.copies.spares import Spares
+from agent.copies.wire import CopyAction, CopyState, FailureCause, Outcome
+from agent.files.disk.local_store import LocalFileStore
+from agent.records.record import Kind
+from agent.records.record_store import Delete, Put
+from tests.support.fakes.clock import StillClock
+from tests.support.fakes.file_service import FilesSetup
+from tests.support.fakes.memory_state import MemoryState
+from tests.support.fakes.memory_store import MemoryStore
+from tests.support.machine.disks import DISKS
+
+GOOD = b"\0good"
+BAD = b"\0evil"
+NAME = "root.img"
+IMAGE = "1" * 32
+
+
+def checksum(content: bytes) -> Checksum:
+    return Checksum("sha256", hashlib.sha256(content).hexdigest())
+
+
+class OtherHead:
+    """`Sources` with one head. `meanwhile` runs after it has sent the whole file for the first time."""
+
+    def __init__(self) -> None:
+        self.content = GOOD
+        self.meanwhile: Callable[[], Awaitable[object]] | None = None
+        self.transfers = 0
+
+    def rank(self) -> tuple[list[str], dict[str, str]]:
+        return ["other"], {}
+
+    async def list_spares(self, uid: str, filename: str) -> list[object]:
+        return []
+
+    async def measure(self, uid: str, filename: str) -> tuple[Checksum, int]:
+        return checksum(self.content), len(self.content)
+
+    async def read(self, uid: str, filename: str, spare_id: str | None, offset: int) -> AsyncGenerator[bytes, None]:
+        self.transfers += offset == 0
+        yield self.content[offset:]
+        if self.meanwhile and self.transfers == 1:
+            await self.meanwhile()
+
+
+class Head:
+    """The copies of a head with a real store."""
+
+    def __init__(self, root: Path, store: LocalFileStore) -> None:
+        self.file = root / NAME
+        self.store = store
+        self.records = MemoryStore()
+        self.other = OtherHead()
+        self.is_witness = False
+        live = LiveConfig(Config(files=FilesConfig(root=root, reserve=DiskShare())))
+        catalog = Catalog(self.records, root)
+        parts = Parts(DISKS, root, "a" * 32)
+        checker = Checker(DISKS, root, MemoryState(), StillClock())
+        fetcher = Fetcher(DISKS, self.other, Spares(DISKS, catalog, checker, store, root), catalog, parts, live)
+        trash = FilesSetup(store).service.trash
+        self.own = OwnCopies(DISKS, catalog, checker, store, None, live)
+        self.service = CopyService(
+            DISKS, catalog, checker, fetcher, parts, store, trash, self.own, lambda: self.is_witness, live
+        )
+
+    async def record(self, content: bytes | None, size: int | None = len(GOOD)) -> None:
+        reference = {"filename": NAME, "chksum": content and str(checksum(content)), "size": size}
+        await self.records.commit(Put(Kind.IMAGE, IMAGE, {"name": "compute", "content": reference}, "compute"))
+
+    async def repair(self) -> Outcome:
+        outcome = await self.service.bring(NAME, may_repair=True)
+        assert outcome is not None
+        return outcome
+
+    async def sync(self, repairs: list[str], *, dry_run: bool = False) -> None:
+        await (await self.service.sync_job([], repairs, None, dry_run=dry_run)).run(JobMonitor())
+
+
+@pytest.fixture
+async def head(tmp_path: Path) -> AsyncIterator[Head]:
+    """A head whose copy is damaged."""
+    store = LocalFileStore(DISKS, tmp_path)
+    head = Head(tmp_path, store)
+    head.file.write_bytes(BAD)
+    await head.record(GOOD)
+    yield head
+    store.close()
+
+
+async def test_a_sync_repairs_only_the_named_files_and_a_dry_run_none(head: Head) -> None:
+    await head.sync([])
+    await head.sync([NAME], dry_run=True)
+    assert head.file.read_bytes() == BAD
+    await head.sync([NAME])
+    assert head.file.read_bytes() == GOOD
+
+
+async def test_a_copy_without_a_recorded_checksum_is_not_replaced(head: Head) -> None:
+    await head.record(None)
+    head.file.write_bytes(b"\0")
+    assert (await head.repair()).cause is FailureCause.NO_CHECKSUM
+    assert head.file.read_bytes() == b"\0"
+
+
+async def test_a_copy_that_is_written_during_the_transfer_stays(head: Head) -> None:
+    head.other.meanwhile = lambda: asyncio.to_thread(head.file.write_bytes, b"\0by the operator")
+    assert (await head.repair()).cause is FailureCause.CHANGED
+    assert head.file.read_bytes() == b"\0by the operator"
+
+
+async def test_a_copy_that_is_in_use_stays_with_that_reason(head: Head) -> None:
+    with head.file.open("rb"):
+        assert "is in use" in (await head.repair()).reason
+    assert head.file.read_bytes() == BAD
+
+
+async def test_a_link_to_a_damaged_file_is_not_replaced(head: Head) -> None:
+    head.file.symlink_to(head.file.rename(head.file.with_name("target")).name)
+    with pytest.raises(Conflict, match="it is a link"):
+        await head.own.move_to_trash(await head.own.read(NAME))
+
+
+async def test_nothing_is_fetched_for_the_name_of_a_dangling_link(head: Head) -> None:
+    head.file.unlink()
+    head.file.symlink_to("nowhere")
+    assert ((await head.repair()).cause, head.other.transfers) == (FailureCause.STORE, 0)
+
+
+async def test_a_whole_copy_from_the_trash_is_not_fetched_again(head: Head) -> None:
+    head.file.write_bytes(GOOD)
+    await head.store.move_to_trash(await head.store.stat_files([NAME]))
+    assert ((await head.repair()).action, head.other.transfers) == (CopyAction.RESTORED, 0)
+
+
+@pytest.mark.parametrize("change", ["deleted", "other checksum", "witness"])
+async def test_the_copy_stays_if_its_record_or_its_head_changes_after_the_last_byte(head: Head, change: str) -> None:
+    async def meanwhile() -> None:
+        if change == "deleted":
+            await head.records.commit(Delete(Kind.IMAGE, IMAGE))
+        elif change == "other checksum":
+            await head.record(BAD)
+        else:
+            head.is_witness = True
+
+    head.other.meanwhile = meanwhile
+    await head.repair()
+    assert head.file.read_bytes() == BAD
+
+
+@pytest.mark.parametrize(
+    ("content", "size", "reason"),
+    [(b"\0ugly", 5, "has changed"), (GOOD * 2, 5, "more than 5 bytes"), (b"\0ugly", None, "is damaged")],
+)
+async def test_other_content_than_the_recorded_one_replaces_nothing(
+    head: Head, content: bytes, size: int | None, reason: str
+) -> None:
+    await head.record(GOOD, size)
+    head.other.content = content
+    outcome = await head.repair()
+    assert (outcome.state, head.file.read_bytes()) == (CopyState.DAMAGED, BAD)
+    assert reason in outcome.reason
+
+
+async def test_the_deletion_of_parts_does_not_wait_for_a_transfer(head: Head) -> None:
+    async with head.service.turns.take(NAME):
+        deletion = asyncio.create_task(head.service.delete_needless_parts())
+        await asyncio.sleep(0)
+        has_waited = not deletion.done()
+    await deletion
+    assert not has_waited
