@@ -249,7 +249,7 @@ def _success_response(route: Route, schema_of: dict[Any, Any]) -> dict[str, Any]
         route.method == "DELETE" and route.endpoint.data is str
     ):  # A deleted record has only its uid.
         headers.append("ETag")
-    if route.has_etag and route.method == "POST":
+    if route.has_etag and route.status == HTTPStatus.CREATED:
         headers.append("Location")
     response: dict[str, Any] = {
         "description": HTTPStatus(route.status).phrase,

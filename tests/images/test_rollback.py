@@ -103,3 +103,9 @@ async def test_without_checksums_the_name_and_the_size_identify_the_image(
 async def test_another_head_counts_only_if_it_has_the_file(tmp_path: Path, *, has_it: bool) -> None:
     former = FormerFiles(DISKS, tmp_path, None, MemoryPeers({"other": answers(has_it)}), lambda: ["other"])
     assert await former.is_elsewhere(FileReference("vmlinuz")) is has_it
+
+
+async def test_the_answer_of_a_rollback_is_as_described(site: ImageSite) -> None:
+    """The client checks each answer against the OpenAPI description."""
+    await site.answer("POST", ROLLBACK)
+    assert (await site.objects[Kind.BOOTCONFIG].get("boot")).body["kernel"]["filename"] == "vmlinuz"
