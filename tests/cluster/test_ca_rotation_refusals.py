@@ -236,3 +236,9 @@ async def test_a_request_that_another_one_overtakes_is_refused(member: Member) -
     with pytest.raises(Conflict, match="still running"):
         await member.rotation.rotate()
     assert member.restarts == 1
+
+
+async def test_a_rotation_that_overtakes_the_periodic_check_keeps_the_former_ca(member: Member) -> None:
+    member.disk.after_read = member.rotation.rotate
+    await member.rotation.reconcile()
+    assert member.files.read_former() == OWN_CA

@@ -111,6 +111,8 @@ class CaRotation:
         if await self._decided_next() and self._steps is None:
             await self._switch()
         elif former := await self._disks.state.attempt("read the CA", self._files.read_former):
+            if self._steps is not None:  # A rotation has overtaken the reads, and its restart is still to come.
+                return None
             if self._database.store.problem is None and await self._is_member_back():
                 await retry_on_stale_revision(lambda: self._write_cas(lambda cas: cas.replace(former, "")))
                 await self._disks.state.run(self._files.forget_former)
