@@ -96,3 +96,12 @@ async def test_a_member_is_restarted_if_a_revoked_connection_survives_the_reload
         with socket.create_connection((address, port)), listener.accept()[0]:
             await unit.close_peer_connections(LocalMember("a" * 32, address, address, 0, port, tmp_path, tmp_path))
     assert units.jobs == [JobType.RELOAD, JobType.STOP, JobType.START]
+
+
+async def test_a_member_is_not_stopped_for_new_settings_if_its_program_is_gone(
+    tmp_path: Path, units: RecordingUnits, settings: str
+) -> None:
+    unit = EtcdUnit(DISKS, tmp_path, cast("UnitManager", units), tmp_path / "missing")
+    with pytest.raises(Unavailable, match="there is no"):
+        await unit.run(settings)
+    assert units.jobs == []

@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 
 from agent.cluster.join.protocol import ClusterInfo, JoinResponse
-from agent.cluster.join.refusals import explain_joined, find_reinstalled_head
+from agent.cluster.join.refusals import explain_joined, explain_reinstalled, find_reinstalled_head
 from agent.tls.cluster_members import Head
-from tests.support.fakes.cluster_members import CLUSTER, OTHER, members
+from tests.support.fakes.cluster_members import CLUSTER, ME, OTHER, members
 
 NEW = "n" * 32
 
@@ -39,3 +39,22 @@ def test_member_without_a_quorum_is_told_to_wait():
 def test_harmless_way_comes_first(has_quorum, last_resort):
     reason = str(explain_joined([OTHER], is_same_cluster=False, has_quorum=has_quorum))
     assert reason.index("token --join") < reason.index("Only if") < reason.index(last_resort)
+
+
+@pytest.mark.parametrize(
+    ("known_uid", "known", "uid"),
+    [
+        pytest.param(ME, Head("ssh", key_sha256="old"), ME, id="this head"),
+        pytest.param(OTHER, Head("ssh"), OTHER, id="no known key"),
+        pytest.param(OTHER, Head("ssh", key_sha256="old"), NEW, id="no known URL"),
+    ],
+)
+def test_no_eviction_is_advised_without_proof_that_another_head_was_reinstalled(known_uid, known, uid):
+    answer = JoinResponse(NEW, "1", {uid: {"key_sha256": "new"}})
+    info = ClusterInfo(uid, NEW, "etcd", "0.3.0", "")
+    assert find_reinstalled_head(members({known_uid: known}), info, answer) is None
+
+
+def test_without_a_quorum_the_other_heads_are_started_before_a_recovery():
+    reason = str(explain_reinstalled(OTHER, has_quorum=False))
+    assert reason.index("Start the other heads") < reason.index("heads evict") < reason.index("database recover")

@@ -24,7 +24,7 @@ from agent.peers.messages import PeerResponse
 from agent.records.etcd.messages import ListedMember, ResponseHeader, StatusResponse
 from agent.records.record import Kind
 from agent.records.record_store import ETCD, Put
-from tests.cluster.memory_member import HEADS, MemoryMember
+from tests.cluster.memory_member import HEADS, MemoryMember, voter
 from tests.support.fakes.clock import StillClock
 from tests.support.fakes.cluster_members import CLUSTER, ME, OTHER, PEER
 from tests.support.machine.disks import DISKS
@@ -41,6 +41,7 @@ class FakeEtcd:
         self.listed = dict(MEMBERS)
         self.is_down = False
         self.silent = {ME}
+        self.new_leaders: list[int] = []
         self.endpoints = SimpleNamespace(replace=lambda _urls: None)
 
     async def members(self) -> tuple[ListedMember, ...]:
@@ -58,6 +59,12 @@ class FakeEtcd:
 
     async def call(self, *_: object) -> StatusResponse:
         return StatusResponse()
+
+    async def statuses(self, _listed: object) -> dict[int, StatusResponse]:
+        return {}
+
+    async def move_leader(self, _url: str, member: int) -> None:
+        self.new_leaders.append(member)
 
     async def txn(self, *_: object) -> None:
         pass
@@ -81,6 +88,9 @@ class FakeUnit:
 
     async def stop(self) -> None:
         self.stops += 1
+
+    async def require_binary(self) -> None:
+        pass
 
     async def read_settings(self) -> None:
         return None
@@ -260,3 +270,60 @@ async def test_a_member_is_ahead_only_of_a_quorum_of_the_others(
     checks = MemberChecks(disks, SimpleNamespace(txn=member.etcd.txn, statuses=statuses), member.unit)
     own = SimpleNamespace(uid=ME, data_directory=member.state)
     assert await checks.is_ahead(own, list(MEMBERS.values())) == is_ahead
+
+
+async def test_a_member_is_stopped_before_its_successor_removes_its_data(member: Member) -> None:
+    member.etcd.listed[ME] = replace(MEMBERS[ME], id=9, name="", learner=True)
+    await member.reconcile()
+    assert member.unit.stops == 1
+    assert not member.data_file.exists()
+
+
+async def test_without_a_quorum_a_member_that_has_lost_its_data_is_not_started(member: Member) -> None:
+    member.etcd.is_down = True
+    member.data_file.unlink()
+    await member.supervisor.start()
+    assert "has no data" in str(member.supervisor.problem)
+
+
+async def test_a_head_that_has_given_up_its_member_does_not_offer_another(member: Member) -> None:
+    del member.etcd.listed[ME]
+    await member.supervisor.remove_own_member()
+    await member.reconcile()
+    assert member.is_retired
+
+
+@pytest.mark.parametrize(
+    ("leader", "successor", "moves"),
+    [(ME, {}, [2]), (PEER, {}, []), (ME, {"healthy": False}, []), (ME, {"is_voter": False}, [])],
+)
+async def test_only_the_leader_gives_up_the_lead_and_only_to_a_healthy_voter(
+    member: Member, leader: str, successor: dict[str, bool], moves: list[int]
+) -> None:
+    own = replace(voter(ME), id=1, is_leader=leader == ME)
+    await member.changer.give_up_lead([own, replace(voter(PEER), id=2, is_leader=leader == PEER, **successor)])
+    assert member.etcd.new_leaders == moves
+
+
+async def test_one_of_two_voters_gives_up_its_member_although_there_is_a_learner(member: Member) -> None:
+    member.etcd.listed = {**MEMBERS, OTHER: replace(MEMBERS[OTHER], learner=True)}
+    keeper = VoteKeeper(
+        member.changer, member.registry, member.store, lambda: ALL_UP, member.database.remove_own_member
+    )
+    await keeper.prepare_shutdown()
+    assert voter(ME) not in member.database.etcd_members
+
+
+async def test_a_probe_does_not_rely_on_earlier_samples(member: Member) -> None:
+    probed = []
+
+    async def probe(listed: tuple[ListedMember, ...]) -> dict[int, object]:
+        probed.extend(listed)
+        return {}
+
+    async def observe(*_: object) -> dict[int, object]:
+        return {}
+
+    member.changer.progress = SimpleNamespace(is_outdated=False, probe=probe, observe=observe)
+    await member.changer.members(probe=True)
+    assert probed == [MEMBERS[ME], MEMBERS[PEER]]

@@ -8,8 +8,11 @@ from types import SimpleNamespace
 import pytest
 
 from agent.base.errors import Conflict, Unavailable
+from agent.cluster.member.settings import SETTINGS_FILE
 from agent.cluster.membership.startup import _read_membership, _start_member
 from agent.cluster.state.directories import MembershipDirectories
+from tests.support.agents.local_head import LocalHead
+from tests.support.etcd.unit import EtcdProcess
 from tests.support.fakes.cluster_members import ME
 from tests.support.machine.disks import DISKS
 
@@ -57,3 +60,20 @@ async def test_a_full_disk_does_not_make_a_head_forget_its_membership(tmp_path: 
     (memberships.current().path / "membership.json").write_text("{")
     with pytest.raises(Unavailable, match="is damaged"):
         await _read_membership(DISKS, memberships, tmp_path, is_disk_full=True)
+
+
+async def test_a_single_head_stops_the_member_of_an_interrupted_change(tmp_path: Path) -> None:
+    head = LocalHead(tmp_path)
+    head.etcd = EtcdProcess(head.state / SETTINGS_FILE)
+    head.state.mkdir(exist_ok=True)
+    head.etcd.settings.write_text("{}")
+    async with head.built():
+        assert not head.etcd.settings.exists()
+
+
+async def test_a_head_whose_link_to_its_records_is_missing_does_not_start_empty(tmp_path: Path) -> None:
+    memberships = MembershipDirectories(tmp_path)
+    memberships.current().records_path.touch()
+    (tmp_path / "current").unlink()
+    with pytest.raises(Unavailable, match="is missing"):
+        await _read_membership(DISKS, memberships, tmp_path, is_disk_full=False)

@@ -11,8 +11,10 @@ import aiohttp
 import msgspec
 import pytest
 
+from agent.base.errors import Unavailable
 from agent.cluster.wire import LeaveResult
 from agent.heads.service import HeadService
+from agent.heads.sole_files import SoleFiles, sole_files_meta, try_find_sole_files
 from agent.peers.head_registry import HeadRegistry
 from agent.peers.head_status import ClusterView, HeadState, HeadStatus, QuorumState
 from agent.records.record import Kind
@@ -101,3 +103,15 @@ async def test_objects_that_cannot_be_read_are_not_taken_for_no_files(
     await heads.copy_inventory[ONE].survey()
     heads.files[ONE].references.away = "the platform does not answer"
     assert (await ask(http, "DELETE", f"/head/{TWO}"))["meta"]["sole_files"][TWO]["is_complete"] is False
+
+
+async def test_a_failed_search_is_reported_and_keeps_no_head_from_going() -> None:
+    async def fail(_uids: object) -> dict[str, SoleFiles]:
+        raise Unavailable("the disk hangs")
+
+    assert await try_find_sole_files(fail, ["a"]) == {"a": SoleFiles(answered=False, is_complete=False)}
+
+
+def test_a_head_that_only_may_have_files_is_named() -> None:
+    sole = SoleFiles(possible=["kernel"], possible_total=1, answered=False)
+    assert sole_files_meta({"a": sole, "b": SoleFiles()}) == {"sole_files": {"a": sole}}

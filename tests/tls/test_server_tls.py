@@ -248,3 +248,9 @@ def _exchange(port: int, context: ssl.SSLContext, session: ssl.SSLSession | None
             answer.read()
         der = tls.getpeercert(binary_form=True) or b""
         return Exchange(status, hashlib.sha256(der).hexdigest(), bool(tls.session_reused), tls.session)
+
+
+async def test_the_listener_allows_no_renegotiation_and_issues_no_tickets(here: LocalHead) -> None:
+    context = ServerTls(here.members, lambda: here.identity).listener_context
+    assert context.options & ssl.OP_NO_RENEGOTIATION
+    assert context.num_tickets == 0

@@ -6,13 +6,14 @@ import asyncio
 import socket
 import ssl
 import sys
+from contextvars import Context
 from datetime import UTC, datetime
 
 import pytest
 
 from agent.tls.client_contexts import WrongCertificate, member_context
 from agent.tls.identity_files import HeadAddresses, IdentityFiles
-from agent.tls.limits import BUFFER_BYTES, HandshakeTooLarge, widen_read_buffer
+from agent.tls.limits import ADMIT_LARGE_HANDSHAKE, BUFFER_BYTES, HandshakeTooLarge, LimitedContext, widen_read_buffer
 from tests.support.etcd.members import server_certificate
 from tests.support.fakes.cluster_members import ME, PEER, head
 from tests.support.fakes.platform_server import tls
@@ -75,3 +76,16 @@ async def test_the_wrong_server_does_not_get_the_certificate_of_this_head(identi
         results = await asyncio.gather(connecting, accepting, return_exceptions=True)
     assert isinstance(results[0], WrongCertificate)
     assert isinstance(results[1], ConnectionError)
+
+
+def test_a_large_handshake_is_ended_if_there_is_no_room():
+    hello = ssl.MemoryBIO()
+    client = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    client.set_alpn_protocols(["x" * 250] * 40)
+    with pytest.raises(ssl.SSLWantReadError):
+        client.wrap_bio(ssl.MemoryBIO(), hello, server_hostname=PEER).do_handshake()
+    server = LimitedContext(ssl.PROTOCOL_TLS_SERVER).wrap_bio(hello, ssl.MemoryBIO(), server_side=True)
+    context = Context()
+    context.run(ADMIT_LARGE_HANDSHAKE.set, lambda: False)
+    with pytest.raises(HandshakeTooLarge, match="no room"):
+        context.run(server.do_handshake)
