@@ -35,10 +35,6 @@ async def restart_if_diverged(
             with backups.exclusive("back up a member of the database"):
                 directory = live.config.state.directory / "backups"
                 backup = await BackupManager(runtime.disks, store, directory, live, clock, registry.load).write()
-    except ExceptionGroup as group:  # The store's TaskGroup wraps the errors of the block, and a group ends the agent.
-        if len(group.exceptions) == 1:
-            raise group.exceptions[0] from None
-        raise
     finally:
         await client.close()
     log.error(

@@ -103,6 +103,7 @@ class EtcdStore:
         store = cls(disks, client, owner, clock, copy, root, backups, must_flush)
         await store._disk_copy.load()
         loops = loops or Loops(disks)
+        failure: AgentError | None = None
         try:
             async with asyncio.TaskGroup() as group:
                 loops_to_run = (
@@ -114,12 +115,16 @@ class EtcdStore:
                 try:
                     await store.wait_for_quorum(wait)
                     yield store
+                except AgentError as err:  # The TaskGroup would wrap it, and the callers would take that for a bug.
+                    failure = err
                 finally:
                     store._closed = True
                     for task in tasks:
                         task.cancel()
         finally:
             await store._disk_copy.close()
+        if failure is not None:
+            raise failure
 
     async def wait_for_quorum(self, seconds: float = OPEN_TIMEOUT) -> None:
         """Wait until a quorum has answered, but not longer than `seconds`."""
