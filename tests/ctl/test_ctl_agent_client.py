@@ -14,12 +14,12 @@ import pytest
 
 from agent.base.advice import Command, Message
 from agent.ctl.result import ExitStatus
-from tests.support.ctl.running import ONE, ROOT, THREE, THREE_HEADS, TWO, ctl, files, heads_answer, service
+from tests.support.ctl.running import ONE, ROOT, THREE, THREE_HEADS, TWO, acted, ctl, files, heads_answer, service
 from tests.support.ctl.scripted_agent import Answers, Envelope, Request, ok, refused, scripted
 from tests.support.ctl.terminal import at_terminal
 
 FILE = {"filename": "x.iso", "kind": "ISO 9660", "size": 2048, "modified": "-", "reason": "unreferenced"}
-RESTARTED = {"name": "a", "status": "up", "actions": [{"action": "restart", "result": "done", "detail": "", "took": 1}]}
+RESTARTED = acted(service("a"), "restart")
 
 
 def list_services(request: Request) -> Envelope:
@@ -34,7 +34,7 @@ ANSWERS: Answers = {
     "GET /head/services": list_services,
     "POST /head/services": ok([RESTARTED]),
     "DELETE /head/files/unused?dry_run=1": lambda request: files([FILE] if request.head == TWO else []),
-    "DELETE /head/files/unused": files([FILE]),
+    "POST /head/files/remove": files([FILE]),
 }
 
 
@@ -164,7 +164,7 @@ def test_each_head_has_its_own_part_of_the_plan(tmp_path: Path) -> None:
     assert f"1 file, 2.0 KiB would go to the trash of head {TWO}" in done.stderr
     assert "rack-b: Removed x.iso, 2.0 KiB" in done.stdout
     assert "rack-a: Nothing to remove" in done.stdout
-    assert [request.head for request in agent.requests if request.route == "DELETE /head/files/unused"] == [TWO]
+    assert [request.head for request in agent.requests if request.route == "POST /head/files/remove"] == [TWO]
 
 
 def test_a_token_is_sent_to_other_heads_only(tmp_path: Path) -> None:

@@ -57,7 +57,7 @@ def with_unused(unused: dict[str | None, list[str]]) -> Answers:
     """Three heads with these unused files. None is this head."""
 
     def list_files(request: Request) -> Envelope:
-        return files([stored(name) for name in unused[request.head]], max_plan_bytes=10_000)
+        return files([stored(name) for name in unused[request.head]])
 
     return {
         "GET /heads": heads_answer(THREE_HEADS),

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from agent.ctl.result import ExitStatus
-from tests.support.ctl.running import ctl, head, heads_answer
+from tests.support.ctl.running import ctl, head, heads_answer, no_sole_files
 from tests.support.ctl.scripted_agent import Answers, ok, scripted
 from tests.support.ctl.terminal import at_terminal
 
@@ -31,6 +31,7 @@ def answers() -> Answers:
     }
     return {
         f"GET /head/{BAD}": ok({BAD: head(BAD, "rack-2", joined="2026-03-01T00:00:00.000Z")}),
+        f"GET /head/{BAD}/sole-files": no_sole_files(BAD),
         f"DELETE /head/{BAD}": ok(BAD),
         "GET /tokens": ok(tokens),
         "DELETE /token/by-it": ok(tokens["by-it"]),

@@ -11,7 +11,7 @@ from agent.cluster.wire import LeaveResult
 from agent.ctl.result import ExitStatus
 from agent.database.wire import CleanAction, CleanPlan, CleanResult, ObjectChange, RestorePlan, RestoreResult
 from agent.records.wire import Backup
-from tests.support.ctl.running import ONE, THREE_HEADS, ctl, files, head, heads_answer
+from tests.support.ctl.running import ONE, THREE_HEADS, ctl, files, head, heads_answer, no_sole_files, trash
 from tests.support.ctl.scripted_agent import Answers, ok, restarting, scripted
 from tests.support.ctl.terminal import at_terminal
 
@@ -26,9 +26,9 @@ RESTORED = RestoreResult("b.db", "a.db", ["new.img"], 1, "-", everything=False)
 RESTORE_PLAN = RestorePlan("b.db", [ObjectChange("remove", "image", ONE, "new")], 2)
 ANSWERS: Answers = {
     "DELETE /head/files/unused?dry_run=1": files([FILE]),
-    "DELETE /head/files/unused": files([FILE]),
-    "GET /head/files/trash": ok([TRASHED]),
-    "DELETE /head/files/trash": ok([TRASHED], kept=[]),
+    "POST /head/files/remove": files([FILE]),
+    "GET /head/files/trash": trash([TRASHED]),
+    "POST /head/files/empty-trash": ok([TRASHED], kept=[]),
     "GET /database/clean": ok(PLAN),
     "POST /database/clean": ok(CleanResult("d1", [ACTION], [], {}, [ACTION], [], BACKUP)),
     "GET /database/backups": ok([BACKUP]),
@@ -38,6 +38,8 @@ ANSWERS: Answers = {
     "PUT /database/restore/saved.json": ok(RESTORED),
     "DELETE /database/backups/b.db": ok(BACKUP),
     f"GET /head/{ONE}": ok({ONE: head(ONE, "rack-a", state="down")}),
+    f"GET /head/{ONE}/sole-files": no_sole_files(ONE),
+    "GET /head/self/sole-files": no_sole_files(ONE),
     f"DELETE /head/{ONE}": ok(ONE),
     "GET /heads": heads_answer(THREE_HEADS),
     "POST /database/leave": ok(LeaveResult(ONE, "c", (), [])),
@@ -48,8 +50,8 @@ ANSWERS: Answers = {
 @pytest.mark.parametrize(
     ("command", "plan", "route"),
     [
-        ("files rm", "1 file, 3.0 MiB would go to the trash", "DELETE /head/files/unused"),
-        ("files empty-trash", "1 file, 2.0 KiB would be removed permanently", "DELETE /head/files/trash"),
+        ("files rm", "1 file, 3.0 MiB would go to the trash", "POST /head/files/remove"),
+        ("files empty-trash", "1 file, 2.0 KiB would be removed permanently", "POST /head/files/empty-trash"),
         ("database clean", "1 action, 512 B, in this order", "POST /database/clean"),
         ("database remove-backup b.db", "2.0 KiB, permanently", "DELETE /database/backups/b.db"),
         ("database restore b.db", "2.0 KiB, replaces all images", "POST /database/restore"),
@@ -103,7 +105,7 @@ def test_a_dry_run_only_shows_the_plan(tmp_path: Path, command: str) -> None:
     ("command", "answers", "text"),
     [
         ("files rm", {"DELETE /head/files/unused?dry_run=1": files([])}, "Nothing to remove"),
-        ("files empty-trash", {"GET /head/files/trash": ok([])}, "The trash is empty."),
+        ("files empty-trash", {"GET /head/files/trash": trash([])}, "The trash is empty."),
         ("database clean", {"GET /database/clean": ok(CleanPlan("d1", [], [], {}))}, "the database is clean"),
     ],
 )

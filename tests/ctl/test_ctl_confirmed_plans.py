@@ -10,7 +10,8 @@ import pytest
 
 from agent.ctl.result import ExitStatus
 from agent.heads.wire import KeptHead
-from tests.support.ctl.running import THREE, TWO, ctl, down_head, evicted, files
+from tests.support.ctl.earlier_agents import without_plan
+from tests.support.ctl.running import THREE, TWO, ctl, down_head, evicted, files, trash
 from tests.support.ctl.scripted_agent import Answers, Envelope, Request, ok, refused, restarting, scripted
 
 LIMIT = 1024
@@ -19,12 +20,12 @@ TRASHED = {"filename": "x.iso", "slot": "07", "size": 1, "removed": "-"}
 YOUNG = {"filename": "y.iso", "reason": "is only 5 s old", "command": None}
 DOWN = [down_head(THREE, "rack-c")]
 ANSWERS: Answers = {
-    "DELETE /head/files/unused?dry_run=1": files([FILE], [YOUNG], max_plan_bytes=LIMIT),
-    "POST /head/files/remove?dry_run=1": files([FILE], [YOUNG], max_plan_bytes=LIMIT),
+    "DELETE /head/files/unused?dry_run=1": files([FILE], [YOUNG]),
+    "POST /head/files/remove?dry_run=1": files([FILE], [YOUNG]),
     "POST /head/files/remove": files([FILE]),
-    "GET /head/files/trash": ok([TRASHED], meta={"max_plan_bytes": LIMIT}),
+    "GET /head/files/trash": trash([TRASHED]),
     "POST /head/files/empty-trash": ok([TRASHED], kept=[]),
-    "DELETE /heads/down?dry_run=1": evicted(DOWN, max_plan_bytes=LIMIT),
+    "DELETE /heads/down?dry_run=1": evicted(DOWN),
     "POST /heads/evict": evicted(DOWN, [KeptHead(TWO, "it is not in the plan")]),
     "GET /head/peerurl": restarting(),
 }
@@ -66,3 +67,36 @@ def test_a_long_plan_is_sent_in_parts(tmp_path: Path, *, fails: bool) -> None:
         result = json.loads(ctl(agent.socket, "files", "rm", "--yes", "--json").stdout)
     assert max(sizes) <= LIMIT
     assert (result["changed"], result.get("removed")) == (True, None if fails else planned)
+
+
+@pytest.mark.parametrize(
+    ("command", "route", "body", "text"),
+    [
+        ("files rm", "DELETE /head/files/unused", None, "Removed x.iso"),
+        ("files rm --force", "DELETE /head/files/unused?force=1", None, "Removed x.iso"),
+        ("files rm x.iso", "POST /head/files/remove", {"filenames": ["x.iso"]}, "Removed x.iso"),
+        ("files empty-trash", "DELETE /head/files/trash", None, "Deleted permanently: 1 file"),
+        ("files empty-trash --force", "DELETE /head/files/trash?force=1", None, "Deleted permanently: 1 file"),
+        ("heads evict --down", "DELETE /heads/down", None, f"Removed {THREE}"),
+    ],
+)
+def test_an_agent_of_0_3_gets_no_plan(tmp_path: Path, command: str, route: str, body: Any, text: str) -> None:
+    answers: Answers = {
+        "DELETE /head/files/unused?dry_run=1": without_plan(files([FILE])),
+        "DELETE /head/files/unused": files([FILE]),
+        "DELETE /head/files/unused?force=1": files([FILE]),
+        "POST /head/files/remove?dry_run=1": without_plan(files([FILE])),
+        "POST /head/files/remove": files([FILE]),
+        "GET /head/files/trash": ok([TRASHED]),
+        "DELETE /head/files/trash": ok([TRASHED], kept=[]),
+        "DELETE /head/files/trash?force=1": ok([TRASHED], kept=[]),
+        "DELETE /heads/down?dry_run=1": without_plan(evicted(DOWN)),
+        "DELETE /heads/down": evicted(DOWN),
+        "GET /head/peerurl": restarting(version="0.3.0"),
+    }
+    with scripted(tmp_path, answers) as agent:
+        assert ctl(agent.socket, *command.split()).returncode == ExitStatus.USAGE
+        assert route not in agent.routes
+        done = ctl(agent.socket, *command.split(), "--yes")
+    assert (done.returncode, agent.routes[-1], agent.requests[-1].body) == (ExitStatus.OK, route, body)
+    assert text in done.stdout

@@ -9,6 +9,7 @@ from agent.ctl.agent_client import AgentEndpoint
 from agent.ctl.images.copy_wait import count_copies, wait_for_copies
 from agent.ctl.images.objects import IMAGE, StoredObject
 from agent.ctl.result import CliError
+from tests.support.ctl.earlier_agents import NO_ROUTE
 from tests.support.ctl.running import ONE, TWO, ctl, head, heads_answer
 from tests.support.ctl.scripted_agent import ok, refused, scripted
 
@@ -35,6 +36,7 @@ def cluster(*states, head_state="up"):
         "GET /images/holders": holders,
         "GET /heads": heads_answer({ONE: head(ONE, "a"), TWO: head(TWO, "b", state=head_state)}),
         "GET /image/a": ok({FIELDS["uid"]: FIELDS}),
+        "GET /bootconfigs/sets": ok([]),
     }
 
 
@@ -88,3 +90,9 @@ def test_wait_fails_if_it_cannot_end(tmp_path, answers, options, reason):
 def test_wait_gives_up_on_a_head_that_gets_no_further(tmp_path, answers, reason):
     with scripted(tmp_path, answers) as agent, pytest.raises(CliError, match=f"only on 1 of 2 heads.*{reason}"):
         wait_for_copies(AgentEndpoint(str(agent.socket)), StoredObject(IMAGE, FIELDS, None), patience=0.05)
+
+
+def test_wait_ends_with_the_copies_if_the_agent_knows_no_boot_sets(tmp_path):
+    with scripted(tmp_path, cluster("present") | {"GET /bootconfigs/sets": NO_ROUTE}) as agent:
+        done = ctl(agent.socket, "images", "set", "a", "--wait")
+    assert (done.returncode, done.stdout.splitlines()[-1]) == (0, "Its files are on 2 of 2 heads.")

@@ -7,24 +7,29 @@ from pathlib import Path
 
 import pytest
 from msgspec import to_builtins
+from msgspec.json import encode
 from msgspec.structs import replace
 
 from agent.base import advice
 from agent.ctl.result import ExitStatus
 from agent.files.wire import KeptFile, StoredFile, TrashEntry
-from tests.support.ctl.running import ONE, ctl, files
+from tests.support.ctl.running import ONE, ctl, files, trash
 from tests.support.ctl.scripted_agent import Answers, ok, scripted
 from tests.support.ctl.terminal import on_screen
 
 FILE = StoredFile("x.iso", "ISO 9660", 3 * 2**20, "-", "unreferenced")
 TRASHED = TrashEntry("x.iso", "00", 2048, "-")
-PLAN, REMOVAL = "DELETE /head/files/unused?dry_run=1", "DELETE /head/files/unused"
+PLAN, REMOVAL = "DELETE /head/files/unused?dry_run=1", "POST /head/files/remove"
+
+
+def chmod(mode: str, path: str) -> advice.Command:
+    return advice.command("chmod", mode, path)
 
 
 def test_a_thousand_kept_files_leave_the_list_readable(tmp_path: Path) -> None:
-    kept = [{"filename": f"young{n}", "reason": "is only 5 s old"} for n in range(1000)]
-    kept.append({"filename": "old/a.iso", "reason": "old is not writable. Run: chmod g+w old"})
-    skipped = [{"filename": "secret", "reason": "is not readable. Run: chmod g+rx secret"}]
+    kept = [KeptFile(f"young{n}", "is only 5 s old") for n in range(1000)]
+    kept.append(KeptFile.of("old/a.iso", advice.Message("old is not writable. Run: {}", chmod("g+w", "old"))))
+    skipped = [KeptFile.of("secret", advice.Message("is not readable. Run: {}", chmod("g+rx", "secret")))]
     answer = files([FILE], kept, kept_total=3000, skipped=skipped)
     with scripted(tmp_path, {"GET /head/files/unused": answer}) as agent:
         lines = ctl(agent.socket, "files", "unused").stdout.splitlines()
@@ -35,9 +40,22 @@ def test_a_thousand_kept_files_leave_the_list_readable(tmp_path: Path) -> None:
         "Kept 2980 more. To list them: cw-headctl files unused --json",
         "Not scanned: secret: is not readable. Run: chmod g+rx secret",
     ]
-    # The answer is that of an agent of 0.2, which has the command only in the text.
+    assert data == json.loads(encode({"unused": [FILE], "kept": kept, "skipped": skipped, "changed": False}))
+
+
+def test_an_agent_of_0_2_has_the_command_for_a_kept_file_only_in_the_text(tmp_path: Path) -> None:
+    kept = [
+        {"filename": "young", "reason": "is only 5 s old"},
+        {"filename": "old/a.iso", "reason": "old is not writable. Run: chmod g+w old"},
+    ]
+    skipped = [{"filename": "secret", "reason": "is not readable. Run: chmod g+rx secret"}]
+    meta = {"files": 1, "bytes": FILE.size, "scanned": 3, "took": 0.0, "kept": kept, "skipped": skipped}
+    with scripted(tmp_path, {"GET /head/files/unused": ok([FILE], meta=meta)}) as agent:
+        lines = ctl(agent.socket, "files", "unused").stdout.splitlines()
+        data = json.loads(ctl(agent.socket, "files", "unused", "--json").stdout)
+    assert lines[3] == "Kept old/a.iso: old is not writable. Run: chmod g+w old"
     commands = [file.pop("command") for file in (*data["kept"], *data["skipped"])]
-    assert commands == [*[None] * 1000, "chmod g+w old", "chmod g+rx secret"]
+    assert commands == [None, "chmod g+w old", "chmod g+rx secret"]
     assert data == {"unused": [to_builtins(FILE)], "kept": kept, "skipped": skipped, "changed": False}
 
 
@@ -65,13 +83,16 @@ def test_only_named_files_are_removed(tmp_path: Path) -> None:
     kept = [KeptFile("y.iso", "is not in the store")]
     answers: Answers = {
         "POST /head/files/remove?dry_run=1": files([FILE], kept),
-        "POST /head/files/remove": files([FILE], kept),
+        "POST /head/files/remove": files([FILE]),
     }
     with scripted(tmp_path, answers) as agent:
         done = ctl(agent.socket, "files", "rm", "x.iso", "y.iso", "--yes")
     assert done.returncode == ExitStatus.DEGRADED
     assert "Not removed: y.iso: is not in the store" in done.stdout
-    assert [request.body for request in agent.requests] == [{"filenames": ["x.iso", "y.iso"]}] * 2
+    assert [request.body for request in agent.requests] == [
+        {"filenames": ["x.iso", "y.iso"]},
+        {"plan": [{"filename": "x.iso", "modified": "-"}]},
+    ]
 
 
 def test_missing_files_hint_at_an_unmounted_store(tmp_path: Path) -> None:
@@ -87,9 +108,9 @@ def test_missing_files_hint_at_an_unmounted_store(tmp_path: Path) -> None:
 def test_the_trash_is_emptied_and_kept_files_are_named(tmp_path: Path) -> None:
     kept = [KeptFile("y.iso", "an object refers to it")]
     answers: Answers = {
-        "GET /head/files/trash": ok([TRASHED]),
-        "DELETE /head/files/trash": ok([], kept=kept),
-        "DELETE /head/files/trash?force=1": ok([TRASHED], kept=[]),
+        "GET /head/files/trash": trash([TRASHED]),
+        "POST /head/files/empty-trash": ok([], kept=kept),
+        "POST /head/files/empty-trash?force=1": ok([TRASHED], kept=[]),
     }
     with scripted(tmp_path, answers) as agent:
         done = ctl(agent.socket, "files", "empty-trash", "--yes")

@@ -19,6 +19,7 @@ from tests.support.ctl.running import (
     evicted,
     head,
     heads_answer,
+    no_sole_files,
 )
 from tests.support.ctl.scripted_agent import Answers, ok, restarting, scripted
 from tests.support.keys.pki import authority
@@ -96,7 +97,7 @@ def test_a_head_is_shown_without_its_certificates(tmp_path: Path) -> None:
     [
         ([THREE], f"DELETE /head/{THREE}", ExitStatus.OK),
         (["rack-c"], f"DELETE /head/{THREE}", ExitStatus.OK),
-        (["--down"], "DELETE /heads/down", ExitStatus.DEGRADED),
+        (["--down"], "POST /heads/evict", ExitStatus.DEGRADED),
         (["--down", "--dry-run"], "DELETE /heads/down?dry_run=1", ExitStatus.OK),
     ],
 )
@@ -105,9 +106,10 @@ def test_heads_are_removed_after_a_confirmation(tmp_path: Path, words: list[str]
     answers: Answers = {
         "GET /heads": heads_answer(THREE_HEADS),
         f"GET /head/{THREE}": ok(down),
+        f"GET /head/{THREE}/sole-files": no_sole_files(THREE),
         f"DELETE /head/{THREE}": ok(THREE),
         "DELETE /heads/down?dry_run=1": evicted([down_head(THREE, "rack-c")], KEPT),
-        "DELETE /heads/down": evicted([down_head(THREE, "rack-c")], KEPT),
+        "POST /heads/evict": evicted([down_head(THREE, "rack-c")], KEPT),
         "GET /head/peerurl": restarting(),
     }
     with scripted(tmp_path, answers) as agent:

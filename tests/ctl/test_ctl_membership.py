@@ -9,10 +9,12 @@ from pathlib import Path
 
 import pytest
 
-from agent.cluster.wire import JoinResult, LeaveResult, RecoveryPlan, Step
+from agent.cluster.wire import JoinResult, LeaveResult, RecoveryPlan, RecoveryResult, Step
 from agent.ctl.result import ExitStatus
+from agent.records.wire import Backup
 from agent.tokens.wire import Token
-from tests.support.ctl.running import ONE, THREE_HEADS, TWO, ctl, head, heads_answer
+from tests.support.ctl.earlier_agents import NO_ROUTE
+from tests.support.ctl.running import ONE, THREE_HEADS, TWO, ctl, head, heads_answer, no_sole_files
 from tests.support.ctl.scripted_agent import Answers, ok, refused, restarting, scripted
 from tests.support.ctl.terminal import at_terminal
 
@@ -103,6 +105,7 @@ def test_a_head_leaves_although_its_database_is_lost(tmp_path: Path) -> None:
     answers: Answers = {
         "GET /heads": lambda _request: next(heads),
         "GET /head/peerurl": restarting(),
+        "GET /head/self/sole-files": no_sole_files(left.left),
         "POST /database/leave": ok(left),
     }
     with scripted(tmp_path, answers) as agent:
@@ -115,6 +118,7 @@ def test_another_head_that_has_left_is_not_awaited(tmp_path: Path) -> None:
     answers: Answers = {
         "GET /heads": heads_answer(THREE_HEADS),
         "GET /head/peerurl": ok({"run": "1"}),
+        "GET /head/self/sole-files": no_sole_files(left.left),
         "POST /database/leave": ok(left),
     }
     with scripted(tmp_path, answers) as agent:
@@ -125,9 +129,32 @@ def test_another_head_that_has_left_is_not_awaited(tmp_path: Path) -> None:
 def test_a_recovery_needs_a_lost_quorum(tmp_path: Path) -> None:
     stale = ok(THREE_HEADS, stale=12)
     heads = iter([stale, stale, heads_answer(ALONE)])
+    backup = Backup("b.db", 1, "2026-11-24T00:00:00.000Z", "/backups/b.db")
     answers: Answers = {
         "GET /head/peerurl": restarting(),
         "GET /heads": lambda _request: next(heads),
+        "GET /database/recover": ok(RecoveryPlan("copy", "it has no member", images=0, copy_age=7200.0)),
+        "POST /database/recover": ok(
+            RecoveryResult("copy", "it has no member", records=1, others=[TWO], backup=backup)
+        ),
+    }
+    with scripted(tmp_path, answers) as agent:
+        refusal = ctl(agent.socket, "database", "recover")
+        done = ctl(agent.socket, "database", "recover", "--yes")
+    assert refusal.returncode == ExitStatus.USAGE
+    assert "First make sure that the other heads are off" in refusal.stderr
+    assert "has 0 images, and is 7200 s old" in refusal.stderr
+    assert (done.returncode, agent.routes.count("POST /database/recover")) == (0, 1)
+    assert f"Left behind: {TWO}" in done.stdout
+
+
+def test_an_agent_of_0_2_recovers_with_its_copy(tmp_path: Path) -> None:
+    stale = ok(THREE_HEADS, stale=12)
+    heads = iter([stale, stale, heads_answer(ALONE)])
+    answers: Answers = {
+        "GET /head/peerurl": restarting(),
+        "GET /heads": lambda _request: next(heads),
+        "GET /database/recover": NO_ROUTE,
         "GET /images": ok({}, stale=7200),
         "POST /database/recover": ok({"records": 1, "others": [TWO], "backup": OLD_BACKUP}),
     }

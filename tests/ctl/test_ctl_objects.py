@@ -318,6 +318,7 @@ def test_the_plan_of_rm_has_the_size_of_a_file_without_a_recorded_one(tmp_path):
     answers = {
         "GET /bootconfig/a": ok({"a" * 32: {"name": "a", "kernel": {"filename": "vmlinuz", "size": None}}}),
         f"GET /bootconfig/{'a' * 32}/kernel/stat": ok({"filename": "vmlinuz", "size": 5}),
+        "GET /bootconfigs/sets": ok([]),
     }
     with scripted(tmp_path, answers) as made:
         assert "vmlinuz (5 B) stays" in ctl(made.socket, "bootconfigs", "rm", "a", "--dry-run").stdout

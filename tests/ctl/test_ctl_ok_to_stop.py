@@ -8,7 +8,8 @@ from pathlib import Path
 import pytest
 
 from agent.ctl.result import ExitStatus
-from tests.support.ctl.running import ONE, TWO, ctl, head
+from tests.support.ctl.earlier_agents import NO_ROUTE
+from tests.support.ctl.running import ONE, TWO, ctl
 from tests.support.ctl.scripted_agent import ok, refused, scripted
 
 YES = ok({"uid": ONE, "ok": True, "obstacle": None, "reason": "it is the only head"})
@@ -43,6 +44,6 @@ def test_wait_must_be_seconds(tmp_path: Path, seconds: str) -> None:
 
 
 def test_agent_without_the_route_is_not_waited_for(tmp_path: Path) -> None:
-    with scripted(tmp_path, {"GET /head/self": ok({ONE: head(ONE, "a")})}) as agent:
+    with scripted(tmp_path, {"GET /head/self/ok-to-stop": NO_ROUTE}) as agent:
         done = ctl(agent.socket, "heads", "ok-to-stop", "--wait", "600")
     assert (done.returncode, "older than 0.3.0" in done.stderr) == (ExitStatus.FAILED, True)

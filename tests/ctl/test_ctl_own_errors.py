@@ -8,7 +8,7 @@ import pytest
 
 from agent import __version__
 from agent.ctl.result import ExitStatus
-from tests.support.ctl.running import ONE, THREE_HEADS, TWO, ctl, heads_answer
+from tests.support.ctl.running import ONE, THREE_HEADS, TWO, acted, ctl, heads_answer, service
 from tests.support.ctl.scripted_agent import ok, refused, restarting, scripted
 
 BUG = refused(500, "the agent has a bug", "internal")
@@ -100,9 +100,8 @@ def test_an_eviction_says_that_the_sole_files_are_not_known(tmp_path):
 
 
 def test_a_start_says_that_it_could_not_watch_the_service(tmp_path):
-    started = {"action": "start", "result": "done", "detail": "", "took": 0.0, "changed": True}
     answers = {
-        "POST /head/services": ok([{"name": "dns", "status": "up", "actions": [started]}]),
+        "POST /head/services": ok([acted(service("dns"), "start")]),
         "GET /head/services": BUG,
     }
     with scripted(tmp_path, answers) as agent:

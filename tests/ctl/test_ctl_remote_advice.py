@@ -35,7 +35,7 @@ def test_a_command_gets_the_option_or_says_where_to_type_it(message: Message, ex
 def test_each_head_advises_to_empty_its_own_trash(tmp_path: Path) -> None:
     file = {"filename": "a.iso", "kind": "ISO 9660", "size": 2048, "modified": "-", "reason": "unreferenced"}
     kept = {"filename": "b.iso", "reason": "run df", "steps": Message("run {}", command("df")).steps}
-    listed = files([file], [kept], max_plan_bytes=10_000)
+    listed = files([file], [kept])
     answers = {"GET /heads": heads_answer(THREE_HEADS)}
     answers |= dict.fromkeys(("DELETE /head/files/unused?dry_run=1", "POST /head/files/remove"), listed)
     with scripted(tmp_path, answers) as agent:

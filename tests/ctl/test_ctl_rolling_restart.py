@@ -8,22 +8,43 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from msgspec import to_builtins
 
 from agent.config.system_files import ETCD_UNIT
 from agent.ctl.result import ExitStatus
 from agent.ctl.services.compat import to_details
 from agent.ctl.services.readiness import check_restart
 from agent.heads.wire import StopCheck, StopObstacle
+from agent.services.service_facts import Health, ServiceFacts
+from agent.services.service_row import to_service
 from agent.services.wire import CheckAttempt
-from tests.support.ctl.running import ONE, THREE, THREE_HEADS, TWO, Done, ctl, head, heads_answer, service
+from tests.support.ctl.earlier_agents import NO_ROUTE, details_of_0_2
+from tests.support.ctl.running import (
+    FAILED_UNIT,
+    ONE,
+    STOPPED_UNIT,
+    THREE,
+    THREE_HEADS,
+    TWO,
+    Done,
+    acted,
+    ctl,
+    head,
+    heads_answer,
+    service,
+    service_details,
+    unit,
+)
 from tests.support.ctl.scripted_agent import Envelope, Request, ok, refused, scripted
 
+SECOND = 1_000_000
+STARTED_AGAIN = {"since": 2 * SECOND}
 
-def details(**fields: Any) -> dict[str, Any]:
-    row = service("dns", **{"type": "simple", "since": "1", **fields})
-    texts = dict.fromkeys(("exit", "decision", "next_restart", "paused"))
-    lists = dict.fromkeys(("triggers", "conflicts", "missing", "conditions"), ())
-    return {"service": row, "attempted": True, "stale": False, **texts, **lists}
+
+def details(health: Health | None = None, **fields: Any) -> dict[str, Any]:
+    """The service dns, with these fields in its unit."""
+    facts = ServiceFacts(unit("dns", **{"since": SECOND, **fields}), health=health)
+    return service_details(to_builtins(to_service(facts)))
 
 
 class Cluster:
@@ -31,7 +52,7 @@ class Cluster:
 
     def __init__(self, directory: Path) -> None:
         self.directory = directory
-        self.heads = {uid: {**one, "version": "0.3.0"} for uid, one in THREE_HEADS.items()}
+        self.heads = {uid: dict(one) for uid, one in THREE_HEADS.items()}
         self.witnesses: dict[str, Any] = {}
         self.before: dict[str, Envelope] = {}
         self.after: dict[str, Envelope] = {}
@@ -53,7 +74,7 @@ class Cluster:
             "GET /heads": heads_answer(self.heads, witnesses=self.witnesses),
             "GET /head/doctor": ok({"findings": self.findings}),
             "GET /head/service/dns": self._show,
-            "GET /head/service/part": ok({**details(), "service": service("part", active_state="failed")}),
+            "GET /head/service/part": ok(service_details(service("part", **FAILED_UNIT))),
             "GET /head/services": ok([details()["service"]]),
             f"GET /head/{ONE}/ok-to-stop": ok(StopCheck(ONE, ok=False, obstacle=self.obstacle, reason="too few")),
             "POST /head/services": self._restart,
@@ -63,20 +84,29 @@ class Cluster:
             options = ("--all-heads", "--yes", "--rolling", "--settle", "0", *words)
             return ctl(agent.socket, "services", "restart", name, *options)
 
+    def _is_old(self, uid: str) -> bool:
+        return bool(self.heads[uid]["version"] == "0.2.0")
+
     def _show(self, request: Request) -> Envelope:
         uid = request.head or ONE
-        return (self.after if uid in self.restarted else self.before).get(uid, ok(details()))
+        status, envelope = (self.after if uid in self.restarted else self.before).get(uid, ok(details()))
+        if self._is_old(uid) and envelope["success"]:
+            return ok(details_of_0_2(envelope["data"]))
+        return status, envelope
 
     def _restart(self, request: Request) -> Envelope:
         self.steps.append(("restart", uid := request.head or ONE))
         self.after |= self.later.get(uid, {})
-        step = {"action": "restart", "result": self.results.get(uid, "done"), "detail": None, "took": 0.1}
-        return ok([{"name": "dns", "status": "up", "actions": [{**step, "affected": self.affected}]}])
+        result = self.results.get(uid, "done")
+        if self._is_old(uid):
+            step = {"action": "restart", "result": result, "detail": None, "took": 0.1}
+            return ok([{"name": "dns", "status": "up", "actions": [step]}])
+        return ok([acted(service("dns"), "restart", result, affected=tuple(self.affected))])
 
     def _check(self, request: Request) -> Envelope:
         self.steps.append(("check", uid := request.head or ONE))
-        if self.heads[uid]["version"] == "0.2.0":
-            return refused(404, "no such path", "no-such-path")
+        if self._is_old(uid):
+            return NO_ROUTE
         return ok(CheckAttempt(has_check=True, error=self.check_errors[uid].pop() if self.check_errors[uid] else None))
 
 
@@ -92,7 +122,7 @@ def results(done: Done) -> list[str]:
 @pytest.mark.parametrize("obstacle", [StopObstacle.QUORUM, StopObstacle.NO_QUORUM])
 def test_etcd_is_not_restarted_while_the_quorum_needs_it(cluster: Cluster, obstacle: StopObstacle) -> None:
     cluster.obstacle = obstacle
-    cluster.before = dict.fromkeys(cluster.heads, ok(details(unit=ETCD_UNIT)))
+    cluster.before = dict.fromkeys(cluster.heads, ok(details(name=ETCD_UNIT)))
     done = cluster.run("--json", "--wait", "0.1")
     assert (results(done), cluster.restarted) == (["failed", "untouched", "untouched"], [])
     assert "cannot restart the database: too few" in done.stdout
@@ -108,7 +138,7 @@ def test_the_next_head_waits_for_the_health_check(cluster: Cluster) -> None:
 @pytest.mark.parametrize("fault", ["failed", "skipped", "dies", "unhealthy", "silent"])
 def test_the_first_failure_ends_it(cluster: Cluster, fault: str) -> None:
     if fault == "dies":
-        cluster.after[TWO] = ok(details(active_state="failed"))
+        cluster.after[TWO] = ok(details(**FAILED_UNIT))
     elif fault == "silent":
         cluster.after[TWO] = refused(503, "no answer", "unreachable")
     elif fault == "unhealthy":
@@ -122,7 +152,7 @@ def test_the_first_failure_ends_it(cluster: Cluster, fault: str) -> None:
 
 
 def test_a_head_whose_service_is_broken_comes_first(cluster: Cluster) -> None:
-    cluster.before[THREE] = ok(details(status="down", active_state="failed"))
+    cluster.before[THREE] = ok(details(**FAILED_UNIT))
     assert (cluster.run().returncode, cluster.restarted) == (ExitStatus.OK, [THREE, ONE, TWO])
 
 
@@ -133,7 +163,7 @@ def test_nothing_changes_if_a_head_cannot_take_part(cluster: Cluster, fault: str
     elif fault == "silent":
         cluster.before[THREE] = refused(503, "no answer", "unreachable")
     elif fault == "not known":
-        cluster.before[THREE] = ok(details(state="unknown"))
+        cluster.before[THREE] = ok(details(active_state="dozing"))
     else:
         cluster.heads[THREE]["version"] = "0.2.0"
         cluster.findings += [{"check": "health checks", "level": "ok"}] * (fault == "old with checks")
@@ -165,40 +195,86 @@ def test_the_options_need_each_other(tmp_path: Path, words: list[str]) -> None:
     assert ctl(tmp_path / "none", "services", "restart", "dns", *words).returncode == ExitStatus.USAGE
 
 
+def judge(shown: dict[str, Any]) -> str:
+    problem = check_restart(to_details(shown), details()["service"]["since"], was_up=True)
+    if problem is None:
+        return "ready"
+    return "failed" if problem.is_final else "wait"
+
+
 @pytest.mark.parametrize(
-    ("fields", "verdict"),
+    ("fields", "state", "verdict"),
     [
-        ({}, "ready"),
-        ({"active_state": "inactive", "type": "oneshot"}, "ready"),
-        ({"active_state": "activating"}, "wait"),
-        ({"active_state": "activating", "sub_state": "auto-restart"}, "failed"),
-        ({"active_state": "inactive"}, "failed"),
-        ({"active_state": "inactive", "type": ""}, "failed"),
-        ({"state": "no-process"}, "failed"),
-        ({"since": "2"}, "failed"),
-        ({"state": "ready"}, "ready"),
-        ({"state": "idle", "active_state": "inactive"}, "ready"),
-        ({"state": "finished", "active_state": "inactive", "type": "oneshot"}, "ready"),
-        ({"state": "failed", "active_state": "inactive", "type": "oneshot"}, "failed"),
-        ({"state": "masked", "active_state": "inactive", "type": "oneshot"}, "failed"),
-        ({"state": "stopped", "active_state": "inactive"}, "failed"),
-        ({"state": "starting", "active_state": "inactive"}, "wait"),
-        ({"state": "crashing"}, "failed"),
+        ({}, "ready", "ready"),
+        (STARTED_AGAIN, "ready", "failed"),
+        ({"active_state": "activating"}, "starting", "wait"),
+        (STOPPED_UNIT | {"job_id": 1}, "starting", "wait"),
+        ({"active_state": "activating", "sub_state": "auto-restart"}, "crashing", "failed"),
+        ({"sub_state": "exited", "was_killed": True}, "no-process", "failed"),
+        (STOPPED_UNIT, "stopped", "failed"),
+        (STOPPED_UNIT | {"type": ""}, "stopped", "failed"),
+        (STOPPED_UNIT | {"condition_met": False}, "skipped", "failed"),
+        (STOPPED_UNIT | {"type": "oneshot", "since": 0}, "stopped", "ready"),
+        (STOPPED_UNIT | {"type": "oneshot"}, "finished", "ready"),
+        (STOPPED_UNIT | {"type": "oneshot", "load_state": "masked"}, "masked", "failed"),
+        (FAILED_UNIT | {"type": "oneshot"}, "failed", "failed"),
     ],
 )
-def test_only_the_process_of_the_restart_counts(fields: dict[str, str], verdict: str) -> None:
-    problem = check_restart(to_details(details(**fields)), "1", was_up=True)
-    assert ("ready" if problem is None else "failed" if problem.is_final else "wait") == verdict
+def test_only_the_process_of_the_restart_counts(fields: dict[str, Any], state: str, verdict: str) -> None:
+    shown = details(**fields)
+    assert (shown["service"]["state"], judge(shown)) == (state, verdict)
+
+
+@pytest.mark.parametrize(
+    ("fields", "state", "verdict"),
+    [
+        (STOPPED_UNIT, "idle", "ready"),
+        (STOPPED_UNIT | {"type": "oneshot"}, "failed", "failed"),
+        ({}, "crashing", "failed"),
+    ],
+)
+def test_the_agent_knows_more_than_the_unit_shows(fields: dict[str, Any], state: str, verdict: str) -> None:
+    """It follows the unit's triggers, and counts its restarts."""
+    assert judge(service_details(details(**fields)["service"] | {"state": state})) == verdict
+
+
+@pytest.mark.parametrize(
+    ("fields", "triggers", "verdict"),
+    [
+        ({}, [], "ready"),
+        (STOPPED_UNIT | {"type": "oneshot"}, [], "ready"),
+        ({"active_state": "activating"}, [], "wait"),
+        ({"active_state": "activating", "sub_state": "auto-restart"}, [], "failed"),
+        (STOPPED_UNIT, [], "failed"),
+        (STOPPED_UNIT, ["dns.socket"], "ready"),
+        (STOPPED_UNIT | {"type": ""}, [], "failed"),
+        (STARTED_AGAIN, [], "failed"),
+    ],
+)
+def test_with_an_agent_of_0_2_systemds_states_decide(fields: dict[str, Any], triggers: list[str], verdict: str) -> None:
+    assert judge(details_of_0_2(details(**fields)) | {"triggers": triggers}) == verdict
+
+
+@pytest.mark.parametrize("fault", ["failed", "skipped", "dies"])
+def test_the_first_failure_on_an_agent_of_0_2_ends_it(cluster: Cluster, fault: str) -> None:
+    for one in cluster.heads.values():
+        one["version"] = "0.2.0"
+    if fault == "dies":
+        cluster.after[TWO] = ok(details(**FAILED_UNIT))
+    else:
+        cluster.results[TWO] = fault
+    done = cluster.run("--json", "--wait", "0")
+    assert (results(done), cluster.restarted) == (["ready", "failed", "untouched"], [ONE, TWO])
 
 
 def test_a_program_that_ends_after_its_restart_has_its_last_lines_shown(cluster: Cluster) -> None:
-    cluster.after[ONE] = ok(details(active_state="failed") | {"journal": ["dns.conf line 3: bad option"]})
+    cluster.after[ONE] = ok(details(**FAILED_UNIT) | {"journal": ["dns.conf line 3: bad option"]})
     assert "dns.conf line 3: bad option" in cluster.run().stdout.splitlines()
 
 
-@pytest.mark.parametrize("then", [{"active_state": "failed"}, {"since": "2"}], ids=["dead", "started again"])
+@pytest.mark.parametrize("then", [FAILED_UNIT, STARTED_AGAIN], ids=["dead", "started again"])
 @pytest.mark.parametrize(("during", "restarted"), [(TWO, [ONE, TWO]), (THREE, [ONE, TWO, THREE])])
-def test_a_finished_head_is_looked_at_again(cluster: Cluster, then: dict[str, str], during: str, restarted) -> None:
+def test_a_finished_head_is_looked_at_again(cluster: Cluster, then: dict[str, Any], during: str, restarted) -> None:
     cluster.later[during] = {ONE: ok(details(**then))}
     done = cluster.run("--json")
     assert (done.returncode, cluster.restarted, results(done)[:2]) == (

@@ -10,27 +10,42 @@ from typing import Any
 import pytest
 from msgspec import to_builtins
 
+from agent import __version__
 from agent.config.mode import DEV_MARKER, SystemdAccess
 from agent.ctl.result import ExitStatus
 from agent.services.service_facts import ServiceFacts
 from agent.services.service_row import to_service
 from agent.systemd.units import Unit
-from tests.support.ctl.running import TWO, ctl, service
-from tests.support.ctl.scripted_agent import Answers, ok, refused, scripted
+from tests.support.ctl.earlier_agents import NO_ROUTE, details_of_0_2, service_of_0_2
+from tests.support.ctl.running import FAILED_UNIT, STOPPED_UNIT, TWO, acted, ctl, service, service_details
+from tests.support.ctl.scripted_agent import Answers, ok, refused, restarting, scripted
 from tests.support.ctl.terminal import on_screen
 
+JOURNAL = "GET /head/services/journal?services=dns.service&lines=10&follow=0"
 
-def done_step(action: str, result: str = "done") -> dict[str, Any]:
-    return {"action": action, "result": result, "detail": None, "took": 1.25}
+
+@pytest.mark.parametrize(
+    ("fields", "cells", "status"),
+    [
+        (FAILED_UNIT, ["enabled", "failed"], ExitStatus.DEGRADED),
+        (STOPPED_UNIT, ["enabled", "inactive"], ExitStatus.DEGRADED),
+        (STOPPED_UNIT | {"file_state": "disabled"}, ["disabled", "inactive"], ExitStatus.OK),
+    ],
+)
+def test_a_service_that_should_run_and_is_down_is_degraded(
+    tmp_path: Path, fields: dict[str, Any], cells: list[str], status: int
+) -> None:
+    with scripted(tmp_path, {"GET /head/services": ok([service("x", **fields)])}) as agent:
+        done = ctl(agent.socket, "services")
+    assert done.returncode == status
+    assert done.stdout.splitlines()[1].split() == ["x", "down", *cells, "-", "The", "x"]
 
 
 @pytest.mark.parametrize(("should_run", "status"), [(True, ExitStatus.DEGRADED), (False, ExitStatus.OK)])
-def test_a_service_that_should_run_and_is_down_is_degraded(
-    tmp_path: Path,
-    should_run: bool,  # noqa: FBT001
-    status: int,
+def test_an_agent_of_0_2_only_says_whether_a_service_should_run(
+    tmp_path: Path, *, should_run: bool, status: int
 ) -> None:
-    row = service("x", "down", active_state="failed", should_run=should_run)
+    row = service_of_0_2(service("x", **FAILED_UNIT)) | {"should_run": should_run}
     with scripted(tmp_path, {"GET /head/services": ok([row])}) as agent:
         done = ctl(agent.socket, "services")
     assert done.returncode == status
@@ -39,7 +54,7 @@ def test_a_service_that_should_run_and_is_down_is_degraded(
 
 def test_a_failed_action_is_a_table_and_a_failure(tmp_path: Path) -> None:
     odd = "$(reboot)"
-    data = [{"name": odd, "status": "down", "actions": [done_step("start", "failed")]}]
+    data = [acted(service("x", **FAILED_UNIT), "start", "failed") | {"name": odd}]
     with scripted(tmp_path, {"POST /head/services": refused(502, "systemd failed", data=data)}) as agent:
         done = ctl(agent.socket, "services", "enable", "--now", odd)
     assert done.returncode == ExitStatus.FAILED
@@ -49,21 +64,53 @@ def test_a_failed_action_is_a_table_and_a_failure(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(
+    ("fields", "status"),
+    [
+        (FAILED_UNIT, ExitStatus.DEGRADED),
+        ({"active_state": "activating", "sub_state": "auto-restart", "main_pid": 0}, ExitStatus.DEGRADED),
+        ({"restarts": 1}, ExitStatus.DEGRADED),
+        (STOPPED_UNIT, ExitStatus.DEGRADED),
+        (STOPPED_UNIT | {"type": "oneshot", "since": 1}, ExitStatus.OK),
+        ({}, ExitStatus.OK),
+    ],
+)
+def test_a_service_that_fails_after_its_start_is_degraded(tmp_path: Path, fields: dict[str, Any], status: int) -> None:
+    answers: Answers = {
+        "POST /head/services": ok([acted(service("dns"), "start")]),
+        "GET /head/services": ok([service("dns", **fields)]),
+    }
+    with scripted(tmp_path, answers) as agent:
+        assert ctl(agent.socket, "services", "start", "dns", "--settle", "0").returncode == status
+
+
+@pytest.mark.parametrize(
     ("state", "status"),
     [("failed", ExitStatus.DEGRADED), ("activating", ExitStatus.DEGRADED), ("inactive", ExitStatus.OK)],
 )
-def test_a_service_that_fails_after_its_start_is_degraded(tmp_path: Path, state: str, status: int) -> None:
+def test_with_an_agent_of_0_2_systemds_state_tells_a_failed_start(tmp_path: Path, state: str, status: int) -> None:
+    step = {"action": "start", "result": "done", "detail": None, "took": 1.25}
     answers: Answers = {
-        "POST /head/services": ok([{"name": "dns", "status": "down", "actions": [done_step("start")]}]),
-        "GET /head/services": ok([service("dns", "down", active_state=state)]),
+        "POST /head/services": ok([{"name": "dns", "status": "down", "actions": [step]}]),
+        "GET /head/services": ok([service_of_0_2(service("dns", active_state=state, main_pid=0))]),
     }
     with scripted(tmp_path, answers) as agent:
         assert ctl(agent.socket, "services", "start", "dns").returncode == status
 
 
+@pytest.mark.parametrize(("version", "is_explained"), [("0.2.0", True), (None, True), (__version__, False)])
+def test_an_agent_of_0_2_takes_no_patterns(tmp_path: Path, version: str | None, *, is_explained: bool) -> None:
+    answers: Answers = {
+        "POST /head/services": refused(422, "there is no service d*", "invalid"),
+        "GET /head/peerurl": restarting(version=version),
+    }
+    with scripted(tmp_path, answers) as agent:
+        done = ctl(agent.socket, "services", "stop", "d*")
+    assert (done.returncode, "takes no patterns" in done.stderr) == (ExitStatus.USAGE, is_explained)
+
+
 def test_results_are_shown_although_the_agent_fails_afterwards(tmp_path: Path) -> None:
     answers: Answers = {
-        "POST /head/services": ok([{"name": "dns", "status": "down", "actions": [done_step("start")]}]),
+        "POST /head/services": ok([acted(service("dns", **STOPPED_UNIT), "start")]),
         "GET /head/services": refused(503, "D-Bus does not answer", "systemd-away"),
     }
     with scripted(tmp_path, answers) as agent:
@@ -71,27 +118,21 @@ def test_results_are_shown_although_the_agent_fails_afterwards(tmp_path: Path) -
     assert (done.returncode, "done" in done.stdout) == (ExitStatus.OK, True)
 
 
-def test_the_status_shows_the_decision_about_restarts(tmp_path: Path) -> None:
-    details = {
-        "service": service("dns", "down", unit="dns.service", sub_state="failed", pid=None, restarts=2),
-        "exit": "signal KILL",
-        "decision": "it conflicts with x",
-        "next_restart": None,
-        "paused": None,
-        "triggers": [],
-        "conflicts": ["x.service"],
-        "missing": [],
-        "attempted": True,
-        "conditions": [],
-        "stale": False,
-    }
-    with scripted(tmp_path, {"GET /head/service/dns": ok(details)}) as agent:
+@pytest.mark.parametrize("is_old", [False, True], ids=["today", "0.2"])
+def test_the_status_shows_the_decision_about_restarts(tmp_path: Path, *, is_old: bool) -> None:
+    row = service("dns", **FAILED_UNIT, restarts=2)
+    details = service_details(row, exit="signal KILL", decision="it conflicts with x", conflicts=["x.service"])
+    answers = {"GET /head/service/dns": ok(details), JOURNAL: refused(503, "journald does not answer")}
+    if is_old:
+        answers = {"GET /head/service/dns": ok(details_of_0_2(details)), JOURNAL: NO_ROUTE}
+    with scripted(tmp_path, answers) as agent:
         status = ctl(agent.socket, "--head", TWO, "services", "status", "dns")
         fields = ctl(agent.socket, "services", "show", "dns")
     assert status.returncode == ExitStatus.DEGRADED
     assert "  conflicts     its start would stop x.service" in status.stdout.splitlines()
     assert "  agent         does not restart it: it conflicts with x" in status.stdout.splitlines()
-    assert f"Run on head {TWO}: journalctl -n 10 -u dns.service" in status.stdout
+    advice = f"Run on head {TWO}: journalctl -n 10 -u dns.service" if is_old else "journald does not answer"
+    assert advice in status.stdout
     assert {"name=dns", "restarts=2", "attempted=yes", "conflicts=x.service"} <= {*fields.stdout.splitlines()}
 
 
@@ -106,9 +147,7 @@ def test_a_pause_is_for_named_services_or_all(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize(("active_state", "state", "status"), [("active", "ready", 0), ("activating", "starting", 3)])
 def test_the_status_has_a_state_with_an_agent_that_sends_none(tmp_path: Path, active_state, state, status) -> None:
-    row = service("dns", unit="dns.service", active_state=active_state, sub_state="running", pid=7, restarts=0)
-    details = dict.fromkeys(("exit", "decision", "next_restart", "paused")) | {"attempted": True, "stale": False}
-    details |= {"service": row, "triggers": [], "conflicts": [], "missing": [], "conditions": []}
+    details = details_of_0_2(service_details(service("dns", active_state=active_state)))
     with scripted(tmp_path, {"GET /head/service/dns": ok(details)}) as agent:
         done = ctl(agent.socket, "services", "status", "dns")
     assert (done.returncode, f"  state         {state}: " in done.stdout) == (status, True)
@@ -138,7 +177,7 @@ def test_the_command_for_another_head_runs_there(tmp_path: Path, *, has_steps: b
 
 
 def test_the_words_and_fields_of_a_newer_agent_are_no_fault(tmp_path: Path) -> None:
-    row = service("dns", state="ready") | {"state": "dozing", "level": "notice", "reason": "it dozes", "mood": 1}
+    row = service("dns") | {"state": "dozing", "level": "notice", "reason": "it dozes", "mood": 1}
     with scripted(tmp_path, {"GET /head/services": ok([row])}) as agent:
         lines = on_screen(agent.socket, "services")
     assert (lines[1].split()[1], lines[-1]) == ("dozing", "dns: it dozes")

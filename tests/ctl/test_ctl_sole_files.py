@@ -14,6 +14,7 @@ from agent.ctl.images.sole_files import describe_sole_files
 from agent.ctl.result import ExitStatus
 from agent.ctl.screen import in_pipe
 from agent.heads.sole_files import SoleFiles
+from tests.support.ctl.earlier_agents import NO_ROUTE
 from tests.support.ctl.running import ctl, down_head, evicted
 from tests.support.ctl.scripted_agent import ok, restarting, scripted
 
@@ -78,7 +79,7 @@ def test_the_command_names_the_files_and_succeeds(tmp_path: Path, command: str) 
         "GET /head/self/sole-files": ok(SOLE),
         f"DELETE /head/{UID}": ok(UID, meta=meta),
         "DELETE /heads/down?dry_run=1": evicted([down_head(UID, "head3")], **meta),
-        "DELETE /heads/down": evicted([down_head(UID, "head3")], **meta),
+        "POST /heads/evict": evicted([down_head(UID, "head3")], **meta),
         "GET /head/peerurl": restarting(),
         "POST /database/leave": ok(LeaveResult(UID, "c", (OTHER,), []), meta=meta),
     }
@@ -88,3 +89,9 @@ def test_the_command_names_the_files_and_succeeds(tmp_path: Path, command: str) 
     assert "\n  rescue" in done.stdout
     assert "\x1b" not in done.stdout + done.stderr
     assert ("\n  rescue" in done.stderr) == ("--yes" in command)  # The plan, before the question.
+
+
+def test_an_agent_that_cannot_list_them_is_no_reason_for_a_warning(tmp_path: Path) -> None:
+    with scripted(tmp_path, {f"GET /head/{UID}": ok({UID: HEAD}), f"GET /head/{UID}/sole-files": NO_ROUTE}) as agent:
+        done = ctl(agent.socket, "heads", "evict", UID, "--dry-run")
+    assert (done.returncode, done.stderr) == (ExitStatus.OK, "")

@@ -14,11 +14,12 @@ from pathlib import Path
 import pytest
 
 from agent.ctl.result import ExitStatus
-from tests.support.ctl.running import ROOT, down_head, evicted, files, service
+from tests.support.ctl.earlier_agents import without_plan
+from tests.support.ctl.running import FAILED_UNIT, ROOT, down_head, evicted, files, service
 from tests.support.ctl.scripted_agent import Answers, Envelope, Request, ok, restarting, scripted
 from tests.support.ctl.terminal import at_terminal
 
-FAILED = service("chronyd", "down", active_state="failed", sub_state="failed", description="d" * 300)
+FAILED = service("chronyd", **FAILED_UNIT, description="d" * 300)
 SERVICES: Answers = {"GET /head/services": ok([FAILED])}
 
 
@@ -106,7 +107,7 @@ def test_output_that_cannot_be_written_ends_the_command(tmp_path: Path, output: 
 
 def test_a_full_disk_for_messages_does_not_stop_a_removal(tmp_path: Path) -> None:
     file = {"filename": "x.iso", "kind": "ISO 9660", "size": 2048, "modified": "-", "reason": "unreferenced"}
-    answers = {"DELETE /head/files/unused?dry_run=1": files([file]), "DELETE /head/files/unused": files([file])}
+    answers = {"DELETE /head/files/unused?dry_run=1": files([file]), "POST /head/files/remove": files([file])}
     with scripted(tmp_path, answers) as agent:
         command = f"{sys.executable} -m agent.ctl --socket {agent.socket} files rm --yes 2> /dev/full"
         done = subprocess.run(["sh", "-c", command], cwd=ROOT, capture_output=True, text=True, check=True)
@@ -129,7 +130,7 @@ def test_a_command_works_without_a_standard_stream(tmp_path: Path, closed: str) 
         ("heads evict --down", "DELETE /heads/down?dry_run=1", "DELETE /heads/down", "y"),
     ],
 )
-def test_only_what_the_operator_saw_is_removed(
+def test_an_agent_that_takes_no_plan_removes_only_what_the_operator_saw(
     tmp_path: Path, command: str, listing: str, removal: str, word: str, *, has_grown: bool
 ) -> None:
     fields = {"size": 1} | dict.fromkeys(("kind", "modified", "reason", "slot", "removed"), "-")
@@ -137,8 +138,8 @@ def test_only_what_the_operator_saw_is_removed(
 
     def answer(_request: Request) -> Envelope:
         if command == "heads evict --down":
-            return evicted([down_head(name, "-") for name in names])
-        status, body = files([{**fields, "filename": name} for name in names])
+            return without_plan(evicted([down_head(name, "-") for name in names]))
+        status, body = without_plan(files([{**fields, "filename": name} for name in names]))
         return status, {**body, "kept": []}
 
     answers: Answers = {listing: answer, removal: answer, "GET /head/peerurl": restarting()}

@@ -14,12 +14,12 @@ import pytest
 
 from agent.ctl.parser import build_parser, parse_arguments, walk
 from agent.ctl.watch import WATCHABLE
-from tests.support.ctl.running import ONE, ROOT, THREE_HEADS, ctl, heads_answer, service
+from tests.support.ctl.running import FAILED_UNIT, ONE, ROOT, THREE_HEADS, ctl, heads_answer, service
 from tests.support.ctl.scripted_agent import ok, scripted
 
 ANSWERS = {
     "GET /heads": heads_answer(THREE_HEADS),
-    "GET /head/services": ok([service("dns", "down")]),
+    "GET /head/services": ok([service("dns", **FAILED_UNIT)]),
     "GET /database/backups": ok([]),
 }
 

@@ -45,7 +45,7 @@ _WITH_SCRIPT = (
     *("heads down", "heads evict --down --dry-run", "database check", "database clean --dry-run"),
 )
 _TIME = "2026-11-24T00:00:00.000Z"
-_SERVICE = service("httpd", state="ready", level="ok", expected=True, reason="", command=None)
+_SERVICE = service("httpd")
 _DOWN = head(TWO, "two", state="down")
 _FINDING = {"kind": "bootconfig", "uid": ONE, "field": "image", "target": TWO, "reason": "it does not exist"}
 _ACTION = {"action": "delete", "kind": "token", "target": ONE, "bytes": 0, "reason": "it has expired"}

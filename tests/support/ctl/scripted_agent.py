@@ -16,6 +16,7 @@ from typing import Any
 import msgspec
 from typing_extensions import override
 
+from agent import __version__
 from agent.base.advice import Message, Text
 
 Envelope = tuple[int, Any]
@@ -63,12 +64,15 @@ Answers = Mapping[str, Envelope | Callable[[Request], Envelope]]
 def restarting(store: str = "etcd", **more: Any) -> Callable[[Request], Envelope]:
     """The answer of GET /head/peerurl, each time with another `run`."""
     runs = itertools.count()
-    return lambda _request: ok({"run": f"run {next(runs)}", "store": store, **more})
+    return lambda _request: ok({"run": f"run {next(runs)}", "store": store, "version": __version__, **more})
 
 
 @contextlib.contextmanager
 def scripted(directory: Path, answers: Answers) -> Iterator[Script]:
-    """Run the agent until the block ends. It answers 404 to other requests."""
+    """Run the agent until the block ends. It answers 404 to other requests.
+
+    That answer does not have the code of a missing route, which would select a fallback for an earlier agent.
+    """
     script = Script(directory / "s")
 
     class Handler(BaseHTTPRequestHandler):
@@ -86,7 +90,7 @@ def scripted(directory: Path, answers: Answers) -> Iterator[Script]:
             body = json.loads(raw) if raw else None
             request = Request(route, self.headers.get("X-Head"), self.headers.get("Authorization"), body)
             script.requests.append(request)
-            answer = answers.get(route, refused(404, f"there is no {route} here", "no-such-path"))
+            answer = answers.get(route, refused(404, f"there is no {route} here", "not-scripted"))
             status, envelope = answer(request) if callable(answer) else answer
             stale = f"X-Stale: {envelope['stale']}\r\n" if "stale" in envelope else ""
             content = json.dumps(envelope, default=msgspec.to_builtins).encode()
