@@ -13,7 +13,7 @@ from agent.ctl.display.output import format_result
 from agent.ctl.result import CliError, CommandResult, ExitStatus
 from agent.database.wire import CleanAction, CleanPlan, CleanResult
 from tests.support.ctl.running import ONE, THREE, THREE_HEADS, TWO, ctl, files, heads_answer
-from tests.support.ctl.scripted_agent import Answers, Envelope, Request, Script, ok, scripted
+from tests.support.ctl.scripted_agent import Answers, Envelope, Request, Script, in_turn, ok, refused, scripted
 from tests.support.ctl.terminal import at_terminal
 
 FINE = CommandResult([1], ("name",), [("x",)], ["A line."])
@@ -103,6 +103,63 @@ def test_without_a_terminal_only_the_heads_fail_that_need_consent(tmp_path: Path
     assert (done.returncode, changed_heads(agent)) == (status, [])
     assert json.loads(done.stdout)[TWO]["code"] == "usage"
     assert done.stderr.count("KIND") == 1
+
+
+def test_a_file_that_was_written_again_is_not_in_the_plan(tmp_path: Path) -> None:
+    file = stored("a.iso")
+    answers: Answers = {"GET /heads": heads_answer(THREE_HEADS), "DELETE /head/files/unused?dry_run=1": files([file])}
+
+    def write_and_agree() -> str:
+        file["modified"] = "later"
+        return "y"
+
+    with scripted(tmp_path, answers) as agent:
+        done = ctl(agent.socket, "--all-heads", "files", "rm", operator=write_and_agree)
+    assert (done.stderr.count("its plan has grown"), changed_heads(agent)) == (3, [])
+
+
+def test_consent_does_not_cover_a_plan_that_was_shown_as_refused(tmp_path: Path) -> None:
+    doubts = {TWO: {"refused": "all files would go"}}
+    answers: Answers = {
+        **with_unused({uid: ["a.iso"] for uid in (None, TWO, THREE)}),
+        "DELETE /head/files/unused?dry_run=1": lambda one: files([stored("a.iso")], **doubts.get(one.head or ONE, {})),
+    }
+
+    def agree() -> str:
+        doubts.clear()
+        return "y"
+
+    with scripted(tmp_path, answers) as agent:
+        ctl(agent.socket, "--all-heads", "files", "rm", operator=agree)
+    assert changed_heads(agent) == [None, THREE]
+
+
+def test_a_head_that_had_no_plan_is_left_out(tmp_path: Path) -> None:
+    listed = files([stored("a.iso")])
+    answers: Answers = {
+        "GET /heads": heads_answer(THREE_HEADS),
+        "DELETE /head/files/unused?dry_run=1": in_turn(refused(503, "it is busy"), listed),
+        "POST /head/files/remove": listed,
+    }
+    with scripted(tmp_path, answers) as agent:
+        done = ctl(agent.socket, "--all-heads", "files", "rm", "--yes")
+    assert (done.returncode, changed_heads(agent)) == (ExitStatus.DEGRADED, [TWO, THREE])
+
+
+def test_a_clean_does_nothing_that_the_plan_has_not_shown(tmp_path: Path) -> None:
+    actions = [CleanAction("remove", "token", ONE, "the token has expired")]
+    answers: Answers = {
+        "GET /heads": heads_answer(THREE_HEADS),
+        "GET /database/clean": ok(CleanPlan("d1", actions, [], {})),
+    }
+
+    def agree_later() -> str:
+        actions.append(CleanAction("remove", "token", TWO, "the token has expired"))
+        return "y"
+
+    with scripted(tmp_path, answers) as agent:
+        done = ctl(agent.socket, "--all-heads", "database", "clean", operator=agree_later)
+    assert (done.stderr.count("its plan has grown"), changed_heads(agent, "POST /database/clean")) == (3, [])
 
 
 def test_a_head_is_not_cleaned_of_what_the_head_before_it_has_removed(tmp_path: Path) -> None:

@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 
 from agent.ctl.result import ExitStatus
-from tests.support.ctl.running import ctl, head, heads_answer, no_sole_files
-from tests.support.ctl.scripted_agent import Answers, ok, scripted
+from tests.support.ctl.running import Done, ctl, head, heads_answer, no_sole_files
+from tests.support.ctl.scripted_agent import Answers, ok, refused, scripted
 from tests.support.ctl.terminal import at_terminal
 
 pytestmark = pytest.mark.root
@@ -92,3 +92,48 @@ def test_it_needs_one_head_and_runs_on_a_trusted_one(tmp_path: Path, words: tupl
     with scripted(tmp_path, answers()) as agent:
         assert ctl(agent.socket, "heads", "evict", "--compromised", *words).returncode == ExitStatus.USAGE
     assert agent.routes == []
+
+
+def evict(directory: Path, ini: Path, script: Answers, *options: str) -> tuple[Done, list[str]]:
+    """Run the command at a terminal whose operator agrees to everything. Return also the requests that delete."""
+    words = ("heads", "evict", BAD, "--compromised", "--config", str(ini), *options)
+    with scripted(directory, {**answers(), **script}) as agent:
+        done = ctl(agent.socket, *words, operator=lambda: "y")
+    return done, [route for route in agent.routes if route.startswith("DELETE")]
+
+
+def test_yes_confirms_no_suspicious_head_at_a_terminal(tmp_path: Path, ini: Path) -> None:
+    done, _ = evict(tmp_path, ini, {}, "--yes")
+    assert (done.returncode, evictions(done.stdout)) == (ExitStatus.DEGRADED, [NEW, REKEYED])
+
+
+def test_a_refused_removal_ends_the_command(tmp_path: Path, ini: Path) -> None:
+    done, deleted = evict(tmp_path, ini, {f"DELETE /head/{BAD}": refused(503, "no quorum")})
+    assert (done.returncode, deleted) == (ExitStatus.FAILED, [f"DELETE /head/{BAD}"])
+    assert "No token is revoked yet" in done.stderr
+
+
+def test_the_tokens_of_a_head_that_is_gone_are_still_revoked(tmp_path: Path, ini: Path) -> None:
+    gone = refused(404, "there is no such head", "not-found")
+    done, deleted = evict(tmp_path, ini, {f"GET /head/{BAD}": gone, f"DELETE /head/{BAD}": gone}, "--yes")
+    assert deleted[1:] == ["DELETE /token/by-it", "DELETE /token/join"]
+    assert evictions(done.stdout) == [OLD, NEW, REKEYED], "nobody knows when it joined"
+
+
+def test_a_token_that_stays_valid_is_named_and_the_others_are_revoked(tmp_path: Path, ini: Path) -> None:
+    done, deleted = evict(tmp_path, ini, {"DELETE /token/by-it": refused(503, "no quorum")})
+    assert (done.returncode, deleted[-1]) == (ExitStatus.DEGRADED, "DELETE /token/join")
+    assert "Not revoked: token by-it" in done.stdout
+
+
+def test_without_the_journal_every_other_head_is_suspicious(tmp_path: Path, ini: Path) -> None:
+    (tmp_path / "journalctl").write_text("#!/bin/sh\nexit 1\n")
+    done, _ = evict(tmp_path, ini, {}, "--yes")
+    assert evictions(done.stdout) == [OLD, NEW, REKEYED]
+
+
+def test_a_witness_and_a_head_without_a_date_are_suspicious_too(tmp_path: Path, ini: Path) -> None:
+    witnesses = {NEW: head(NEW, "witness", joined="2026-04-01T00:00:00.000Z")}
+    heads = heads_answer({ME: head(ME, "me"), OLD: head(OLD, "undated")}, witnesses=witnesses)
+    done, _ = evict(tmp_path, ini, {"GET /heads": heads}, "--yes")
+    assert evictions(done.stdout) == [OLD, NEW]

@@ -8,11 +8,12 @@ from typing import Any
 
 import pytest
 
+from agent.cluster.wire import RecoveryPlan
 from agent.ctl.result import ExitStatus
 from agent.heads.wire import KeptHead
 from tests.support.ctl.earlier_agents import without_plan
-from tests.support.ctl.running import THREE, TWO, ctl, down_head, evicted, files, trash
-from tests.support.ctl.scripted_agent import Answers, Envelope, Request, ok, refused, restarting, scripted
+from tests.support.ctl.running import THREE, TWO, ctl, down_head, evicted, files, heads_answer, trash
+from tests.support.ctl.scripted_agent import Answers, Envelope, Request, in_turn, ok, refused, restarting, scripted
 
 LIMIT = 1024
 FILE = {"filename": "x.iso", "kind": "other", "size": 1, "modified": "then", "reason": "unreferenced"}
@@ -100,3 +101,27 @@ def test_an_agent_of_0_3_gets_no_plan(tmp_path: Path, command: str, route: str, 
         done = ctl(agent.socket, *command.split(), "--yes")
     assert (done.returncode, agent.routes[-1], agent.requests[-1].body) == (ExitStatus.OK, route, body)
     assert text in done.stdout
+
+
+def test_an_agent_of_0_3_deletes_no_second_copy_that_came_into_the_trash_meanwhile(tmp_path: Path) -> None:
+    answers: Answers = {"GET /head/files/trash": in_turn(ok([TRASHED]), ok([TRASHED, {**TRASHED, "slot": "08"}]))}
+    with scripted(tmp_path, answers) as agent:
+        done = ctl(agent.socket, "files", "empty-trash", operator=lambda: "empty")
+    assert (done.returncode, set(agent.routes)) == (ExitStatus.FAILED, {"GET /head/files/trash"})
+
+
+@pytest.mark.parametrize(("options", "query"), [([], ""), (["--force"], "?force=1")])
+def test_only_force_lets_a_head_continue_alone(tmp_path: Path, options: list[str], query: str) -> None:
+    answers: Answers = {
+        "DELETE /heads/down?dry_run=1": evicted(DOWN),
+        "DELETE /heads/down?dry_run=1&force=1": evicted(DOWN, alone=True),
+        "GET /database/recover": ok(RecoveryPlan("copy", "it has no member", images=3, copy_age=60.0)),
+        "POST /heads/evict": evicted(DOWN),
+        "POST /heads/evict?force=1": evicted(DOWN, alone=True),
+        "GET /head/peerurl": restarting(),
+        "GET /heads": heads_answer({}),
+    }
+    with scripted(tmp_path, answers) as agent:
+        done = ctl(agent.socket, "heads", "evict", "--down", "--yes", *options)
+    assert (done.returncode, f"POST /heads/evict{query}" in agent.routes) == (ExitStatus.OK, True)
+    assert ("Later changes are lost" in done.stderr, agent.routes[-1] == "GET /heads") == (bool(options),) * 2

@@ -15,7 +15,7 @@ from agent.records.wire import Backup
 from agent.tokens.wire import Token
 from tests.support.ctl.earlier_agents import NO_ROUTE
 from tests.support.ctl.running import ONE, THREE_HEADS, TWO, ctl, head, heads_answer, no_sole_files
-from tests.support.ctl.scripted_agent import Answers, ok, refused, restarting, scripted
+from tests.support.ctl.scripted_agent import Answers, in_turn, ok, refused, restarting, scripted
 from tests.support.ctl.terminal import at_terminal
 
 pytestmark = pytest.mark.root
@@ -185,3 +185,29 @@ def test_a_recovery_that_would_be_refused_asks_nobody(tmp_path: Path, store: str
         done = ctl(agent.socket, "database", "recover")
     assert done.returncode == ExitStatus.FAILED
     assert done.stderr.startswith("cw-headctl: cannot recover: ")
+
+
+@pytest.mark.parametrize("command", ["leave", "database recover"])
+def test_the_command_ends_only_when_the_new_agent_can_write(tmp_path: Path, command: str) -> None:
+    stale = ok(THREE_HEADS, stale=12)
+    backup = Backup("b.db", 1, "2026-11-24T00:00:00.000Z", "/backups/b.db")
+    answers: Answers = {
+        "GET /head/peerurl": in_turn(*(ok({"store": "etcd", "run": run}) for run in ("old", "old", "new"))),
+        "GET /heads": in_turn(stale, stale, heads_answer(ALONE)),
+        "GET /head/self/sole-files": no_sole_files(ONE),
+        "GET /database/recover": ok(RecoveryPlan("copy", "", images=0, copy_age=1.0)),
+        "POST /database/recover": ok(RecoveryResult("copy", "", records=1, others=[TWO], backup=backup)),
+        "POST /database/leave": ok(LeaveResult(ONE, "c", (TWO,), [])),
+    }
+    with scripted(tmp_path, answers) as agent:
+        assert ctl(agent.socket, *command.split(), "--yes").returncode == ExitStatus.OK
+    looks = agent.routes[agent.routes.index(f"POST /database/{command.split()[-1]}") + 1 :]
+    assert looks == ["GET /head/peerurl", *["GET /head/peerurl", "GET /heads"] * 2]
+
+
+def test_a_head_with_its_own_database_is_not_recovered_while_that_fails(tmp_path: Path) -> None:
+    with scripted(
+        tmp_path, {"GET /head/peerurl": restarting("sqlite"), "GET /heads": refused(503, "corrupt")}
+    ) as agent:
+        done = ctl(agent.socket, "database", "recover", "--yes")
+    assert (done.returncode, "has its own database" in done.stderr) == (ExitStatus.FAILED, True)

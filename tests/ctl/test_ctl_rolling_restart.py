@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 from msgspec import to_builtins
 
-from agent.config.system_files import ETCD_UNIT
+from agent.config.system_files import ETCD_UNIT, SERVICE_UNIT
 from agent.ctl.result import ExitStatus
 from agent.ctl.services.compat import to_details
 from agent.ctl.services.readiness import check_restart
@@ -35,7 +35,7 @@ from tests.support.ctl.running import (
     service_details,
     unit,
 )
-from tests.support.ctl.scripted_agent import Envelope, Request, ok, refused, scripted
+from tests.support.ctl.scripted_agent import Answers, Envelope, Request, in_turn, ok, refused, scripted
 
 SECOND = 1_000_000
 STARTED_AGAIN = {"since": 2 * SECOND}
@@ -45,6 +45,10 @@ def details(health: Health | None = None, **fields: Any) -> dict[str, Any]:
     """The service dns, with these fields in its unit."""
     facts = ServiceFacts(unit("dns", **{"since": SECOND, **fields}), health=health)
     return service_details(to_builtins(to_service(facts)))
+
+
+def stop_check(obstacle: StopObstacle | None) -> Envelope:
+    return ok(StopCheck(ONE, ok=obstacle is None, obstacle=obstacle, reason="too few"))
 
 
 class Cluster:
@@ -62,7 +66,9 @@ class Cluster:
         self.results: dict[str, str] = {}
         self.check_errors: dict[str, list[str]] = defaultdict(list)
         self.findings: list[dict[str, str]] = []
-        self.obstacle = StopObstacle.QUORUM
+        self.stop_check = stop_check(StopObstacle.QUORUM)
+        self.has_quorum = True
+        self.overrides: Answers = {}
         self.steps: list[tuple[str, str]] = []
 
     @property
@@ -70,19 +76,24 @@ class Cluster:
         return [uid for step, uid in self.steps if step == "restart"]
 
     def run(self, *words: str, name: str = "dns") -> Done:
-        answers = {
-            "GET /heads": heads_answer(self.heads, witnesses=self.witnesses),
+        return self.restart(name, "--yes", "--settle", "0", *words)
+
+    def restart(self, *words: str) -> Done:
+        status, heads = heads_answer(self.heads, witnesses=self.witnesses)
+        answers: Answers = {
+            "GET /heads": (status, heads if self.has_quorum else heads | {"stale": 9}),
             "GET /head/doctor": ok({"findings": self.findings}),
             "GET /head/service/dns": self._show,
             "GET /head/service/part": ok(service_details(service("part", **FAILED_UNIT))),
             "GET /head/services": ok([details()["service"]]),
-            f"GET /head/{ONE}/ok-to-stop": ok(StopCheck(ONE, ok=False, obstacle=self.obstacle, reason="too few")),
+            **{f"GET /head/{uid}/ok-to-stop": self.stop_check for uid in self.heads},
+            "GET /readyz": ok([]),
             "POST /head/services": self._restart,
             "POST /head/service/dns/check": self._check,
+            **self.overrides,
         }
         with scripted(self.directory, answers) as agent:
-            options = ("--all-heads", "--yes", "--rolling", "--settle", "0", *words)
-            return ctl(agent.socket, "services", "restart", name, *options)
+            return ctl(agent.socket, "services", "restart", "--all-heads", "--rolling", *words)
 
     def _is_old(self, uid: str) -> bool:
         return bool(self.heads[uid]["version"] == "0.2.0")
@@ -119,9 +130,9 @@ def results(done: Done) -> list[str]:
     return [one["result"] for _, one in sorted(json.loads(done.stdout).items())]
 
 
-@pytest.mark.parametrize("obstacle", [StopObstacle.QUORUM, StopObstacle.NO_QUORUM])
+@pytest.mark.parametrize("obstacle", [StopObstacle.QUORUM, StopObstacle.NO_QUORUM, StopObstacle.LAST_HEAD])
 def test_etcd_is_not_restarted_while_the_quorum_needs_it(cluster: Cluster, obstacle: StopObstacle) -> None:
-    cluster.obstacle = obstacle
+    cluster.stop_check = stop_check(obstacle)
     cluster.before = dict.fromkeys(cluster.heads, ok(details(name=ETCD_UNIT)))
     done = cluster.run("--json", "--wait", "0.1")
     assert (results(done), cluster.restarted) == (["failed", "untouched", "untouched"], [])
@@ -289,3 +300,121 @@ def test_a_service_that_the_restart_has_reached_counts_too(cluster: Cluster) -> 
     done = cluster.run()
     assert (done.returncode, cluster.restarted) == (ExitStatus.FAILED, [ONE])
     assert "services logs part" in done.stdout
+
+
+def test_nothing_is_restarted_without_consent(cluster: Cluster) -> None:
+    done = cluster.restart("dns", "--settle", "0")
+    assert (done.returncode, cluster.steps) == (ExitStatus.USAGE, [])
+    assert "add --yes" in done.stderr
+
+
+def test_a_head_without_an_agent_is_left_for_later(cluster: Cluster) -> None:
+    cluster.heads[TWO]["url"] = None
+    assert (cluster.run().returncode, cluster.restarted) == (ExitStatus.DEGRADED, [ONE, THREE])
+
+
+def test_a_head_whose_service_is_unhealthy_comes_first(cluster: Cluster) -> None:
+    cluster.before[THREE] = ok(details(Health(target="port 53", error="refused")))
+    assert (cluster.run().returncode, cluster.restarted) == (ExitStatus.OK, [THREE, ONE, TWO])
+
+
+@pytest.mark.parametrize(
+    ("check", "has_quorum", "is_restarted"),
+    [
+        (stop_check(None), True, True),
+        (refused(503, "the database is away"), True, False),
+        (NO_ROUTE, True, True),
+        (stop_check(StopObstacle.NO_QUORUM), False, True),
+        (refused(503, "the database is away"), False, True),
+    ],
+    ids=["enough voters", "no answer", "agent of 0.2", "repair", "repair without an answer"],
+)
+def test_etcd_waits_only_for_a_quorum_that_it_had(
+    cluster: Cluster, check: Envelope, *, has_quorum: bool, is_restarted: bool
+) -> None:
+    cluster.stop_check = check
+    cluster.has_quorum = has_quorum
+    cluster.before = dict.fromkeys(cluster.heads, ok(details(name=ETCD_UNIT)))
+    cluster.run("--wait", "0")
+    assert cluster.restarted == ([ONE, TWO, THREE] if is_restarted else [])
+
+
+def test_the_voters_are_checked_before_each_head(cluster: Cluster) -> None:
+    cluster.stop_check = stop_check(None)
+    cluster.overrides = {f"GET /head/{TWO}/ok-to-stop": stop_check(StopObstacle.QUORUM)}
+    cluster.before = dict.fromkeys(cluster.heads, ok(details(name=ETCD_UNIT)))
+    done = cluster.run("--json", "--wait", "0")
+    assert (results(done), cluster.restarted) == (["ready", "failed", "untouched"], [ONE])
+
+
+def test_a_service_that_ends_while_it_settles_stops_the_restart(cluster: Cluster) -> None:
+    running = [ok(details())] * (len(cluster.heads) + 1)  # The plan, and the first look after the restart.
+    cluster.overrides = {"GET /head/service/dns": in_turn(*running, ok(details(**FAILED_UNIT)))}
+    done = cluster.restart("dns", "--yes")
+    assert (done.returncode, cluster.restarted) == (ExitStatus.FAILED, [ONE])
+
+
+def test_a_service_settles_anew_after_a_failed_health_check(cluster: Cluster) -> None:
+    """Three looks take longer than --settle, so only a new start of that time leads to the fourth."""
+    running = [ok(details())] * (len(cluster.heads) + 3)
+    checks = [ok(CheckAttempt(has_check=True, error=error)) for error in (None, "refused", None)]
+    cluster.overrides = {
+        "GET /head/service/dns": in_turn(*running, ok(details(**FAILED_UNIT))),
+        "POST /head/service/dns/check": in_turn(*checks),
+    }
+    done = cluster.run("--settle", "0.9")
+    assert (done.returncode, cluster.restarted) == (ExitStatus.FAILED, [ONE])
+
+
+def test_the_agent_must_call_the_service_ready(cluster: Cluster) -> None:
+    cluster.after[ONE] = ok(details(Health(target="port 53", is_paused=True)))
+    done = cluster.run("--wait", "0")
+    assert (done.returncode, cluster.restarted) == (ExitStatus.FAILED, [ONE])
+    assert "health check not passed" in done.stdout
+
+
+def test_a_health_check_that_cannot_run_has_not_passed(cluster: Cluster) -> None:
+    cluster.overrides = {"POST /head/service/dns/check": refused(503, "too many checks")}
+    assert (cluster.run("--wait", "0").returncode, cluster.restarted) == (ExitStatus.FAILED, [ONE])
+
+
+@pytest.mark.parametrize("fault", ["dies", "unhealthy", "denied"])
+def test_a_final_failure_is_not_waited_out(cluster: Cluster, fault: str) -> None:
+    cluster.after[ONE] = {
+        "dies": ok(details(**FAILED_UNIT)),
+        "unhealthy": ok(details(Health(target="port 53", error="refused"))),
+        "denied": refused(403, "you may not"),
+    }[fault]
+    cluster.check_errors[ONE] = ["refused"]
+    done = cluster.run("--wait", "0")
+    assert (done.returncode, "after 0 s" in done.stdout) == (ExitStatus.FAILED, False)
+
+
+@pytest.mark.parametrize(("since", "restarted"), [(SECOND, [ONE]), (2 * SECOND, [ONE, TWO, THREE])])
+def test_the_agent_itself_counts_only_with_a_new_process(cluster: Cluster, since: int, restarted: list[str]) -> None:
+    """It answers the request first, and restarts afterwards."""
+    cluster.after = dict.fromkeys(
+        cluster.heads, ok(service_details(details(since=since)["service"] | {"unit": SERVICE_UNIT}))
+    )
+    cluster.run("--wait", "0")
+    assert cluster.restarted == restarted
+
+
+@pytest.mark.parametrize("name", [SERVICE_UNIT, ETCD_UNIT])
+def test_the_agent_and_its_etcd_count_only_if_the_agent_is_ready(cluster: Cluster, name: str) -> None:
+    cluster.after[ONE] = ok(details(name=name, **STARTED_AGAIN))
+    cluster.overrides = {"GET /readyz": refused(503, "the database has no quorum")}
+    done = cluster.run("--wait", "0")
+    assert (done.returncode, cluster.restarted) == (ExitStatus.FAILED, [ONE])
+    assert "the database has no quorum" in done.stdout
+
+
+def test_a_refused_restart_ends_it(cluster: Cluster) -> None:
+    cluster.overrides = {"POST /head/services": refused(403, "you may not")}
+    assert results(cluster.run("--json")) == ["failed", "untouched", "untouched"]
+
+
+def test_a_skipped_service_that_was_down_is_no_failure(cluster: Cluster) -> None:
+    cluster.before[ONE] = ok(details(**STOPPED_UNIT))
+    cluster.results[ONE] = "skipped"
+    assert results(cluster.run("--json")) == ["skipped", "ready", "ready"]

@@ -1,16 +1,17 @@
-"""cw-headctl run in the test's process, off a terminal, and today's answers for a scripted agent."""
+"""cw-headctl run in the test's process, and today's answers for a scripted agent."""
 
 from __future__ import annotations
 
 import io
 import sys
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import redirect_stderr, redirect_stdout
 from dataclasses import replace
 from pathlib import Path
 from typing import Any, NamedTuple
 
 from msgspec import convert, to_builtins
+from typing_extensions import override
 
 from agent import __version__
 from agent.config.sections import ApiConfig
@@ -43,10 +44,26 @@ class Done(NamedTuple):
     stderr: str
 
 
-def ctl(socket: Path, *words: str, stdin: str = "") -> Done:
-    """Run a command."""
+class _Keyboard(io.StringIO):
+    """Standard input at a terminal."""
+
+    def __init__(self, operator: Callable[[], str]) -> None:
+        super().__init__()
+        self._operator = operator
+
+    @override
+    def isatty(self) -> bool:
+        return True
+
+    @override
+    def readline(self, size: int = -1, /) -> str:  # type: ignore[override]
+        return f"{self._operator()}\n"
+
+
+def ctl(socket: Path, *words: str, stdin: str = "", operator: Callable[[], str] | None = None) -> Done:
+    """Run a command, off a terminal unless an `operator` answers its questions. The command waits meanwhile."""
     out, err, before = io.StringIO(), io.StringIO(), sys.stdin
-    sys.stdin = io.TextIOWrapper(io.BytesIO(stdin.encode()))
+    sys.stdin = _Keyboard(operator) if operator else io.TextIOWrapper(io.BytesIO(stdin.encode()))
     try:
         with redirect_stdout(out), redirect_stderr(err):
             status = main(["--socket", str(socket), *words])

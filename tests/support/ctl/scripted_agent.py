@@ -21,6 +21,7 @@ from agent.base.advice import Message, Text
 
 Envelope = tuple[int, Any]
 """An HTTP status and the JSON of an answer."""
+_HEADERS = {"stale": "X-Stale", "etag": "ETag"}
 
 
 @dataclass(frozen=True)
@@ -32,6 +33,7 @@ class Request:
     head: str | None
     authorization: str | None
     body: Any
+    if_match: str | None
 
 
 @dataclass
@@ -48,7 +50,7 @@ class Script:
 
 
 def ok(data: Any, **beside: Any) -> Envelope:
-    """A success. `stale` is its X-Stale header."""
+    """A success. `stale` is its X-Stale header, and `etag` its ETag."""
     return 200, {"success": True, "data": data, **beside}
 
 
@@ -59,6 +61,12 @@ def refused(status: int, reason: Text, code: str = "no", **beside: Any) -> Envel
 
 
 Answers = Mapping[str, Envelope | Callable[[Request], Envelope]]
+
+
+def in_turn(*answers: Envelope) -> Callable[[Request], Envelope]:
+    """These answers, one for each request. The last one stays."""
+    remaining = itertools.chain(answers, itertools.repeat(answers[-1]))
+    return lambda _request: next(remaining)
 
 
 def restarting(store: str = "etcd", **more: Any) -> Callable[[Request], Envelope]:
@@ -88,14 +96,15 @@ def scripted(directory: Path, answers: Answers) -> Iterator[Script]:
             raw = self.rfile.read(length)
             route = f"{self.command} {self.path.removeprefix('/api/v1')}"
             body = json.loads(raw) if raw else None
-            request = Request(route, self.headers.get("X-Head"), self.headers.get("Authorization"), body)
+            headers = self.headers
+            request = Request(route, headers.get("X-Head"), headers.get("Authorization"), body, headers.get("If-Match"))
             script.requests.append(request)
             answer = answers.get(route, refused(404, f"there is no {route} here", "not-scripted"))
             status, envelope = answer(request) if callable(answer) else answer
-            stale = f"X-Stale: {envelope['stale']}\r\n" if "stale" in envelope else ""
+            extra = "".join(f"{name}: {envelope[key]}\r\n" for key, name in _HEADERS.items() if key in envelope)
             content = json.dumps(envelope, default=msgspec.to_builtins).encode()
             self.wfile.write(
-                f"HTTP/1.1 {status} X\r\n{stale}Content-Length: {len(content)}\r\nConnection: close\r\n\r\n".encode()
+                f"HTTP/1.1 {status} X\r\n{extra}Content-Length: {len(content)}\r\nConnection: close\r\n\r\n".encode()
                 + content
             )
             self.close_connection = True
