@@ -134,6 +134,12 @@ def test_consent_does_not_cover_a_plan_that_was_shown_as_refused(tmp_path: Path)
     assert changed_heads(agent) == [None, THREE]
 
 
+def test_a_dry_run_on_all_heads_asks_nothing(tmp_path: Path) -> None:
+    with scripted(tmp_path, with_unused({None: ["a.iso"], TWO: [], THREE: []})) as agent:
+        done = ctl(agent.socket, "--all-heads", "files", "rm", "--dry-run", operator=lambda: "y")
+    assert (done.returncode, done.stderr, changed_heads(agent)) == (ExitStatus.OK, "", [])
+
+
 def test_a_head_that_had_no_plan_is_left_out(tmp_path: Path) -> None:
     listed = files([stored("a.iso")])
     answers: Answers = {

@@ -418,3 +418,9 @@ def test_a_skipped_service_that_was_down_is_no_failure(cluster: Cluster) -> None
     cluster.before[ONE] = ok(details(**STOPPED_UNIT))
     cluster.results[ONE] = "skipped"
     assert results(cluster.run("--json")) == ["skipped", "ready", "ready"]
+
+
+def test_a_failed_restart_of_a_service_that_was_down_ends_it(cluster: Cluster) -> None:
+    cluster.before[ONE] = ok(details(**FAILED_UNIT))
+    cluster.results[ONE] = "failed"
+    assert results(cluster.run("--json")) == ["failed", "untouched", "untouched"]

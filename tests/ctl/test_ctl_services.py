@@ -153,6 +153,19 @@ def test_the_status_has_a_state_with_an_agent_that_sends_none(tmp_path: Path, ac
     assert (done.returncode, f"  state         {state}: " in done.stdout) == (status, True)
 
 
+@pytest.mark.parametrize(("output", "text"), [("", "you may not read it"), ("a line", "older than 0.3.0")])
+def test_with_an_agent_of_0_2_the_user_must_read_the_journal(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, output: str, text: str
+) -> None:
+    journalctl = tmp_path / "journalctl"
+    journalctl.write_text(f"#!/bin/sh\nprintf '{output}'\n")
+    journalctl.chmod(0o755)
+    monkeypatch.setenv("PATH", str(tmp_path), prepend=":")
+    details = details_of_0_2(service_details(service("dns")))
+    with scripted(tmp_path, {"GET /head/service/dns": ok(details), JOURNAL: NO_ROUTE}) as agent:
+        assert text in ctl(agent.socket, "services", "status", "dns").stdout
+
+
 MASKED = Unit("dns.service", load_state="masked", active_state="active", sub_state="running", file_state="masked")
 FAILED = replace(MASKED, load_state="loaded", active_state="failed", result="exit-code", file_state="enabled")
 
