@@ -8,22 +8,47 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from msgspec import to_builtins
 
-from agent.config.system_files import ETCD_UNIT
+from agent.config.system_files import ETCD_UNIT, SERVICE_UNIT
 from agent.ctl.result import ExitStatus
 from agent.ctl.services.compat import to_details
 from agent.ctl.services.readiness import check_restart
 from agent.heads.wire import StopCheck, StopObstacle
+from agent.services.service_facts import Health, ServiceFacts
+from agent.services.service_row import to_service
 from agent.services.wire import CheckAttempt
-from tests.support.ctl.running import ONE, THREE, THREE_HEADS, TWO, Done, ctl, head, heads_answer, service
-from tests.support.ctl.scripted_agent import Envelope, Request, ok, refused, scripted
+from tests.support.ctl.earlier_agents import NO_ROUTE, details_of_0_2
+from tests.support.ctl.running import (
+    FAILED_UNIT,
+    ONE,
+    STOPPED_UNIT,
+    THREE,
+    THREE_HEADS,
+    TWO,
+    Done,
+    acted,
+    ctl,
+    head,
+    heads_answer,
+    service,
+    service_details,
+    unit,
+)
+from tests.support.ctl.scripted_agent import Answers, Envelope, Request, in_turn, ok, refused, scripted
+
+SECOND = 1_000_000
+STARTED_AGAIN = {"since": 2 * SECOND}
 
 
-def details(**fields: Any) -> dict[str, Any]:
-    row = service("dns", **{"type": "simple", "since": "1", **fields})
-    texts = dict.fromkeys(("exit", "decision", "next_restart", "paused"))
-    lists = dict.fromkeys(("triggers", "conflicts", "missing", "conditions"), ())
-    return {"service": row, "attempted": True, "stale": False, **texts, **lists}
+def details(health: Health | None = None, **fields: Any) -> dict[str, Any]:
+    """The service dns, with these fields in its unit."""
+    facts = ServiceFacts(unit("dns", **{"since": SECOND, **fields}), health=health)
+    return service_details(to_builtins(to_service(facts)))
+
+
+def stop_check(obstacle: StopObstacle | None) -> Envelope:
+    return ok(StopCheck(ONE, ok=obstacle is None, obstacle=obstacle, reason="too few"))
 
 
 class Cluster:
@@ -31,7 +56,7 @@ class Cluster:
 
     def __init__(self, directory: Path) -> None:
         self.directory = directory
-        self.heads = {uid: {**one, "version": "0.3.0"} for uid, one in THREE_HEADS.items()}
+        self.heads = {uid: dict(one) for uid, one in THREE_HEADS.items()}
         self.witnesses: dict[str, Any] = {}
         self.before: dict[str, Envelope] = {}
         self.after: dict[str, Envelope] = {}
@@ -41,7 +66,9 @@ class Cluster:
         self.results: dict[str, str] = {}
         self.check_errors: dict[str, list[str]] = defaultdict(list)
         self.findings: list[dict[str, str]] = []
-        self.obstacle = StopObstacle.QUORUM
+        self.stop_check = stop_check(StopObstacle.QUORUM)
+        self.has_quorum = True
+        self.overrides: Answers = {}
         self.steps: list[tuple[str, str]] = []
 
     @property
@@ -49,34 +76,48 @@ class Cluster:
         return [uid for step, uid in self.steps if step == "restart"]
 
     def run(self, *words: str, name: str = "dns") -> Done:
-        answers = {
-            "GET /heads": heads_answer(self.heads, witnesses=self.witnesses),
+        return self.restart(name, "--yes", "--settle", "0", *words)
+
+    def restart(self, *words: str) -> Done:
+        status, heads = heads_answer(self.heads, witnesses=self.witnesses)
+        answers: Answers = {
+            "GET /heads": (status, heads if self.has_quorum else heads | {"stale": 9}),
             "GET /head/doctor": ok({"findings": self.findings}),
             "GET /head/service/dns": self._show,
-            "GET /head/service/part": ok({**details(), "service": service("part", active_state="failed")}),
+            "GET /head/service/part": ok(service_details(service("part", **FAILED_UNIT))),
             "GET /head/services": ok([details()["service"]]),
-            f"GET /head/{ONE}/ok-to-stop": ok(StopCheck(ONE, ok=False, obstacle=self.obstacle, reason="too few")),
+            **{f"GET /head/{uid}/ok-to-stop": self.stop_check for uid in self.heads},
+            "GET /readyz": ok([]),
             "POST /head/services": self._restart,
             "POST /head/service/dns/check": self._check,
+            **self.overrides,
         }
         with scripted(self.directory, answers) as agent:
-            options = ("--all-heads", "--yes", "--rolling", "--settle", "0", *words)
-            return ctl(agent.socket, "services", "restart", name, *options)
+            return ctl(agent.socket, "services", "restart", "--all-heads", "--rolling", *words)
+
+    def _is_old(self, uid: str) -> bool:
+        return bool(self.heads[uid]["version"] == "0.2.0")
 
     def _show(self, request: Request) -> Envelope:
         uid = request.head or ONE
-        return (self.after if uid in self.restarted else self.before).get(uid, ok(details()))
+        status, envelope = (self.after if uid in self.restarted else self.before).get(uid, ok(details()))
+        if self._is_old(uid) and envelope["success"]:
+            return ok(details_of_0_2(envelope["data"]))
+        return status, envelope
 
     def _restart(self, request: Request) -> Envelope:
         self.steps.append(("restart", uid := request.head or ONE))
         self.after |= self.later.get(uid, {})
-        step = {"action": "restart", "result": self.results.get(uid, "done"), "detail": None, "took": 0.1}
-        return ok([{"name": "dns", "status": "up", "actions": [{**step, "affected": self.affected}]}])
+        result = self.results.get(uid, "done")
+        if self._is_old(uid):
+            step = {"action": "restart", "result": result, "detail": None, "took": 0.1}
+            return ok([{"name": "dns", "status": "up", "actions": [step]}])
+        return ok([acted(service("dns"), "restart", result, affected=tuple(self.affected))])
 
     def _check(self, request: Request) -> Envelope:
         self.steps.append(("check", uid := request.head or ONE))
-        if self.heads[uid]["version"] == "0.2.0":
-            return refused(404, "no such path", "no-such-path")
+        if self._is_old(uid):
+            return NO_ROUTE
         return ok(CheckAttempt(has_check=True, error=self.check_errors[uid].pop() if self.check_errors[uid] else None))
 
 
@@ -89,10 +130,10 @@ def results(done: Done) -> list[str]:
     return [one["result"] for _, one in sorted(json.loads(done.stdout).items())]
 
 
-@pytest.mark.parametrize("obstacle", [StopObstacle.QUORUM, StopObstacle.NO_QUORUM])
+@pytest.mark.parametrize("obstacle", [StopObstacle.QUORUM, StopObstacle.NO_QUORUM, StopObstacle.LAST_HEAD])
 def test_etcd_is_not_restarted_while_the_quorum_needs_it(cluster: Cluster, obstacle: StopObstacle) -> None:
-    cluster.obstacle = obstacle
-    cluster.before = dict.fromkeys(cluster.heads, ok(details(unit=ETCD_UNIT)))
+    cluster.stop_check = stop_check(obstacle)
+    cluster.before = dict.fromkeys(cluster.heads, ok(details(name=ETCD_UNIT)))
     done = cluster.run("--json", "--wait", "0.1")
     assert (results(done), cluster.restarted) == (["failed", "untouched", "untouched"], [])
     assert "cannot restart the database: too few" in done.stdout
@@ -108,7 +149,7 @@ def test_the_next_head_waits_for_the_health_check(cluster: Cluster) -> None:
 @pytest.mark.parametrize("fault", ["failed", "skipped", "dies", "unhealthy", "silent"])
 def test_the_first_failure_ends_it(cluster: Cluster, fault: str) -> None:
     if fault == "dies":
-        cluster.after[TWO] = ok(details(active_state="failed"))
+        cluster.after[TWO] = ok(details(**FAILED_UNIT))
     elif fault == "silent":
         cluster.after[TWO] = refused(503, "no answer", "unreachable")
     elif fault == "unhealthy":
@@ -122,7 +163,7 @@ def test_the_first_failure_ends_it(cluster: Cluster, fault: str) -> None:
 
 
 def test_a_head_whose_service_is_broken_comes_first(cluster: Cluster) -> None:
-    cluster.before[THREE] = ok(details(status="down", active_state="failed"))
+    cluster.before[THREE] = ok(details(**FAILED_UNIT))
     assert (cluster.run().returncode, cluster.restarted) == (ExitStatus.OK, [THREE, ONE, TWO])
 
 
@@ -133,7 +174,7 @@ def test_nothing_changes_if_a_head_cannot_take_part(cluster: Cluster, fault: str
     elif fault == "silent":
         cluster.before[THREE] = refused(503, "no answer", "unreachable")
     elif fault == "not known":
-        cluster.before[THREE] = ok(details(state="unknown"))
+        cluster.before[THREE] = ok(details(active_state="dozing"))
     else:
         cluster.heads[THREE]["version"] = "0.2.0"
         cluster.findings += [{"check": "health checks", "level": "ok"}] * (fault == "old with checks")
@@ -165,40 +206,86 @@ def test_the_options_need_each_other(tmp_path: Path, words: list[str]) -> None:
     assert ctl(tmp_path / "none", "services", "restart", "dns", *words).returncode == ExitStatus.USAGE
 
 
+def judge(shown: dict[str, Any]) -> str:
+    problem = check_restart(to_details(shown), details()["service"]["since"], was_up=True)
+    if problem is None:
+        return "ready"
+    return "failed" if problem.is_final else "wait"
+
+
 @pytest.mark.parametrize(
-    ("fields", "verdict"),
+    ("fields", "state", "verdict"),
     [
-        ({}, "ready"),
-        ({"active_state": "inactive", "type": "oneshot"}, "ready"),
-        ({"active_state": "activating"}, "wait"),
-        ({"active_state": "activating", "sub_state": "auto-restart"}, "failed"),
-        ({"active_state": "inactive"}, "failed"),
-        ({"active_state": "inactive", "type": ""}, "failed"),
-        ({"state": "no-process"}, "failed"),
-        ({"since": "2"}, "failed"),
-        ({"state": "ready"}, "ready"),
-        ({"state": "idle", "active_state": "inactive"}, "ready"),
-        ({"state": "finished", "active_state": "inactive", "type": "oneshot"}, "ready"),
-        ({"state": "failed", "active_state": "inactive", "type": "oneshot"}, "failed"),
-        ({"state": "masked", "active_state": "inactive", "type": "oneshot"}, "failed"),
-        ({"state": "stopped", "active_state": "inactive"}, "failed"),
-        ({"state": "starting", "active_state": "inactive"}, "wait"),
-        ({"state": "crashing"}, "failed"),
+        ({}, "ready", "ready"),
+        (STARTED_AGAIN, "ready", "failed"),
+        ({"active_state": "activating"}, "starting", "wait"),
+        (STOPPED_UNIT | {"job_id": 1}, "starting", "wait"),
+        ({"active_state": "activating", "sub_state": "auto-restart"}, "crashing", "failed"),
+        ({"sub_state": "exited", "was_killed": True}, "no-process", "failed"),
+        (STOPPED_UNIT, "stopped", "failed"),
+        (STOPPED_UNIT | {"type": ""}, "stopped", "failed"),
+        (STOPPED_UNIT | {"condition_met": False}, "skipped", "failed"),
+        (STOPPED_UNIT | {"type": "oneshot", "since": 0}, "stopped", "ready"),
+        (STOPPED_UNIT | {"type": "oneshot"}, "finished", "ready"),
+        (STOPPED_UNIT | {"type": "oneshot", "load_state": "masked"}, "masked", "failed"),
+        (FAILED_UNIT | {"type": "oneshot"}, "failed", "failed"),
     ],
 )
-def test_only_the_process_of_the_restart_counts(fields: dict[str, str], verdict: str) -> None:
-    problem = check_restart(to_details(details(**fields)), "1", was_up=True)
-    assert ("ready" if problem is None else "failed" if problem.is_final else "wait") == verdict
+def test_only_the_process_of_the_restart_counts(fields: dict[str, Any], state: str, verdict: str) -> None:
+    shown = details(**fields)
+    assert (shown["service"]["state"], judge(shown)) == (state, verdict)
+
+
+@pytest.mark.parametrize(
+    ("fields", "state", "verdict"),
+    [
+        (STOPPED_UNIT, "idle", "ready"),
+        (STOPPED_UNIT | {"type": "oneshot"}, "failed", "failed"),
+        ({}, "crashing", "failed"),
+    ],
+)
+def test_the_agent_knows_more_than_the_unit_shows(fields: dict[str, Any], state: str, verdict: str) -> None:
+    """It follows the unit's triggers, and counts its restarts."""
+    assert judge(service_details(details(**fields)["service"] | {"state": state})) == verdict
+
+
+@pytest.mark.parametrize(
+    ("fields", "triggers", "verdict"),
+    [
+        ({}, [], "ready"),
+        (STOPPED_UNIT | {"type": "oneshot"}, [], "ready"),
+        ({"active_state": "activating"}, [], "wait"),
+        ({"active_state": "activating", "sub_state": "auto-restart"}, [], "failed"),
+        (STOPPED_UNIT, [], "failed"),
+        (STOPPED_UNIT, ["dns.socket"], "ready"),
+        (STOPPED_UNIT | {"type": ""}, [], "failed"),
+        (STARTED_AGAIN, [], "failed"),
+    ],
+)
+def test_with_an_agent_of_0_2_systemds_states_decide(fields: dict[str, Any], triggers: list[str], verdict: str) -> None:
+    assert judge(details_of_0_2(details(**fields)) | {"triggers": triggers}) == verdict
+
+
+@pytest.mark.parametrize("fault", ["failed", "skipped", "dies"])
+def test_the_first_failure_on_an_agent_of_0_2_ends_it(cluster: Cluster, fault: str) -> None:
+    for one in cluster.heads.values():
+        one["version"] = "0.2.0"
+    if fault == "dies":
+        cluster.after[TWO] = ok(details(**FAILED_UNIT))
+    else:
+        cluster.results[TWO] = fault
+    done = cluster.run("--json", "--wait", "0")
+    assert (results(done), cluster.restarted) == (["ready", "failed", "untouched"], [ONE, TWO])
 
 
 def test_a_program_that_ends_after_its_restart_has_its_last_lines_shown(cluster: Cluster) -> None:
-    cluster.after[ONE] = ok(details(active_state="failed") | {"journal": ["dns.conf line 3: bad option"]})
+    cluster.after[ONE] = ok(details(**FAILED_UNIT) | {"journal": ["dns.conf line 3: bad option"]})
     assert "dns.conf line 3: bad option" in cluster.run().stdout.splitlines()
 
 
-@pytest.mark.parametrize("then", [{"active_state": "failed"}, {"since": "2"}], ids=["dead", "started again"])
+@pytest.mark.parametrize("then", [FAILED_UNIT, STARTED_AGAIN], ids=["dead", "started again"])
 @pytest.mark.parametrize(("during", "restarted"), [(TWO, [ONE, TWO]), (THREE, [ONE, TWO, THREE])])
-def test_a_finished_head_is_looked_at_again(cluster: Cluster, then: dict[str, str], during: str, restarted) -> None:
+def test_a_finished_head_is_looked_at_again(cluster: Cluster, then: dict[str, Any], during: str, restarted) -> None:
     cluster.later[during] = {ONE: ok(details(**then))}
     done = cluster.run("--json")
     assert (done.returncode, cluster.restarted, results(done)[:2]) == (
@@ -213,3 +300,127 @@ def test_a_service_that_the_restart_has_reached_counts_too(cluster: Cluster) -> 
     done = cluster.run()
     assert (done.returncode, cluster.restarted) == (ExitStatus.FAILED, [ONE])
     assert "services logs part" in done.stdout
+
+
+def test_nothing_is_restarted_without_consent(cluster: Cluster) -> None:
+    done = cluster.restart("dns", "--settle", "0")
+    assert (done.returncode, cluster.steps) == (ExitStatus.USAGE, [])
+    assert "add --yes" in done.stderr
+
+
+def test_a_head_without_an_agent_is_left_for_later(cluster: Cluster) -> None:
+    cluster.heads[TWO]["url"] = None
+    assert (cluster.run().returncode, cluster.restarted) == (ExitStatus.DEGRADED, [ONE, THREE])
+
+
+def test_a_head_whose_service_is_unhealthy_comes_first(cluster: Cluster) -> None:
+    cluster.before[THREE] = ok(details(Health(target="port 53", error="refused")))
+    assert (cluster.run().returncode, cluster.restarted) == (ExitStatus.OK, [THREE, ONE, TWO])
+
+
+@pytest.mark.parametrize(
+    ("check", "has_quorum", "is_restarted"),
+    [
+        (stop_check(None), True, True),
+        (refused(503, "the database is away"), True, False),
+        (NO_ROUTE, True, True),
+        (stop_check(StopObstacle.NO_QUORUM), False, True),
+        (refused(503, "the database is away"), False, True),
+    ],
+    ids=["enough voters", "no answer", "agent of 0.2", "repair", "repair without an answer"],
+)
+def test_etcd_waits_only_for_a_quorum_that_it_had(
+    cluster: Cluster, check: Envelope, *, has_quorum: bool, is_restarted: bool
+) -> None:
+    cluster.stop_check = check
+    cluster.has_quorum = has_quorum
+    cluster.before = dict.fromkeys(cluster.heads, ok(details(name=ETCD_UNIT)))
+    cluster.run("--wait", "0")
+    assert cluster.restarted == ([ONE, TWO, THREE] if is_restarted else [])
+
+
+def test_the_voters_are_checked_before_each_head(cluster: Cluster) -> None:
+    cluster.stop_check = stop_check(None)
+    cluster.overrides = {f"GET /head/{TWO}/ok-to-stop": stop_check(StopObstacle.QUORUM)}
+    cluster.before = dict.fromkeys(cluster.heads, ok(details(name=ETCD_UNIT)))
+    done = cluster.run("--json", "--wait", "0")
+    assert (results(done), cluster.restarted) == (["ready", "failed", "untouched"], [ONE])
+
+
+def test_a_service_that_ends_while_it_settles_stops_the_restart(cluster: Cluster) -> None:
+    running = [ok(details())] * (len(cluster.heads) + 1)  # The plan, and the first look after the restart.
+    cluster.overrides = {"GET /head/service/dns": in_turn(*running, ok(details(**FAILED_UNIT)))}
+    done = cluster.restart("dns", "--yes")
+    assert (done.returncode, cluster.restarted) == (ExitStatus.FAILED, [ONE])
+
+
+def test_a_service_settles_anew_after_a_failed_health_check(cluster: Cluster) -> None:
+    """Three looks take longer than --settle, so only a new start of that time leads to the fourth."""
+    running = [ok(details())] * (len(cluster.heads) + 3)
+    checks = [ok(CheckAttempt(has_check=True, error=error)) for error in (None, "refused", None)]
+    cluster.overrides = {
+        "GET /head/service/dns": in_turn(*running, ok(details(**FAILED_UNIT))),
+        "POST /head/service/dns/check": in_turn(*checks),
+    }
+    done = cluster.run("--settle", "0.9")
+    assert (done.returncode, cluster.restarted) == (ExitStatus.FAILED, [ONE])
+
+
+def test_the_agent_must_call_the_service_ready(cluster: Cluster) -> None:
+    cluster.after[ONE] = ok(details(Health(target="port 53", is_paused=True)))
+    done = cluster.run("--wait", "0")
+    assert (done.returncode, cluster.restarted) == (ExitStatus.FAILED, [ONE])
+    assert "health check not passed" in done.stdout
+
+
+def test_a_health_check_that_cannot_run_has_not_passed(cluster: Cluster) -> None:
+    cluster.overrides = {"POST /head/service/dns/check": refused(503, "too many checks")}
+    assert (cluster.run("--wait", "0").returncode, cluster.restarted) == (ExitStatus.FAILED, [ONE])
+
+
+@pytest.mark.parametrize("fault", ["dies", "unhealthy", "denied"])
+def test_a_final_failure_is_not_waited_out(cluster: Cluster, fault: str) -> None:
+    cluster.after[ONE] = {
+        "dies": ok(details(**FAILED_UNIT)),
+        "unhealthy": ok(details(Health(target="port 53", error="refused"))),
+        "denied": refused(403, "you may not"),
+    }[fault]
+    cluster.check_errors[ONE] = ["refused"]
+    done = cluster.run("--wait", "0")
+    assert (done.returncode, "after 0 s" in done.stdout) == (ExitStatus.FAILED, False)
+
+
+@pytest.mark.parametrize(("since", "restarted"), [(SECOND, [ONE]), (2 * SECOND, [ONE, TWO, THREE])])
+def test_the_agent_itself_counts_only_with_a_new_process(cluster: Cluster, since: int, restarted: list[str]) -> None:
+    """It answers the request first, and restarts afterwards."""
+    cluster.after = dict.fromkeys(
+        cluster.heads, ok(service_details(details(since=since)["service"] | {"unit": SERVICE_UNIT}))
+    )
+    cluster.run("--wait", "0")
+    assert cluster.restarted == restarted
+
+
+@pytest.mark.parametrize("name", [SERVICE_UNIT, ETCD_UNIT])
+def test_the_agent_and_its_etcd_count_only_if_the_agent_is_ready(cluster: Cluster, name: str) -> None:
+    cluster.after[ONE] = ok(details(name=name, **STARTED_AGAIN))
+    cluster.overrides = {"GET /readyz": refused(503, "the database has no quorum")}
+    done = cluster.run("--wait", "0")
+    assert (done.returncode, cluster.restarted) == (ExitStatus.FAILED, [ONE])
+    assert "the database has no quorum" in done.stdout
+
+
+def test_a_refused_restart_ends_it(cluster: Cluster) -> None:
+    cluster.overrides = {"POST /head/services": refused(403, "you may not")}
+    assert results(cluster.run("--json")) == ["failed", "untouched", "untouched"]
+
+
+def test_a_skipped_service_that_was_down_is_no_failure(cluster: Cluster) -> None:
+    cluster.before[ONE] = ok(details(**STOPPED_UNIT))
+    cluster.results[ONE] = "skipped"
+    assert results(cluster.run("--json")) == ["skipped", "ready", "ready"]
+
+
+def test_a_failed_restart_of_a_service_that_was_down_ends_it(cluster: Cluster) -> None:
+    cluster.before[ONE] = ok(details(**FAILED_UNIT))
+    cluster.results[ONE] = "failed"
+    assert results(cluster.run("--json")) == ["failed", "untouched", "untouched"]
