@@ -28,7 +28,7 @@ from agent.images.routes import describe_change
 from agent.images.uploads import Uploads, UploadTarget
 from agent.images.wire import FIND_IN_STORE, FileInStore, FileReference, ObjectEndpoints
 from agent.records.record import Kind, Record
-from agent.records.record_collection import RecordCollection
+from agent.records.record_collection import FieldChanged, RecordCollection
 from agent.records.record_schema import Body, RecordSchema, allow_change
 from agent.web.file_request import FileBody, MultipartBody, read_file_body
 from agent.web.file_response import FILE_TYPE, check_unchanged, send_file
@@ -139,7 +139,7 @@ class _FileField:
 
         def require_same_file(before: Body, _: Body | None) -> None:
             if before.get(field) != record.body.get(field):
-                raise PreconditionFailed(f"the {field} of the {record.kind} has changed during the request")
+                raise FieldChanged(f"the {field} of the {record.kind} has changed during the request")
 
         guard = require_same_file if is_about_file or has_date or if_none_match else allow_change
         revision = None if is_about_file else request.if_match

@@ -28,6 +28,10 @@ _ATTEMPTS = 50
 """Attempts of one change. Each failed attempt means that another change succeeded."""
 
 
+class FieldChanged(PreconditionFailed):
+    """A guard finds that the client's precondition about a field is false. Another attempt would not help."""
+
+
 class _StaleLink(PreconditionFailed):
     """A record that links to a renamed one may have changed. The client's precondition is not about that record."""
 
@@ -42,6 +46,8 @@ async def retry_on_stale_revision(attempt: Callable[[], Awaitable[T]], expect: i
             return await attempt()
         except _StaleLink:
             continue
+        except FieldChanged:
+            raise
         except PreconditionFailed:
             if expect is not None:
                 raise
