@@ -1,0 +1,68 @@
+"""How paths in the store are opened, recognized and renamed."""
+
+from __future__ import annotations
+
+import os
+import struct
+from pathlib import Path
+
+import pytest
+
+from agent.files.disk.local_store import LocalFileStore
+from agent.files.disk.renames import _check_and_rename
+from agent.files.disk.scanner import Scanner
+from agent.files.disk.store_root import StoreRoot, path_in_store
+from tests.support.machine.disks import DISKS
+
+
+def test_a_link_to_a_directory_is_not_entered(tmp_path: Path) -> None:
+    (tmp_path / "outside").touch()
+    (tmp_path / "store").mkdir()
+    (tmp_path / "store/link").symlink_to(tmp_path)
+    with StoreRoot(tmp_path / "store") as store, pytest.raises(NotADirectoryError):
+        store.stat_file("link/outside")
+
+
+def test_another_path_to_the_root_leads_into_the_store(tmp_path: Path) -> None:
+    root = tmp_path / "store"
+    root.mkdir()
+    (tmp_path / "export").symlink_to(root)
+    assert path_in_store(f"{tmp_path}/export/a/b", str(root), root.stat()) == "a/b"
+
+
+def test_a_rename_without_the_help_of_the_kernel_replaces_nothing(tmp_path: Path) -> None:
+    (tmp_path / "source").write_text("old")
+    (tmp_path / "target").write_text("new")
+    with StoreRoot(tmp_path) as store, pytest.raises(FileExistsError):
+        _check_and_rename("source", store.fd, "target", store.fd)
+    assert (tmp_path / "target").read_text() == "new"
+
+
+def write_overlay(path: Path, backing: str) -> None:
+    name = os.fsencode(backing)
+    path.write_bytes(struct.pack(">4sIQI", b"QFI\xfb", 3, 512, len(name)).ljust(512, b"\0") + name)
+
+
+@pytest.mark.parametrize(("backing", "is_trashed"), [("/mounted/on/the/nodes/base", False), ("base", True)])
+async def test_a_base_is_needed_under_the_path_of_the_nodes_and_by_the_trash(
+    tmp_path: Path, backing: str, *, is_trashed: bool
+) -> None:
+    (tmp_path / "base").touch()
+    write_overlay(tmp_path / "overlay", backing)
+    files = LocalFileStore(DISKS, tmp_path)
+    try:
+        if is_trashed:
+            await files.prepare_removal()
+            assert await files.move_to_trash(await files.stat_files(["overlay"])) == [None]
+        assert list(await files.find_overlays(["base"])) == ["base"]
+    finally:
+        files.close()
+
+
+def test_a_referenced_path_in_a_skipped_directory_may_be_a_link(tmp_path: Path) -> None:
+    (tmp_path / "mounted").mkdir()
+    scanner = Scanner({"mounted/latest"})
+    with StoreRoot(tmp_path) as store:
+        store.mounts = frozenset({"mounted"})
+        scanner.run(store)
+    assert scanner.symlinks == ["mounted/latest"]
