@@ -8,6 +8,7 @@ import hashlib
 import os
 from contextlib import suppress
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
@@ -376,3 +377,21 @@ async def test_a_job_with_a_bug_ends_and_says_so():
         status = await runner.status((await runner.start(Job(["a"], work))).id, 30)
         assert (status.running, status.done, "internal error" in status.reason) == (False, 0, True)
     task.cancel()
+
+
+async def test_only_a_missing_upload_is_fetched_without_a_command(head):
+    fetched = []
+
+    async def run(_kind, _work, filename):
+        fetched.append(filename)
+
+    loops = SimpleNamespace(jobs=SimpleNamespace(run=run))
+    follower = Replicator(head.service, head.catalog, head.checker, None, head.kept, None, loops)
+    await head.record("registered.img", b"1")
+    await follower.fetch_missing()
+    name = upload_name("compute", "content", "0" * 8, checksum(b"1"))
+    await head.record(name, b"1")
+    await follower.fetch_missing()
+    (head.root / name).write_bytes(b"damaged")
+    await follower.fetch_missing()
+    assert fetched == [name]

@@ -21,6 +21,7 @@ from agent.copies.own_copies import OwnCopies
 from agent.copies.parts import Parts
 from agent.copies.service import CopyService
 from agent.copies.spares import Spares
+from agent.copies.upload_names import NONCE_BYTES, upload_name
 from agent.copies.wire import CopyAction, CopyState, FailureCause, Outcome
 from agent.files.disk.local_store import LocalFileStore
 from agent.records.record import Kind
@@ -78,7 +79,8 @@ class Head:
         catalog = Catalog(self.records, root)
         parts = Parts(DISKS, root, "a" * 32)
         checker = Checker(DISKS, root, MemoryState(), StillClock())
-        fetcher = Fetcher(DISKS, self.other, Spares(DISKS, catalog, checker, store, root), catalog, parts, live)
+        self.spares = Spares(DISKS, catalog, checker, store, root)
+        fetcher = Fetcher(DISKS, self.other, self.spares, catalog, parts, live)
         trash = FilesSetup(store).service.trash
         self.own = OwnCopies(DISKS, catalog, checker, store, None, live)
         self.service = CopyService(
@@ -190,3 +192,9 @@ async def test_the_deletion_of_parts_does_not_wait_for_a_transfer(head: Head) ->
         has_waited = not deletion.done()
     await deletion
     assert not has_waited
+
+
+async def test_the_trash_is_needed_for_a_file_without_a_whole_copy(head: Head) -> None:
+    twin = upload_name("other", "content", "0" * 2 * NONCE_BYTES, checksum(GOOD))
+    await head.own.read(NAME)
+    assert await head.spares.select_needed([NAME, twin, "unrelated"]) == {NAME, twin}

@@ -10,6 +10,7 @@ from typing import Any
 import pytest
 
 from agent.images.former_files import FormerFiles
+from agent.images.rollback_points import read_point
 from agent.images.wire import FileReference
 from agent.records.record import Kind
 from tests.records.racing_store import RacingStore, records
@@ -103,3 +104,8 @@ async def test_without_checksums_the_name_and_the_size_identify_the_image(
 async def test_another_head_counts_only_if_it_has_the_file(tmp_path: Path, *, has_it: bool) -> None:
     former = FormerFiles(DISKS, tmp_path, None, MemoryPeers({"other": answers(has_it)}), lambda: ["other"])
     assert await former.is_elsewhere(FileReference("vmlinuz")) is has_it
+
+
+async def test_an_observation_of_the_images_leaves_the_rollback_point(site: ImageSite) -> None:
+    await site.watch.observe()
+    assert await read_point(site.records, (await site.objects[Kind.BOOTCONFIG].get("boot")).uid) is not None

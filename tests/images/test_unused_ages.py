@@ -12,11 +12,13 @@ import msgspec
 import pytest
 
 from agent.files.references.released_names import build_change_releases, build_restore_releases, list_releases
+from agent.images.image_uses import ALL_IMAGES, build_mark, mark_uid
 from agent.images.image_watch import STATE_FILE
 from agent.images.unused_ages import Observation, UnusedAge, UnusedAges, advance
 from agent.records.record import Kind, Record
 from agent.records.record_store import Delete, Put
 from agent.tls.cluster_members import Head
+from tests.records.racing_store import RacingStore
 from tests.support.agents.image_site import DAY, ImageSite, image_site
 from tests.support.fakes.memory_store import MemoryStore
 
@@ -212,3 +214,71 @@ def test_only_time_that_both_clocks_show_counts(wall: float, monotonic: float, p
 def test_the_state_file_keeps_the_keys_of_0_3() -> None:
     stored = {"look": {"wall": 1.0, "monotonic": 2.0, "cluster": "a", "has_old_head": False}, "images": {}}
     assert msgspec.to_builtins(msgspec.convert(stored, UnusedAges)) == stored
+
+
+async def test_an_observation_without_a_quorum_is_not_remembered(tmp_path: Path) -> None:
+    store = MemoryStore()
+    async with image_site(tmp_path, store) as site:
+        await site.add_image("old")
+        store.staleness = 9.0
+        await site.wait(DAY)
+        store.staleness = None
+        assert await days(site) == 0
+
+
+async def test_the_mark_of_an_image_stays_as_long_as_the_image(site: ImageSite) -> None:
+    marks = [build_mark(key, site.clock.now()) for key in ("old", ALL_IMAGES)]
+    await site.records.commit(*marks)
+    await site.watch.observe()
+    assert all([await site.records.get(mark.kind, mark.uid) for mark in marks])
+
+
+async def test_a_mark_that_is_renewed_just_before_its_deletion_stays(tmp_path: Path) -> None:
+    store = RacingStore()
+    async with image_site(tmp_path, store) as site:
+        mark = build_mark("absent", site.clock.now())
+        await store.commit(mark)
+        store.race("before commit", Kind.RELEASE, lambda: store.commit(mark))
+        await site.watch.observe()
+        assert await store.get(mark.kind, mark.uid) is not None
+
+
+@pytest.mark.parametrize(
+    ("before", "cluster", "seconds"),
+    [
+        (Observation(cluster="ours"), "ours", DAY),
+        (Observation(cluster="ours"), "another", 0),
+        (Observation(cluster="ours", has_old_head=True), "ours", 0),
+    ],
+    ids=["as before", "another cluster", "a head of 0.2 was upgraded meanwhile"],
+)
+def test_the_time_off_counts_only_if_each_use_has_left_a_mark(
+    before: Observation, cluster: str, seconds: float
+) -> None:
+    ages = UnusedAges(before, {"agent/a": UnusedAge(0.0, frozenset())})
+    unused = {"agent/a": Record(Kind.IMAGE, "a", 1, {}, "a")}
+    after = advance(ages, unused, [], Observation(DAY, DAY, cluster), was_watching=False, min_age=3600.0)
+    assert after.images["agent/a"].seconds == seconds
+
+
+async def test_beside_such_a_head_a_long_time_without_a_quorum_starts_the_age_again(site: ImageSite) -> None:
+    await add_old_head(site)
+    await site.watch.observe()
+    store = site.records
+    assert isinstance(store, MemoryStore)
+    store.staleness = 9.0
+    store._notify(frozenset())
+    site.clock.move(DAY)
+    store.staleness = None
+    assert await days(site) == 0
+
+
+async def test_the_other_heads_learn_that_a_use_of_only_the_file_has_ended(site: ImageSite) -> None:
+    await site.put_head("b" * 32, Head(ssh_public="", version="0.5.0"))
+    mark = mark_uid((await site.objects[Kind.IMAGE].get("old")).uid)
+    await site.add_bootconfig("brief", kernel={"filename": "old.img"})
+    await site.watch.observe(search=await site.references.search())
+    await site.objects[Kind.BOOTCONFIG].delete("brief")
+    assert await site.records.get(Kind.RELEASE, mark) is None
+    await site.watch.observe(search=await site.references.search())
+    assert await site.records.get(Kind.RELEASE, mark) is not None
