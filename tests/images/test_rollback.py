@@ -10,6 +10,7 @@ from typing import Any
 import pytest
 
 from agent.images.former_files import FormerFiles
+from agent.images.rollback_points import read_point
 from agent.images.wire import FileReference
 from agent.records.record import Kind
 from tests.records.racing_store import RacingStore, records
@@ -109,3 +110,8 @@ async def test_the_answer_of_a_rollback_is_as_described(site: ImageSite) -> None
     """The client checks each answer against the OpenAPI description."""
     await site.answer("POST", ROLLBACK)
     assert (await site.objects[Kind.BOOTCONFIG].get("boot")).body["kernel"]["filename"] == "vmlinuz"
+
+
+async def test_an_observation_of_the_images_leaves_the_rollback_point(site: ImageSite) -> None:
+    await site.watch.observe()
+    assert await read_point(site.records, (await site.objects[Kind.BOOTCONFIG].get("boot")).uid) is not None
