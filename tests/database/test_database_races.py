@@ -15,45 +15,47 @@ from agent.records.record import Kind
 from agent.records.record_store import Delete, Put
 from agent.records.wire import Backup
 from tests.database.database_services import DatabaseServices, uid
-from tests.records.racing_store import RacingStore
+from tests.support.fakes.interleaved_store import InterleavedStore
 from tests.support.machine.disks import DISKS
 
 
 @pytest.fixture
-def store() -> RacingStore:
-    return RacingStore()
+def store() -> InterleavedStore:
+    return InterleavedStore(backend="etcd")
 
 
 @pytest.fixture
-async def services(tmp_path: Path, store: RacingStore) -> DatabaseServices:
+async def services(tmp_path: Path, store: InterleavedStore) -> DatabaseServices:
     """A database with a token that has expired."""
     services = DatabaseServices(tmp_path / "backups", store)
     await services.token(1, days_ago=1)
     return services
 
 
-async def test_a_token_that_changes_after_its_last_check_stays(services: DatabaseServices, store: RacingStore) -> None:
+async def test_a_token_that_changes_after_its_last_check_stays(
+    services: DatabaseServices, store: InterleavedStore
+) -> None:
     store.race("after get", Kind.TOKEN, lambda: services.token(1, days_ago=-1))
     assert (await services.cleaner.clean()).performed == []
     assert await services.tokens() == [uid(1)]
 
 
 async def test_a_token_stays_if_the_lock_is_lost_after_its_last_check(
-    services: DatabaseServices, store: RacingStore
+    services: DatabaseServices, store: InterleavedStore
 ) -> None:
     store.race("after get", Kind.TOKEN, store.take_lock)
     assert (await services.cleaner.clean()).performed == []
     assert await services.tokens() == [uid(1)]
 
 
-async def test_a_token_that_is_gone_meanwhile_is_skipped(services: DatabaseServices, store: RacingStore) -> None:
+async def test_a_token_that_is_gone_meanwhile_is_skipped(services: DatabaseServices, store: InterleavedStore) -> None:
     await services.token(2, days_ago=1)
     store.race("after commit", Kind.TOKEN, lambda: store.commit(Delete(Kind.TOKEN, uid(2))))
     (skipped,) = (await services.cleaner.clean()).skipped
     assert (skipped.target, skipped.reason) == (uid(2), "does not exist any more")
 
 
-async def test_a_revoked_token_keeps_its_record_for_a_year(services: DatabaseServices, store: RacingStore) -> None:
+async def test_a_revoked_token_keeps_its_record_for_a_year(services: DatabaseServices, store: InterleavedStore) -> None:
     token = await store.get(Kind.TOKEN, uid(1))
     await store.commit(Put(Kind.TOKEN, token.uid, token.body | {"revoked": token.body["expires"]}))
     assert (await services.cleaner.plan()).actions == []
@@ -61,7 +63,7 @@ async def test_a_revoked_token_keeps_its_record_for_a_year(services: DatabaseSer
     assert [action.target for action in (await services.cleaner.plan()).actions] == [token.uid]
 
 
-async def test_a_backup_that_is_no_surplus_any_more_stays(services: DatabaseServices, store: RacingStore) -> None:
+async def test_a_backup_that_is_no_surplus_any_more_stays(services: DatabaseServices, store: InterleavedStore) -> None:
     async def keep_more() -> None:
         services.keep(backups=5)
 
@@ -79,7 +81,7 @@ async def test_a_backup_that_is_no_surplus_any_more_stays(services: DatabaseServ
     assert len(await services.backups.list_backups()) == 2
 
 
-async def test_a_clean_works_in_a_full_database(tmp_path: Path, store: RacingStore) -> None:
+async def test_a_clean_works_in_a_full_database(tmp_path: Path, store: InterleavedStore) -> None:
     store.full = True
     store.work = {"compact": 1}
     result = await DatabaseServices(tmp_path / "backups", store).cleaner.clean()
@@ -105,7 +107,7 @@ async def test_a_restore_excludes_a_removal_a_load_and_the_daily_backup(services
 
 @pytest.mark.parametrize("exists", [False, True])
 async def test_a_load_does_not_overwrite_a_change_during_its_backup(
-    services: DatabaseServices, store: RacingStore, *, exists: bool
+    services: DatabaseServices, store: InterleavedStore, *, exists: bool
 ) -> None:
     transfer = services.transfer
     if exists:

@@ -7,14 +7,14 @@ from pathlib import Path
 
 import pytest
 
-from tests.records.racing_store import RacingStore, records
 from tests.support.agents.image_site import ImageSite, image_site
+from tests.support.fakes.interleaved_store import InterleavedStore, records
 
 __all__ = ["records"]
 
 
 @pytest.fixture
-async def site(tmp_path: Path, records: RacingStore) -> AsyncIterator[ImageSite]:
+async def site(tmp_path: Path, records: InterleavedStore) -> AsyncIterator[ImageSite]:
     async with image_site(tmp_path, records) as site:
         site.write("old/root.img")
         yield site
@@ -26,7 +26,9 @@ async def test_a_directory_is_removed_only_with_overrule(site: ImageSite) -> Non
     assert len(await site.data("POST", "/head/files/remove?force=1&overrule=1", body)) == 1
 
 
-async def test_without_a_quorum_the_trash_is_emptied_only_with_force(site: ImageSite, records: RacingStore) -> None:
+async def test_without_a_quorum_the_trash_is_emptied_only_with_force(
+    site: ImageSite, records: InterleavedStore
+) -> None:
     await site.files.remove(force=True)
     await records.lose_quorum()
     await site.answer("DELETE", "/head/files/trash", status=503)

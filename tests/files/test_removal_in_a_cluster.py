@@ -9,20 +9,20 @@ import pytest
 from agent.base.errors import Conflict, Unavailable
 from agent.records.record import Kind
 from tests.files.small_store import HOUR, store
-from tests.records.racing_store import RacingStore, records
 from tests.support.fakes.file_service import FilesSetup, SetReferences
+from tests.support.fakes.interleaved_store import InterleavedStore, records
 from tests.support.fakes.memory_files import MemoryFiles
 
 __all__ = ["records", "store"]
 
 
 @pytest.fixture
-def setup(store: MemoryFiles, records: RacingStore) -> FilesSetup:
+def setup(store: MemoryFiles, records: InterleavedStore) -> FilesSetup:
     return FilesSetup(store, SetReferences({"image", "initramfs", "kernel"}), records=records)
 
 
 async def test_nothing_is_removed_while_another_head_has_the_lock(
-    setup: FilesSetup, store: MemoryFiles, records: RacingStore
+    setup: FilesSetup, store: MemoryFiles, records: InterleavedStore
 ) -> None:
     await records.take_lock()
     with pytest.raises(Conflict) as refused:
@@ -32,7 +32,7 @@ async def test_nothing_is_removed_while_another_head_has_the_lock(
 
 @pytest.mark.parametrize("renewals", [0, 1], ids=["before the move", "during the move"])
 async def test_a_removal_that_loses_the_lock_leaves_the_files(
-    setup: FilesSetup, store: MemoryFiles, records: RacingStore, renewals: int
+    setup: FilesSetup, store: MemoryFiles, records: InterleavedStore, renewals: int
 ) -> None:
     async def take_over_after(commits: int) -> None:
         if commits:
@@ -54,7 +54,7 @@ async def test_a_removal_prepares_the_trash(setup: FilesSetup, store: MemoryFile
 
 @pytest.mark.parametrize(("hours", "percent"), [(1000, 50.0), (2, 99.0)], ids=["expired", "full disk"])
 async def test_the_trash_is_kept_without_a_quorum(
-    setup: FilesSetup, store: MemoryFiles, records: RacingStore, hours: int, percent: float
+    setup: FilesSetup, store: MemoryFiles, records: InterleavedStore, hours: int, percent: float
 ) -> None:
     await setup.service.remove()
     await setup.wait(hours * HOUR)

@@ -31,8 +31,8 @@ from agent.images.uploads import Uploads
 from agent.records.record import Kind
 from agent.records.sqlite.store import SqliteStore
 from agent.web.transfers import MAX_TRANSFERS
-from tests.records.racing_store import RacingStore
 from tests.support.etcd.members import etcd, open_store
+from tests.support.fakes.interleaved_store import InterleavedStore
 from tests.support.fakes.memory_state import MemoryState
 from tests.support.fakes.memory_store import MemoryStore
 from tests.support.machine.disks import DISKS
@@ -335,7 +335,7 @@ async def test_without_a_quorum_at_the_end_the_file_waits_for_the_outcome(tmp_pa
 
 
 async def test_a_sweep_leaves_a_whole_file_whose_record_is_being_written(tmp_path):
-    store = RacingStore()
+    store = InterleavedStore(backend="etcd")
     async with serving(tmp_path, database=nullcontext(store)) as head:
         store.backend = "sqlite"  # Then one sweep decides.
         store.race("before commit", Kind.IMAGE, head.dead.sweep)

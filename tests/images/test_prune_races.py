@@ -14,8 +14,8 @@ from agent.images.pruned_records import PrunedRecords
 from agent.images.pruner import Pruner
 from agent.images.wire import PruneResult
 from agent.records.record import Kind
-from tests.records.racing_store import RacingStore, records
 from tests.support.agents.image_site import ImageSite, image_site
+from tests.support.fakes.interleaved_store import InterleavedStore, records
 from tests.support.fakes.maintenance_lock import make_lock
 from tests.support.machine.disks import DISKS
 
@@ -23,7 +23,7 @@ __all__ = ["records"]
 
 
 @pytest.fixture
-async def site(tmp_path: Path, records: RacingStore) -> AsyncIterator[ImageSite]:
+async def site(tmp_path: Path, records: InterleavedStore) -> AsyncIterator[ImageSite]:
     """The image `a` is unused."""
     async with image_site(tmp_path, records) as site:
         await site.add_image("a")
@@ -63,20 +63,20 @@ def reasons(result: PruneResult) -> list[str]:
     return [image.reason for image in result.kept]
 
 
-async def test_nothing_is_pruned_while_another_head_has_the_lock(site: ImageSite, records: RacingStore) -> None:
+async def test_nothing_is_pruned_while_another_head_has_the_lock(site: ImageSite, records: InterleavedStore) -> None:
     await records.take_lock()
     with pytest.raises(Conflict, match="holds the lock"):
         await prune(make_pruner(site))
     assert await site.image_names() == ["a"]
 
 
-async def test_a_prune_that_has_lost_the_lock_deletes_nothing(site: ImageSite, records: RacingStore) -> None:
+async def test_a_prune_that_has_lost_the_lock_deletes_nothing(site: ImageSite, records: InterleavedStore) -> None:
     with pytest.raises(Conflict, match="taken over"):
         await prune(make_pruner(site, after_plan=records.take_lock))
     assert await site.image_names() == ["a"]
 
 
-async def test_a_long_prune_renews_the_lock_between_its_checks(site: ImageSite, records: RacingStore) -> None:
+async def test_a_long_prune_renews_the_lock_between_its_checks(site: ImageSite, records: InterleavedStore) -> None:
     for number in range(49):
         await site.add_image(f"i{number}", content=None)
     records.race("after commit", Kind.IMAGE, records.take_lock)
@@ -84,7 +84,7 @@ async def test_a_long_prune_renews_the_lock_between_its_checks(site: ImageSite, 
         await prune(make_pruner(site))
 
 
-async def test_there_is_no_plan_and_no_undo_without_a_quorum(site: ImageSite, records: RacingStore) -> None:
+async def test_there_is_no_plan_and_no_undo_without_a_quorum(site: ImageSite, records: InterleavedStore) -> None:
     pruner = make_pruner(site)
     result = await prune(pruner)
     store = site.agent.files.store
@@ -108,7 +108,7 @@ async def test_an_image_that_changes_while_the_other_heads_are_asked_stays(site:
     assert reasons(await prune(pruner)) == ["has changed since the plan was made"]
 
 
-async def test_an_image_that_changes_after_the_last_check_stays(site: ImageSite, records: RacingStore) -> None:
+async def test_an_image_that_changes_after_the_last_check_stays(site: ImageSite, records: InterleavedStore) -> None:
     async def change_at_the_renewal() -> None:
         records.race("after commit", Kind.LOCK, lambda: site.objects[Kind.IMAGE].patch("a", {"description": "needed"}))
 
@@ -128,7 +128,7 @@ async def test_the_plan_has_no_image_whose_file_is_booted(site: ImageSite) -> No
     assert (await make_pruner(site).prune(0.0, None, dry_run=True)).images == []
 
 
-async def test_a_prune_and_an_undo_wait_for_a_running_prune(site: ImageSite, records: RacingStore) -> None:
+async def test_a_prune_and_an_undo_wait_for_a_running_prune(site: ImageSite, records: InterleavedStore) -> None:
     waiting: list[asyncio.Task[object]] = []
 
     async def start_others() -> None:
@@ -145,7 +145,7 @@ async def test_a_prune_and_an_undo_wait_for_a_running_prune(site: ImageSite, rec
 
 
 async def test_the_undo_does_not_overwrite_an_image_that_has_just_returned(
-    site: ImageSite, records: RacingStore
+    site: ImageSite, records: InterleavedStore
 ) -> None:
     images = site.objects[Kind.IMAGE]
     uid = (await images.get("a")).uid
@@ -168,7 +168,9 @@ async def test_the_undo_restores_no_file_of_an_image_whose_place_is_taken(site: 
     assert (await pruner.restore(result.prune)).files == []
 
 
-async def test_the_undo_does_not_take_another_conflict_for_a_taken_name(site: ImageSite, records: RacingStore) -> None:
+async def test_the_undo_does_not_take_another_conflict_for_a_taken_name(
+    site: ImageSite, records: InterleavedStore
+) -> None:
     async def refuse() -> None:
         raise Conflict("the objects are too large")
 
@@ -180,7 +182,7 @@ async def test_the_undo_does_not_take_another_conflict_for_a_taken_name(site: Im
 
 
 async def test_the_plan_reads_the_new_texts_of_other_heads(
-    site: ImageSite, records: RacingStore, tmp_path: Path
+    site: ImageSite, records: InterleavedStore, tmp_path: Path
 ) -> None:
     async with image_site(tmp_path, records, 2) as other:
         await site.agent.registry.load()

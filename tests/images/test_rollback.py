@@ -13,8 +13,8 @@ from agent.images.former_files import FormerFiles
 from agent.images.rollback_points import read_point
 from agent.images.wire import FileReference
 from agent.records.record import Kind
-from tests.records.racing_store import RacingStore, records
 from tests.support.agents.image_site import BLOCK, ImageSite, image_site
+from tests.support.fakes.interleaved_store import InterleavedStore, records
 from tests.support.fakes.peers import MemoryPeers, answers
 from tests.support.machine.disks import DISKS
 
@@ -24,7 +24,7 @@ ROLLBACK = "/bootconfig/boot/rollback"
 
 
 @pytest.fixture
-async def site(tmp_path: Path, records: RacingStore) -> AsyncIterator[ImageSite]:
+async def site(tmp_path: Path, records: InterleavedStore) -> AsyncIterator[ImageSite]:
     """The last change of `boot` has replaced its kernel and its image."""
     async with image_site(tmp_path, records) as site:
         for name in ("vmlinuz", "old.img"):
@@ -49,7 +49,7 @@ async def trash_kernel(site: ImageSite) -> None:
     assert await store.move_to_trash(await store.stat_files(["vmlinuz"])) == [None]
 
 
-async def test_a_change_during_a_rollback_is_not_overwritten(site: ImageSite, records: RacingStore) -> None:
+async def test_a_change_during_a_rollback_is_not_overwritten(site: ImageSite, records: InterleavedStore) -> None:
     bootconfigs = site.objects[Kind.BOOTCONFIG]
     records.race("after get", Kind.RELEASE, lambda: bootconfigs.patch("boot", {"cmdline": "theirs"}))
     await refusal(site, 412)
@@ -60,7 +60,9 @@ async def test_a_rollback_requires_the_revision_of_the_client(site: ImageSite) -
     await refusal(site, 412, {"If-Match": f'"{revision - 1}"'})
 
 
-async def test_no_file_leaves_the_trash_if_the_database_fails_meanwhile(site: ImageSite, records: RacingStore) -> None:
+async def test_no_file_leaves_the_trash_if_the_database_fails_meanwhile(
+    site: ImageSite, records: InterleavedStore
+) -> None:
     async def fail() -> None:
         records.problem = "it is damaged"
 

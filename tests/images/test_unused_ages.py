@@ -18,8 +18,8 @@ from agent.images.unused_ages import Observation, UnusedAge, UnusedAges, advance
 from agent.records.record import Kind, Record
 from agent.records.record_store import Delete, Put
 from agent.tls.cluster_members import Head
-from tests.records.racing_store import RacingStore
 from tests.support.agents.image_site import DAY, ImageSite, image_site
+from tests.support.fakes.interleaved_store import InterleavedStore
 from tests.support.fakes.memory_store import MemoryStore
 
 
@@ -234,7 +234,7 @@ async def test_the_mark_of_an_image_stays_as_long_as_the_image(site: ImageSite) 
 
 
 async def test_a_mark_that_is_renewed_just_before_its_deletion_stays(tmp_path: Path) -> None:
-    store = RacingStore()
+    store = InterleavedStore(backend="etcd")
     async with image_site(tmp_path, store) as site:
         mark = build_mark("absent", site.clock.now())
         await store.commit(mark)

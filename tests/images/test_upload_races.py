@@ -11,8 +11,8 @@ import pytest
 from aiohttp import FormData
 
 from agent.records.record import Kind
-from tests.records.racing_store import RacingStore, records
 from tests.support.agents.image_site import ImageSite, image_site
+from tests.support.fakes.interleaved_store import InterleavedStore, records
 from tests.support.web.http import client
 
 __all__ = ["records"]
@@ -22,7 +22,7 @@ OTHER = {"filename": "other.img"}
 
 
 @pytest.fixture
-async def site(tmp_path: Path, records: RacingStore) -> AsyncIterator[ImageSite]:
+async def site(tmp_path: Path, records: InterleavedStore) -> AsyncIterator[ImageSite]:
     """The image `a` has no content."""
     async with image_site(tmp_path, records) as site:
         await site.add_image("a", content=None)
@@ -41,7 +41,7 @@ def described(filename: str, content: bytes) -> dict[str, str]:
 @pytest.mark.parametrize("method", ["PUT", "DELETE"])
 @pytest.mark.parametrize("header", ["If-Match", "If-None-Match"])
 async def test_a_change_after_the_last_check_is_not_overwritten(
-    site: ImageSite, records: RacingStore, method: str, header: str
+    site: ImageSite, records: InterleavedStore, method: str, header: str
 ) -> None:
     images = site.objects[Kind.IMAGE]
     value = {"If-Match": f'"{(await images.get("a")).revision}"', "If-None-Match": "*"}[header]

@@ -8,23 +8,23 @@ from agent.base.errors import Unavailable
 from agent.records.maintenance_lock import MAINTENANCE_LOCK
 from agent.records.record import Kind
 from agent.records.record_store import Put
-from tests.records.racing_store import RacingStore
+from tests.support.fakes.interleaved_store import InterleavedStore
 from tests.support.fakes.maintenance_lock import make_lock
 
 
 @pytest.fixture
-def store() -> RacingStore:
-    return RacingStore()
+def store() -> InterleavedStore:
+    return InterleavedStore(backend="etcd")
 
 
-async def test_without_a_quorum_the_refusal_names_the_recovery_and_no_former_holder(store: RacingStore) -> None:
+async def test_without_a_quorum_the_refusal_names_the_recovery_and_no_former_holder(store: InterleavedStore) -> None:
     await store.take_lock()
     await store.lose_quorum()
     with pytest.raises(Unavailable, match="database recover"):
         await make_lock(store).acquire("clean")
 
 
-async def test_work_without_the_record_of_the_lock_stops_without_a_quorum(store: RacingStore) -> None:
+async def test_work_without_the_record_of_the_lock_stops_without_a_quorum(store: InterleavedStore) -> None:
     store.full = True
     lock = await make_lock(store).acquire("clean", frees_space=True)
     await store.lose_quorum()
@@ -32,7 +32,7 @@ async def test_work_without_the_record_of_the_lock_stops_without_a_quorum(store:
         await lock.renew()
 
 
-async def test_work_stops_if_its_head_falls_behind_during_a_renewal(store: RacingStore) -> None:
+async def test_work_stops_if_its_head_falls_behind_during_a_renewal(store: InterleavedStore) -> None:
     lock = await make_lock(store).acquire("clean")
     store.race("after commit", Kind.LOCK, store.lose_quorum)
     with pytest.raises(Unavailable) as refused:
@@ -40,32 +40,32 @@ async def test_work_stops_if_its_head_falls_behind_during_a_renewal(store: Racin
     assert refused.value.code == "behind"
 
 
-async def test_other_work_does_not_begin_in_a_full_database(store: RacingStore) -> None:
+async def test_other_work_does_not_begin_in_a_full_database(store: InterleavedStore) -> None:
     store.full = True
     with pytest.raises(Unavailable, match="quota"):
         await make_lock(store).acquire("remove unused files")
 
 
-async def test_work_that_frees_space_does_not_begin_after_another_failure(store: RacingStore) -> None:
+async def test_work_that_frees_space_does_not_begin_after_another_failure(store: InterleavedStore) -> None:
     store.race("before commit", Kind.LOCK, store.lose_quorum)
     with pytest.raises(Unavailable, match="no quorum"):
         await make_lock(store).acquire("clean", frees_space=True)
 
 
-async def test_work_that_frees_space_stops_after_another_failure(store: RacingStore) -> None:
+async def test_work_that_frees_space_stops_after_another_failure(store: InterleavedStore) -> None:
     lock = await make_lock(store).acquire("clean", frees_space=True)
     store.race("before commit", Kind.LOCK, store.lose_quorum)
     with pytest.raises(Unavailable, match="no quorum"):
         await lock.renew()
 
 
-async def test_a_release_leaves_a_lock_that_has_just_been_taken_over(store: RacingStore) -> None:
+async def test_a_release_leaves_a_lock_that_has_just_been_taken_over(store: InterleavedStore) -> None:
     async with make_lock(store).hold("clean"):
         store.race("after get", Kind.LOCK, store.take_lock)
     assert await store.get(Kind.LOCK, MAINTENANCE_LOCK)
 
 
-async def test_a_release_leaves_the_lock_of_another_version(store: RacingStore) -> None:
+async def test_a_release_leaves_the_lock_of_another_version(store: InterleavedStore) -> None:
     async with make_lock(store).hold("clean"):
         await store.commit(Put(Kind.LOCK, MAINTENANCE_LOCK, {"form": "unknown"}))
     assert await store.get(Kind.LOCK, MAINTENANCE_LOCK)

@@ -3,21 +3,47 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
+from typing import Literal
 
+import pytest
 from typing_extensions import override
 
-from agent.records.record import Kind
+from agent.records.maintenance_lock import MAINTENANCE_LOCK
+from agent.records.record import Kind, Record
 from agent.records.record_store import Change, Put
 from tests.support.fakes.memory_store import MemoryStore
+
+Step = Literal["after get", "before commit", "after commit"]
+Action = Callable[[], Awaitable[object]]
 
 
 @dataclass
 class InterleavedStore(MemoryStore):
     """Its commits pass the gate, as those of the real stores do."""
 
-    before_commit: Callable[[], Awaitable[object]] | None = None
+    before_commit: Action | None = None
     """Runs once, before the next commit: the change of another head."""
+    _races: dict[tuple[Step, Kind], Action] = field(default_factory=dict)
+
+    def race(self, step: Step, kind: Kind, action: Action) -> None:
+        """Run `action` once, at the next such step with a record of this kind."""
+        self._races[step, kind] = action
+
+    async def take_lock(self) -> None:
+        """Give the maintenance lock to another head."""
+        lock = {"work": "clean the database", "holder": "f" * 32, "run": "1", "since": "today"}
+        await self.commit(Put(Kind.LOCK, MAINTENANCE_LOCK, lock))
+
+    async def lose_quorum(self) -> None:
+        """Fail all further commits. Reads still work."""
+        self.staleness = 9.0
+
+    @override
+    async def get(self, kind: Kind, uid: str) -> Record | None:
+        record = await super().get(kind, uid)
+        await self._run("after get", kind)
+        return record
 
     @override
     async def commit(self, *changes: Change) -> int:
@@ -25,8 +51,12 @@ class InterleavedStore(MemoryStore):
         if (interleaved := self.before_commit) is not None:
             self.before_commit = None
             await interleaved()
+        kinds = [change.kind for change in changes]
+        await self._run("before commit", *kinds)
         async with self.gate.commit():
-            return await super().commit(*changes)
+            revision = await super().commit(*changes)
+        await self._run("after commit", *kinds)
+        return revision
 
     async def update(self, kind: Kind, uid: str, **fields: object) -> None:
         """Set fields of a record without any check."""
@@ -37,3 +67,14 @@ class InterleavedStore(MemoryStore):
         record = await self.get(kind, uid)
         assert record is not None
         return record.body
+
+    async def _run(self, step: Step, *kinds: Kind) -> None:
+        for kind in kinds:
+            if action := self._races.pop((step, kind), None):
+                await action()
+
+
+@pytest.fixture
+def records() -> InterleavedStore:
+    """An empty database."""
+    return InterleavedStore(backend="etcd")
