@@ -27,6 +27,13 @@ def install(directory, version):
     draft.rename(directory / "etcd")
 
 
+def write_log(directory, change):
+    entry = b"\x08\x01\x18\x01\x22\x04\x10%c\x18\x07" % change
+    record = b"\x08\x02\x1a%c%b" % (len(entry), entry)
+    (directory / "member/wal").mkdir(parents=True, exist_ok=True)
+    (directory / "member/wal/0-0.wal").write_bytes(len(record).to_bytes(8, "little") + record)
+
+
 @pytest.fixture
 def member(tmp_path):
     return LocalMember("a" * 32, "127.0.0.1", "127.0.0.1", 0, 0, tmp_path, tmp_path)
@@ -68,19 +75,13 @@ async def test_an_upgrade_from_3_5_21_is_logged_once(tmp_path, member, new_check
 async def test_the_log_is_read_once_for_each_peer_url_and_only_on_affected_versions(
     tmp_path, member, new_checks, version, is_read
 ):
-    def write_log(change):
-        entry = b"\x08\x01\x18\x01\x22\x04\x10%c\x18\x07" % change
-        record = b"\x08\x02\x1a%c%b" % (len(entry), entry)
-        (tmp_path / "member/wal/0-0.wal").write_bytes(len(record).to_bytes(8, "little") + record)
-
     async def lacks_vote(url):
         own = ListedMember(id=7, name=member.uid, peer_urls=(url,))
         return await new_checks().lacks_listed_vote(lambda: member, own, StatusResponse(version=version, raft_index=1))
 
-    (tmp_path / "member/wal").mkdir(parents=True)
-    write_log(ADD_VOTER)
+    write_log(tmp_path, ADD_VOTER)
     assert not await lacks_vote("https://first")
-    write_log(ADD_LEARNER)
+    write_log(tmp_path, ADD_LEARNER)
     assert not await lacks_vote("https://first")
     assert await lacks_vote("https://second") is is_read
 
@@ -108,3 +109,11 @@ async def test_new_member_must_fit_the_running_members(tmp_path, member, new_che
     assert "cannot skip a minor version" in await new_checks().new_member_problem(member, listed)
     install(tmp_path, f"3.{max(minor, 5)}.16")
     assert await new_checks().new_member_problem(member, listed) is None
+
+
+@pytest.mark.parametrize(("is_listed_so", "says_so"), [(True, False), (False, True)])
+async def test_a_member_that_is_known_as_a_learner_is_not_replaced(tmp_path, member, is_listed_so, says_so):
+    write_log(tmp_path, ADD_LEARNER)
+    own = ListedMember(id=7, name=member.uid, peer_urls=("https://first",), learner=is_listed_so)
+    status = StatusResponse(version="3.5.30", raft_index=1, learner=says_so)
+    assert not await MemberChecks(DISKS, None, None).lacks_listed_vote(lambda: member, own, status)

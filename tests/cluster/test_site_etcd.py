@@ -7,10 +7,11 @@ from pathlib import Path
 
 import pytest
 
-from agent.base.errors import Conflict
+from agent.base.errors import Conflict, Unavailable
 from agent.cluster.state.directories import Membership, MembershipDirectories
 from agent.config import ConfigError
-from agent.records.record_store import ETCD
+from agent.records.record import Kind
+from agent.records.record_store import ETCD, Put
 from tests.support.agents.local_head import LocalHead
 from tests.support.etcd.members import Etcd, one_etcd
 
@@ -42,3 +43,12 @@ async def test_without_a_configured_ca_the_cas_of_the_system_are_not_trusted(tmp
     async with site_head(tmp_path, 1, one_etcd).built() as head:
         context = head.agent.database.tls("https://etcd.example")["ssl"]
     assert (context.verify_mode, context.get_ca_certs()) == (ssl.CERT_REQUIRED, [])
+
+
+async def test_a_head_does_not_use_an_etcd_whose_data_were_replaced(tmp_path: Path, one_etcd: Etcd) -> None:
+    head = site_head(tmp_path, 1, one_etcd)
+    head.state.mkdir(exist_ok=True)
+    MembershipDirectories(head.state).current().write(Membership(ETCD, cluster_id="e7cd"))
+    async with head.built():
+        with pytest.raises(Unavailable):
+            await head.records.commit(Put(Kind.IMAGE, "a" * 32, {}))

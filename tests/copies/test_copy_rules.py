@@ -395,3 +395,24 @@ async def test_only_a_missing_upload_is_fetched_without_a_command(head):
     (head.root / name).write_bytes(b"damaged")
     await follower.fetch_missing()
     assert fetched == [name]
+
+
+async def test_the_history_is_not_read_while_it_is_updated(head, tmp_path):
+    """The slower of two updates would save a history that lacks the newest file."""
+    entered, proceed = asyncio.Queue(), asyncio.Event()
+
+    async def files():
+        entered.put_nowait(None)
+        await proceed.wait()
+        return {}
+
+    state = JsonStateFile(DISKS, tmp_path / "history.json")
+    kept = KeptFiles(SimpleNamespace(files=files), head.checker, head.parts, state, LiveConfig(Config()), head.clock)
+    async with asyncio.TaskGroup() as group:
+        group.create_task(kept.awaited())
+        await entered.get()
+        group.create_task(kept.awaited())
+        await asyncio.sleep(0)
+        overlapping = entered.qsize()
+        proceed.set()
+    assert (overlapping, entered.qsize()) == (0, 1)

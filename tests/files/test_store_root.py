@@ -66,3 +66,13 @@ def test_a_referenced_path_in_a_skipped_directory_may_be_a_link(tmp_path: Path) 
         store.mounts = frozenset({"mounted"})
         scanner.run(store)
     assert scanner.symlinks == ["mounted/latest"]
+
+
+def test_a_file_has_no_version_while_another_change_could_get_the_same_time(tmp_path: Path) -> None:
+    path = tmp_path / "image"
+    with StoreRoot(tmp_path) as store:
+        for _ in range(10):  # A busy machine may pause the test until the file is old.
+            path.write_bytes(b"new")
+            if store.stat_versions(["image"]) == {"image": (3, None)}:
+                return
+    pytest.fail("a file that was just written has a version")

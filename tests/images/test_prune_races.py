@@ -191,3 +191,10 @@ async def test_the_plan_reads_the_new_texts_of_other_heads(
         assert (await pruner.prune(0.0, None, dry_run=True)).images
         (other.store / "node.ks").write_text("liveimg --url=http://head2/image/a/content")
         assert (await pruner.prune(0.0, None, dry_run=True)).images == []
+
+
+async def test_a_frozen_parent_is_not_promised_to_a_later_prune(site: ImageSite) -> None:
+    await site.add_image("parent", frozen=True)
+    await site.objects[Kind.IMAGE].patch("a", {"parent": "parent"})
+    assert reasons(await prune(make_pruner(site))) == []
+    assert await site.image_names() == ["parent"]

@@ -117,3 +117,10 @@ async def test_the_answer_of_a_rollback_is_as_described(site: ImageSite) -> None
 async def test_an_observation_of_the_images_leaves_the_rollback_point(site: ImageSite) -> None:
     await site.watch.observe()
     assert await read_point(site.records, (await site.objects[Kind.BOOTCONFIG].get("boot")).uid) is not None
+
+
+async def test_a_frozen_boot_configuration_is_refused_before_a_file_is_restored(site: ImageSite) -> None:
+    await site.objects[Kind.BOOTCONFIG].patch("boot", {"frozen": True})
+    await trash_kernel(site)
+    assert await refusal(site, 409) == "frozen"
+    assert not (site.store / "vmlinuz").exists()

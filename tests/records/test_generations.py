@@ -187,3 +187,43 @@ async def test_a_restore_between_two_steps_of_another_loses_nothing(
     assert slow.calls >= step
     async with open_store(one_etcd, root) as store:
         assert await store.get(Kind.IMAGE, A) is not None
+
+
+class PausingClient(EtcdClient):
+    """Waits for `proceed` before the call with this number."""
+
+    def __init__(self, etcd: Etcd, step: int) -> None:
+        super().__init__(etcd.urls, lambda _url: {}, SystemClock())
+        self.paused = asyncio.Event()
+        self.proceed = asyncio.Event()
+        self._remaining = step
+
+    @override
+    async def call(self, *args: Any, **kwargs: Any) -> Any:
+        self._remaining -= 1
+        if not self._remaining:
+            self.paused.set()
+            await self.proceed.wait()
+        return await super().call(*args, **kwargs)
+
+
+@pytest.mark.parametrize("step", [6, 8], ids=["before its switch", "before it removes the former records"])
+async def test_a_restore_does_not_harm_a_later_one_that_has_written_its_records(
+    one_etcd: Etcd, root: str, step: int
+) -> None:
+    async def restore(through: PausingClient, uid: str) -> None:
+        with suppress(Conflict):
+            await replace_all_records(through, KeyLayout(root), [ArchivedRecord(Record(Kind.IMAGE, uid, 1, {}))])
+        await through.close()
+
+    first, later = PausingClient(one_etcd, step), PausingClient(one_etcd, 6)
+    async with asyncio.TaskGroup() as group:
+        earlier = group.create_task(restore(first, A))
+        await first.paused.wait()
+        group.create_task(restore(later, B))
+        await later.paused.wait()
+        first.proceed.set()
+        await earlier
+        later.proceed.set()
+    async with open_store(one_etcd, root) as store:
+        assert [record.uid for record in await store.list_records(Kind.IMAGE)] == [B]

@@ -11,8 +11,10 @@ from agent.base.errors import InvalidValue, Unavailable
 from agent.records.record import Kind
 from agent.records.record_store import Put, RecordStore
 from agent.records.sqlite import archive
+from agent.records.sqlite.database_file import copy_database
 from agent.records.sqlite.store import SqliteStore
 from tests.support.etcd.members import Etcd, one_etcd, open_store, root
+from tests.support.etcd.relay import relaying
 from tests.support.machine.disks import DISKS
 
 __all__ = ["one_etcd", "root"]
@@ -78,3 +80,37 @@ async def test_a_failed_restore_in_sqlite_keeps_what_the_last_one_replaced(tmp_p
         with pytest.raises(Unavailable):
             await store.restore(backup)
         assert replaced.exists()
+
+
+async def test_a_restore_in_etcd_first_reads_what_its_cache_has_missed(one_etcd: Etcd, root: str, backup: Path) -> None:
+    async with (
+        relaying(one_etcd.urls[0]) as relay,
+        open_store(one_etcd, root, relay.url) as store,
+        open_store(one_etcd, root, owner="b" * 32) as other,
+    ):
+        await store.commit(Put(Kind.CLUSTER, "cluster", {"id": "ours"}))
+        relay.mute = True
+        await other.commit(Put(Kind.IMAGE, UID, {}))
+        # Without the image, the file with the former records would be incomplete, and etcd would refuse the change.
+        with pytest.raises(Unavailable):
+            await store.restore(backup)
+        assert await other.get(Kind.IMAGE, UID) is not None
+
+
+def test_a_restore_of_damaged_records_does_not_claim_to_know_their_files() -> None:
+    seen: list[object] = []
+
+    def releasing(before: object, _after: object) -> list[Put]:
+        seen.append(before)
+        return []
+
+    archive.merge([], archive.UNREADABLE, [Kind.IMAGE], releasing)
+    assert seen == [None]
+
+
+def test_a_copy_does_not_get_the_log_of_a_former_file(tmp_path: Path, backup: Path) -> None:
+    stale = [tmp_path / f"copy.db{suffix}" for suffix in ("-wal", "-shm", "-journal")]
+    for path in stale:
+        path.write_bytes(b"of a former file")
+    copy_database(backup, tmp_path / "copy.db")
+    assert not any(path.exists() for path in stale)

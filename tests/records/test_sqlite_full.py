@@ -147,3 +147,17 @@ async def test_the_database_opens_when_another_program_releases_its_lock(tmp_pat
             process.communicate()
             await store.reopen_if_needed()
             assert store.problem is None
+
+
+async def test_a_restore_on_a_full_disk_removes_nothing(disk: SmallDisk, tmp_path: Path) -> None:
+    path = disk.path / "agent.db"
+    await fill(path, 3)
+    async with SqliteStore.open(DISKS, path) as store:
+        await store.backup(tmp_path / "backup.db")
+        replaced = await store.restore(tmp_path / "backup.db")
+    disk.fill()
+    async with SqliteStore.open(DISKS, path) as store:
+        with pytest.raises(Unavailable, match="cannot restore the database: the disk is full"):
+            await store.restore(tmp_path / "backup.db")
+        assert await store.list_references() == {"files/0", "files/1", "files/2"}
+    assert replaced.exists()

@@ -254,3 +254,12 @@ async def test_the_listener_allows_no_renegotiation_and_issues_no_tickets(here: 
     context = ServerTls(here.members, lambda: here.identity).listener_context
     assert context.options & ssl.OP_NO_RENEGOTIATION
     assert context.num_tickets == 0
+
+
+async def test_a_head_is_known_also_if_it_gets_the_certificate_of_the_site(here: LocalHead, tls: TlsSessions) -> None:
+    site = here.directory / "site.pem"
+    site.write_bytes(here.identity.certificate_path.read_bytes())
+    here.set("api", certificate=site, key=site)
+    ca = authority()
+    await know(here, PEER, ca)
+    assert (await ask(await tls.open(certificate(ca, PEER)), ROUTE))[1]["data"]["head"] == PEER
