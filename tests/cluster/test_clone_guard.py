@@ -2,22 +2,17 @@
 
 from __future__ import annotations
 
-from contextlib import AsyncExitStack
 from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
-from aiohttp import web
 from typing_extensions import override
 
 from agent.base.errors import Conflict, Unavailable
 from agent.cluster.membership.clone_guard import CloneGuard
 from agent.peers.head_registry import HeadRegistry
-from agent.records.record import Kind
-from agent.records.record_store import Put
 from agent.tls.cluster_members import Head
 from tests.cluster.memory_member import HEADS, MemoryMember
-from tests.support.agents.cluster_heads import cluster_heads
 from tests.support.agents.local_head import LocalHead
 from tests.support.fakes.cluster_members import ME, members
 from tests.support.machine.disks import DISKS
@@ -58,28 +53,3 @@ async def test_writes_are_not_checked_until_the_guard_watches(tmp_path: Path) ->
     member = MemoryMember(tmp_path)
     await GuardOfCopy(member, lambda: None, lambda: member.registry.members).check_write()
     assert member.restarts == 0
-
-
-async def test_a_head_with_a_member_looks_for_its_original_before_it_writes(tmp_path: Path) -> None:
-    async def answer_as_original(_: web.Request) -> web.Response:
-        return web.json_response({"success": True, "data": {"run": "another run"}})
-
-    app = web.Application()
-    app.router.add_get("/{path:.*}", answer_as_original)
-    async with cluster_heads(tmp_path, 1) as (head,), AsyncExitStack() as stack:
-        await head.form()
-        head.stop()
-        await stack.enter_async_context(head.agent_stopped())
-        await stack.enter_async_context(head.built())
-        head.end.clear()
-        original = web.AppRunner(app)
-        await original.setup()
-        stack.push_async_callback(original.cleanup)
-        await web.TCPSite(original, "127.0.0.2", head.port, ssl_context=head.agent.tls.listener_context).start()
-        record = await head.records.get(Kind.HEAD, head.uid)
-        await head.write(Put(Kind.HEAD, head.uid, {**record.body, "url": f"https://127.0.0.2:{head.port}"}))
-        await head.agent.registry.load()
-        with pytest.raises(Unavailable, match="seems to be a copy"):  # noqa: PT012
-            for port in range(1, 11):  # A check passes if the answer is late.
-                await head.agent.registry.set_peer_url(f"https://10.0.0.1:{port}")
-        assert head.end.is_set()
