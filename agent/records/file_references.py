@@ -30,6 +30,8 @@ _DIRECTORY_OPTION = re.compile(r"(?:dir|path)=([\w.-]+)")
 """An option of a kernel command line whose value is a directory, such as `rd.live.dir=rocky9`."""
 _MAX_DECODINGS = 4
 """A URL in the query of another URL is encoded twice. Plus signs are decoded last."""
+_OVERLONG_MARKS = re.compile(r"(?<![^\w\0-\x7f])[^\w\0-\x7f]{255}")
+"""More combining marks in a row than the name of a file can hold. To sort them takes quadratic time."""
 _UID = re.compile(r"[a-z0-9]{32}")
 """The platform's name for a file."""
 DIRECTORY_SUFFIX = "/."
@@ -94,11 +96,18 @@ def _decode(text: str) -> str:
 def normalize_path(name: str) -> str:
     """Return the shortest spelling of a path, in composed Unicode. A path that starts with `..` becomes absolute."""
     if "/" not in name:
-        return name if name.isascii() else unicodedata.normalize("NFC", name)
+        return compose(name)
     path = posixpath.normpath(name)
     while path.startswith(("../", "//")):
         path = "/" + path.lstrip("./")
-    return unicodedata.normalize("NFC", path)
+    return compose(path)
+
+
+def compose(name: str) -> str:
+    """Return a name in composed Unicode (NFC), unless no file can have it."""
+    if name.isascii() or _OVERLONG_MARKS.search(name):
+        return name
+    return unicodedata.normalize("NFC", name)
 
 
 def is_text(name: str) -> bool:

@@ -9,12 +9,12 @@ import posixpath
 from collections.abc import Iterator, Sequence, Set
 from ipaddress import ip_address
 from typing import NamedTuple
-from unicodedata import normalize
 
 from agent.files.objects.filename_fields import list_suffixes
 from agent.files.paths import unescape_non_utf8
 from agent.files.references.scanner import Line, Word
 from agent.files.references.store_index import StoreIndex, iter_parents, join, name_of, parent_of
+from agent.records.file_references import compose
 
 
 class Match(NamedTuple):
@@ -121,7 +121,7 @@ class Matcher:
         known = self._words.setdefault(place, {})
         if word not in known:
             path = path_of(word)
-            spellings = (path,) if path.isascii() else dict.fromkeys((path, normalize("NFC", path)))
+            spellings = dict.fromkeys((path, compose(path)))
             found = (one for spelling in spellings for one in self._look_up(word, spelling, place))
             known[word] = tuple(found) if word.is_literal or "*" not in path else ()
         return known[word]
