@@ -66,6 +66,9 @@ async def rest_works(head: Head, works: Sequence[Work], suffers: Sequence[Work] 
     async with _patience(lambda: f"it had {before}, and has {head.usage()}"):
         while any(now > then + slack for now, then, slack in zip(head.usage(), before, SLACK, strict=True)):  # noqa: ASYNC110
             await asyncio.sleep(0.05)
+    if head.journal is None:  # A journal that has a fault gets its lines only afterwards.
+        for finding in head.named:
+            await _wait_for_journal(head, finding, bool)  # The fault must last until the doctor has confirmed it.
 
 
 async def is_well(head: Head) -> None:
@@ -73,14 +76,16 @@ async def is_well(head: Head) -> None:
     await _wait_for_status(head, lambda problems: not problems)
     await head.daemon.data("GET", "/readyz")
     while head.named:
-        await _is_in_journal(head, head.named.pop())
+        events = await _wait_for_journal(head, head.named.pop(), lambda events: events[-1:] == ["cleared"])
+        assert events[0] == "raised"
 
 
-async def _is_in_journal(head: Head, finding: dict[str, Any]) -> None:
+async def _wait_for_journal(head: Head, finding: dict[str, Any], accept: Callable[[list[str]], bool]) -> list[str]:
     async with _patience(lambda: f"the journal has {head.events_of(finding)} for {finding}"):
-        while (events := head.events_of(finding))[-1:] != ["cleared"]:
+        while not accept(events := head.events_of(finding)):
             await head.site.skip(5)
-    assert events[0] == "raised"
+            await head.problems()  # The doctor's checks need real time. Skipped time alone would time them out.
+    return events
 
 
 async def raises_no_alarm(head: Head, works: Sequence[Work]) -> None:
