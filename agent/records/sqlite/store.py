@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import sqlite3
 from collections.abc import AsyncIterator, Callable, Collection, Iterator, Sequence
 from pathlib import Path
 from typing import Any
@@ -65,7 +66,7 @@ class SqliteStore:
         self._path = path
         self._connections = SqliteConnections(disks, path, backups, lambda: self._notify(frozenset(Kind)))
         self._write_lock = asyncio.Lock()
-        self._is_reader_blocked = False
+        self._reader_probe: asyncio.Task[None] | None = None
         self.gate = CommitGate()
         self._callbacks: list[Callable[[frozenset[Kind]], None]] = []
         self._objects_size: int | None = None
@@ -281,16 +282,24 @@ class SqliteStore:
 
     async def _query(self, sql: str, *parameters: Any) -> list[Any]:
         """Read, also while the disk hangs: the kernel may have the pages in memory."""
-        if self._is_reader_blocked:
+        if self._reader_probe is not None:
             self._disks.state.require_answering()  # The connection would keep the queries of all callers that give up.
-            self._is_reader_blocked = False
         try:
             async with self._disks.state.unless_hanging():
                 with self._connections.translate_errors("read"):
                     return list(await self._connections.reader.execute_fetchall(sql, parameters))
         except DiskHangs:
-            self._is_reader_blocked = True
+            if self._reader_probe is None:
+                self._reader_probe = asyncio.create_task(self._wait_for_reader())
             raise
+
+    async def _wait_for_reader(self) -> None:
+        """Allow reads again when the abandoned query has ended. It may only have been slow."""
+        try:
+            with contextlib.suppress(sqlite3.Error, ValueError, Unavailable):  # ValueError: the connection is closed.
+                await self._connections.reader.execute_fetchall("SELECT 1")
+        finally:
+            self._reader_probe = None
 
     @contextlib.asynccontextmanager
     async def _turn_to_write(self) -> AsyncIterator[None]:
