@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 import json
 import signal
+from collections.abc import Iterator
 from pathlib import Path
 
 from agent.base.names import ETCD_UNIT
@@ -32,6 +33,17 @@ class EtcdProcess(EtcdChild):
         if verb is JobType.START and unit == ETCD_UNIT and not self.has_power:
             return "done"
         return await super().run_job(verb, unit, timeout)
+
+    @contextlib.contextmanager
+    def frozen(self) -> Iterator[None]:
+        """Stop the process for the time of the block. If that lasts a minute, its agent kills and replaces it."""
+        process = self.process
+        process.send_signal(signal.SIGSTOP)
+        try:
+            yield
+        finally:
+            if process.returncode is None:
+                process.send_signal(signal.SIGCONT)
 
     async def end(self, number: signal.Signals) -> None:
         """Send a signal, and wait until the process ends."""
