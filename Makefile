@@ -9,11 +9,11 @@ sysconfdir = /etc
 # `make run` has its own.
 libraries ?= build/lib
 python = .venv/bin/python
-pip_install = packaging/with-pip $(python) $(python) -m pip install --quiet --disable-pip-version-check --no-deps \
+pip_install = packaging/scripts/with-pip $(python) $(python) -m pip install --quiet --disable-pip-version-check --no-deps \
     --require-hashes
 # The Python that runs an installed agent. On RHEL 9, /usr/bin/python3 is too old.
-find_python = python=$$(packaging/find-python)
-rhel := $(shell packaging/rhel-release)
+find_python = python=$$(packaging/scripts/find-python)
+rhel := $(shell packaging/scripts/rhel-release)
 TESTS =
 # The number of test files that run at the same time. Most tests wait.
 workers = $(shell expr $$(nproc) + 2)
@@ -64,117 +64,117 @@ setup: build/promtool build/chronyd build/etcd-3.5 build/etcdctl-3.5
 endif
 
 packages: $(if $(installs),build-packages)
-	@$(if $(installs),packaging/install-missing packaging/debian-packages $(or_leave_out))
+	@$(if $(installs),packaging/scripts/apt-install-missing tests/setup/depends/test $(or_leave_out))
 
 release-packages: packages
-	@$(if $(installs),packaging/install-missing tests/debian-packages-release $(or_leave_out))
+	@$(if $(installs),packaging/scripts/apt-install-missing tests/setup/depends/test-release $(or_leave_out))
 
 build-packages:
 ifneq ($(rhel),)
-	@packaging/dnf-install-missing packaging/rhel-packages
+	@packaging/scripts/dnf-install-missing packaging/build-depends/rhel
 else
-	@[ ! -e /etc/debian_version ] || packaging/install-missing packaging/deb/debian-packages
+	@[ ! -e /etc/debian_version ] || packaging/scripts/apt-install-missing packaging/build-depends/debian
 endif
 
 # gi, pydbus and systemd come from the distribution. All other packages come from the lock file, also if the
 # distribution has an older version.
-.venv/installed: packaging/requirements-dev.lock | packages
+.venv/installed: packaging/locks/dev.lock | packages
 	$(say) 'Making the virtual environment'
-	@test -x $(python) || { base=$$(packaging/find-python) && "$$base" -m venv --system-site-packages \
+	@test -x $(python) || { base=$$(packaging/scripts/find-python) && "$$base" -m venv --system-site-packages \
 	    $$("$$base" -c 'import ensurepip' 2>/dev/null || echo --without-pip) .venv; }
-	@$(pip_install) --ignore-installed --requirement packaging/requirements-dev.lock
+	@$(pip_install) --ignore-installed --requirement packaging/locks/dev.lock
 	@touch $@
 
 # For the Python of this machine, and for those of Debian 12 and 13: one deb is for both.
-build/lib/installed: packaging/requirements.lock packaging/fetch-libraries packaging/wheels | build-packages
+build/lib/installed: packaging/locks/agent.lock packaging/scripts/fetch-libraries packaging/scripts/wheels | build-packages
 	$(say) 'Fetching the libraries that are installed with the agent'
 	@$(find_python) && own=$$("$$python" -c 'import sysconfig; print(sysconfig.get_python_version())') && \
 	    python=$$python pythons=$$(printf '%s\n' $(if $(rhel),,3.11 3.13) $$own | sort -u) \
-	    packaging/with-pip "$$python" packaging/fetch-libraries build/lib --require-hashes --requirement packaging/requirements.lock
+	    packaging/scripts/with-pip "$$python" packaging/scripts/fetch-libraries build/lib --require-hashes --requirement packaging/locks/agent.lock
 	@touch $@
 
 # Only `make test-release` needs Cockpit, a browser, and what a node boots with.
 test-release: build/kernel/modules build/nfs build/nginx build/repository .venv/release
-.venv/release: packaging/requirements-release.lock | .venv/installed release-packages
-	@$(pip_install) --requirement packaging/requirements-release.lock
+.venv/release: packaging/locks/release.lock | .venv/installed release-packages
+	@$(pip_install) --requirement packaging/locks/release.lock
 	@touch $@
 
 build/kernel/vmlinuz build/kernel/modules: | packages
 	$(say) 'Fetching a kernel, for stores with real images'
-	@packaging/fetch-kernel $(@D) $(or_leave_out)
+	@tests/setup/fetch-kernel $(@D) $(or_leave_out)
 
 build/etcd: | packages
 	$(say) 'Fetching etcd, for tests with clusters'
-	@packaging/fetch-program $@ /usr/bin etcd-server $(or_leave_out)
+	@tests/setup/fetch-program $@ /usr/bin etcd-server $(or_leave_out)
 
 build/etcd-3.5: | packages
 	$(say) 'Fetching the etcd of Debian 13, for tests with two versions'
-	@packaging/fetch-package $@ trixie etcd-server /usr/bin/etcd $(or_leave_out)
+	@tests/setup/fetch-package $@ trixie etcd-server /usr/bin/etcd $(or_leave_out)
 
 build/etcdctl-3.5: | packages
 	$(say) 'Fetching the etcdctl of Debian 13, which restores a database without its log'
-	@packaging/fetch-package $@ trixie etcd-client /usr/bin/etcdctl $(or_leave_out)
+	@tests/setup/fetch-package $@ trixie etcd-client /usr/bin/etcdctl $(or_leave_out)
 
 build/nfs: | packages
 	$(say) 'Fetching the programs of NFS, for a store on it'
-	@packaging/fetch-nfs $@
+	@tests/setup/fetch-nfs $@
 
 build/sqlite-3.34: | packages
 	$(say) 'Fetching SQLite 3.34, the version of RHEL 9'
-	@packaging/fetch-sqlite $@
+	@tests/setup/fetch-sqlite $@
 
-build/rhel-9: packaging/fetch-rhel-9 | build/sqlite-3.34 .venv/release
+build/rhel-9: tests/setup/fetch-rhel-9 | build/sqlite-3.34 .venv/release
 	$(say) 'Fetching the Python and the GLib of RHEL 9'
-	@packaging/fetch-rhel-9 $@ build/sqlite-3.34 $(or_leave_out)
+	@tests/setup/fetch-rhel-9 $@ build/sqlite-3.34 $(or_leave_out)
 
 build/promtool: | packages
 	$(say) 'Fetching promtool, which checks metrics and alert rules'
-	@packaging/fetch-program $@ /usr/bin promtool prometheus $(or_leave_out)
+	@tests/setup/fetch-program $@ /usr/bin promtool prometheus $(or_leave_out)
 
 build/nginx: | packages
 	$(say) 'Fetching nginx, from which a node boots'
-	@packaging/fetch-program $@ /usr/sbin nginx
+	@tests/setup/fetch-program $@ /usr/sbin nginx
 
-build/repository: packaging/fetch-repository | .venv/release
+build/repository: tests/setup/fetch-repository | .venv/release
 	$(say) 'Fetching the packages that the manual installs'
-	@packaging/fetch-repository $@ nginx nginx-common dnsmasq ipxe etcd-server ufw dbus-broker
+	@tests/setup/fetch-repository $@ nginx nginx-common dnsmasq ipxe etcd-server ufw dbus-broker
 
 build/chronyd: | packages
 	$(say) 'Fetching chronyd, for health checks by NTP'
-	@packaging/fetch-program $@ /usr/sbin chrony $(or_leave_out)
+	@tests/setup/fetch-program $@ /usr/sbin chrony $(or_leave_out)
 
 # Minimal installations for tests of the package. The one of Debian 12 has the packages for an upgrade to 13.
-build/debian-12 build/debian-13: packaging/fetch-debian packaging/deb/control.in | release-packages
+build/debian-12 build/debian-13: tests/setup/fetch-debian packaging/deb/control.in | release-packages
 	$(say) 'Fetching a minimal Debian $(@F:debian-%=%)'
-	@packaging/fetch-debian $@ $(if $(filter %12,$@),bookworm trixie,trixie)
+	@tests/setup/fetch-debian $@ $(if $(filter %12,$@),bookworm trixie,trixie)
 
-build/debian-13-libraries: packaging/requirements-dev.lock packaging/wheels | .venv/installed
+build/debian-13-libraries: packaging/locks/dev.lock packaging/scripts/wheels | .venv/installed
 	$(say) "Fetching the tests' libraries for Python 3.13"
 	@rm -rf $@ $@.new
-	@$(pip_install) --ignore-installed --no-compile $$(packaging/wheels 3.13) --target $@.new --requirement $<
+	@$(pip_install) --ignore-installed --no-compile $$(packaging/scripts/wheels 3.13) --target $@.new --requirement $<
 	@mv $@.new $@
 
 # In their own environments, because these programs need other versions of some libraries.
-build/api-tools/installed build/ansible/installed build/mutation/installed: build/%/installed: packaging/requirements-%.lock
+build/api-tools/installed build/ansible/installed build/mutation/installed: build/%/installed: packaging/locks/%.lock
 	$(say) 'Fetching the programs of $<'
 	@/usr/bin/python3 -m venv $(@D)
 	@$(@D)/bin/pip install --quiet --disable-pip-version-check --no-deps --require-hashes --requirement $<
 	@touch $@
 
-# The deb takes pydbus from the distribution, and the rpm from packaging/rpm/bindings.lock.
+# The deb takes pydbus from the distribution, and the rpm from packaging/locks/bindings.lock.
 lock:
 	uv pip compile --quiet --generate-hashes --no-header --python-version 3.11 pyproject.toml --no-emit-package pydbus \
-	    --output-file packaging/requirements.lock
+	    --output-file packaging/locks/agent.lock
 	uv pip compile --quiet --generate-hashes --no-header --python-version 3.11 --group release \
-	    --constraint packaging/requirements.lock --output-file packaging/requirements-release.lock
+	    --constraint packaging/locks/agent.lock --output-file packaging/locks/release.lock
 	uv pip compile --quiet --generate-hashes --no-header --python-version 3.11 pyproject.toml --extra dev \
-	    --no-emit-package pydbus --constraint packaging/requirements.lock --output-file packaging/requirements-dev.lock
-	uv pip compile --quiet --generate-hashes --no-header --python-version 3.11 packaging/requirements-api-tools.in \
-	    --output-file packaging/requirements-api-tools.lock
-	uv pip compile --quiet --generate-hashes --no-header --python-version 3.11 packaging/requirements-ansible.in \
-	    --output-file packaging/requirements-ansible.lock
-	uv pip compile --quiet --generate-hashes --no-header --python-version 3.11 packaging/requirements-mutation.in \
-	    --output-file packaging/requirements-mutation.lock
+	    --no-emit-package pydbus --constraint packaging/locks/agent.lock --output-file packaging/locks/dev.lock
+	uv pip compile --quiet --generate-hashes --no-header --python-version 3.11 packaging/locks/api-tools.in \
+	    --output-file packaging/locks/api-tools.lock
+	uv pip compile --quiet --generate-hashes --no-header --python-version 3.11 packaging/locks/ansible.in \
+	    --output-file packaging/locks/ansible.lock
+	uv pip compile --quiet --generate-hashes --no-header --python-version 3.11 packaging/locks/mutation.in \
+	    --output-file packaging/locks/mutation.lock
 
 # --- Tests -----------------------------------------------------------------------------------------------------------
 
@@ -239,7 +239,7 @@ test-without-root: setup build/debian-13 build/debian-13-libraries
 endif
 
 bench: setup
-	@packaging/install-missing tests/debian-packages-bench
+	@packaging/scripts/apt-install-missing tests/setup/depends/bench
 	@$(python) -m tests.bench $(BENCH) $(if $(AGAINST),--against '$(AGAINST)') --arguments='$(ARGS)'
 
 # Stops at the first error, and prints the seed that reproduces it.
@@ -270,7 +270,7 @@ install: $(libraries)/installed man
 
 # Generated from the arguments of the programs. packaging/install installs them.
 man: $(libraries)/installed
-	@$(find_python) && SOURCE_DATE_EPOCH=$$(packaging/epoch .) PYTHONPATH='$(libraries)' \
+	@$(find_python) && SOURCE_DATE_EPOCH=$$(packaging/scripts/epoch .) PYTHONPATH='$(libraries)' \
 	    "$$python" -B packaging/man/pages.py build/man
 
 deb: build/lib/installed man
@@ -279,17 +279,18 @@ deb: build/lib/installed man
 
 rpm:
 ifneq ($(rhel),)
-	@packaging/dnf-install-missing packaging/rhel-packages packaging/rpm/rhel-packages \
-	    $(wildcard packaging/rpm/rhel-$(rhel)-packages)
+	@packaging/scripts/dnf-install-missing packaging/build-depends/rhel packaging/build-depends/rhel-rpm \
+	    $(wildcard packaging/build-depends/rhel-$(rhel)-rpm)
 else
-	@[ ! -e /etc/debian_version ] || for list in deb rpm; do packaging/install-missing packaging/$$list/debian-packages || exit; done
+	@[ ! -e /etc/debian_version ] || for list in debian debian-rpm; do \
+	    packaging/scripts/apt-install-missing packaging/build-depends/$$list || exit; done
 endif
 	$(say) 'Building the rpm'
 	@packaging/rpm/build . build/packages
 
 check-packages: deb
-	@packaging/install-missing packaging/check-packages
-	@packaging/check build/packages
+	@packaging/scripts/apt-install-missing tests/setup/depends/check-packages
+	@tests/packaging/lint-packages build/packages
 
 etc: setup
 	@$(python) -c 'from agent.config.template import template; print(*template(), sep="\n")' > etc/head-agent.ini.new

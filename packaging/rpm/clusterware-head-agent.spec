@@ -33,7 +33,7 @@ Release:        1%{?dist}
 Summary:        Agent for the head nodes of a ClusterWare-style HPC cluster
 License:        Apache-2.0 AND BSD-2-Clause AND BSD-3-Clause AND ISC AND LGPL-2.1-or-later AND MIT AND MIT-0 AND PSF-2.0
 Source0:        %{name}-%{version}.tar.gz
-# Libraries as wheels, and bindings as sources, with the hashes in packaging/requirements.lock and bindings.lock.
+# Libraries as wheels, and bindings as sources, with the hashes in packaging/locks/agent.lock and bindings.lock.
 Source1:        %{name}-%{version}-vendor.tar
 ExclusiveArch:  x86_64 aarch64
 
@@ -96,8 +96,8 @@ export PIP_NO_INDEX=1 PIP_FIND_LINKS=$PWD/vendor PIP_DISABLE_PIP_VERSION_CHECK=1
 python3.12 -m venv tools
 tools/bin/python -m pip install --quiet --no-deps setuptools
 export python=$PWD/tools/bin/python
-packaging/fetch-libraries lib --require-hashes --requirement packaging/requirements.lock
-packaging/fetch-libraries bindings --no-build-isolation %{bindings}
+packaging/scripts/fetch-libraries lib --require-hashes --requirement packaging/locks/agent.lock
+packaging/scripts/fetch-libraries bindings --no-build-isolation %{bindings}
 cp -r bindings/. lib
 # RPM reads the dependencies of a library only if it is executable.
 find lib -name '*.so' -exec chmod 755 {} +

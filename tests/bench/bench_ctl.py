@@ -42,7 +42,7 @@ def install(directory: Path) -> Path:
     """The command, laid out and compiled as `make install` does it."""
     shutil.copytree(ROOT / "agent", directory / "agent", ignore=shutil.ignore_patterns("__pycache__"))
     launcher = directory / "cw-headctl"
-    text = (ROOT / "packaging/launcher.in").read_text()
+    text = (ROOT / "packaging/system/launcher.in").read_text()
     launcher.write_text(text.replace("@MODULE@", "agent.ctl").replace("@HOME@", "."))
     subprocess.run([*PYTHON, "-m", "compileall", "-q", str(directory)], check=True)
     (directory / "lib").symlink_to(sysconfig.get_path("platlib"))

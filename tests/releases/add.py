@@ -31,8 +31,8 @@ def main() -> None:
         write_surface(read_surface(packages.previous_tree(tree, commit)), recorded / "surface")
         write_state(commit, recorded / "state")
         shutil.move(recorded, directory)
-    (ROOT / "packaging/previous-version").write_text(f"{commit}\n")
-    print(f"Wrote {directory.relative_to(ROOT)} and packaging/previous-version. Raise the version, and commit them.")
+    (RELEASES / "previous-version").write_text(f"{commit}\n")
+    print(f"Wrote {directory.relative_to(ROOT)} and previous-version beside it. Raise the version, and commit them.")
 
 
 if __name__ == "__main__":

@@ -77,7 +77,7 @@ def test_no_name_is_lost(file, today, tmp_path):
 
 def test_every_release_has_every_part(today):
     releases = {file.parts[-3] for file in PARTS}
-    assert (ROOT / "packaging/previous-version").read_text().startswith(tuple(releases))
+    assert (ROOT / "tests/releases/previous-version").read_text().startswith(tuple(releases))
     for release in releases:
         recorded = {file.stem for file in (RELEASES / release / "surface").iterdir() if file.read_text()}
         assert recorded == set(today) - NOT_RECORDED.get(release, set())

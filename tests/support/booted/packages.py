@@ -16,20 +16,38 @@ import tempfile
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
+from typing import NamedTuple
 
 from agent.heartbeat.message import PROTOCOL
 from tests.support.heads.layers import CHECKOUT
 
-_PREVIOUS = CHECKOUT / "packaging/previous-version"
+_PREVIOUS = CHECKOUT / "tests/releases/previous-version"
 KEPT = CHECKOUT / "build/packages/tests"
 _SOURCES = (
     *("agent", "systemd", "etc", "packaging", "docs", "build/man"),
     *("CHANGELOG.md", "LICENSE", "Makefile", "SECURITY.md"),
 )
 _LIBRARIES = "build/lib/installed"
-_LOCK = "packaging/requirements.lock"
 NEXT = "0.99.0"
 """The version number of `following`."""
+
+
+class _Layout(NamedTuple):
+    """The paths in a source tree that are needed to fetch its libraries."""
+
+    lock: str
+    dev_lock: str
+    fetch_libraries: str
+
+
+_LAYOUT = _Layout("packaging/locks/agent.lock", "packaging/locks/dev.lock", "packaging/scripts/fetch-libraries")
+_LAYOUT_UNTIL_0_5 = _Layout(
+    "packaging/requirements.lock", "packaging/requirements-dev.lock", "packaging/fetch-libraries"
+)
+
+
+def _layout_of(tree: Path) -> _Layout:
+    return _LAYOUT if (tree / _LAYOUT.lock).exists() else _LAYOUT_UNTIL_0_5
 
 
 def current() -> Path:
@@ -86,7 +104,7 @@ def previous_tree(directory: Path, commit: str = "") -> Path:
 def share_libraries(tree: Path) -> None:
     """Let the tests of another source tree use the environment of this checkout, and its libraries if they fit."""
     (tree / ".venv").symlink_to(CHECKOUT / ".venv")
-    os.utime(tree / "packaging/requirements-dev.lock", (0, 0))  # So that its `make` does not change the environment.
+    os.utime(tree / _layout_of(tree).dev_lock, (0, 0))  # So that its `make` does not change the environment.
     if (CHECKOUT / _LIBRARIES).exists():
         shutil.copytree(_libraries(tree), (tree / _LIBRARIES).parent, symlinks=True)
         (tree / _LIBRARIES).touch()
@@ -133,9 +151,10 @@ def _built(tree: Path, which: str, packaging: Path = CHECKOUT) -> Path:
 
 def _libraries(tree: Path) -> Path:
     """Return the directory with the libraries that a tree has locked. Fetch them if this checkout has others."""
-    if (tree / _LOCK).read_bytes() == (CHECKOUT / _LOCK).read_bytes():
+    layout = _layout_of(tree)
+    if (tree / layout.lock).read_bytes() == (CHECKOUT / _LAYOUT.lock).read_bytes():
         return (CHECKOUT / _LIBRARIES).parent
-    argv = ["packaging/fetch-libraries", "lib", "--require-hashes", "--requirement", _LOCK]
+    argv = [layout.fetch_libraries, "lib", "--require-hashes", "--requirement", layout.lock]
     subprocess.run(argv, cwd=tree, env={**os.environ, "python": sys.executable}, check=True)
     return tree / "lib"
 

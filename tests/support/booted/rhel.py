@@ -1,4 +1,4 @@
-"""A stand-in for RHEL 9: this machine's Debian, with the versions that packaging/fetch-rhel-9 has downloaded."""
+"""A stand-in for RHEL 9: this machine's Debian, with the versions that tests/setup/fetch-rhel-9 has downloaded."""
 
 from __future__ import annotations
 

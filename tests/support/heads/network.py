@@ -15,7 +15,7 @@ from pathlib import Path
 
 NETWORK = "10.77.0"
 RESERVED = "/net/ipv4/ip_local_reserved_ports"
-SYSCTL = Path(__file__).parents[3] / "packaging/clusterware-head-agent.sysctl"
+SYSCTL = Path(__file__).parents[3] / "packaging/system/clusterware-head-agent.sysctl"
 
 
 def reserved_ports() -> str:

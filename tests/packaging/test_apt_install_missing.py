@@ -7,7 +7,7 @@ import pytest
 
 pytestmark = pytest.mark.root
 
-SCRIPT = Path(__file__).parents[2] / "packaging/install-missing"
+SCRIPT = Path(__file__).parents[2] / "packaging/scripts/apt-install-missing"
 
 
 @pytest.fixture
