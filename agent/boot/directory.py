@@ -16,7 +16,7 @@ from agent.base.durable_files import write_atomically
 from agent.base.errors import Unavailable
 from agent.base.mounts import require_mounted
 from agent.boot.layout import NEW_LINK, NEW_SCRIPT, PARTS, SCRIPT, SETS, Listing, list_directory, overlaps
-from agent.boot.plan import Cause, Plan, Problem, is_as_written, render_set
+from agent.boot.plan import BootCause, BootProblem, Plan, is_as_written, render_set
 
 _MAX_SCRIPT_BYTES = 2**16
 
@@ -25,7 +25,7 @@ class SetState(Struct, frozen=True):
     """What this head serves for a boot configuration. Without a problem, that is its current set."""
 
     plan: Plan
-    problem: Problem | None = None
+    problem: BootProblem | None = None
     is_linked: bool = True
     is_bootable: bool = True
     """Its link leads to a set that is as it was written, and whose files are whole."""
@@ -72,7 +72,7 @@ class BootDirectory:
     def update(
         self,
         plans: Sequence[Plan],
-        faults: Mapping[str, Problem],
+        faults: Mapping[str, BootProblem],
         url: str,
         *,
         monotonic: Callable[[], float],
@@ -93,7 +93,7 @@ class BootDirectory:
         try:
             for plan in plans:
                 targets = plan.problem or self._find_targets(plan, faults, store)
-                if isinstance(targets, Problem):
+                if isinstance(targets, BootProblem):
                     set_id = listing.links.get(plan.name)
                     is_bootable = set_id in intact and self._are_whole(listing.sets[set_id].values(), faults, store)
                     states.append(SetState(plan, targets, set_id is not None, is_bootable))
@@ -140,21 +140,21 @@ class BootDirectory:
             return bool(is_open) and is_as_written(set_id, file.read(_MAX_SCRIPT_BYTES).decode(), listing.sets[set_id])
         return False
 
-    def _find_targets(self, plan: Plan, faults: Mapping[str, Problem], store: str) -> dict[str, str] | Problem:
+    def _find_targets(self, plan: Plan, faults: Mapping[str, BootProblem], store: str) -> dict[str, str] | BootProblem:
         """A link in the store is resolved, so that a change of that link changes no set."""
         if found := [(part, faults[name]) for part, name in plan.files.items() if name in faults]:
-            part, fault = min(found, key=lambda one: (one[1].cause is Cause.AWAITED, one[1].is_outside))
+            part, fault = min(found, key=lambda one: (one[1].cause is BootCause.AWAITED, one[1].is_outside))
             return replace(fault, reason=f"its {part} {fault.reason}")
         targets = {part: _resolve(store, name) for part, name in plan.files.items()}
         for part, path in targets.items():
             if (status := _stat_file(path, store)) is None:
-                return Problem(Cause.FILE, f"its {part} is not a regular file in the store")
+                return BootProblem(BootCause.FILE, f"its {part} is not a regular file in the store")
             if not status.st_mode & stat.S_IROTH:
-                return Problem(Cause.PRIVATE, f"not all users may read its {part}", path)
+                return BootProblem(BootCause.PRIVATE, f"not all users may read its {part}", path)
             self._stamps[path] = status.st_size, status.st_mtime_ns
         return targets
 
-    def _are_whole(self, paths: Iterable[str], faults: Mapping[str, Problem], store: str) -> bool:
+    def _are_whole(self, paths: Iterable[str], faults: Mapping[str, BootProblem], store: str) -> bool:
         for path in paths:
             status = _stat_file(path, store)
             if status is None or not status.st_mode & stat.S_IROTH or path.removeprefix(f"{store}/") in faults:

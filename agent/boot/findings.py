@@ -8,8 +8,8 @@ from pathlib import Path
 from agent.base.advice import Message, Text, command, ctl, operands, systemctl
 from agent.base.formatting import join_some
 from agent.boot.directory import SetState
-from agent.boot.keeper import JOB, BootKeeper, DirectoryError, DirectoryHangs, Outcome
-from agent.boot.plan import Cause, Problem
+from agent.boot.keeper import JOB, BootKeeper, DirectoryError, DirectoryHangs, RoundResult
+from agent.boot.plan import BootCause, BootProblem
 from agent.config import LiveConfig
 from agent.config.system_files import AGENT_UNIT, AGENT_USER
 from agent.doctor.disk_findings import silent_disk
@@ -22,7 +22,7 @@ PATIENCE = 60.0
 """Seconds for which a set may await files that are on their way."""
 
 
-def check_outcome(outcome: Outcome, root: Path) -> list[Finding]:
+def check_outcome(outcome: RoundResult, root: Path) -> list[Finding]:
     """Return the findings of a round."""
     if isinstance(outcome.error, DirectoryHangs):
         return [silent_disk(CHECK, root)]
@@ -44,7 +44,7 @@ def check_outcome(outcome: Outcome, root: Path) -> list[Finding]:
         )
         todo = Message("unless a group or an ACL gives it access, run `{}`", fix)
         findings.append(warning(CHECK, THIS_HEAD, detail, todo, cause="boot-closed", items=items))
-    groups: dict[tuple[Cause, bool, bool], list[tuple[str, Problem]]] = {}
+    groups: dict[tuple[BootCause, bool, bool], list[tuple[str, BootProblem]]] = {}
     for state in sorted(update.states, key=lambda state: state.plan.name):
         if state.problem and not _may_wait(state, outcome):
             key = (state.problem.cause, state.problem.is_outside, state.is_bootable)
@@ -58,7 +58,7 @@ def check_outcome(outcome: Outcome, root: Path) -> list[Finding]:
     return findings or [ok(CHECK, THIS_HEAD, f"{in_force} of {len(update.states)} boot sets are up to date")]
 
 
-def _may_wait(state: SetState, outcome: Outcome) -> bool:
+def _may_wait(state: SetState, outcome: RoundResult) -> bool:
     return outcome.waited.get(state.plan.uid, PATIENCE) < PATIENCE and (state.is_bootable or not state.is_linked)
 
 
@@ -75,28 +75,28 @@ def _report_error(error: Message, root: Path, *, is_own: bool) -> Finding:
     return failed(CHECK, THIS_HEAD, error, todo, cause="boot-unwritable", items=[as_item(error)])
 
 
-def _report_sets(group: Sequence[tuple[str, Problem]], *, is_bootable: bool) -> Finding:
+def _report_sets(group: Sequence[tuple[str, BootProblem]], *, is_bootable: bool) -> Finding:
     names = [name for name, _ in group]
     cause = group[0][1].cause
     is_outside = group[0][1].is_outside
     reasons = join_some([f"{name} ({problem.reason})" for name, problem in group])
     todo: Text = Message("see `{}`, and correct that field", ctl("bootconfigs", "show", *operands(names[0])))
     fix = None
-    if cause is Cause.PRIVATE:
+    if cause is BootCause.PRIVATE:
         fix = command("chmod", "o+r", *sorted({Path(problem.path) for _, problem in group}), root=True)
         todo = Message("let the web server read it: `{}`", fix)
     elif is_outside:
         todo = "a set has only files of the store. Upload that file, or mount its directory in the store"
-    elif cause is Cause.FILE:
+    elif cause is BootCause.FILE:
         todo = Message("run `{}`, or upload the file again", ctl("files", "sync"))
-    elif cause is Cause.AWAITED:
+    elif cause is BootCause.AWAITED:
         todo = Message("wait for it with `{}`", ctl("bootconfigs", "set", "--wait", *operands(names[0])))
     detail = (
         f"nodes still get the previous boot set of {reasons}"
         if is_bootable
         else f"no complete boot set is active for {reasons}"
     )
-    report = warning if is_bootable or is_outside or cause is Cause.AWAITED else failed
+    report = warning if is_bootable or is_outside or cause is BootCause.AWAITED else failed
     return report(CHECK, THIS_HEAD, detail, todo, cause=cause.value, command=fix, items=names)
 
 

@@ -19,7 +19,7 @@ from agent.base.jobs import JobFailed
 from agent.base.loops import Loops, Pause
 from agent.base.threads import Threads
 from agent.boot.directory import BootDirectory, Update
-from agent.boot.plan import Cause, Plan, Problem, plan_sets
+from agent.boot.plan import BootCause, BootProblem, Plan, plan_sets
 from agent.config import LiveConfig
 from agent.copies.copy_state import OUTSIDE, Copy
 from agent.copies.inventory import Transfers
@@ -32,7 +32,7 @@ from agent.records.record_store import RecordStore
 log = structlog.get_logger()
 
 T = TypeVar("T")
-FindFaults = Callable[[Set[str]], Awaitable[Mapping[str, Problem]]]
+FindFaults = Callable[[Set[str]], Awaitable[Mapping[str, BootProblem]]]
 
 JOB = "boot directory"
 INTERVAL = 10.0
@@ -85,7 +85,7 @@ class BootDisk:
         return dict.fromkeys(self.directory.filenames or (), "a set in the boot directory has it")
 
 
-class Outcome(Struct, frozen=True):
+class RoundResult(Struct, frozen=True):
     """The result of one round, and the monotonic time of its end."""
 
     time: float
@@ -100,19 +100,21 @@ class Outcome(Struct, frozen=True):
         return not (self.error or self.update.foreign or self.update.overlaps_store)
 
 
-async def find_faults(own: OwnCopies, transfers: Transfers, filenames: Set[str]) -> dict[str, Problem]:
+async def find_faults(own: OwnCopies, transfers: Transfers, filenames: Set[str]) -> dict[str, BootProblem]:
     """Return those of the files that are not known to be whole on this head. Raises Unavailable."""
     copies = [copy for copy in (await own.look(filenames)).values() if copy.is_outside or not copy.is_whole]
     arriving = await transfers.arriving() if copies else set()
 
-    def describe(copy: Copy) -> Problem:
+    def describe(copy: Copy) -> BootProblem:
         if copy.is_outside:  # A set would publish it.
-            return Problem(Cause.FILE, OUTSIDE, is_outside=True)
+            return BootProblem(BootCause.FILE, OUTSIDE, is_outside=True)
         if copy.state is CopyState.UNREAD:
-            return Problem(Cause.AWAITED, "is not verified yet")
+            return BootProblem(BootCause.AWAITED, "is not verified yet")
         if copy.state is CopyState.MISSING and copy.filename in arriving:
-            return Problem(Cause.AWAITED, "is being copied")
-        return Problem(Cause.FILE, "cannot be verified" if copy.state is CopyState.UNKNOWN else f"is {copy.state}")
+            return BootProblem(BootCause.AWAITED, "is being copied")
+        return BootProblem(
+            BootCause.FILE, "cannot be verified" if copy.state is CopyState.UNKNOWN else f"is {copy.state}"
+        )
 
     return {copy.filename: describe(copy) for copy in copies}
 
@@ -139,7 +141,7 @@ class BootKeeper:
         self._wake = asyncio.Event()
         self._next_round = asyncio.Event()
         self._awaited_since: dict[str, float] = {}
-        self.last: Outcome | None = None
+        self.last: RoundResult | None = None
 
     def wake(self) -> None:
         """Start a round soon."""
@@ -150,7 +152,7 @@ class BootKeeper:
         if not kinds.isdisjoint((Kind.BOOTCONFIG, Kind.IMAGE)):
             self.wake()
 
-    async def look(self) -> Outcome:
+    async def look(self) -> RoundResult:
         """Return the outcome of a round that starts after this call. The caller limits the wait."""
         self.wake()
         await self._next_round.wait()
@@ -166,16 +168,18 @@ class BootKeeper:
         try:
             update = Update() if self.is_witness() else await self._update()
             now, since = self._clock.monotonic(), self._awaited_since
-            awaited = [one.plan.uid for one in update.states if one.problem and one.problem.cause is Cause.AWAITED]
+            awaited = [one.plan.uid for one in update.states if one.problem and one.problem.cause is BootCause.AWAITED]
             self._awaited_since = {uid: since.get(uid, now) for uid in awaited}
-            self.last = Outcome(now, update, waited={uid: now - since.get(uid, now) for uid in awaited})
+            self.last = RoundResult(now, update, waited={uid: now - since.get(uid, now) for uid in awaited})
             if update.written:
                 log.info("Boot set put in force", bootconfigs=join_some(update.written, 10))
         except AgentError as err:
-            self.last = Outcome(self._clock.monotonic(), error=err)
+            self.last = RoundResult(self._clock.monotonic(), error=err)
             raise
         except Exception:
-            self.last = Outcome(self._clock.monotonic(), error=JobFailed("its update failed with an internal error"))
+            self.last = RoundResult(
+                self._clock.monotonic(), error=JobFailed("its update failed with an internal error")
+            )
             raise
         finally:
             this_round.set()

@@ -34,7 +34,7 @@ exit 1
 """After the reboot, the node asks DHCP again, and gets the newest script. A site's script may have its own fallback."""
 
 
-class Cause(StrEnum):
+class BootCause(StrEnum):
     """Why a set is not in force."""
 
     NAME = "boot-name"
@@ -45,10 +45,10 @@ class Cause(StrEnum):
     PRIVATE = "boot-file-private"
 
 
-class Problem(Struct, frozen=True):
+class BootProblem(Struct, frozen=True):
     """`reason` has no path of this head, because other heads get it. `path` is the file that it is about."""
 
-    cause: Cause
+    cause: BootCause
     reason: str
     path: str = ""
     is_outside: bool = False
@@ -64,7 +64,7 @@ class Plan(Struct, frozen=True):
     cmdline: str
     version: str
     """Is the same on all heads that have the same records."""
-    problem: Problem | None
+    problem: BootProblem | None
 
     @property
     def lacks_image(self) -> bool:
@@ -85,7 +85,9 @@ def _plan_set(record: Record, images: Mapping[str, Record], url: str) -> Plan:
     files = {part: filename for part, one in zip(PARTS, references, strict=True) if (filename := _filename(one))}
     problem = _check_name(name) or _check_cmdline(cmdline, files, url)
     if not problem and body.get("image") and "image" not in files:
-        problem = Problem(Cause.IMAGE, f"its image {image.name} has no file" if image else "its image was deleted")
+        problem = BootProblem(
+            BootCause.IMAGE, f"its image {image.name} has no file" if image else "its image was deleted"
+        )
     version = _digest(name, cmdline, references)
     return Plan(record.uid, name, files, cmdline, version, problem)
 
@@ -94,15 +96,15 @@ def _filename(reference: Any) -> str:
     return str(reference.get("filename") or "") if isinstance(reference, dict) else ""
 
 
-def _check_name(name: str) -> Problem | None:
+def _check_name(name: str) -> BootProblem | None:
     if name.startswith(".") or name == LOST_AND_FOUND or "/" in name or not name.isprintable():
-        return Problem(Cause.NAME, "its name is reserved, or begins with a dot")
+        return BootProblem(BootCause.NAME, "its name is reserved, or begins with a dot")
     if len(name.encode()) > _MAX_NAME_BYTES:
-        return Problem(Cause.NAME, f"its name has more than {_MAX_NAME_BYTES} bytes")
+        return BootProblem(BootCause.NAME, f"its name has more than {_MAX_NAME_BYTES} bytes")
     return None
 
 
-def _check_cmdline(cmdline: str, parts: Container[str], url: str) -> Problem | None:
+def _check_cmdline(cmdline: str, parts: Container[str], url: str) -> BootProblem | None:
     """iPXE has no quoting. It splits a line into commands before it fills in variables, so those add no command."""
     words = _kernel_words(cmdline, parts)
     if re.search(r"[\x00-\x1f\x7f-\x9f]", cmdline):
@@ -115,7 +117,7 @@ def _check_cmdline(cmdline: str, parts: Container[str], url: str) -> Problem | N
         reason = f"would have more than {MAX_CMDLINE_BYTES} bytes"
     else:
         return None
-    return Problem(Cause.CMDLINE, f"its cmdline {reason}")
+    return BootProblem(BootCause.CMDLINE, f"its cmdline {reason}")
 
 
 def render_set(name: str, cmdline: str, targets: Mapping[str, str], url: str) -> tuple[str, str]:

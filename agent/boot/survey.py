@@ -9,7 +9,7 @@ import msgspec
 
 from agent.base.errors import AgentError
 from agent.boot.keeper import BootKeeper, read_plans
-from agent.boot.plan import Cause, Plan, Problem
+from agent.boot.plan import BootCause, BootProblem, Plan
 from agent.boot.wire import SERVED_SETS, ServedSet, ServedSets, SetHeads
 from agent.config import LiveConfig
 from agent.images.change_warnings import script_url
@@ -43,9 +43,11 @@ def count_heads(plan: Plan, answers: Mapping[str, ServedSets]) -> SetHeads:
     return result
 
 
-def _describe(plan: Plan, problem: Problem | None) -> ServedSet:
+def _describe(plan: Plan, problem: BootProblem | None) -> ServedSet:
     return (
-        ServedSet(plan.version, problem.reason, problem.cause is Cause.AWAITED) if problem else ServedSet(plan.version)
+        ServedSet(plan.version, problem.reason, problem.cause is BootCause.AWAITED)
+        if problem
+        else ServedSet(plan.version)
     )
 
 

@@ -18,7 +18,7 @@ from agent.copies.checker import Checker, Reading
 from agent.copies.copy_state import Copy, NamedFile, Stamp
 from agent.copies.wire import CopyState
 from agent.files.disk.stored_file import OpenFile, open_stored_file
-from agent.files.file_log import Cause, caused_by
+from agent.files.file_log import FileEventCause, caused_by
 from agent.files.file_store import FileStore
 from agent.files.references.service import References
 
@@ -83,7 +83,7 @@ class OwnCopies:
             if Stamp(now.inode, now.size, now.mtime, now.ctime) != copy.stamp:
                 raise Conflict("it has changed since it was checked", code="changed")
             await self._store.prepare_removal()
-            with caused_by(Cause.REPAIR):
+            with caused_by(FileEventCause.REPAIR):
                 (obstacle,) = await self._store.move_to_trash([now])
             if obstacle:
                 raise Conflict(Message("the damaged copy {}", obstacle.message))

@@ -65,7 +65,7 @@ class Parts:
             self._name(file.filename, file.checksum) if file.checksum else self._stem(file.filename) for file in needed
         )
 
-        @file_log.caused_by(file_log.Cause.ABANDONED_FETCH)
+        @file_log.caused_by(file_log.FileEventCause.ABANDONED_FETCH)
         def work(names: set[str]) -> set[str]:
             kept = set()
             for name in names:

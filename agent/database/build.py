@@ -32,7 +32,7 @@ REOPEN_INTERVAL = 5.0
 """Seconds. No event reports that a disk has space again."""
 
 
-class Maintenance(Feature, frozen=True, kw_only=True):
+class DatabaseMaintenance(Feature, frozen=True, kw_only=True):
     """The maintenance of the database."""
 
     backups: BackupManager
@@ -46,7 +46,7 @@ def build_maintenance(
     lock: MaintenanceLock,
     files: FileService,
     object_schemas: Mapping[Kind, RecordSchema],
-) -> Maintenance:
+) -> DatabaseMaintenance:
     """`object_schemas` are those of images, boot configurations and repositories."""
     live, clock, state = runtime.live, runtime.clock, runtime.live.config.state.directory
     state_disk = StateDirectory(runtime.disks, state)
@@ -60,7 +60,7 @@ def build_maintenance(
     periodic = [Periodic("backups", BACKUP_INTERVAL, backups.create_daily, delay=FIRST_BACKUP_DELAY)]
     if isinstance(store, SqliteStore):
         periodic.append(Periodic("database", REOPEN_INTERVAL, store.reopen_if_needed))
-    return Maintenance(
+    return DatabaseMaintenance(
         backups=backups,
         state_disk=state_disk,
         routes=routes(cleaner, DatabaseChecker(store, cleaner, schemas), backups, transfer),

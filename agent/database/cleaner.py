@@ -23,7 +23,7 @@ from agent.database.clean_plan import (
     plan_actions,
 )
 from agent.database.wire import CleanAction, CleanPlan, CleanResult, SkippedAction
-from agent.files.file_log import Cause, caused_by
+from agent.files.file_log import FileEventCause, caused_by
 from agent.files.file_store import FileStoreCleaner, Leftover
 from agent.files.objects.links import find_broken_links, to_finding
 from agent.files.references.question import one_question
@@ -92,7 +92,7 @@ class DatabaseCleaner:
                     raise Conflict(reason, code="plan-changed", data=plan)
                 state = _CleanState([], [], leftovers)
                 try:
-                    with caused_by(Cause.DATABASE_CLEAN), one_question():
+                    with caused_by(FileEventCause.DATABASE_CLEAN), one_question():
                         await self._perform_all(plan.actions, state, lock)
                 except (Conflict, Unavailable) as err:
                     raise type(err)(err.message, code=err.code, data=_clean_result(plan, state)) from err

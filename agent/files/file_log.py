@@ -34,7 +34,7 @@ class Change(Enum):
     DELETED = auto()
 
 
-class Cause(StrEnum):
+class FileEventCause(StrEnum):
     """The values of the field CAUSE."""
 
     REMOVAL = "removal"
@@ -55,7 +55,7 @@ class Cause(StrEnum):
 class _Operation:
     """The names that one operation has not logged yet. The event loop and the store's threads share it."""
 
-    def __init__(self, cause: Cause) -> None:
+    def __init__(self, cause: FileEventCause) -> None:
         self._cause = cause
         self._lock = threading.Lock()
         self._change = Change.TRASHED
@@ -111,7 +111,7 @@ _OPERATION: ContextVar[_Operation | None] = ContextVar("file_operation", default
 
 
 @contextmanager
-def caused_by(cause: Cause) -> Iterator[None]:
+def caused_by(cause: FileEventCause) -> Iterator[None]:
     """Give a cause to all changes of files in the block, also in threads. The innermost block counts."""
     if outer := _OPERATION.get():
         outer.flush()  # Keep the lines in the order of the changes.
@@ -129,7 +129,7 @@ def record(change: Change, filename: str) -> None:
     if operation := _OPERATION.get():
         operation.add(change, filename)
     else:
-        with caused_by(Cause.UNKNOWN):
+        with caused_by(FileEventCause.UNKNOWN):
             record(change, filename)
 
 

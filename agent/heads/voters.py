@@ -26,7 +26,7 @@ class MemberAction(StrEnum):
     """Delete the record of an evicted head, which has no member any more."""
 
 
-class MemberChange(NamedTuple):
+class EtcdMemberChange(NamedTuple):
     """One change. `member` is etcd's id, and `head` the uid of its head."""
 
     action: MemberAction
@@ -54,7 +54,7 @@ def next_member_change(
     connected: bool,
     stalled: EtcdMemberStatus | None = None,
     unwell: Collection[str] = (),
-) -> MemberChange | None:
+) -> EtcdMemberChange | None:
     """Decide the next change, or None. One at a time, because etcd refuses others for seconds after a change.
 
     `heads` are all records, those of evicted heads too. A head has a `peer_url` as long as it offers to hold the
@@ -75,29 +75,29 @@ def next_member_change(
     last_tried = stalled.head_uid if stalled else ""
     candidates = sorted(eligible & set(up) - owners, key=lambda uid: (uid <= last_tried, uid))
     if learner is not None and (learner.head_uid not in eligible - set(down) or (learner == stalled and candidates)):
-        return MemberChange(MemberAction.REMOVE, learner.head_uid, learner.id)
+        return EtcdMemberChange(MemberAction.REMOVE, learner.head_uid, learner.id)
     if learner is not None and learner.peer_url != heads[learner.head_uid].peer_url:
         # Before 3.5.31 and 3.6.12, etcd lists a learner as a voter after a change of its URL.
-        return MemberChange(MemberAction.REMOVE, learner.head_uid, learner.id)
+        return EtcdMemberChange(MemberAction.REMOVE, learner.head_uid, learner.id)
     needs_voter = connected and len(eligible_voters) < wanted_voters(len(eligible))
     if learner is not None and learner.started and needs_voter and learner.head_uid not in unwell:
-        return MemberChange(MemberAction.PROMOTE, learner.head_uid, learner.id)
+        return EtcdMemberChange(MemberAction.PROMOTE, learner.head_uid, learner.id)
     # Those that are down go first: without the others there may be no quorum to remove them.
     for voter in sorted(voters, key=lambda voter: voter.head_uid not in down):
         if voter not in staying:
             if voter.is_leader:
                 successor = min(eligible_voters, key=lambda one: (one.head_uid in down, one.head_uid in unwell))
-                return MemberChange(MemberAction.MOVE_LEADER, successor.head_uid, successor.id)
-            return MemberChange(MemberAction.REMOVE, voter.head_uid, voter.id)
+                return EtcdMemberChange(MemberAction.MOVE_LEADER, successor.head_uid, successor.id)
+            return EtcdMemberChange(MemberAction.REMOVE, voter.head_uid, voter.id)
     if change := _next_url_change({uid: heads[uid].peer_url for uid in eligible}, members):
         return change
     for uid, head in heads.items():
         if head.evicted and uid not in owners:
-            return MemberChange(MemberAction.DELETE_RECORD, uid)
-    return MemberChange(MemberAction.ADD, candidates[0]) if candidates and learner is None else None
+            return EtcdMemberChange(MemberAction.DELETE_RECORD, uid)
+    return EtcdMemberChange(MemberAction.ADD, candidates[0]) if candidates and learner is None else None
 
 
-def _next_url_change(wanted: Mapping[str, str | None], members: Sequence[EtcdMemberStatus]) -> MemberChange | None:
+def _next_url_change(wanted: Mapping[str, str | None], members: Sequence[EtcdMemberStatus]) -> EtcdMemberChange | None:
     """Give a member the URL that its head wants. etcd refuses a URL that another member has.
 
     So if heads have swapped their addresses, one member first gets a URL that leads nowhere.
@@ -106,11 +106,11 @@ def _next_url_change(wanted: Mapping[str, str | None], members: Sequence[EtcdMem
     moved = [member for member in members if wanted.get(member.head_uid, member.peer_url) != member.peer_url]
     for member in moved:
         if wanted[member.head_uid] not in used:
-            return MemberChange(MemberAction.CHANGE_URL, member.head_uid, member.id)
+            return EtcdMemberChange(MemberAction.CHANGE_URL, member.head_uid, member.id)
     for member in moved:
         if member.peer_url in wanted.values():
             unused = next(url for port in count(1) if (url := f"https://127.0.0.1:{port}") not in used)
-            return MemberChange(MemberAction.CHANGE_URL, member.head_uid, member.id, unused)
+            return EtcdMemberChange(MemberAction.CHANGE_URL, member.head_uid, member.id, unused)
     return None
 
 

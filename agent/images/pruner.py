@@ -18,7 +18,7 @@ from agent.base.errors import AgentError, Conflict, NotFound, PreconditionFailed
 from agent.config import LiveConfig
 from agent.copies.copy_inventory import CopyInventory
 from agent.files.batches import batches
-from agent.files.file_log import Cause
+from agent.files.file_log import FileEventCause
 from agent.files.objects.filename_fields import iter_filename_fields
 from agent.files.references.search import ReferenceSearch
 from agent.files.references.service import References
@@ -94,7 +94,9 @@ class Pruner:
             absent = [record for record in records if await self._store.get(Kind.IMAGE, record.uid) is None]
             named = [record for record in absent if not (record.name and await self._images.has(record.name))]
             uses = list(iter_filename_fields(named, self._live.config.files.root))
-            files = await self._files.trash.restore_referenced({use.filename for use in uses}, cause=Cause.PRUNE_UNDONE)
+            files = await self._files.trash.restore_referenced(
+                {use.filename for use in uses}, cause=FileEventCause.PRUNE_UNDONE
+            )
             linked = [await self._follow_parent(record) for record in named]
             restored = [RestoredImage(record.uid, record.name) for record in linked if await self._put_back(record)]
             for image in restored:

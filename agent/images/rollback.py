@@ -10,7 +10,7 @@ from agent.base.checksums import parse_checksum
 from agent.base.disks import Disks
 from agent.base.errors import Conflict, InvalidValue, Unavailable
 from agent.config import LiveConfig
-from agent.files.file_log import Cause
+from agent.files.file_log import FileEventCause
 from agent.files.objects.links import label
 from agent.files.unused.file_service import FileService
 from agent.images.former_files import FormerFiles
@@ -65,7 +65,7 @@ class Rollbacks:
         if problem := self._store.problem:
             raise Unavailable(problem, code=None if self._store.has_quorum else "no-quorum")
         for filename, slot in trashed.items():
-            _, kept = await self._files.trash.restore([filename], slot, Cause.ROLLBACK)
+            _, kept = await self._files.trash.restore([filename], slot, FileEventCause.ROLLBACK)
             if kept:
                 raise _refuse(before, f"{filename} cannot leave the trash: {kept[0].reason}", "file-gone")
         after = await bootconfigs.patch(before.uid, result.fields, before.revision)

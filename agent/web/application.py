@@ -32,7 +32,7 @@ from agent.web.ignored_bodies import check_means_all
 from agent.web.request_context import RequestContext, Result, read_body
 from agent.web.request_log import DENIED_STATUSES, RequestLog, RequestLogger
 from agent.web.router import SCOPE, Route, add_routes, find_route
-from agent.web.transfers import Transfers
+from agent.web.transfers import OpenTransfers
 
 log = structlog.get_logger()
 
@@ -72,7 +72,7 @@ class ApiApplication:
         self._live = live
         self._cluster = cluster
         self._streams = streams
-        self._transfers = Transfers()
+        self._transfers = OpenTransfers()
         self._on_stop = on_stop
         self._authorizer = authorizer
         self.app = web.Application(middlewares=[self.handle_request])

@@ -30,7 +30,7 @@ _LARGEST_KEPT_WRITE = 64 * 1024
 _RANGE = re.compile(r"bytes=[ \t]*(\d{0,30})-(\d{0,30})", re.ASCII | re.IGNORECASE)
 
 
-class OpenFile(Protocol):
+class ResponseFile(Protocol):
     """A file to send."""
 
     size: int
@@ -41,7 +41,7 @@ class OpenFile(Protocol):
         """Yield the bytes from `start` up to `end`. Raises AgentError."""
 
 
-async def send_file(request: RequestContext, file: OpenFile, modified: int | None = None) -> Result:
+async def send_file(request: RequestContext, file: ResponseFile, modified: int | None = None) -> Result:
     """Answer GET or HEAD. Raises PreconditionFailed and RangeNotSatisfiable.
 
     `modified` is the Last-Modified in seconds since the epoch. No other content of this path may have had it.

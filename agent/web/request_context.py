@@ -28,7 +28,7 @@ from agent.config.values import ValueType
 from agent.web.event_streams import EVENT_STREAM_TYPE, EventStreams
 from agent.web.http_metrics import HttpMetrics
 from agent.web.token_claims import Claims
-from agent.web.transfers import Transfers
+from agent.web.transfers import OpenTransfers
 
 T = TypeVar("T")
 
@@ -77,7 +77,7 @@ class RequestContext:
     """Bytes."""
     metrics: HttpMetrics
     streams: EventStreams
-    transfers: Transfers
+    transfers: OpenTransfers
     audit_fields: dict[str, Any] = field(default_factory=dict)
     """The targets of the request, for the audit line: `unit`, `head_uid`, `object`, `filename` and similar."""
 

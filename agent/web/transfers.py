@@ -17,7 +17,7 @@ RECHECK_INTERVAL = 1.0
 """Seconds between two checks that the client of a transfer still has access."""
 
 
-class Transfers:
+class OpenTransfers:
     """The transfers in progress. Without it, each would delay a restart of the agent, and then fail anyway."""
 
     def __init__(self) -> None:

@@ -16,7 +16,7 @@ from agent.base.environment import Dependency
 from agent.base.errors import Unavailable
 from agent.base.histogram import Histogram
 from agent.base.loops import Loops
-from agent.boot.keeper import Outcome
+from agent.boot.keeper import RoundResult
 from agent.boot.metrics import boot_metrics
 from agent.cluster.member.metrics import member_metrics
 from agent.config import Config, LiveConfig
@@ -107,7 +107,7 @@ def metric_sources(*, readable=True) -> dict[str, list[MetricSource]]:
     )
     reader = SimpleNamespace(oldest_check_age=100.0, verify_interval=2592000.0)
     fetcher = SimpleNamespace(running={}, results={"done": 1, "failed": 0}, received_bytes=100)
-    keeper = SimpleNamespace(is_witness=bool, last=Outcome(0.0))
+    keeper = SimpleNamespace(is_witness=bool, last=RoundResult(0.0))
     records = {uid: Head(ssh_public="", description="a head", version="0.2.0") for uid in UIDS}
     members = partial(read, ClusterMembers("c" * 32, UIDS[0], records, {}, 1))
     statuses = dict.fromkeys(UIDS, HeadStatus(HeadState.UP, heard_by=dict.fromkeys(UIDS, 0.5)))

@@ -18,7 +18,7 @@ from agent.base.loops import Loops
 from agent.boot.findings import PATIENCE, check_outcome
 from agent.boot.keeper import INTERVAL, BootDisk, BootKeeper
 from agent.boot.metrics import boot_metrics
-from agent.boot.plan import Cause, Problem, is_as_written
+from agent.boot.plan import BootCause, BootProblem, is_as_written
 from agent.config import Config, LiveConfig
 from agent.records.record import Kind
 from agent.records.record_store import Delete, Put
@@ -27,7 +27,7 @@ from tests.support.fakes.memory_store import MemoryStore
 from tests.support.machine.disks import DISKS
 
 MIN_AGE = Config().files.min_age
-ON_ITS_WAY, DAMAGED = Problem(Cause.AWAITED, "is on its way"), Problem(Cause.FILE, "is damaged")
+ON_ITS_WAY, DAMAGED = BootProblem(BootCause.AWAITED, "is on its way"), BootProblem(BootCause.FILE, "is damaged")
 
 
 class Records(MemoryStore):

@@ -4,7 +4,7 @@ import re
 
 import pytest
 
-from agent.boot.plan import Cause, is_as_written, plan_sets, render_set
+from agent.boot.plan import BootCause, is_as_written, plan_sets, render_set
 from agent.boot.survey import count_heads
 from agent.boot.wire import SERVED_SETS, ServedSet, ServedSets
 from agent.records.record import Kind, Record
@@ -21,14 +21,17 @@ def plans(name="compute", **fields):
 @pytest.mark.parametrize(
     ("fields", "cause"),
     [
-        *(({"cmdline": text}, Cause.CMDLINE) for text in ("a\nshell", "a\tb", "\r", "\x7f", "\x85", "a\\", "a \\ ")),
-        *(({"cmdline": text}, Cause.CMDLINE) for text in ("a ; shell", "&& b", "a ||", "a #b", "a" * 2048)),
-        ({"cmdline": "a" * 1990 + " ${image-url}"}, Cause.CMDLINE),
+        *(
+            ({"cmdline": text}, BootCause.CMDLINE)
+            for text in ("a\nshell", "a\tb", "\r", "\x7f", "\x85", "a\\", "a \\ ")
+        ),
+        *(({"cmdline": text}, BootCause.CMDLINE) for text in ("a ; shell", "&& b", "a ||", "a #b", "a" * 2048)),
+        ({"cmdline": "a" * 1990 + " ${image-url}"}, BootCause.CMDLINE),
         *(({"cmdline": text}, None) for text in ("", "a;b c&&d e#f g\\h", "ip=${ip} -- -s", "a" * 2047)),
-        *(({"name": name}, Cause.NAME) for name in (".sets", ".htaccess", "..", "a/b", "lost+found", "é" * 128)),
+        *(({"name": name}, BootCause.NAME) for name in (".sets", ".htaccess", "..", "a/b", "lost+found", "é" * 128)),
         *(({"name": name}, None) for name in ("a b; shell", "${x}", "-n", "é" * 127)),
-        ({"image": "empty"}, Cause.IMAGE),
-        ({"image": "deleted"}, Cause.IMAGE),
+        ({"image": "empty"}, BootCause.IMAGE),
+        ({"image": "deleted"}, BootCause.IMAGE),
         ({"image": "full"}, None),
     ],
 )

@@ -18,7 +18,7 @@ from agent.cluster.member.supervisor import REPLACE_AFTER, MemberSupervisor
 from agent.cluster.member.vote_keeper import VoteKeeper
 from agent.cluster.state.directories import Membership
 from agent.config import Config
-from agent.heads.voters import MemberAction, MemberChange
+from agent.heads.voters import EtcdMemberChange, MemberAction
 from agent.peers.head_status import ClusterView, HeadState, HeadStatus, QuorumState
 from agent.peers.messages import PeerResponse
 from agent.records.etcd.messages import ListedMember, ResponseHeader, StatusResponse
@@ -136,7 +136,7 @@ class Member(MemoryMember):
     async def reconcile(self) -> None:
         await self.supervisor.reconcile(lambda: ALL_UP, SimpleNamespace(end_wait=lambda: None))
 
-    async def next_change(self, *, leader: str) -> MemberChange | None:
+    async def next_change(self, *, leader: str) -> EtcdMemberChange | None:
         status = StatusResponse(ResponseHeader(member_id=MEMBERS[ME].id), leader=MEMBERS[leader].id)
         return await self.changer.next_change(await self.etcd.members(), status, lambda: ALL_UP)
 
@@ -211,7 +211,7 @@ async def test_another_heads_leader_is_removed_only_after_its_eviction(member: M
     assert await member.next_change(leader=PEER) is None
     await member.store.update(Kind.HEAD, PEER, evicted=True)
     await member.registry.load()
-    assert await member.next_change(leader=PEER) == MemberChange(MemberAction.REMOVE, PEER, MEMBERS[PEER].id)
+    assert await member.next_change(leader=PEER) == EtcdMemberChange(MemberAction.REMOVE, PEER, MEMBERS[PEER].id)
 
 
 @pytest.mark.parametrize(
@@ -224,7 +224,7 @@ async def test_a_learner_gets_a_vote_only_if_it_is_trusted_and_applies_writes(
     await member.reconcile()
     member.etcd.listed[PEER] = replace(MEMBERS[PEER], learner=True)
     member.etcd.silent = set(silent)
-    promotion = MemberChange(MemberAction.PROMOTE, PEER, MEMBERS[PEER].id)
+    promotion = EtcdMemberChange(MemberAction.PROMOTE, PEER, MEMBERS[PEER].id)
     assert await member.next_change(leader=ME) == (promotion if is_promoted else None)
 
 
@@ -236,7 +236,7 @@ async def test_the_record_of_an_evicted_head_that_has_joined_again_is_not_delete
         await join_again()
     else:
         member.store.before_commit = join_again
-    await member.changer.apply(MemberChange(MemberAction.DELETE_RECORD, PEER))
+    await member.changer.apply(EtcdMemberChange(MemberAction.DELETE_RECORD, PEER))
     assert await member.store.get(Kind.HEAD, PEER) is not None
 
 

@@ -7,7 +7,7 @@ import pytest
 from agent.copies.wire import CopyState, FailureCause, FileHolders, HeadAnswer, JobStatus, Outcome
 from agent.ctl.agent_client import AgentEndpoint
 from agent.ctl.images.copy_wait import count_copies, wait_for_copies
-from agent.ctl.images.objects import IMAGE, StoredObject
+from agent.ctl.images.objects import IMAGE, ReceivedObject
 from agent.ctl.result import CliError
 from tests.support.ctl.earlier_agents import NO_ROUTE
 from tests.support.ctl.running import ONE, TWO, ctl, head, heads_answer
@@ -89,7 +89,7 @@ def test_wait_fails_if_it_cannot_end(tmp_path, answers, options, reason):
 )
 def test_wait_gives_up_on_a_head_that_gets_no_further(tmp_path, answers, reason):
     with scripted(tmp_path, answers) as agent, pytest.raises(CliError, match=f"only on 1 of 2 heads.*{reason}"):
-        wait_for_copies(AgentEndpoint(str(agent.socket)), StoredObject(IMAGE, FIELDS, None), patience=0.05)
+        wait_for_copies(AgentEndpoint(str(agent.socket)), ReceivedObject(IMAGE, FIELDS, None), patience=0.05)
 
 
 def test_wait_ends_with_the_copies_if_the_agent_knows_no_boot_sets(tmp_path):

@@ -12,8 +12,8 @@ import pytest
 
 from agent.boot.directory import SetState, Update
 from agent.boot.findings import PATIENCE, boot_checks
-from agent.boot.keeper import Outcome
-from agent.boot.plan import Cause, Plan, Problem
+from agent.boot.keeper import RoundResult
+from agent.boot.plan import BootCause, BootProblem, Plan
 from agent.config import Config, LiveConfig
 from agent.config.sections import BootConfig
 from agent.doctor.doctor import DoctorCheck, DoctorCheckResult
@@ -76,10 +76,10 @@ async def test_a_lookup_that_times_out_is_incomplete(
 async def test_a_set_that_may_still_wait_for_its_file_is_incomplete(
     tmp_path: Path, waited: float, *, is_complete: bool
 ) -> None:
-    state = SetState(Plan("uid", "node", {}, "", "1", None), Problem(Cause.AWAITED, "is on its way"))
+    state = SetState(Plan("uid", "node", {}, "", "1", None), BootProblem(BootCause.AWAITED, "is on its way"))
 
-    async def look() -> Outcome:
-        return Outcome(0, Update([state]), waited={"uid": waited})
+    async def look() -> RoundResult:
+        return RoundResult(0, Update([state]), waited={"uid": waited})
 
     keeper = SimpleNamespace(root=tmp_path, is_witness=lambda: False, look=look)
     checks = boot_checks(keeper, LiveConfig(Config(boot=BootConfig(directory=tmp_path))))

@@ -18,7 +18,7 @@ from agent.base.threads import Threads
 from agent.files import file_log
 from agent.files.disk.local_store import LocalFileStore
 from agent.files.file_entries import TrashedFile
-from agent.files.file_log import Cause, Change, caused_by
+from agent.files.file_log import Change, FileEventCause, caused_by
 from agent.log import journald
 from agent.log.setup import CALLER
 from tests.support.fakes.file_service import FailLater, FilesSetup
@@ -107,7 +107,7 @@ async def test_work_that_outlives_its_cancelled_request_is_named(setup: FilesSet
             yield second
 
     async def purge() -> None:
-        with caused_by(Cause.EMPTY_TRASH):
+        with caused_by(FileEventCause.EMPTY_TRASH):
             await setup.store.purge([first])  # After this line, the next one is not due for a while.
             await setup.store.purge(Paused())
 
@@ -122,7 +122,7 @@ async def test_work_that_outlives_its_cancelled_request_is_named(setup: FilesSet
 
 
 def log_deletions(names: Sequence[str]) -> list[journald.Fields]:
-    with log_lines() as lines, caused_by(Cause.WATERMARK):
+    with log_lines() as lines, caused_by(FileEventCause.WATERMARK):
         for name in names:
             file_log.record(Change.DELETED, name)
             file_log.flush_if_due()

@@ -12,7 +12,7 @@ import pytest
 
 from agent.files.disk.leases import FileNotMovable, Lease, ignore_lease_breaks
 from agent.files.disk.local_store import LocalFileStore
-from agent.files.disk.scanner import Scanner, resolve_symlinks
+from agent.files.disk.scanner import StoreScanner, resolve_symlinks
 from agent.files.disk.store_root import StoreRoot
 from agent.files.file_entries import Obstacle
 from tests.support.machine.disks import DISKS
@@ -206,7 +206,7 @@ def test_a_directory_that_vanishes_during_a_scan_is_not_reported(root: Path) -> 
 
     with StoreRoot(root) as store, repeated(come_and_go):
         for _ in range(50_000):
-            assert Scanner(frozenset()).run(store).skipped == []
+            assert StoreScanner(frozenset()).run(store).skipped == []
 
 
 async def test_a_chain_of_a_thousand_links_is_no_error(root: Path, files: LocalFileStore) -> None:

@@ -17,7 +17,14 @@ from typing_extensions import override
 from agent.files.paths import add_aliases
 from agent.files.references.lines import MAX_WORD_LENGTH, PIECE_LENGTH, iter_decoded_lines, iter_written_lines
 from agent.files.references.readings import MAX_DECODED_SIZE, undo_escapes
-from agent.files.references.scanner import MAX_FIELD_WORDS, MAX_NUMBERED_LINES, Scanner, TextTooLarge, Word, scan_field
+from agent.files.references.scanner import (
+    MAX_FIELD_WORDS,
+    MAX_NUMBERED_LINES,
+    TextScanner,
+    TextTooLarge,
+    Word,
+    scan_field,
+)
 from agent.files.references.text_reader import (
     MAX_FILE_SIZE,
     MAX_REQUIRED_SIZE,
@@ -57,7 +64,7 @@ class CountedFiles(MemoryFiles):
 
 
 def words_of(text: str) -> list[Word]:
-    return [word for line in Scanner().scan(text, MAX_WORDS).lines for word in line]
+    return [word for line in TextScanner().scan(text, MAX_WORDS).lines for word in line]
 
 
 def pack(text: str) -> str:
@@ -122,7 +129,7 @@ def test_a_few_escapes_do_not_multiply_a_long_line() -> None:
 
 def test_a_long_table_keeps_each_word_once() -> None:
     rows = [f"{number % 200},{number // 200},ok" for number in range(2 * MAX_NUMBERED_LINES)]
-    scan = Scanner().scan("\n".join([*rows, "last.img"]), MAX_WORDS)
+    scan = TextScanner().scan("\n".join([*rows, "last.img"]), MAX_WORDS)
     assert len(scan.lines) == MAX_NUMBERED_LINES + 1
     assert [word.text for word in scan.lines[-1]] == ["last.img"]
     assert scan.numbers[-1] == len(rows) + 1
@@ -131,7 +138,7 @@ def test_a_long_table_keeps_each_word_once() -> None:
 @pytest.mark.parametrize("separator", [" ", "\n"])
 def test_the_scan_ends_at_the_limit_of_words(separator: str) -> None:
     with pytest.raises(TextTooLarge):
-        Scanner().scan(separator.join(map(str, range(101))), 100)
+        TextScanner().scan(separator.join(map(str, range(101))), 100)
 
 
 async def test_each_of_very_many_patterns_counts() -> None:

@@ -22,7 +22,7 @@ from agent.files.references.keep_patterns import KeepPatterns
 from agent.files.references.lines import MAX_WORD_LENGTH, PIECE_LENGTH, iter_written_lines
 from agent.files.references.matcher import Matcher, may_be_head
 from agent.files.references.named_path import match_filename
-from agent.files.references.scanner import Scan, Scanner, scan_field, scan_names
+from agent.files.references.scanner import Scan, TextScanner, scan_field, scan_names
 from agent.files.references.store_index import StoreIndex
 from agent.files.references.text_memory import KnownText, TextTable
 from agent.records.file_references import extract_names, find_references, is_text
@@ -95,7 +95,7 @@ def use(scan: Scan) -> None:
 
 @for_any(TEXTS)
 def test_any_text_file(text: str) -> None:
-    use(Scanner().scan(text, 100_000))
+    use(TextScanner().scan(text, 100_000))
 
 
 @for_any(text=FIELDS, is_file=st.booleans(), is_free_text=st.booleans())

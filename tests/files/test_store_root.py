@@ -10,7 +10,7 @@ import pytest
 
 from agent.files.disk.local_store import LocalFileStore
 from agent.files.disk.renames import _check_and_rename
-from agent.files.disk.scanner import Scanner
+from agent.files.disk.scanner import StoreScanner
 from agent.files.disk.store_root import StoreRoot, path_in_store
 from tests.support.machine.disks import DISKS
 
@@ -61,7 +61,7 @@ async def test_a_base_is_needed_under_the_path_of_the_nodes_and_by_the_trash(
 
 def test_a_referenced_path_in_a_skipped_directory_may_be_a_link(tmp_path: Path) -> None:
     (tmp_path / "mounted").mkdir()
-    scanner = Scanner({"mounted/latest"})
+    scanner = StoreScanner({"mounted/latest"})
     with StoreRoot(tmp_path) as store:
         store.mounts = frozenset({"mounted"})
         scanner.run(store)

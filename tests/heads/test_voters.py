@@ -13,8 +13,8 @@ from msgspec.structs import replace
 from agent.heads.etcd_member import EtcdMemberStatus
 from agent.heads.voters import (
     REMOVAL_TIMEOUT,
+    EtcdMemberChange,
     MemberAction,
-    MemberChange,
     may_close_connections,
     next_member_change,
     quorum_size,
@@ -119,7 +119,7 @@ class Etcd:
         ):
             self.heads[uid] = replace(self.heads[uid], evicted=True)
 
-    def change(self) -> MemberChange | None:
+    def change(self) -> EtcdMemberChange | None:
         """One pass of the agent beside the leader. Without a quorum there is none."""
         if not _has_quorum(self._asked()):
             return None
@@ -134,7 +134,7 @@ class Etcd:
             self._apply(change)
         return change
 
-    def _apply(self, change: MemberChange) -> None:
+    def _apply(self, change: EtcdMemberChange) -> None:
         after = self.members
         if change.action is MemberAction.ADD:
             assert all(one.is_voter for one in after), "etcd takes one learner at a time"
@@ -260,7 +260,7 @@ def test_a_learner_that_does_not_start_gives_its_place_to_the_next_head() -> Non
 def test_a_learner_that_does_not_start_delays_no_eviction() -> None:
     members = [*_voters(A, B, C), replace(_learner(D), started=False)]
     change = next_member_change(_heads(A, B, D, c=True), members, "abd", "", connected=True)
-    assert change == MemberChange(MemberAction.REMOVE, C, ord(C))
+    assert change == EtcdMemberChange(MemberAction.REMOVE, C, ord(C))
 
 
 @pytest.mark.parametrize("hosts", list(permutations((A, B, C, D), 3)))
@@ -288,7 +288,7 @@ def test_connections_stay_open_while_the_quorum_may_need_them(voters: str, *, at
 def test_learner_with_a_new_url_is_removed_and_never_updated_or_promoted(voters):
     heads, moved = _heads(*voters, D), replace(_learner(D), peer_url="https://elsewhere:1")
     change = next_member_change(heads, [*_voters(*voters), moved], heads, (), connected=True)
-    assert change == MemberChange(MemberAction.REMOVE, D, moved.id)
+    assert change == EtcdMemberChange(MemberAction.REMOVE, D, moved.id)
 
 
 def test_a_member_that_lags_gets_neither_a_vote_nor_the_lead() -> None:

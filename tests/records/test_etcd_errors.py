@@ -7,7 +7,7 @@ import json
 import pytest
 
 from agent.base.errors import AgentError, ContentTooLarge, DependencyFailed, Unavailable
-from agent.records.etcd.errors import Compacted, NoSpace, RequestDenied, RetryElsewhere, error_from_response
+from agent.records.etcd.errors import Compacted, QuotaExceeded, RequestDenied, RetryElsewhere, error_from_response
 
 
 @pytest.mark.parametrize(
@@ -27,7 +27,7 @@ from agent.records.etcd.errors import Compacted, NoSpace, RequestDenied, RetryEl
         (500, b'{"error":"OK: HTTP status code 200; transport: missing content-type field","code":2}', RetryElsewhere),
         (503, b'{"error":"etcdserver: unhealthy cluster","code":14}', Unavailable),
         (400, b'{"error":"etcdserver: mvcc: required revision has been compacted","code":11}', Compacted),
-        (429, b'{"error":"etcdserver: mvcc: database space exceeded","code":8}', NoSpace),
+        (429, b'{"error":"etcdserver: mvcc: database space exceeded","code":8}', QuotaExceeded),
         (429, b'{"error":"trying to send message larger than max (3 vs. 2)","code":8}', ContentTooLarge),
         (400, b'{"error":"etcdserver: request is too large","code":3}', ContentTooLarge),
         (404, b'{"error":"etcdserver: member not found","code":5}', DependencyFailed),
@@ -67,7 +67,7 @@ ERRORS = [
     ("raft: stopped", (2,), RetryElsewhere),
     ("etcdserver: unhealthy cluster", (14,), Unavailable),
     ("etcdserver: mvcc: required revision has been compacted", (11,), Compacted),
-    ("etcdserver: mvcc: database space exceeded", (8,), NoSpace),
+    ("etcdserver: mvcc: database space exceeded", (8,), QuotaExceeded),
     ("etcdserver: request is too large", (3,), ContentTooLarge),
     ("etcdserver: too many operations in txn request", (3,), ContentTooLarge),
     ("etcdserver: permission denied", (7,), RequestDenied),

@@ -16,7 +16,7 @@ from agent.records.etcd.progress import (
     MAX_SAMPLE_AGE,
     PROBE_TIMEOUT,
     SAMPLE_INTERVAL,
-    Progress,
+    MemberState,
     ProgressTracker,
 )
 from tests.support.fakes.clock import StillClock
@@ -58,7 +58,7 @@ class Etcd:
         return StatusResponse(leader=1, raft_index=index, applied_index=index)
 
 
-def lagging(found: dict[int, Progress]) -> list[int]:
+def lagging(found: dict[int, MemberState]) -> list[int]:
     return [member for member, progress in found.items() if progress.lags]
 
 

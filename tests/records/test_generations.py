@@ -15,7 +15,7 @@ from agent.base.clock import SystemClock
 from agent.base.errors import Conflict
 from agent.records.etcd.client import EtcdClient
 from agent.records.etcd.endpoints import Endpoints
-from agent.records.etcd.errors import NoSpace
+from agent.records.etcd.errors import QuotaExceeded
 from agent.records.etcd.generations import replace_all_records
 from agent.records.etcd.key_layout import KeyLayout, RecordKey
 from agent.records.etcd.messages import EtcdResponse
@@ -145,7 +145,7 @@ async def test_restore_that_fills_etcd_reports_the_true_result(
         client.endpoints = Endpoints([relay.url], SystemClock())
         await store.commit(Put(Kind.IMAGE, A, {}, "former"))
         relay.full = {filling}
-        with pytest.raises(NoSpace) if stays else nullcontext():
+        with pytest.raises(QuotaExceeded) if stays else nullcontext():
             await replace_all_records(client, KeyLayout(root), [ArchivedRecord(Record(Kind.IMAGE, B, 1, {}, "new"))])
         await store.commit(Put(Kind.REPO, A, {}))
         assert [record.name for record in await store.list_records(Kind.IMAGE)] == ["former" if stays else "new"]

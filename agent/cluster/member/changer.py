@@ -17,14 +17,14 @@ from agent.base.environment import Clock
 from agent.base.errors import AgentError, Unavailable
 from agent.cluster.member.cross_signatures import CrossSignatures
 from agent.heads.etcd_member import EtcdMemberStatus
-from agent.heads.voters import MemberAction, MemberChange, next_member_change
+from agent.heads.voters import EtcdMemberChange, MemberAction, next_member_change
 from agent.peers.head_registry import HeadRegistry
 from agent.peers.head_status import ClusterView, HeadState
 from agent.records.etcd.client import EtcdClient
 from agent.records.etcd.errors import RetryElsewhere
 from agent.records.etcd.log_flush import DurableVoters, flush_log
 from agent.records.etcd.messages import ListedMember, StatusResponse
-from agent.records.etcd.progress import STATUS_TIMEOUT, Progress, ProgressTracker
+from agent.records.etcd.progress import STATUS_TIMEOUT, MemberState, ProgressTracker
 from agent.records.etcd.tls import proxy_url
 from agent.records.record import Kind
 from agent.records.record_store import Delete, RecordStore
@@ -55,7 +55,7 @@ class MemberChanger:
     ) -> None:
         self.listed: Sequence[ListedMember] = ()
         """The members that the last pass saw."""
-        self.last_change: MemberChange | None = None
+        self.last_change: EtcdMemberChange | None = None
         self.durable_voters = DurableVoters(client)
         self.progress = ProgressTracker(client)
         self._self_uid = self_uid
@@ -124,7 +124,7 @@ class MemberChanger:
 
     async def next_change(
         self, listed: Sequence[ListedMember], status: StatusResponse | None, cluster_view: Callable[[], ClusterView]
-    ) -> MemberChange | None:
+    ) -> EtcdMemberChange | None:
         """Return the next change if this agent has to make it. `status`: the state of this head's member."""
         if status is None:
             return None
@@ -133,7 +133,7 @@ class MemberChanger:
             leader = next((one for one in listed if one.id == status.leader), None)
             if leader is None or leader.name in self._registry.members.heads:
                 return None
-            return MemberChange(MemberAction.REMOVE, leader.name, leader.id)
+            return EtcdMemberChange(MemberAction.REMOVE, leader.name, leader.id)
         members = [replace(self._describe(one, None), is_leader=one.id == status.leader) for one in listed]
         heads, view = self._all_heads(), cluster_view()
         up, down = view.heads_in_state(HeadState.UP), view.heads_in_state(HeadState.DOWN)
@@ -166,7 +166,7 @@ class MemberChanger:
             return any(member.name == uid for member in await self._client.members())
         return False
 
-    async def apply(self, change: MemberChange) -> None:
+    async def apply(self, change: EtcdMemberChange) -> None:
         """Make a change. A later pass repeats it if etcd refuses it, as it does for some seconds after a change."""
         if change != self.last_change:
             log.info("Database members change", change=change.action, head_uid=change.head or None)
@@ -197,7 +197,7 @@ class MemberChanger:
             log.debug("Database members do not change yet", reason=err.reason)
             await self._handle_refusal(change, err)
 
-    async def _handle_refusal(self, change: MemberChange, refusal: AgentError) -> None:
+    async def _handle_refusal(self, change: EtcdMemberChange, refusal: AgentError) -> None:
         """Report a refusal that lasts although all voters work, and end it if another leader would.
 
         After a short network fault, a leader can go on counting a working peer as inactive (etcd-io/etcd#14523).
@@ -234,7 +234,7 @@ class MemberChanger:
     def _all_heads(self) -> dict[str, Head]:
         return {**self._registry.members.heads, **self._registry.members.evicted}
 
-    def _describe(self, member: ListedMember, progress: Progress | None) -> EtcdMemberStatus:
+    def _describe(self, member: ListedMember, progress: MemberState | None) -> EtcdMemberStatus:
         peer_url = next(iter(member.peer_urls), "")
         uid = member.name or next((uid for uid, head in self._all_heads().items() if head.peer_url == peer_url), "")
         lags = progress is not None and progress.lags

@@ -13,7 +13,7 @@ from agent.boot.wire import LIST_SETS, SetHeads
 from agent.ctl.agent_client import AgentEndpoint, request
 from agent.ctl.display.output import format_count
 from agent.ctl.images.copy_wait import PATIENCE
-from agent.ctl.images.objects import BOOTCONFIG, IMAGE, Fields, StoredObject, list_objects
+from agent.ctl.images.objects import BOOTCONFIG, IMAGE, Fields, ReceivedObject, list_objects
 from agent.ctl.result import CliError
 
 _FIRST_PAUSE, _LAST_PAUSE = 0.1, 2.0
@@ -53,7 +53,7 @@ def describe_behind(sets: Iterable[SetHeads]) -> list[Text]:
     ]
 
 
-def wait_for_sets(agent: AgentEndpoint, stored: StoredObject, began: float, patience: float = PATIENCE) -> list[Text]:
+def wait_for_sets(agent: AgentEndpoint, stored: ReceivedObject, began: float, patience: float = PATIENCE) -> list[Text]:
     """Wait until the set of a boot configuration, or all sets with an image, are in force. Returns a line for each.
 
     Raises CliError if the heads get no further, or `agent.timeout` after the monotonic time `began`.

@@ -10,7 +10,7 @@ from agent.ctl.agent_client import AgentEndpoint, get_cluster_info, request
 from agent.ctl.display.output import print_error
 from agent.ctl.images.content_client import send_body
 from agent.ctl.images.local_file import InputFile
-from agent.ctl.images.objects import Fields, ObjectKind, StoredObject, list_objects
+from agent.ctl.images.objects import Fields, ObjectKind, ReceivedObject, list_objects
 from agent.ctl.result import CliError
 
 _DESCRIPTION = "It holds the files of an upload for a moment. If no command runs any more, remove it."
@@ -36,7 +36,7 @@ def upload_aside(
         for field, file in files.items():
             headers = {"Content-Length": str(file.size)} if file.size else {}
             reply = send_body(agent, kind.endpoints.upload(field).at(uid), headers, file.blocks("upload"), doing)
-            references[field] = StoredObject.of_answer(kind, reply).fields[field]
+            references[field] = ReceivedObject.of_answer(kind, reply).fields[field]
         yield references
     finally:
         try:

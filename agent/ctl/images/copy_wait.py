@@ -12,7 +12,7 @@ from agent.base.advice import Message, Text, ctl, head, operands
 from agent.copies.wire import LIST_HOLDERS, SHOW_JOB, SYNC, FileHolders, SyncRequest
 from agent.ctl.agent_client import AgentEndpoint, request
 from agent.ctl.display.output import format_count
-from agent.ctl.images.objects import IMAGE, StoredObject, get_object
+from agent.ctl.images.objects import IMAGE, ReceivedObject, get_object
 from agent.ctl.result import CliError
 from agent.heads.wire import LIST_HEADS
 from agent.peers.head_status import HeadState
@@ -24,21 +24,21 @@ _ANSWER_TIMEOUT = 20.0
 _DOING = "ask which heads have the files"
 
 
-class Survey(NamedTuple):
+class HolderReport(NamedTuple):
     """The uids of the heads that store files, each with why it did not answer, and the holders by filename."""
 
     heads: dict[str, str | None]
     files: dict[str, FileHolders]
 
 
-class Obstacle(NamedTuple):
+class FetchObstacle(NamedTuple):
     """Why a head does not get a file. `is_final`: to wait does not help."""
 
     reason: Text
     is_final: bool = False
 
 
-def name_files(stored: StoredObject, fields: Collection[str]) -> dict[str, str]:
+def name_files(stored: ReceivedObject, fields: Collection[str]) -> dict[str, str]:
     """Return the filenames by field, for those of the fields that have a file."""
     return {field: file["filename"] for field in fields if (file := stored.fields.get(field))}
 
@@ -46,7 +46,7 @@ def name_files(stored: StoredObject, fields: Collection[str]) -> dict[str, str]:
 def count_copies(agent: AgentEndpoint, files: Mapping[str, str]) -> list[Text]:
     """Return a line for each file. `files` are the filenames by field. It never fails, because a change is made."""
     try:
-        survey = _survey(agent) if files else Survey({}, {})
+        survey = _survey(agent) if files else HolderReport({}, {})
     except CliError as err:
         return [Message("It is not known which heads have the files: {}", err.reason)]
     lines: list[Text] = []
@@ -60,7 +60,7 @@ def count_copies(agent: AgentEndpoint, files: Mapping[str, str]) -> list[Text]:
     return lines
 
 
-def wait_for_copies(agent: AgentEndpoint, stored: StoredObject, patience: float = PATIENCE) -> Text:
+def wait_for_copies(agent: AgentEndpoint, stored: ReceivedObject, patience: float = PATIENCE) -> Text:
     """Wait until all heads have the files of an object, and those of its image. Returns a line that says so.
 
     Raises CliError when the heads that lack a file get no further, or after `agent.timeout`.
@@ -89,13 +89,13 @@ def wait_for_copies(agent: AgentEndpoint, stored: StoredObject, patience: float 
         pause, last = min(_LAST_PAUSE, pause * 1.5), now
 
 
-def _survey(agent: AgentEndpoint) -> Survey:
+def _survey(agent: AgentEndpoint) -> HolderReport:
     reply = request(agent, LIST_HOLDERS, doing=_DOING, timeout=_ANSWER_TIMEOUT)
     heads = {uid: answer.reason for uid, answer in reply.meta["heads"].items()}
-    return Survey(heads, {file.filename: file for file in reply.data})
+    return HolderReport(heads, {file.filename: file for file in reply.data})
 
 
-def _give_up(stored: StoredObject, total: int, obstacles: Mapping[str, Obstacle | None]) -> CliError:
+def _give_up(stored: ReceivedObject, total: int, obstacles: Mapping[str, FetchObstacle | None]) -> CliError:
     reasons = [
         Message(
             " {}: {}.",
@@ -117,21 +117,23 @@ class _HeadWatch:
         self._agent = agent
         self._jobs: dict[str, str] = {}
 
-    def find_obstacle(self, uid: str, files: list[FileHolders], silence: str | None) -> Obstacle | None:
+    def find_obstacle(self, uid: str, files: list[FileHolders], silence: str | None) -> FetchObstacle | None:
         """Return what keeps a head from getting these files. None while it works on them."""
         if silence:
             heads = request(self._agent, LIST_HEADS, doing=_DOING, timeout=_ANSWER_TIMEOUT).raw_data
-            return Obstacle(silence, is_final=heads.get(uid, {}).get("state") == HeadState.DOWN)
+            return FetchObstacle(silence, is_final=heads.get(uid, {}).get("state") == HeadState.DOWN)
         if damaged := [file.filename for file in files if uid in file.damaged]:
             repair = ctl("--head", uid, "files", "sync", *operands(*damaged))
-            return Obstacle(Message("its copy of {} differs (to replace it: {})", damaged[0], repair), is_final=True)
+            return FetchObstacle(
+                Message("its copy of {} differs (to replace it: {})", damaged[0], repair), is_final=True
+            )
         if missing := tuple(file.filename for file in files if uid in file.missing):
             return self._sync(uid, missing)
         if unknown := [file.filename for file in files if uid not in (*file.fetching, *file.unread)]:
-            return Obstacle(f"it cannot check its copy of {unknown[0]}, or another command has replaced the file")
+            return FetchObstacle(f"it cannot check its copy of {unknown[0]}, or another command has replaced the file")
         return None
 
-    def _sync(self, uid: str, filenames: tuple[str, ...]) -> Obstacle | None:
+    def _sync(self, uid: str, filenames: tuple[str, ...]) -> FetchObstacle | None:
         agent, doing, running = self._agent.on(uid), "fetch the files", self._jobs.pop(uid, None)
         try:
             if running:
@@ -140,11 +142,11 @@ class _HeadWatch:
                 body = SyncRequest(filenames)
                 reply = request(agent, SYNC, body, doing=doing, timeout=_ANSWER_TIMEOUT)
         except CliError as err:
-            return Obstacle(err.reason)
+            return FetchObstacle(err.reason)
         job = reply.data
         if job.running:
             self._jobs[uid] = job.id
             return None
         if failed := next((file for file in job.files if file.cause), None):
-            return Obstacle(Message("it cannot fetch {}: {}", failed.filename, failed.explanation))
-        return Obstacle(Message.from_steps(job.reason_steps, job.reason or "it still reports a missing file"))
+            return FetchObstacle(Message("it cannot fetch {}: {}", failed.filename, failed.explanation))
+        return FetchObstacle(Message.from_steps(job.reason_steps, job.reason or "it still reports a missing file"))

@@ -22,7 +22,7 @@ from agent.ctl.images.objects import (
     IMAGE,
     Fields,
     ObjectKind,
-    StoredObject,
+    ReceivedObject,
     get_object,
     list_objects,
     report_change,
@@ -60,14 +60,14 @@ def _follow_copies(arguments: Namespace, result: CommandResult) -> CommandResult
     """Add to the result how many heads have the given files, or wait until all have the object's."""
     if arguments.wait:
         return wait_for_heads(arguments.agent, arguments.kind, result)
-    stored = StoredObject(arguments.kind, result.data, None)
+    stored = ReceivedObject(arguments.kind, result.data, None)
     given = [field for field in stored.kind.files if getattr(arguments, FIELD_PREFIX + field) is not None]
     return replace(result, lines=[*result.lines, *count_copies(arguments.agent, name_files(stored, given))])
 
 
 def wait_for_heads(agent: AgentEndpoint, kind: ObjectKind, result: CommandResult) -> CommandResult:
     """Wait until all heads have the files and the sets of the object in the result."""
-    stored = StoredObject(kind, result.data, None)
+    stored = ReceivedObject(kind, result.data, None)
     try:
         with after_changes(result.changed):
             began, copies = time.monotonic(), wait_for_copies(agent, stored)
@@ -180,11 +180,11 @@ def _assign_checksums(texts: list[str], fields: list[str], doing: str) -> dict[s
     return checksums
 
 
-def _differing(stored: StoredObject, fields: Fields) -> Fields:
+def _differing(stored: ReceivedObject, fields: Fields) -> Fields:
     return {name: value for name, value in fields.items() if stored.fields.get(name) != value}
 
 
-def _is_recorded(agent: AgentEndpoint, stored: StoredObject, field: str, file: InputFile) -> bool:
+def _is_recorded(agent: AgentEndpoint, stored: ReceivedObject, field: str, file: InputFile) -> bool:
     """Return whether the field has the content of this file, on any head."""
     reference = stored.fields[field]
     if file.size and reference.get("size") not in (None, file.size):
@@ -194,7 +194,7 @@ def _is_recorded(agent: AgentEndpoint, stored: StoredObject, field: str, file: I
     return _is_stored(agent, stored, field, file)
 
 
-def _is_in_force(agent: AgentEndpoint, stored: StoredObject, field: str, file: InputFile) -> bool:
+def _is_in_force(agent: AgentEndpoint, stored: ReceivedObject, field: str, file: InputFile) -> bool:
     """Return whether the object has this file and its checksum. So `set` also replaces a lost or damaged copy."""
     reference = stored.fields.get(field) or {}
     if file.size is None:  # A stream can be read only once, so the agent compares it.
@@ -206,14 +206,14 @@ def _is_in_force(agent: AgentEndpoint, stored: StoredObject, field: str, file: I
     return _is_stored(agent, stored, field, file)
 
 
-def _is_stored(agent: AgentEndpoint, stored: StoredObject, field: str, file: InputFile) -> bool:
+def _is_stored(agent: AgentEndpoint, stored: ReceivedObject, field: str, file: InputFile) -> bool:
     checksum = file.checksum()
     if file.is_stored_as(stored.fields[field]["filename"]):
         return True
     return checksum == stored_checksum(agent, stored.kind.endpoints.download(field).at(stored.uid), file.size)
 
 
-def _report_same(arguments: Namespace, stored: StoredObject, files: dict[str, InputFile]) -> CommandResult:
+def _report_same(arguments: Namespace, stored: ReceivedObject, files: dict[str, InputFile]) -> CommandResult:
     """Return the result of an `add` whose object is already recorded. It reads this head's copies."""
     if bad := [field for field, file in files.items() if not _is_stored(arguments.agent, stored, field, file)]:
         command = _set_command(arguments, stored, bad)
@@ -224,7 +224,7 @@ def _report_same(arguments: Namespace, stored: StoredObject, files: dict[str, In
     )
 
 
-def _set_command(arguments: Namespace, stored: StoredObject, names: list[str]) -> Command:
+def _set_command(arguments: Namespace, stored: ReceivedObject, names: list[str]) -> Command:
     """Return the command that gives these fields the values of the arguments."""
     words = [stored.kind.plural, "set", stored.argument]
     for name in names:

@@ -19,7 +19,7 @@ from agent.ctl.images.objects import (
     IMAGE,
     Fields,
     ObjectKind,
-    StoredObject,
+    ReceivedObject,
     format_size,
     get_object,
     list_objects,
@@ -158,7 +158,7 @@ def remove_objects(arguments: Namespace) -> CommandResult:
     return result
 
 
-def _plan_removal(arguments: Namespace, stored: StoredObject) -> CommandResult:
+def _plan_removal(arguments: Namespace, stored: ReceivedObject) -> CommandResult:
     """Return the plan for one object. Raises CliError if it must stay."""
     stored.check_not_frozen(f"remove {stored.label}")
     lines = [f"This removes {stored.label} from the records of all heads."]
@@ -181,7 +181,7 @@ def _files_of(kind: ObjectKind, fields: Fields) -> list[Fields]:
     return [file for field in kind.files if (file := fields.get(field))]
 
 
-def _check_not_booted(arguments: Namespace, stored: StoredObject) -> list[str]:
+def _check_not_booted(arguments: Namespace, stored: ReceivedObject) -> list[str]:
     """Return the boot configurations that boot the object. Without --force, raises CliError if there are some."""
     names = [] if stored.kind is BOOTCONFIG else _booted_by(arguments.agent, stored)
     if names and not arguments.force:
@@ -191,7 +191,7 @@ def _check_not_booted(arguments: Namespace, stored: StoredObject) -> list[str]:
     return names
 
 
-def _booted_by(agent: AgentEndpoint, stored: StoredObject) -> list[str]:
+def _booted_by(agent: AgentEndpoint, stored: ReceivedObject) -> list[str]:
     """Return the names of the boot configurations. For an image also the platform's, if the agent can ask it."""
     try:
         if stored.kind is IMAGE:

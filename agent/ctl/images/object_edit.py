@@ -13,7 +13,7 @@ from agent.ctl.display.output import print_error
 from agent.ctl.images import compat
 from agent.ctl.images.content_client import upload_object
 from agent.ctl.images.local_file import InputFile
-from agent.ctl.images.objects import Fields, ObjectKind, StoredObject, get_object, read_warnings
+from agent.ctl.images.objects import Fields, ObjectKind, ReceivedObject, get_object, read_warnings
 from agent.ctl.result import CliError, after_changes
 from agent.ctl.signals import unwind_on_signals
 from agent.images.wire import ChangeMeta
@@ -22,7 +22,7 @@ from agent.images.wire import ChangeMeta
 class Edit(NamedTuple):
     """The object after the write, and a line about each file."""
 
-    after: StoredObject
+    after: ReceivedObject
     lines: list[str]
     warnings: list[Message]
     changed: bool
@@ -31,7 +31,7 @@ class Edit(NamedTuple):
 def write_object(
     agent: AgentEndpoint,
     kind: ObjectKind,
-    before: StoredObject | None,
+    before: ReceivedObject | None,
     fields: Fields,
     files: Mapping[str, InputFile],
     doing: str,
@@ -43,20 +43,20 @@ def write_object(
     name = fields.get("name", before.name if before else "")
     endpoints = kind.endpoints
 
-    def write(more: Fields) -> tuple[StoredObject, ApiResponse[Any, ChangeMeta]]:
+    def write(more: Fields) -> tuple[ReceivedObject, ApiResponse[Any, ChangeMeta]]:
         if before is None:
             created = request(agent, endpoints.create, fields | more, doing=doing)
             return get_object(agent, kind, created.data, doing), created
         patched = request(agent, endpoints.patch.at(before.uid), fields | more, doing=doing, if_match=if_match)
-        return StoredObject.of_answer(kind, patched), patched
+        return ReceivedObject.of_answer(kind, patched), patched
 
-    def upload() -> tuple[StoredObject, ApiResponse[Any, ChangeMeta]]:
+    def upload() -> tuple[ReceivedObject, ApiResponse[Any, ChangeMeta]]:
         if compat.takes_one_file(agent, doing):
             with compat.upload_aside(agent, kind, name, uploads, doing) as stored:
                 return write(stored)
         endpoint = endpoints.patch_with_files.at(before.uid) if before else endpoints.create_with_files
         uploaded = upload_object(agent, endpoint, fields, uploads, doing=doing, if_match=if_match)
-        return StoredObject.of_answer(kind, uploaded), uploaded
+        return ReceivedObject.of_answer(kind, uploaded), uploaded
 
     with unwind_on_signals(), _unfrozen(agent, before, fields, doing):
         after, reply = upload() if uploads else write({})
@@ -78,7 +78,7 @@ def _describe(field: str, file: InputFile, reference: Fields) -> str:
 
 
 @contextmanager
-def _unfrozen(agent: AgentEndpoint, before: StoredObject | None, fields: Fields, doing: str) -> Iterator[None]:
+def _unfrozen(agent: AgentEndpoint, before: ReceivedObject | None, fields: Fields, doing: str) -> Iterator[None]:
     """Unfreeze the object if `fields` say so, and undo that if the block fails. The agent wants a separate request."""
     if before is None or not before.fields.get("frozen") or fields.get("frozen") is not False:
         yield

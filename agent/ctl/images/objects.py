@@ -47,7 +47,7 @@ REPO = ObjectKind("repo", "repository", ("iso",))
 
 
 @dataclass(frozen=True)
-class StoredObject:
+class ReceivedObject:
     """An object as the agent has answered it."""
 
     kind: ObjectKind
@@ -55,7 +55,7 @@ class StoredObject:
     etag: str | None
 
     @classmethod
-    def of_answer(cls, kind: ObjectKind, reply: ApiResponse[dict[str, Fields], Any]) -> StoredObject:
+    def of_answer(cls, kind: ObjectKind, reply: ApiResponse[dict[str, Fields], Any]) -> ReceivedObject:
         """Take the one object of an answer."""
         ((uid, fields),) = reply.data.items()
         return cls(kind, {"uid": uid, **fields}, reply.etag)
@@ -87,11 +87,11 @@ class StoredObject:
             raise CliError(Message("cannot {}: it is frozen. To allow changes: {}", doing, unfreeze), code="frozen")
 
 
-def get_object(agent: AgentEndpoint, kind: ObjectKind, key: str, doing: str) -> StoredObject:
+def get_object(agent: AgentEndpoint, kind: ObjectKind, key: str, doing: str) -> ReceivedObject:
     """Return the object with this name or uid. Raises CliError."""
     if not key:
         raise CliError(f"cannot {doing.strip()}: the name of the {kind.noun} is empty", ExitStatus.USAGE)
-    return StoredObject.of_answer(kind, request(agent, kind.endpoints.read.at(key), doing=doing))
+    return ReceivedObject.of_answer(kind, request(agent, kind.endpoints.read.at(key), doing=doing))
 
 
 def list_objects(agent: AgentEndpoint, kind: ObjectKind) -> list[Fields]:

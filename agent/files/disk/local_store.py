@@ -30,7 +30,7 @@ from agent.files.disk.leases import (
     open_with_lease,
 )
 from agent.files.disk.permission_problems import MoveRights, read_problem, store_group
-from agent.files.disk.scanner import Scanner, find_overlays, resolve_symlinks
+from agent.files.disk.scanner import StoreScanner, find_overlays, resolve_symlinks
 from agent.files.disk.store_root import FILE_FLAGS, REMOVED_ERRORS, StoreRoot
 from agent.files.disk.syscalls import BTRFS, shared_bytes, shared_extents, sync_filesystem
 from agent.files.disk.text_reader import read_text
@@ -114,7 +114,7 @@ class LocalFileStore:
 
     async def scan(self, names: Set[str]) -> ScanResult:
         """Scan the store. Ends early if the caller is cancelled."""
-        scanner = Scanner(names)
+        scanner = StoreScanner(names)
         try:
             result = await self._with_root(scanner.run, self._scan_thread)
         finally:

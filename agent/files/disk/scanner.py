@@ -28,7 +28,7 @@ _LOST_AND_FOUND = "lost+found"
 """The directory in which fsck puts files that it repaired. Only root can read it."""
 
 
-class Scanner:
+class StoreScanner:
     """One scan, which runs in a thread. Set `cancelled` to end it early."""
 
     def __init__(self, referenced_names: Set[str]) -> None:
@@ -119,7 +119,7 @@ def find_overlays(store: StoreRoot, bases: Sequence[str], trash: Sequence[Trashe
     """Return a qcow2 image for each of `bases` that is the backing file of one. Reads the header of every file."""
     overlays: dict[str, str] = {}
     places = {f"{TRASH_NAME}/{path_in_trash(file.slot, file.filename)}": file.filename for file in trash}
-    for place in (*places, *Scanner(frozenset()).run(store).unreferenced):
+    for place in (*places, *StoreScanner(frozenset()).run(store).unreferenced):
         filename = places.get(place, place)
         if (backing := _read_backing_file(store, place)) is None:
             continue

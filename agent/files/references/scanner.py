@@ -145,7 +145,7 @@ class _TextWords:
             raise TextTooLarge
 
 
-class Scanner:
+class TextScanner:
     """Texts that have the same line share its words. So a file for each node costs little more than its reading."""
 
     def __init__(self) -> None:
@@ -189,7 +189,7 @@ def scan_field(text: str, *, is_file: bool = False, is_free_text: bool = False) 
     """Scan a field of an object: a `filename`, a description, or another one such as a kernel command line."""
     words = _TextWords(MAX_FIELD_WORDS + 4 * len(text))
     with suppress(TextTooLarge):  # Every head reads every record, so none may make a search fail.
-        Scanner().collect(text, words)
+        TextScanner().collect(text, words)
     scan = words.finish()
     is_script = not is_file and not is_free_text and _SCRIPT.search(text) is not None
 

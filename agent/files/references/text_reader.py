@@ -15,7 +15,7 @@ from agent.files.batches import batches
 from agent.files.disk.text_encodings import HEAD_SIZE, SHEBANG
 from agent.files.file_store import REFERENCES_UNKNOWN, FileStore, FileVersion
 from agent.files.paths import escape_non_utf8
-from agent.files.references.scanner import Scan, Scanner, TextTooLarge, Word
+from agent.files.references.scanner import Scan, TextScanner, TextTooLarge, Word
 
 MAX_FILE_SIZE = 16 * 2**20
 """Bytes. A larger text is not read. The archive at the end of a script does not count."""
@@ -99,7 +99,7 @@ class _Budget:
     def __init__(self, max_size: int, max_file_size: int) -> None:
         self.max_size = max_size
         self.max_file_size = max_file_size
-        self.scanner = Scanner()
+        self.scanner = TextScanner()
         self.size = 0
         self._words = set[str]()
         self._further_uses = set[Word]()

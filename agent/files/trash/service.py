@@ -17,7 +17,7 @@ from agent.config import LiveConfig
 from agent.files.batches import batches
 from agent.files.clock_jumps import ClockJumpDetector
 from agent.files.file_entries import FileStat, TrashedFile
-from agent.files.file_log import Cause, caused_by
+from agent.files.file_log import FileEventCause, caused_by
 from agent.files.file_store import REFERENCES_UNKNOWN, FileStore
 from agent.files.paths import escape_non_utf8
 from agent.files.references.question import one_question
@@ -88,7 +88,9 @@ class TrashService:
         """List the files in the trash, the oldest first."""
         return await self._store.list_trash()
 
-    async def restore(self, filenames: Sequence[str], slot: str | None = None, cause: Cause = Cause.RESTORE) -> Results:
+    async def restore(
+        self, filenames: Sequence[str], slot: str | None = None, cause: FileEventCause = FileEventCause.RESTORE
+    ) -> Results:
         """Restore files. Of several copies, restore the newest, or the one in `slot`.
 
         Raises InvalidValue, NotFound, or Conflict if a file exists in the place. Then nothing has changed.
@@ -137,7 +139,7 @@ class TrashService:
         files = await self._store.list_trash()
         if plan is not None:
             files = [file for file in files if (escape_non_utf8(file.filename), file.slot) in plan]
-        with caused_by(Cause.EMPTY_TRASH):
+        with caused_by(FileEventCause.EMPTY_TRASH):
             deleted, kept = await self._delete(files, force=force)
         if deleted:
             log.info("Trash emptied", files=len(deleted), bytes=_total_size(deleted), kept=len(kept))
@@ -178,10 +180,10 @@ class TrashService:
         expired = select_expired(await self._store.list_trash(), now, settings.trash_ttl)
         self._note_unanswered(unanswered if expired else ())
         if not unanswered:
-            with caused_by(Cause.EXPIRY):
+            with caused_by(FileEventCause.EXPIRY):
                 await self._expire(expired)
         # A full disk stops all uploads, so this waits for no head.
-        with caused_by(Cause.WATERMARK):
+        with caused_by(FileEventCause.WATERMARK):
             await self._free_space(await self._store.list_trash(), now, settings.trash_watermark)
 
     async def filter_needed(self, files: Sequence[TrashedFile]) -> dict[str, Text]:
@@ -202,7 +204,10 @@ class TrashService:
             self.disk_usage = usage
 
     async def restore_referenced(
-        self, filenames: Collection[str], moved: Collection[FileStat] = (), cause: Cause = Cause.REFERENCE
+        self,
+        filenames: Collection[str],
+        moved: Collection[FileStat] = (),
+        cause: FileEventCause = FileEventCause.REFERENCE,
     ) -> set[str]:
         """Restore one copy of each file whose place is free. Returns the names of the restored files.
 
@@ -218,7 +223,7 @@ class TrashService:
 
     async def undo_removal(self, moved: Collection[FileStat]) -> set[str]:
         """Restore files that were just moved, because the references are unknown. Returns the names of the restored."""
-        with caused_by(Cause.REMOVAL_UNDONE):
+        with caused_by(FileEventCause.REMOVAL_UNDONE):
             restored, kept = await self._restore_one_copy({file.filename for file in moved}, moved)
         if moved:
             log.warning("Removal undone: the references cannot be read", files=len(restored), left=len(kept))

@@ -19,7 +19,7 @@ from agent.base.loops import Loops
 from agent.base.progress import Progress
 from agent.config import LiveConfig
 from agent.files.batches import BATCH_SIZE, batches
-from agent.files.file_log import Cause, caused_by
+from agent.files.file_log import FileEventCause, caused_by
 from agent.files.file_store import FileStore
 from agent.files.missing_files import MissingFiles
 from agent.files.paths import escape_non_utf8, unescape_non_utf8
@@ -298,7 +298,7 @@ class FileService:
             for number, files in enumerate(batches(search.unused, FILES_PER_CHECK)):
                 done = number * FILES_PER_CHECK
                 self._removal_progress = Progress(done, len(search.unused), "move files to the trash")
-                with caused_by(Cause.REMOVAL):
+                with caused_by(FileEventCause.REMOVAL):
                     await self.remove_checked(files, removal, lock)
         except (Unavailable, Conflict) as err:
             raise type(err)(err.message, code=err.code, data=removal.removed) from err

@@ -16,7 +16,7 @@ from agent.base.environment import Clock
 from agent.base.errors import AgentError, Conflict, ContentTooLarge, NotFound, PreconditionFailed
 from agent.records.etcd.cache import Cache
 from agent.records.etcd.client import CALL_TIMEOUT, EtcdClient, no_quorum_reason
-from agent.records.etcd.errors import NoQuorum, NoSpace, RetryElsewhere
+from agent.records.etcd.errors import NoQuorum, QuotaExceeded, RetryElsewhere
 from agent.records.etcd.key_layout import KeyLayout
 from agent.records.etcd.messages import RequestBody, TxnResponse, compare_mod_revision, put_op, range_op
 from agent.records.etcd.quorum_check import QuorumCheck
@@ -45,7 +45,7 @@ class Committer:
     async def commit(self, changes: Sequence[Change]) -> int:
         """Make all changes or none, and wait until the cache has them. Returns etcd's revision.
 
-        Raises Conflict, PreconditionFailed, NotFound, ContentTooLarge, NoSpace and NoQuorum.
+        Raises Conflict, PreconditionFailed, NotFound, ContentTooLarge, QuotaExceeded and NoQuorum.
         """
         began_at = self._clock.monotonic()  # Before the lock, so that a pause of the agent still shows as a gap.
         async with self._lock:
@@ -82,7 +82,7 @@ class Committer:
                     reason = no_quorum_reason(err.message)
                     raise outcome_unknown(NoQuorum(reason)) if sent else NoQuorum(reason) from err
             except AgentError as err:
-                if isinstance(err, NoSpace):
+                if isinstance(err, QuotaExceeded):
                     self._quorum_check.check_alarms_soon()
                 elif not sent:
                     raise
@@ -114,7 +114,7 @@ class Committer:
     async def _find_commit(self, commit_id: bytes, refusal: AgentError, *, sent: bool) -> int:
         """Return the revision of the commit if it was made in spite of `refusal`. Otherwise raise `refusal`.
 
-        etcd also answers NoSpace to the write that fills it, although it executes that write. `sent`: an earlier
+        etcd also answers NOSPACE to the write that fills it, although it executes that write. `sent`: an earlier
         attempt has no response, and may still succeed.
         """
         try:

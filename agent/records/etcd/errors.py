@@ -18,7 +18,7 @@ class Compacted(Unavailable):
     """etcd no longer has the requested revision."""
 
 
-class NoSpace(Unavailable):
+class QuotaExceeded(Unavailable):
     """etcd has reached its quota. It accepts no writes until the database is cleaned."""
 
     default_code = "no-space"
@@ -96,7 +96,7 @@ def error_from_response(status: int, body: bytes) -> AgentError:
     if "compacted" in message:
         return Compacted(f"etcd no longer has that revision: {short}")
     if "space exceeded" in message:
-        return NoSpace("etcd has reached its quota and refuses writes: clean the database")
+        return QuotaExceeded("etcd has reached its quota and refuses writes: clean the database")
     if "too large" in message or "larger than max" in message:
         return ContentTooLarge("the request is too large for etcd")
     if "too many operations" in message:

@@ -16,7 +16,7 @@ import structlog
 from agent.base.errors import AgentError, Conflict, Unavailable
 from agent.base.json_codec import JSON_ERRORS
 from agent.records.etcd.client import EtcdClient
-from agent.records.etcd.errors import NoSpace
+from agent.records.etcd.errors import QuotaExceeded
 from agent.records.etcd.key_layout import GenerationInfo, Key, KeyLayout, NameKey, RecordKey, encode_record
 from agent.records.etcd.messages import RequestBody, compare_mod_revision, compare_value, delete_op, put_op
 from agent.records.sqlite.archive import ArchivedRecord
@@ -65,7 +65,7 @@ async def replace_all_records(
     refusal: AgentError = _concurrent_restore_error()
     try:
         succeeded = (await client.txn(conditions, switch)).succeeded
-    except NoSpace as err:  # etcd also answers this to the write that fills it, although it executes that write.
+    except QuotaExceeded as err:  # etcd also answers this to the write that fills it, although it executes that write.
         succeeded, refusal = False, err
     found, revision, _ = await read_generation_info(client, layout)
     if not succeeded and found != current:

@@ -12,7 +12,7 @@ import contextlib
 from collections.abc import Sequence
 
 from agent.records.etcd.client import EtcdClient
-from agent.records.etcd.errors import NoSpace
+from agent.records.etcd.errors import QuotaExceeded
 from agent.records.etcd.key_layout import ROOT
 from agent.records.etcd.messages import ListedMember, delete_op
 
@@ -22,7 +22,7 @@ _UNUSED_KEY = f"{ROOT}flush".encode()
 
 async def flush_log(client: EtcdClient) -> None:
     """Return when a quorum has on disk that all earlier changes are committed. Raises Unavailable."""
-    with contextlib.suppress(NoSpace):  # A full etcd writes its alarm to the log before it refuses.
+    with contextlib.suppress(QuotaExceeded):  # A full etcd writes its alarm to the log before it refuses.
         await client.txn([], [delete_op(_UNUSED_KEY)])
 
 

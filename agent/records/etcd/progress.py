@@ -29,7 +29,7 @@ MAX_SAMPLE_AGE = 45.0
 _POLL_INTERVAL = 0.1
 
 
-class Progress(NamedTuple):
+class MemberState(NamedTuple):
     """The state of a member that answers."""
 
     status: StatusResponse
@@ -72,7 +72,7 @@ class ProgressTracker:
         self._sampled_at = self._clock.monotonic()
         self._next_sample = self._sampled_at + SAMPLE_INTERVAL
 
-    async def observe(self, members: Sequence[ListedMember], seconds: float = STATUS_TIMEOUT) -> dict[int, Progress]:
+    async def observe(self, members: Sequence[ListedMember], seconds: float = STATUS_TIMEOUT) -> dict[int, MemberState]:
         """Ask each member once. It lags if it lacks an entry that is older than MAX_LAG, or than all samples."""
         self._drop_old_samples()
         due = self._samples[0].committed if self._samples else 0
@@ -81,9 +81,9 @@ class ProgressTracker:
         due = min(due, committed)  # The members may have been restored from snapshots.
         if self._samples and committed > self._samples[-1].committed:
             self._add_sample(committed)
-        return {uid: Progress(status, status.applied_index < due) for uid, status in statuses.items()}
+        return {uid: MemberState(status, status.applied_index < due) for uid, status in statuses.items()}
 
-    async def probe(self, members: Sequence[ListedMember]) -> dict[int, Progress]:
+    async def probe(self, members: Sequence[ListedMember]) -> dict[int, MemberState]:
         """Write an entry. A member lags unless it applies this within PROBE_TIMEOUT. Raises Unavailable."""
         await flush_log(self._client)
         ends = self._clock.monotonic() + PROBE_TIMEOUT
@@ -96,7 +96,7 @@ class ProgressTracker:
                 break
             await asyncio.sleep(_POLL_INTERVAL)
             statuses |= await self._ask_all(behind, STATUS_TIMEOUT)
-        return {uid: Progress(status, status.applied_index < written) for uid, status in statuses.items()}
+        return {uid: MemberState(status, status.applied_index < written) for uid, status in statuses.items()}
 
     async def _read_committed(self) -> int:
         """Ask the member that has answered the last request."""
