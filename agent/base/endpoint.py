@@ -1,28 +1,36 @@
-"""The declaration of an endpoint. Its route, OpenAPI, cw-headctl and the calls between heads all use it."""
+"""The declaration of an endpoint. Its route, OpenAPI, cw-headctl and the calls between heads all use it.
+
+Importing this module needs no library, for the sake of `basic_endpoints`.
+"""
 
 from __future__ import annotations
 
 import re
+from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any, Generic, Self
 from urllib.parse import quote, urlencode
 
-import msgspec
-from msgspec import Struct
-from msgspec.structs import replace
-from typing_extensions import TypeVar
-
 if TYPE_CHECKING:
-    from typing_extensions import TypeForm
+    from typing_extensions import TypeForm, TypeVar
 
-Data = TypeVar("Data", default=Any)
-Body = TypeVar("Body", default=None)
-Meta = TypeVar("Meta", default=None)
+    Data = TypeVar("Data", default=Any)
+    Body = TypeVar("Body", default=None)
+    Meta = TypeVar("Meta", default=None)
+    NewData = TypeVar("NewData")
+    NewMeta = TypeVar("NewMeta", default=None)
+else:
+    from typing import TypeVar
+
+    Data = TypeVar("Data")
+    Body = TypeVar("Body")
+    Meta = TypeVar("Meta")
 
 _ANY: Any = Any
 _NONE: Any = None
 
 
-class Endpoint(Struct, Generic[Data, Body, Meta], frozen=True):
+@dataclass(frozen=True, slots=True)
+class Endpoint(Generic[Data, Body, Meta]):
     """One method of one path, with the types of its request and its answer."""
 
     method: str
@@ -32,6 +40,14 @@ class Endpoint(Struct, Generic[Data, Body, Meta], frozen=True):
     body: type[Body] = _NONE
     """The type of the JSON body, or bytes."""
     meta: TypeForm[Meta] = _NONE
+
+    def typed(self, data: TypeForm[NewData], *, meta: TypeForm[NewMeta] = _NONE) -> Endpoint[NewData, Body, NewMeta]:
+        """Return the endpoint with these types of its answer."""
+        return Endpoint(self.method, self.path, data, self.body, meta)
+
+    def described_as(self, **types: Any) -> Self:
+        """Return the endpoint with another `data`, `body` or `meta`, for its route and for OpenAPI."""
+        return replace(self, **types)
 
     def at(self, value: str) -> Self:
         """Return the endpoint with this value for the parameter in its path."""
@@ -50,6 +66,8 @@ class Endpoint(Struct, Generic[Data, Body, Meta], frozen=True):
 
     def decode(self, data: object) -> Data:
         """Return the `data` of an answer as its type. Raises msgspec.ValidationError if it has another form."""
+        import msgspec
+
         decoded: Data = msgspec.convert(data, self.data)
         return decoded
 

@@ -9,6 +9,7 @@ import argparse
 from collections.abc import Sequence
 from typing import Any, NamedTuple
 
+from agent.base.argparse_internals import HookedParser, StoreAction, StoreTrueAction
 from agent.base.forms import split_list
 from agent.base.shell import shell_quote
 
@@ -40,11 +41,11 @@ class _Recorded(argparse.Action):
             vars(namespace).setdefault(_USES + parser.prog, []).append(use)
 
 
-class _Value(_Recorded, argparse._StoreAction):
+class _Value(_Recorded, StoreAction):
     """The action of an option with one value."""
 
 
-class _Flag(_Recorded, argparse._StoreTrueAction):
+class _Flag(_Recorded, StoreTrueAction):
     """The action of an option without a value."""
 
 
@@ -60,7 +61,7 @@ ACTIONS = (_Value, _Flag, Switch, CommaList)
 """They change nothing but the namespace."""
 
 
-class OptionParser(argparse.ArgumentParser):
+class OptionParser(HookedParser):
     """A parser that records its options for `merge_repeated`."""
 
     def __init__(self, **options: Any) -> None:
@@ -70,9 +71,8 @@ class OptionParser(argparse.ArgumentParser):
         self.typed_values: Sequence[str] = ()
         """The words of the argument that is being parsed, before their conversion."""
 
-    def _get_values(self, action: argparse.Action, arg_strings: list[str]) -> Any:  # type: ignore[explicit-override]
-        self.typed_values = arg_strings
-        return super()._get_values(action, arg_strings)
+    def before_conversion(self, action: argparse.Action, words: Sequence[str]) -> None:  # type: ignore[explicit-override]
+        self.typed_values = words
 
 
 def merge_repeated(arguments: argparse.Namespace) -> list[str]:

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Callable
 
 import msgspec.structs
-from msgspec.structs import replace
 
 from agent import __version__
 from agent.base.disks import Disks
@@ -45,7 +44,7 @@ from agent.web.request_context import RequestContext, Result, invalid_field
 from agent.web.router import Route, RouteAccess
 
 
-@Route(replace(DESCRIBE_AGENT, data=ClusterInfo), RouteAccess.PUBLIC, parameters=("uid",))
+@Route(DESCRIBE_AGENT.described_as(data=ClusterInfo), RouteAccess.PUBLIC, parameters=("uid",))
 async def show_cluster_info(
     request: RequestContext,
     disks: Disks,

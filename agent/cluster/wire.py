@@ -7,6 +7,7 @@ from typing import Annotated
 from msgspec import Meta, Struct
 from typing_extensions import override
 
+from agent.base import basic_endpoints
 from agent.base.endpoint import Endpoint
 from agent.base.progress import Progress
 from agent.heads.sole_files import SoleFilesMeta
@@ -112,7 +113,7 @@ class RotationResult(Struct, frozen=True):
 SHOW_CA = Endpoint("GET", "/head/ca", CaState)
 ROTATE_CA = Endpoint("POST", "/heads/ca/rotate", RotationResult)
 ROTATION_PROGRESS = Endpoint("GET", "/heads/ca/rotate", Progress | None)
-DESCRIBE_AGENT = Endpoint("GET", "/head/peerurl", AgentSummary)
+DESCRIBE_AGENT = basic_endpoints.DESCRIBE_AGENT.typed(AgentSummary)
 JOIN = Endpoint("POST", "/head/join", JoinResult, body=JoinBody)
 JOIN_PROGRESS = Endpoint("GET", "/head/join", list[Step] | None)
 ABORT_JOIN = Endpoint("DELETE", "/head/join", bool)

@@ -9,7 +9,6 @@ from typing import Annotated, Any, TypedDict
 
 import msgspec
 from msgspec import Meta, Struct
-from msgspec.structs import replace
 from typing_extensions import override
 
 from agent.base.advice import Message, ctl
@@ -82,7 +81,7 @@ def _with_pages_of_names(route: Route) -> Route:
         return Result(names, meta=PageMeta(files=len(names)))
 
     parameters = (*route.parameters, "after", "limit")
-    endpoint = replace(route.endpoint, data=list[FileReferrer | str], meta=PageMeta)
+    endpoint = route.endpoint.described_as(data=list[FileReferrer | str], meta=PageMeta)
     return dataclasses.replace(route, endpoint=endpoint, parameters=parameters, handler=handler)
 
 
@@ -106,7 +105,9 @@ def _with_head_constants(members: Callable[[], ClusterMembers], route: Route) ->
             result.data = {uid: {**head, **_HEAD_CONSTANTS} for uid, head in result.data.items()}
         return result
 
-    return dataclasses.replace(route, endpoint=replace(route.endpoint, data=_heads_with_constants()), handler=handler)
+    return dataclasses.replace(
+        route, endpoint=route.endpoint.described_as(data=_heads_with_constants()), handler=handler
+    )
 
 
 def _refuses_constants(head: Head) -> bool:
@@ -162,7 +163,7 @@ def _with_ignored_head_fields(route: Route) -> Route:
     body = msgspec.defstruct(
         route.endpoint.body.__name__, [field], bases=(route.endpoint.body,), namespace=namespace, kw_only=True
     )
-    return dataclasses.replace(route, endpoint=replace(route.endpoint, body=body), handler=handler)
+    return dataclasses.replace(route, endpoint=route.endpoint.described_as(body=body), handler=handler)
 
 
 def _with_tombstone_count(route: Route) -> Route:

@@ -8,6 +8,7 @@ from typing import Annotated, Literal, TypedDict
 from msgspec import Meta, Struct
 from msgspec.structs import replace
 
+from agent.base import basic_endpoints
 from agent.base.advice import AdviceStep, Message, Text
 from agent.base.endpoint import Endpoint
 from agent.base.wire import OpenEnum, steps_of
@@ -170,7 +171,7 @@ class SyncRequest(Struct, frozen=True, forbid_unknown_fields=True):
 
 
 LIST_HOLDERS = Endpoint("GET", "/images/holders", list[FileHolders], meta=HoldersMeta)
-LIST_MISSING = Endpoint("GET", "/head/files/missing", list[MissingFile], meta=MissingMeta)
+LIST_MISSING = basic_endpoints.LIST_MISSING.typed(list[MissingFile], meta=MissingMeta)
 READ_CONTENT = Endpoint("GET", "/head/files/content", bytes)
 LIST_SPARES = Endpoint("GET", "/head/files/spares", list[SpareCopy])
 VERIFY = Endpoint("POST", "/head/files/verify", JobStatus, body=VerifyRequest)

@@ -12,7 +12,9 @@ from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Any, Generic, TypeVar
 
+from agent.base import basic_endpoints
 from agent.base.advice import CTL, Message, Part, Text, command, ctl, head, read_steps
+from agent.base.endpoint import Endpoint
 from agent.base.unix_socket import call_with_address
 from agent.base.wire import QUESTION_HEADER
 from agent.ctl.compat import add_missing_fields
@@ -22,7 +24,6 @@ from agent.ctl.result import CliError, ExitStatus, after_changes
 if TYPE_CHECKING:  # `doctor` needs no msgspec.
     from typing_extensions import TypeForm
 
-    from agent.base.endpoint import Endpoint
     from agent.cluster.wire import AgentSummary
 
 T = TypeVar("T")
@@ -152,44 +153,25 @@ def request(
     """
     content: object = {} if body is None and endpoint.method == "POST" else body  # An agent of 0.2.0 needs a body.
     headers = {"If-Match": if_match} if if_match else {}
-    answer = _exchange(agent, endpoint.method, endpoint.path, content, headers, doing, timeout, partial)
-    return ApiResponse(endpoint, *answer)
-
-
-def get_json(agent: AgentEndpoint, path: str, *, doing: Text, timeout: float = DEFAULT_TIMEOUT) -> dict[str, Any]:
-    """Return the undecoded envelope of a GET. For code that must run without msgspec, such as `doctor`."""
-    return _exchange(agent, "GET", path, None, {}, doing, timeout, ())[0]
-
-
-def _exchange(
-    agent: AgentEndpoint,
-    method: str,
-    route: str,
-    body: object,
-    headers: Mapping[str, str],
-    doing: Text,
-    timeout: float,
-    partial: Collection[int],
-) -> tuple[dict[str, Any], http.client.HTTPResponse]:
     connection = http.client.HTTPConnection("localhost")
     try:
-        begin_request(connection, agent, method, route, body, timeout=timeout, headers=headers)
+        begin_request(connection, agent, endpoint.method, endpoint.path, content, timeout=timeout, headers=headers)
         response = connection.getresponse()
         text = response.read()
     except (OSError, http.client.HTTPException) as err:
         raise connection_error(err, agent, doing, timeout) from None
     except KeyboardInterrupt:
-        if method != "GET":
+        if endpoint.method != "GET":
             print(file=sys.stderr)
             print_error(Message("interrupted. The agent may continue to {}. Check before you try again", doing))
         raise
     finally:
         connection.close()
-    if response.status == 401 and agent.head and not agent.token and route.startswith(_OBJECT_ROUTES):
+    if response.status == 401 and agent.head and not agent.token and endpoint.path.startswith(_OBJECT_ROUTES):
         raise CliError(f"cannot {doing} of another head: {_OBJECTS_HINT}", ExitStatus.DENIED)
     envelope = parse_envelope(response.status, text, agent, doing, partial)
-    add_missing_fields(route, envelope)
-    return envelope, response
+    add_missing_fields(endpoint.path, envelope)
+    return ApiResponse(endpoint, envelope, response)
 
 
 def send_request(
@@ -290,8 +272,6 @@ def get_cluster_info(agent: AgentEndpoint, doing: Text) -> AgentSummary:
 @after_changes()
 def wait_for_restart(agent: AgentEndpoint, run: str | None, doing: Text) -> None:
     """Wait until the agent has another `run` and can write. Raises CliError after 90 s, or if the head is removed."""
-    from agent.heads.wire import LIST_HEADS  # `doctor` needs no msgspec.
-
     if run is None:  # An agent without this id makes its changes without a restart.
         return
     end = deadline = time.monotonic() + _RESTART_TIMEOUT
@@ -299,7 +279,7 @@ def wait_for_restart(agent: AgentEndpoint, run: str | None, doing: Text) -> None
     while time.monotonic() < end:
         try:
             if get_cluster_info(agent, doing).run != run:
-                reply = request(agent, LIST_HEADS, doing=doing, timeout=10.0)
+                reply = request(agent, basic_endpoints.LIST_HEADS, doing=doing, timeout=10.0)
                 is_removed = bool(reply.raw_meta.get("problem"))
                 if reply.stale_seconds is None and not is_removed:
                     return
@@ -324,4 +304,4 @@ def wait_for_restart(agent: AgentEndpoint, run: str | None, doing: Text) -> None
 
 def get_doctor_report(agent: AgentEndpoint, doing: Text) -> dict[str, Any]:
     """Return the agent's report on its head. Raises CliError."""
-    return dict(get_json(agent, "/head/doctor", doing=doing, timeout=DOCTOR_TIMEOUT)["data"])
+    return dict(request(agent, basic_endpoints.SHOW_REPORT, doing=doing, timeout=DOCTOR_TIMEOUT).envelope["data"])

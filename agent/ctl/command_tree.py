@@ -5,6 +5,8 @@ from __future__ import annotations
 import argparse
 from collections.abc import Iterator
 
+from agent.base.argparse_internals import is_subparsers, list_actions, list_group_actions
+
 GROUPS = {
     "Find out what is wrong": {
         "status": "Show the status and the problems of this head and the cluster",
@@ -85,8 +87,8 @@ def subcommands(parser: argparse.ArgumentParser, *, synonyms: bool = True) -> di
     """Return the parsers of the commands that can follow this one, by their word."""
     return {
         word: command
-        for action in parser._actions
-        if isinstance(action, argparse._SubParsersAction)
+        for action in list_actions(parser)
+        if is_subparsers(action)
         for word, command in action.choices.items()
         if synonyms or word not in synonyms_of(command)
     }
@@ -101,4 +103,4 @@ def walk(parser: argparse.ArgumentParser) -> Iterator[argparse.ArgumentParser]:
 
 def common_arguments(parser: argparse.ArgumentParser) -> list[argparse.Action]:
     """Return the options that the parsers of all commands take."""
-    return next(group._group_actions for group in parser._action_groups if group.title == COMMON_OPTIONS_TITLE)
+    return list_group_actions(parser, COMMON_OPTIONS_TITLE)

@@ -2,36 +2,40 @@
 
 from __future__ import annotations
 
-from argparse import Action, ArgumentParser, Namespace, _SubParsersAction
+from argparse import Action, ArgumentParser, Namespace
 from collections.abc import Mapping
 
 from argcomplete import CompletionFinder, safe_actions
 from argcomplete.completers import BaseCompleter
 from typing_extensions import override
 
+from agent.base.argparse_internals import Subparsers
+from agent.base.endpoint import AnyEndpoint
 from agent.base.head_names import name_heads
 from agent.base.options import ACTIONS
-from agent.ctl.agent_client import AgentEndpoint, get_json
+from agent.ctl.agent_client import AgentEndpoint, request
 from agent.ctl.command_tree import common_arguments, subcommands, synonyms_of
 from agent.ctl.head_lookup import find_head
 from agent.ctl.help import common_options
+from agent.ctl.images.objects import BOOTCONFIG, IMAGE, REPO
 from agent.ctl.parser import DEFAULT_SOCKET, build_parser
 from agent.ctl.result import CliError
+from agent.database.wire import LIST_BACKUPS
+from agent.files.wire import LIST_TRASH, LIST_UNUSED
+from agent.heads.wire import LIST_HEADS
+from agent.services.wire import LIST_SERVICES
 
 _TIMEOUT = 3.0
-_LISTS = {
-    "SERVICE": ("/head/services", "name"),
-    "IMAGE": ("/images", "name"),
-    "BOOTCONFIG": ("/bootconfigs", "name"),
-    "REPO": ("/repos", "name"),
-    "BACKUP": ("/database/backups", "name"),
-    "cw-headctl files rm": ("/head/files/unused", "filename"),
-    "cw-headctl files restore": ("/head/files/trash", "filename"),
+_LISTS: dict[str, tuple[AnyEndpoint, str]] = {
+    "SERVICE": (LIST_SERVICES, "name"),
+    "IMAGE": (IMAGE.endpoints.list_all, "name"),
+    "BOOTCONFIG": (BOOTCONFIG.endpoints.list_all, "name"),
+    "REPO": (REPO.endpoints.list_all, "name"),
+    "BACKUP": (LIST_BACKUPS, "name"),
+    "cw-headctl files rm": (LIST_UNUSED, "filename"),
+    "cw-headctl files restore": (LIST_TRASH, "filename"),
 }
-"""The route that lists the values, and their field: by the argument's metavar, or by the command.
-
-To import the declarations of all these features would delay each completion.
-"""
+"""The endpoint that lists the values, and their field: by the argument's metavar, or by the command."""
 
 
 def complete() -> None:
@@ -44,7 +48,7 @@ class _Finder(CompletionFinder):
     """Offers what the help of a command shows."""
 
     @override
-    def _get_subparser_completions(self, parser: _SubParsersAction[ArgumentParser], cword_prefix: str) -> list[str]:
+    def _get_subparser_completions(self, parser: Subparsers, cword_prefix: str) -> list[str]:
         words: list[str] = super()._get_subparser_completions(parser, cword_prefix)  # type: ignore[no-untyped-call]
         return [word for word in words if word not in synonyms_of(parser.choices[word])] or words
 
@@ -85,13 +89,14 @@ def _list_values(options: Mapping[str, str], command: str, metavar: str) -> list
     """Ask the agent for the values of an argument, or of an option if `command` is empty. Raises CliError."""
     agent = AgentEndpoint(options.get("socket", DEFAULT_SOCKET), timeout=_TIMEOUT)
     if metavar == "HEAD":
-        heads = get_json(agent, "/heads", doing="list the heads")["data"]
+        heads = request(agent, LIST_HEADS, doing="list the heads").raw_data
         return list(dict.fromkeys([*heads, *name_heads(heads).values()]))
     key = command if metavar == "FILE" else metavar
     if key not in _LISTS:
         return []
     if "head" in options:
         agent = agent.on(find_head(agent, options["head"]))
-    route, field = _LISTS[key]
-    rows = get_json(agent, route, doing="list the values")["data"]
+    endpoint, field = _LISTS[key]
+    # Not decoded, so that the values of an agent with another version are offered, too.
+    rows = request(agent, endpoint, doing="list the values").raw_data
     return [row[field] for row in (rows.values() if isinstance(rows, dict) else rows)]

@@ -9,10 +9,11 @@ from argparse import Namespace
 from functools import partial
 from pathlib import Path
 
+from agent.base.basic_endpoints import LIST_HEADS
 from agent.base.forms import FormError
 from agent.base.names import DEV_MARKER
 from agent.base.token_file import MAX_BYTES, find_token
-from agent.ctl.agent_client import AgentEndpoint, get_json
+from agent.ctl.agent_client import AgentEndpoint, request
 from agent.ctl.display.json_output import with_changed
 from agent.ctl.display.output import print_result, set_head_namer
 from agent.ctl.head_lookup import HeadNamer, find_head
@@ -94,7 +95,7 @@ def _select_head(arguments: Namespace, agent: AgentEndpoint) -> AgentEndpoint:
     if arguments.scope != "this head":
         return agent.on(find_head(agent, arguments.head))
     with contextlib.suppress(CliError):
-        if find_head(agent, arguments.head) == get_json(agent, "/heads", doing="find this head")["meta"]["self"]:
+        if find_head(agent, arguments.head) == request(agent, LIST_HEADS, doing="find this head").raw_meta["self"]:
             return agent
     raise CliError(f"--head does not work with `{arguments.command}`. Run it on that head", ExitStatus.USAGE)
 

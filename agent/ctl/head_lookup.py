@@ -10,8 +10,9 @@ from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any
 
 from agent.base.advice import Message, ctl
+from agent.base.basic_endpoints import LIST_HEADS
 from agent.base.head_names import find_candidates, name_heads
-from agent.ctl.agent_client import AgentEndpoint, get_json
+from agent.ctl.agent_client import AgentEndpoint, request
 from agent.ctl.result import CliError, ExitStatus
 
 if TYPE_CHECKING:  # `doctor` needs no msgspec.
@@ -25,7 +26,8 @@ def find_head(agent: AgentEndpoint, name: str) -> str:
     """Return the uid of the head with that uid, beginning of a uid, description or host name. Raises CliError."""
     if re.fullmatch(r"[a-z0-9]{32}", name):
         return name
-    return select_head(with_witnesses(get_json(agent, "/heads", doing=f"find head {name}")), name)
+    reply = request(agent, LIST_HEADS, doing=f"find head {name}")
+    return select_head(with_witnesses(reply.envelope), name)
 
 
 def with_witnesses(envelope: Mapping[str, Any]) -> dict[str, Any]:
@@ -72,7 +74,7 @@ class HeadNamer:
         """Return the name of a head. Any other text is returned as it is."""
         if re.fullmatch(r"[a-z0-9]{32}", uid) and time.monotonic() - self._asked > _NAMES_TIMEOUT:
             with contextlib.suppress(CliError):
-                reply = get_json(self._agent, "/heads", doing="list the heads", timeout=_NAMES_TIMEOUT)
-                self._names |= name_heads(with_witnesses(reply))
+                reply = request(self._agent, LIST_HEADS, doing="list the heads", timeout=_NAMES_TIMEOUT)
+                self._names |= name_heads(with_witnesses(reply.envelope))
             self._asked = time.monotonic()
         return self._names.get(uid, uid)

@@ -9,6 +9,7 @@ from collections.abc import Collection, Sequence
 from difflib import get_close_matches
 
 from agent.base.advice import CTL
+from agent.base.argparse_internals import WrappingFormatter, add_usage, list_actions
 from agent.ctl.command_tree import COMMANDS, EPILOG, GROUPS, common_arguments, name_of, subcommands, synonyms_of, walk
 from agent.ctl.examples import EXAMPLES
 from agent.ctl.watch import WATCHABLE
@@ -29,7 +30,7 @@ def format_help(parser: ArgumentParser) -> str:
     """Return the help of a command: what it does, its subcommands and examples, and then its options."""
     if parser.prog == CTL:
         return _format_overview(parser)
-    formatter = _Formatter(parser.prog)
+    formatter = WrappingFormatter(parser.prog)
     formatter.add_text(parser.description)
     if synonyms := synonyms_of(parser):
         formatter.add_text(f"Other names: {', '.join(synonyms)}")
@@ -51,8 +52,8 @@ def format_usage(parser: ArgumentParser) -> str:
     """Return the usage of a command, without the common options."""
     if parser.prog == CTL:
         return f"usage: {CTL} COMMAND [ARGUMENT...] [OPTION...]\n"
-    formatter = _Formatter(f"{parser.prog} [COMMAND]" if subcommands(parser) else parser.prog)
-    formatter.add_usage(None, own_arguments(parser), parser._mutually_exclusive_groups)
+    formatter = WrappingFormatter(f"{parser.prog} [COMMAND]" if subcommands(parser) else parser.prog)
+    add_usage(formatter, parser, own_arguments(parser))
     return formatter.format_help()
 
 
@@ -60,7 +61,7 @@ def own_arguments(parser: ArgumentParser) -> list[Action]:
     """Return the arguments and options that only this command has."""
     return [
         action
-        for action in parser._actions
+        for action in list_actions(parser)
         if action not in common_arguments(parser) and action.dest != "help" and action.nargs != argparse.PARSER
     ]
 
@@ -82,7 +83,9 @@ def common_options(parser: ArgumentParser) -> list[Action]:
 
 def _can_ask(parser: ArgumentParser) -> bool:
     """Return whether a command can ask for consent: to its own plan, or to a change on all heads."""
-    has_plan = name_of(parser) in _ASK_WITHOUT_DRY_RUN or any(action.dest == "dry_run" for action in parser._actions)
+    has_plan = name_of(parser) in _ASK_WITHOUT_DRY_RUN or any(
+        action.dest == "dry_run" for action in list_actions(parser)
+    )
     return has_plan or (parser.get_default("scope") == "all heads" and bool(parser.get_default("changes")))
 
 
@@ -128,13 +131,3 @@ def _add_section(formatter: argparse.HelpFormatter, title: str, actions: Sequenc
     formatter.start_section(title)  # An empty one is left out.
     formatter.add_arguments(actions)
     formatter.end_section()
-
-
-class _Formatter(argparse.HelpFormatter):
-    """Wraps a text of one line, and keeps a text of several lines as it is. An option is never broken."""
-
-    def _split_lines(self, text: str, width: int) -> list[str]:  # type: ignore[explicit-override]
-        return textwrap.wrap(text, width, break_on_hyphens=False)
-
-    def _fill_text(self, text: str, width: int, indent: str) -> str:  # type: ignore[explicit-override]
-        return textwrap.indent(text if "\n" in text else "\n".join(self._split_lines(text, width)), indent)

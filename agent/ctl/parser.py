@@ -13,12 +13,15 @@ from __future__ import annotations
 import argparse
 import os
 import sys
+from collections import deque
 from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 from importlib import import_module
+from itertools import takewhile
 from typing import Any, NoReturn
 
 from agent import __version__
+from agent.base.argparse_internals import Subparsers, get_parent_prog, is_subparsers
 from agent.base.forms import FormError, parse_duration
 from agent.base.options import OptionParser, merge_repeated
 from agent.ctl.command_tree import COMMANDS, COMMON_OPTIONS_TITLE, EPILOG, find_synonyms, name_of, walk
@@ -59,43 +62,52 @@ class _Parser(OptionParser):
 
     def error(self, message: str) -> NoReturn:  # type: ignore[explicit-override]
         if not name_of(self) and message.endswith("required: COMMAND"):
-            self._print_message(self.format_help(), sys.stderr)
+            self.print_help(sys.stderr)
             raise UsageExit(self.format_usage().strip())
         try:
             super().error(message)
         except SystemExit:
             raise UsageExit(message) from None
 
-    def _get_option_tuples(self, option_string: str) -> list[Any]:  # type: ignore[explicit-override]
-        """Return the options that a word can abbreviate, the later ones only if it can mean nothing else."""
-        found = super()._get_option_tuples(option_string)
-        earlier = [one for one in found if {one[1], f"{name_of(self)} {one[1]}"}.isdisjoint(_LATER_OPTIONS)]
-        return earlier if earlier or " " in option_string else found  # argparse takes a word with a space as a value.
+    def filter_abbreviated(self, word: str, options: Sequence[str]) -> Sequence[str]:  # type: ignore[explicit-override]
+        """Let a word abbreviate a later option only if it can mean nothing else."""
+        earlier = [option for option in options if {option, f"{name_of(self)} {option}"}.isdisjoint(_LATER_OPTIONS)]
+        if earlier or " " in word:  # argparse takes a word with a space as a value.
+            return earlier
+        return options
 
-    def _get_values(self, action: argparse.Action, arg_strings: list[str]) -> Any:  # type: ignore[explicit-override]
+    def before_conversion(self, action: argparse.Action, words: Sequence[str]) -> None:  # type: ignore[explicit-override]
         """Before argparse looks a command up: load it, or refuse it with advice."""
-        if isinstance(action, argparse._SubParsersAction) and (word := arg_strings[0]) not in (*action.choices, "--"):
+        if is_subparsers(action) and (word := words[0]) not in (*action.choices, "--"):
             if not name_of(self) and word in COMMANDS:
                 _load_command(action, word)
             elif word == "help":
-                self.parse_args([*arg_strings[1:], "--help"])
+                self.parse_args([*words[1:], "--help"])
             else:
                 from agent.ctl.help import advise_command
 
                 advice = advise_command(self if name_of(self) else build_parser(), word)
                 self.error(f"invalid choice: {word!r}. {advice}")
-        return super()._get_values(action, arg_strings)
+        super().before_conversion(action, words)
+
+
+def _attach_values(words: Sequence[str]) -> list[str]:
+    """Write `--OPTION=VALUE` where argparse would misread the word after an option. Words after `--` stay."""
+    attached = []
+    rest = deque(words)
+    while rest and rest[0] != "--":
+        word = rest.popleft()
+        if word == "--since" and rest:  # argparse would take the value in `--since -1h` for an option.
+            word = f"--since={rest.popleft()}"
+        elif word == "--watch" and not (rest and _is_number(rest[0])):  # `--watch status` has no interval.
+            word = f"--watch={_WATCH_INTERVAL}"
+        attached.append(word)
+    return [*attached, *rest]
 
 
 def parse_arguments(words: Sequence[str]) -> argparse.Namespace:
     """Parse a command line; its `warnings` are for standard error. Ends the process with status 2 if it is wrong."""
-    words = list(words)
-    while "--since" in words[:-1]:  # argparse would take the value in `--since -1h` for an option.
-        position = words.index("--since")
-        words[position : position + 2] = [f"--since={words[position + 1]}"]
-    for position, word in enumerate(words):  # In `--watch status`, the command is not the interval.
-        if word == "--watch" and "--" not in words[:position] and not _is_number("".join(words[position + 1 :][:1])):
-            words[position] = f"--watch={_WATCH_INTERVAL}"
+    words = _attach_values(words)
     defaults = argparse.Namespace(
         json=False,
         head=None,
@@ -117,7 +129,8 @@ def parse_arguments(words: Sequence[str]) -> argparse.Namespace:
         command = next(one for one in walk(parser) if name_of(one) == arguments.command)
         command.error(f"unrecognized arguments: {' '.join(unknown)}. {advise_option(command, unknown[0])}")
     arguments.warnings = merge_repeated(arguments)
-    if arguments.all_heads and arguments.changes and not any(word.startswith("--all-") for word in words):
+    options = takewhile(lambda word: word != "--", words)
+    if arguments.all_heads and arguments.changes and not any(word.startswith("--all-") for word in options):
         # argparse takes --all as an abbreviation, but people mean all files or all services.
         arguments.warnings.append(f"--all is read as --all-heads: `{arguments.command}` acts on every head")
     return arguments
@@ -133,20 +146,18 @@ def build_parser(names: Iterable[str] = COMMANDS) -> argparse.ArgumentParser:
     return parser
 
 
-def _load_command(commands: argparse._SubParsersAction[argparse.ArgumentParser], name: str) -> None:
+def _load_command(commands: Subparsers, name: str) -> None:
     parser = commands.add_parser(name, help=COMMANDS[name], description=COMMANDS[name], parents=[_COMMON_OPTIONS])
     import_module(f"agent.ctl.commands.{name}").add_arguments(parser)
 
 
-def add_subcommands(
-    parser: argparse.ArgumentParser, *, required: bool = True
-) -> argparse._SubParsersAction[argparse.ArgumentParser]:
+def add_subcommands(parser: argparse.ArgumentParser, *, required: bool = True) -> Subparsers:
     """Let a command have subcommands. Without `required`, the command also works alone."""
     return parser.add_subparsers(title="commands", metavar="COMMAND", prog=parser.prog, required=required)
 
 
 def add_command(
-    commands: argparse._SubParsersAction[argparse.ArgumentParser],
+    commands: Subparsers,
     name: str,
     run: Callable[[argparse.Namespace], CommandResult | None],
     summary: str,
@@ -157,7 +168,7 @@ def add_command(
 ) -> argparse.ArgumentParser:
     """Add a subcommand, also under its synonyms; see `set_command`."""
     summary += " (root only)" if root else ""
-    aliases = find_synonyms(f"{commands._prog_prefix.partition(' ')[2]} {name}")
+    aliases = find_synonyms(f"{get_parent_prog(commands).partition(' ')[2]} {name}")
     parser = commands.add_parser(name, help=summary, description=summary, aliases=aliases, parents=[_COMMON_OPTIONS])
     set_command(parser, run, scope=scope, changes=changes, root=root)
     return parser

@@ -7,10 +7,11 @@ import sys
 import threading
 import time
 from collections.abc import Iterator
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, TypeVar
 
 from agent.base.advice import Message
-from agent.ctl.agent_client import AgentEndpoint, decode, get_json
+from agent.base.progress import Progress
+from agent.ctl.agent_client import AgentEndpoint, request
 from agent.ctl.display.output import can_redraw, open_terminal
 from agent.ctl.result import CliError
 from agent.ctl.screen import sanitize
@@ -18,6 +19,12 @@ from agent.ctl.screen import sanitize
 if TYPE_CHECKING:
     from rich.console import Console
     from rich.progress import Progress as Display
+
+    from agent.base.endpoint import Endpoint
+    from agent.cluster.wire import Step
+
+
+_Answer = TypeVar("_Answer", bound="Progress | list[Step] | None")
 
 _INTERVAL = 0.5
 """Seconds between two requests for the progress."""
@@ -69,14 +76,14 @@ def show_transfer(label: str, total: int | None) -> Iterator[Transfer]:
 
 
 @contextlib.contextmanager
-def show_progress(agent: AgentEndpoint, route: str, doing: Message | str) -> Iterator[None]:
-    """Show on one line of the terminal what the agent answers at `route`, until the block ends."""
+def show_progress(agent: AgentEndpoint, endpoint: Endpoint[_Answer], doing: Message | str) -> Iterator[None]:
+    """Show on one line of the terminal what the agent answers at `endpoint`, until the block ends."""
     console = _open_console()
     if console is None:
         yield
         return
     ended = threading.Event()
-    thread = threading.Thread(target=_draw, args=(console, agent, route, doing, ended), daemon=True)
+    thread = threading.Thread(target=_draw, args=(console, agent, endpoint, doing, ended), daemon=True)
     thread.start()
     try:
         yield
@@ -95,11 +102,11 @@ def _open_console() -> Console | None:
     return Console(stderr=True, width=terminal.width, color_system=colours, markup=False, emoji=False)  # type: ignore[arg-type]
 
 
-def _draw(console: Console, agent: AgentEndpoint, route: str, doing: Message | str, ended: threading.Event) -> None:
+def _draw(
+    console: Console, agent: AgentEndpoint, endpoint: Endpoint[_Answer], doing: Message | str, ended: threading.Event
+) -> None:
     from rich.live import Live
     from rich.text import Text
-
-    from agent.base.progress import Progress
 
     begun = time.monotonic()
     with contextlib.ExitStack() as stack:
@@ -107,13 +114,20 @@ def _draw(console: Console, agent: AgentEndpoint, route: str, doing: Message | s
         stack.callback(live.stop)
         while not ended.wait(_INTERVAL):
             try:
-                data = get_json(agent, route, doing="get the progress", timeout=5.0)["data"]
-                if isinstance(data, list):  # The steps of a join, which count nothing.
-                    data = data and {"done": 0, "total": 0, **data[-1]}
-                progress = decode(data, Progress) if data else Progress(0, 0)
+                progress = _request_progress(agent, endpoint)
             except (CliError, ValueError):
                 break  # Another head may refuse this route.
             percent = f"{progress.done / progress.total:.0%}" if progress.total else None
             parts = [str(doing), progress.step, percent, f"{time.monotonic() - begun:.0f} s"]
             live.start()  # Only now, so that a short request prints nothing.
             live.update(Text(sanitize(", ".join(filter(None, parts))), no_wrap=True, overflow="crop"), refresh=True)
+
+
+def _request_progress(agent: AgentEndpoint, endpoint: Endpoint[_Answer]) -> Progress:
+    """Raises CliError, and ValueError if the answer has another form."""
+    answer: Progress | list[Step] | None = request(agent, endpoint, doing="get the progress", timeout=5.0).data
+    if not answer:
+        return Progress(0, 0)
+    if isinstance(answer, list):  # The steps of a join, which count nothing.
+        return Progress(0, 0, answer[-1].step)
+    return answer

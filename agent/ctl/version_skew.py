@@ -7,7 +7,8 @@ from contextlib import contextmanager
 
 from agent import __version__
 from agent.base.advice import Message, ctl
-from agent.ctl.agent_client import AgentEndpoint, get_json
+from agent.base.basic_endpoints import DESCRIBE_AGENT
+from agent.ctl.agent_client import AgentEndpoint, request
 from agent.ctl.result import CliError
 
 
@@ -43,7 +44,7 @@ def explain_unknown_format(agent: AgentEndpoint, doing: str) -> Iterator[None]:
 def _request_version(agent: AgentEndpoint) -> str | None:
     """Return the version of the agent, or None if it does not tell."""
     try:
-        data = get_json(agent, "/head/peerurl", doing="ask for the version", timeout=10.0).get("data")
+        data = request(agent, DESCRIBE_AGENT, doing="ask for the version", timeout=10.0).raw_data
     except CliError:
         return None
     # Not decoded: this answer may have an unknown format, too.

@@ -7,6 +7,7 @@ from typing import Any
 from msgspec import Struct
 from msgspec.structs import replace
 
+from agent.base import basic_endpoints
 from agent.base.endpoint import Endpoint
 from agent.base.wire import Changed
 from agent.doctor.finding import Finding, Level
@@ -145,7 +146,7 @@ ReportFields = dict[str, Any]
 """Fields of Report, by name."""
 
 
-SHOW_REPORT = Endpoint("GET", "/head/doctor", Report)
+SHOW_REPORT = basic_endpoints.SHOW_REPORT.typed(Report)
 FOLLOW_REPORT = Endpoint("GET", "/head/doctor/events")
 IGNORE_FINDING = Endpoint("PUT", "/head/doctor/ignored/{id}", Finding, meta=Changed)
 UNIGNORE_FINDING = Endpoint("DELETE", "/head/doctor/ignored/{id}", str)

@@ -6,6 +6,7 @@ from typing import Literal, NotRequired, TypedDict
 
 from msgspec import UNSET, Struct, UnsetType
 
+from agent.base import basic_endpoints
 from agent.base.advice import AdviceStep, Message, Text
 from agent.base.endpoint import Endpoint
 from agent.base.progress import Progress
@@ -256,10 +257,10 @@ class MissingMeta(TypedDict):
     """The files whose copy on this head is known to be damaged, if there are any."""
 
 
-LIST_UNUSED = Endpoint("GET", "/head/files/unused", list[StoredFile], meta=UnusedMeta)
+LIST_UNUSED = basic_endpoints.LIST_UNUSED.typed(list[StoredFile], meta=UnusedMeta)
 REMOVE_UNUSED = Endpoint("DELETE", "/head/files/unused", list[StoredFile], meta=RemovalMeta)
 REMOVE_FILES = Endpoint("POST", "/head/files/remove", list[StoredFile], body=RemoveFilesRequest, meta=RemovalMeta)
-SEARCH_PROGRESS = Endpoint("GET", "/head/files/progress", Progress | None)
+SEARCH_PROGRESS = basic_endpoints.SEARCH_PROGRESS.typed(Progress | None)
 LIST_REFERENCES = Endpoint("GET", "/head/files/references", list[FileReferrer])
 ACCEPT_EMPTY = Endpoint("POST", "/head/files/accept-empty", str, body=AcceptEmptyRequest, meta=Changed)
 LIST_TRASH = Endpoint("GET", "/head/files/trash", list[TrashEntry], meta=TrashMeta)

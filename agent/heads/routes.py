@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from typing import Any
 
-from msgspec.structs import replace
-
 from agent.base.endpoint import Endpoint
 from agent.base.wire import Changed
 from agent.config import LiveConfig
@@ -36,7 +34,7 @@ _WITNESS_FIELDS = ("description", "state", "url", "joined", "ca_pem")
 MAINTENANCE_DURATION = duration(1, 31 * 86400)
 
 
-@Route(replace(LIST_HEADS, data=HEADS_BY_UID), RouteAccess.TOKEN, "HeadsRead")
+@Route(LIST_HEADS.described_as(data=HEADS_BY_UID), RouteAccess.TOKEN, "HeadsRead")
 async def list_heads(request: RequestContext, heads: HeadService, live: LiveConfig) -> Result:
     """List the heads by uid, with their states."""
     data, meta = await _read_heads(heads, live)
@@ -87,7 +85,9 @@ async def list_down_heads(request: RequestContext, heads: HeadService) -> Result
     return Result(heads.list_down(), meta=cluster_view_meta(heads.cluster_view()))
 
 
-@Route(replace(SHOW_HEAD, data=HEADS_BY_UID), RouteAccess.TOKEN, "HeadsRead", extra_fields={"self": str}, has_etag=True)
+@Route(
+    SHOW_HEAD.described_as(data=HEADS_BY_UID), RouteAccess.TOKEN, "HeadsRead", extra_fields={"self": str}, has_etag=True
+)
 async def read_head(request: RequestContext, heads: HeadService) -> Result:
     """Read a head. `self` is the head that answers."""
     return _head_result(heads, await heads.get(request.path_param("uid")))

@@ -6,6 +6,7 @@ from typing import Any, Literal, NotRequired, TypedDict
 
 from msgspec import Struct
 
+from agent.base import basic_endpoints
 from agent.base.advice import AdviceStep, Text
 from agent.base.endpoint import Endpoint
 from agent.base.wire import Changed, OpenEnum, steps_of
@@ -142,7 +143,7 @@ EVICT_PLANNED = Endpoint("POST", "/heads/evict", list[DownHead], body=EvictionRe
 EVICT_HEAD = Endpoint("DELETE", "/head/{uid}", str, meta=SoleFilesMeta)
 CHECK_STOP = Endpoint("GET", "/head/{uid}/ok-to-stop", StopCheck)
 LIST_SOLE_FILES = Endpoint("GET", "/head/{uid}/sole-files", dict[str, SoleFiles])
-LIST_HEADS = Endpoint("GET", "/heads", dict[str, HeadSummary], meta=HeadsMeta)
+LIST_HEADS = basic_endpoints.LIST_HEADS.typed(dict[str, HeadSummary], meta=HeadsMeta)
 FOLLOW_HEADS = Endpoint("GET", "/heads/events")
 DESCRIBE_FIELDS = Endpoint("GET", "/heads/meta", dict[str, dict[str, Any]])
 LIST_DOWN = Endpoint("GET", "/heads/down", list[DownHead], meta=ClusterViewMeta)

@@ -9,8 +9,6 @@ from dataclasses import dataclass, replace
 from functools import partial
 from typing import Any
 
-from msgspec import structs
-
 from agent.base.advice import Message, command
 from agent.base.disks import Disks
 from agent.base.endpoint import AnyEndpoint
@@ -241,7 +239,7 @@ def _routes_of_object(handlers: _WholeObject, schema: RecordSchema, permission: 
 
 def _make_write_route(schema: RecordSchema, permission: str, endpoint: AnyEndpoint, **options: Any) -> Route:
     by_uid: Any = dict[str, schema.response_type]  # type: ignore[name-defined]  # The schema makes this type.
-    described = structs.replace(endpoint, data=by_uid)
+    described = endpoint.described_as(data=by_uid)
     return Route(described, RouteAccess.TOKEN, f"{permission}Write", has_etag=True, **options)
 
 

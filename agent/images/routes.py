@@ -10,8 +10,6 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from msgspec import structs
-
 from agent.base.advice import Message
 from agent.base.disks import Disks
 from agent.base.errors import NotFound, Unavailable
@@ -75,13 +73,13 @@ def _routes_of_kind(
         before = Record(after.kind, after.uid, 0, replaced[-1], replaced[-1].get("name"))
         return record_result(after, await change_meta(request, before, after, warnings))
 
-    @Route(structs.replace(endpoints.list_all, data=by_uid), access, read, summary=f"List the {schema.kind}s by uid")
+    @Route(endpoints.list_all.described_as(data=by_uid), access, read, summary=f"List the {schema.kind}s by uid")
     async def list_all(request: RequestContext) -> Result:
         meta = {"platform_command": PLATFORM_COMMANDS[schema.kind]} if _has_platform(live) else None
         return Result(await objects[schema.kind].list_all(), meta=meta)
 
     @Route(
-        structs.replace(endpoints.create, body=schema.full_body_type),
+        endpoints.create.described_as(body=schema.full_body_type),
         access,
         write,
         summary=f"Create {noun}",
@@ -101,7 +99,7 @@ def _routes_of_kind(
         return Result(schema.describe_fields())
 
     @Route(
-        structs.replace(endpoints.read, data=by_uid),
+        endpoints.read.described_as(data=by_uid),
         access,
         read,
         summary=f"Read {noun}, by uid or name",
@@ -111,7 +109,7 @@ def _routes_of_kind(
         return record_result(await objects[schema.kind].get(request.path_param("uid")))
 
     @Route(
-        structs.replace(endpoints.patch, data=by_uid, body=schema.patch_body_type),
+        endpoints.patch.described_as(data=by_uid, body=schema.patch_body_type),
         access,
         write,
         summary=f"Change some fields of {noun}. null resets a field to its default",
@@ -121,7 +119,7 @@ def _routes_of_kind(
         return await change(request, objects[schema.kind].patch)
 
     @Route(
-        structs.replace(endpoints.replace, data=by_uid, body=schema.full_body_type),
+        endpoints.replace.described_as(data=by_uid, body=schema.full_body_type),
         access,
         write,
         summary=f"Change all fields of {noun}",

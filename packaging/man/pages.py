@@ -18,6 +18,7 @@ sys.path.insert(0, str(Path(__file__).resolve().parents[2]))
 
 from agent import __main__ as daemon  # From this checkout, whatever the current directory is.
 from agent import __version__
+from agent.base.argparse_internals import is_subparsers, list_actions
 from agent.config.sections import REPEATED, SECTIONS, keys
 from agent.ctl.command_tree import EXIT_STATUSES, GROUPS, name_of, synonyms_of, walk
 from agent.ctl.examples import EXAMPLES
@@ -59,7 +60,7 @@ def daemon_page() -> Iterator[str]:
     parser = daemon.build_parser()
     yield from head(parser.prog, 8, "supervises a ClusterWare head node")
     yield from (".SH SYNOPSIS", f".B {escaped(parser.prog)}")
-    for action in parser._actions:
+    for action in list_actions(parser):
         value = f" \\fI{action.metavar}\\fR" if action.metavar else ""
         yield f"[\\fB{escaped(action.option_strings[-1])}\\fR{value}]"
     yield from (".SH DESCRIPTION", prose(str(parser.description)))
@@ -69,7 +70,7 @@ def daemon_page() -> Iterator[str]:
         "`journalctl -x -u clusterware-head-agent`."
     )
     yield ".SH OPTIONS"
-    for action in parser._actions:
+    for action in list_actions(parser):
         value = f" \\fI{action.metavar}\\fR" if action.metavar else ""
         names = ", ".join(f"\\fB{escaped(name)}\\fR{value}" for name in action.option_strings)
         text = (action.help or "").replace("%(default)s", str(action.default))
@@ -103,7 +104,7 @@ def command_page() -> Iterator[str]:
             yield f".SS {title}"
         yield from command_item(command)
     yield from (".SH OPTIONS", "Before the command or after it. Each command above lists those that work with it.")
-    for action in filter(is_argument, parser._actions):
+    for action in filter(is_argument, list_actions(parser)):
         yield from argument(action)
     yield ".SH EXIT STATUS"
     for status, text in EXIT_STATUSES.items():
@@ -136,7 +137,7 @@ def command_item(command: argparse.ArgumentParser) -> Iterator[str]:
 
 def is_argument(action: argparse.Action) -> bool:
     """Return whether it is an option or an argument, and not the list of subcommands."""
-    return not isinstance(action, argparse._SubParsersAction)
+    return not is_subparsers(action)
 
 
 def usage(action: argparse.Action) -> str:

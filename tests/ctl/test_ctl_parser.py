@@ -77,3 +77,18 @@ def test_a_change_warns_that_all_means_all_heads(line: str, *, warns: bool) -> N
     arguments = parse_arguments(line.split())
     assert arguments.all_heads
     assert any("--all-heads" in warning for warning in arguments.warnings) == warns
+
+
+@pytest.mark.parametrize("names", ["--since x", "--since --since x", "--watch x", "--watch", "--json"])
+def test_words_after_two_dashes_are_names_of_files(names: str) -> None:
+    arguments = parse_arguments(["files", "rm", "--", *names.split()])
+    assert arguments.filename == names.split()
+
+
+def test_a_name_after_two_dashes_does_not_silence_the_warning_about_all() -> None:
+    arguments = parse_arguments(["files", "rm", "--all", "--", "--all-nodes.iso"])
+    assert any("--all-heads" in warning for warning in arguments.warnings)
+
+
+def test_the_value_of_since_may_begin_with_a_dash() -> None:
+    assert parse_arguments(["logs", "--since", "-1h"]).since == "-1h"

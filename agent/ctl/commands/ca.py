@@ -60,7 +60,7 @@ def rotate(arguments: Namespace) -> CommandResult:
     """Rotate the CA, and wait until the next head can do the same."""
     agent, doing = arguments.agent, "rotate the CA"
     run = get_cluster_info(agent, doing).run
-    with show_progress(agent, ROTATION_PROGRESS.path, "rotate"):
+    with show_progress(agent, ROTATION_PROGRESS, "rotate"):
         reply = request(agent, ROTATE_CA, doing=doing, timeout=ROTATION_TIMEOUT)
     wait_for_restart(agent, run, doing)
     _wait_for_member(agent, doing)

@@ -254,7 +254,7 @@ def clean(arguments: Namespace) -> CommandResult:
     if arguments.dry_run:
         return plan
     confirm(arguments, doing, plan)
-    with show_progress(agent, CLEAN_PROGRESS.path, doing):
+    with show_progress(agent, CLEAN_PROGRESS, doing):
         body = CleanRequest(data.plan)
         cleaned = request(agent, CLEAN, body, doing=doing, timeout=_CLEAN_TIMEOUT)
     done = cleaned.data

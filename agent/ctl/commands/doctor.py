@@ -8,7 +8,8 @@ from functools import partial
 from typing import Any
 
 from agent.base.advice import Command, Message, ctl
-from agent.ctl.agent_client import DOCTOR_HINT, AgentEndpoint, get_doctor_report, get_json
+from agent.base.basic_endpoints import LIST_MISSING, LIST_UNUSED, SEARCH_PROGRESS
+from agent.ctl.agent_client import DOCTOR_HINT, AgentEndpoint, get_doctor_report, request
 from agent.ctl.findings import format_findings, read_findings, summarize
 from agent.ctl.host.host_checks import run_host_checks
 from agent.ctl.host.host_findings import hung_agent_hint
@@ -93,12 +94,12 @@ def run_doctor(arguments: Namespace) -> CommandResult:
 
 def _scan_store(agent: AgentEndpoint) -> bool:
     """Scan the store, because the findings about files are those of the last scan. Returns whether it has ended."""
-    get = partial(get_json, agent, doing="scan the file store", timeout=_SCAN_TIMEOUT)
+    get = partial(request, agent, doing="scan the file store", timeout=_SCAN_TIMEOUT)
     try:
-        if get("/head/files/progress")["data"]:
+        if get(SEARCH_PROGRESS).raw_data:
             return False
-        get("/head/files/unused")
-        get("/head/files/missing")
+        get(LIST_UNUSED)
+        get(LIST_MISSING)
     except CliError as err:
         return bool(err.http_status)
     return True

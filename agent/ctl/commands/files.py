@@ -90,7 +90,7 @@ def add_arguments(parser: ArgumentParser) -> None:
 def list_unused(arguments: Namespace) -> CommandResult:
     """List the unused files, and the unreferenced ones that stay, with the reason."""
     doing = "list the unused files"
-    with show_progress(arguments.agent, SEARCH_PROGRESS.path, doing):
+    with show_progress(arguments.agent, SEARCH_PROGRESS, doing):
         reply = request(arguments.agent, LIST_UNUSED, doing=doing)
     files, meta = reply.data, reply.meta
     data = {"unused": reply.raw_data, "kept": reply.raw_meta["kept"], "skipped": reply.raw_meta["skipped"]}
@@ -138,7 +138,7 @@ def _remove_confirmed(arguments: Namespace, doing: str, shown: _Removal) -> _Rem
             )
         return _request_removal(arguments, doing, dry_run=False)
     endpoint = REMOVE_FILES.query(**_select_flags(arguments, dry_run=False))
-    with show_progress(arguments.agent, SEARCH_PROGRESS.path, doing):
+    with show_progress(arguments.agent, SEARCH_PROGRESS, doing):
         parts = send_plan(arguments.agent, endpoint, shown, ("filename", "modified"), doing=doing)
     result, *others = parts
     for other in others:
@@ -163,7 +163,7 @@ def _select_flags(arguments: Namespace, *, dry_run: bool) -> dict[str, bool]:
 
 def _request_removal(arguments: Namespace, doing: str, *, dry_run: bool) -> _Removal:
     flags = _select_flags(arguments, dry_run=dry_run)
-    with show_progress(arguments.agent, SEARCH_PROGRESS.path, doing):
+    with show_progress(arguments.agent, SEARCH_PROGRESS, doing):
         if not arguments.filename:
             return request(arguments.agent, REMOVE_UNUSED.query(**flags), doing=doing)
         body = RemoveFilesRequest(frozenset(_resolve(arguments, name) for name in arguments.filename))

@@ -53,7 +53,7 @@ def join(arguments: Namespace) -> CommandResult:
         eprint("Every user of this head can see the token in the process list. Next time, use --token-file.")
     body = JoinBody(_complete_url(arguments.url), token, arguments.ca_sha256, arguments.force, arguments.witness)
     run = get_cluster_info(agent, "join").run
-    with show_progress(agent, JOIN_PROGRESS.path, "join"):
+    with show_progress(agent, JOIN_PROGRESS, "join"):
         reply = request(agent, JOIN, body, doing="join", timeout=JOIN_TIMEOUT)
     data = reply.data
     if data.already:

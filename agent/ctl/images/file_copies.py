@@ -5,11 +5,12 @@ from __future__ import annotations
 import argparse
 import contextlib
 import sys
-from argparse import ArgumentParser, Namespace
+from argparse import Namespace
 from collections.abc import Sequence
 from typing import Any
 
 from agent.base.advice import Message, Text, ctl, head
+from agent.base.argparse_internals import Subparsers
 from agent.base.endpoint import Body, Endpoint
 from agent.base.formatting import format_bytes
 from agent.base.forms import FormError, doubt_rate, parse_rate
@@ -37,7 +38,7 @@ _GOOD_STATES = (CopyState.INTACT, CopyState.UNCHECKED)
 _FILE_HELP = "only this file, as `cw-headctl files references` lists it"
 
 
-def add_commands(commands: argparse._SubParsersAction[ArgumentParser]) -> None:
+def add_commands(commands: Subparsers) -> None:
     """Add the two subcommands of `files`."""
     summary = "Verify the checksums of the files; status 3 if some differ or are missing"
     add_command(commands, "verify", verify, summary).add_argument(

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from argparse import ArgumentParser, Namespace, _SubParsersAction
+from argparse import ArgumentParser, Namespace
 from collections.abc import Sequence
 from typing import Any
 
 from msgspec.structs import asdict
 
 from agent.base.advice import Message, Text, ctl
+from agent.base.argparse_internals import Subparsers
 from agent.base.formatting import format_bytes, format_duration, join_some
 from agent.copies.wire import LIST_HOLDERS, FileHolders
 from agent.ctl.agent_client import AgentEndpoint, request
@@ -22,7 +23,7 @@ from agent.images.wire import LIST_UNUSED_IMAGES, LIST_USAGE, ImageUsage
 UNUSED_COLUMNS = ("name", "size", "unused for", "frees")
 
 
-def add_commands(parser: ArgumentParser, commands: _SubParsersAction[ArgumentParser]) -> None:
+def add_commands(parser: ArgumentParser, commands: Subparsers) -> None:
     """Add `ls`, which is also what `cw-headctl images` alone does."""
     set_command(parser, list_images, scope="one head")
     summary = "List the images, also the platform's, with what uses them; status 3 if that is not known"

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import re
-from argparse import ArgumentParser, Namespace, _SubParsersAction
+from argparse import Namespace
 
 from agent.base.advice import Message, Text, ctl
+from agent.base.argparse_internals import Subparsers
 from agent.base.formatting import format_bytes, format_duration
 from agent.ctl.agent_client import request
 from agent.ctl.display.output import confirm, format_count
@@ -16,7 +17,7 @@ from agent.ctl.result import CliError, CommandResult, ExitStatus, degraded_if
 from agent.images.wire import PRUNE, UNDO_PRUNE, PruneRequest, PruneResult, RestoreImagesRequest, UndoResult
 
 
-def add_commands(commands: _SubParsersAction[ArgumentParser]) -> None:
+def add_commands(commands: Subparsers) -> None:
     """Add `prune` and `restore`."""
     summary = "Delete the images that have been unused for a long time; status 3 if a planned one stays"
     pruning = add_command(commands, "prune", prune, summary, scope="this head", changes=True)

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from argparse import ArgumentParser, Namespace, _SubParsersAction
+from argparse import ArgumentParser, Namespace
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import replace
 from typing import Any
 
 from agent.base.advice import Message, ctl
+from agent.base.argparse_internals import Subparsers, list_actions
 from agent.base.options import Switch
 from agent.ctl.agent_client import AgentEndpoint, request
 from agent.ctl.display.output import confirm, eprint_result
@@ -40,7 +41,7 @@ _ALWAYS_SET = ("name", "boot_style", "frozen", "disable", "check", "rhel_entitle
 
 
 def add_commands(
-    commands: _SubParsersAction[ArgumentParser], kind: ObjectKind, add_fields: Callable[[ArgumentParser], None]
+    commands: Subparsers, kind: ObjectKind, add_fields: Callable[[ArgumentParser], None]
 ) -> tuple[ArgumentParser, ArgumentParser]:
     """Add the subcommands. `add_fields` adds the options of both `add` and `set`, whose parsers are returned."""
 
@@ -62,7 +63,9 @@ def add_commands(
         parser.add_argument("--wait", action="store_true", help=text)
     add_field(setting, "name", "NEW", "a new name")
     names = [
-        action.dest.removeprefix(FIELD_PREFIX) for action in setting._actions if action.dest.startswith(FIELD_PREFIX)
+        action.dest.removeprefix(FIELD_PREFIX)
+        for action in list_actions(setting)
+        if action.dest.startswith(FIELD_PREFIX)
     ]
     clearable = list(dict.fromkeys(name for name in (*kind.files, *names) if name not in _ALWAYS_SET))
     text = f"remove the value of a field: {', '.join(clearable)}"

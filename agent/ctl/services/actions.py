@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import time
-from argparse import ArgumentParser, Namespace, _SubParsersAction
+from argparse import ArgumentParser, Namespace
 from contextlib import suppress
 from typing import Any
 
 from msgspec import structs
 
 from agent.base.advice import Message
+from agent.base.argparse_internals import Subparsers
 from agent.base.endpoint import Body, Endpoint
 from agent.base.names import AGENT_UNIT
 from agent.base.wire import Changed
@@ -42,7 +43,7 @@ _SETTLE = 1.0
 """Seconds. systemd calls these actions done before most programs have read their configuration."""
 
 
-def add_action_commands(commands: _SubParsersAction[ArgumentParser]) -> None:
+def add_action_commands(commands: Subparsers) -> None:
     """Add pause, resume and the actions."""
     pause = add_command(commands, "pause", pause_restarts, "Pause automatic restarts of failed services", changes=True)
     pause.add_argument("--for", metavar="TIME", required=True, help="how long, such as 30min, 2h or 1d")

@@ -8,6 +8,7 @@ from collections.abc import Iterator
 from typing import Any
 
 from agent.base.advice import Message, read_steps
+from agent.base.endpoint import AnyEndpoint
 from agent.ctl.agent_client import AgentEndpoint, connection_error, parse_envelope, send_request
 from agent.ctl.result import CliError
 
@@ -15,11 +16,11 @@ _READ_TIMEOUT = 45.0
 """Seconds without data after which the connection counts as broken. The agent sends a comment every 15 s."""
 
 
-def read_events(agent: AgentEndpoint, route: str, doing: str) -> Iterator[tuple[str, Any]]:
+def read_events(agent: AgentEndpoint, endpoint: AnyEndpoint, doing: str) -> Iterator[tuple[str, Any]]:
     """Yield the events of one connection, each with its data. Raises CliError when it ends."""
     connection = http.client.HTTPConnection("localhost")
     try:
-        response = send_request(connection, agent, "GET", route, timeout=_READ_TIMEOUT)
+        response = send_request(connection, agent, endpoint.method, endpoint.path, timeout=_READ_TIMEOUT)
         if response.status != 200:
             parse_envelope(response.status, response.read(), agent, doing)
         name = ""

@@ -5,11 +5,12 @@ from __future__ import annotations
 import json
 import subprocess
 import time
-from argparse import ArgumentParser, ArgumentTypeError, Namespace, _SubParsersAction
+from argparse import ArgumentTypeError, Namespace
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 
 from agent.base.advice import Command, Message, Part
+from agent.base.argparse_internals import Subparsers
 from agent.base.formatting import strip_colours
 from agent.ctl.agent_client import AgentEndpoint
 from agent.ctl.journalctl import MAY_NOT_READ, run_journalctl
@@ -31,7 +32,7 @@ from agent.services.wire import READ_JOURNAL
 _DOING = "read the journal"
 
 
-def add_logs_command(commands: _SubParsersAction[ArgumentParser]) -> None:
+def add_logs_command(commands: Subparsers) -> None:
     """Add `services logs`."""
     logs = add_command(commands, "logs", show_journal, "Show the newest lines of a service's journal", scope="one head")
     logs.add_argument("service", metavar="SERVICE", nargs="+", action=ServiceNames, help=SERVICE_HELP)
@@ -105,7 +106,7 @@ def request_entries(
     # An agent of 0.4.0 refuses `since`.
     endpoint = READ_JOURNAL.query(services=",".join(names), lines=lines, follow=int(follow), since=since or None)
     try:
-        for event, data in read_events(agent, endpoint.path, _DOING):
+        for event, data in read_events(agent, endpoint, _DOING):
             if event == "done":
                 return
             yield data

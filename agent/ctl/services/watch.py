@@ -31,7 +31,7 @@ def print_events(arguments: Namespace) -> None:
     try:
         while True:
             try:
-                for event, data in read_events(arguments.agent, FOLLOW_SERVICES.path, _ACTION):
+                for event, data in read_events(arguments.agent, FOLLOW_SERVICES, _ACTION):
                     if has_started and not is_connected:
                         print_error("connected again")
                     has_started = is_connected = True

@@ -1,0 +1,75 @@
+"""All uses of the private parts of argparse. If a new Python changes them, only this module needs a fix."""
+
+from __future__ import annotations
+
+import argparse
+import textwrap
+from argparse import Action, ArgumentParser
+from collections.abc import Sequence
+from typing import TYPE_CHECKING, Any, TypeGuard
+
+if TYPE_CHECKING:
+    Subparsers = argparse._SubParsersAction[ArgumentParser]
+else:
+    Subparsers = argparse._SubParsersAction  # The result of `add_subparsers`. At run time it is not generic.
+
+StoreAction = argparse._StoreAction
+StoreTrueAction = argparse._StoreTrueAction
+
+
+def is_subparsers(action: Action) -> TypeGuard[Subparsers]:
+    """Return whether an action is the list of subcommands, and no option or argument."""
+    return isinstance(action, argparse._SubParsersAction)
+
+
+def list_actions(parser: ArgumentParser) -> list[Action]:
+    """Return the options, the arguments and the list of subcommands of a parser."""
+    return parser._actions
+
+
+def list_group_actions(parser: ArgumentParser, title: str) -> list[Action]:
+    """Return the actions of the argument group with this title."""
+    return next(group._group_actions for group in parser._action_groups if group.title == title)
+
+
+def get_parent_prog(commands: Subparsers) -> str:
+    """Return the `prog` of the parser that has these subcommands."""
+    return commands._prog_prefix
+
+
+def add_usage(formatter: argparse.HelpFormatter, parser: ArgumentParser, actions: Sequence[Action]) -> None:
+    """Add the usage of some actions of a parser. It shows which of them exclude each other."""
+    formatter.add_usage(None, actions, parser._mutually_exclusive_groups)
+
+
+class HookedParser(ArgumentParser):
+    """A parser with public hooks for two steps of parsing."""
+
+    def before_conversion(self, action: Action, words: Sequence[str]) -> None:
+        """Called with the words of each argument, before argparse converts and checks them."""
+
+    def filter_abbreviated(self, word: str, options: Sequence[str]) -> Sequence[str]:
+        """Return those of the `options` that `word` may abbreviate. argparse has matched it with all of them."""
+        return options
+
+    def _get_values(self, action: Action, arg_strings: list[str]) -> Any:  # type: ignore[explicit-override]
+        self.before_conversion(action, arg_strings)
+        return super()._get_values(action, arg_strings)
+
+    def _get_option_tuples(self, option_string: str) -> list[Any]:  # type: ignore[explicit-override]
+        # The length of a match depends on the version of Python. The second field is always the option.
+        matches = super()._get_option_tuples(option_string)
+        allowed = self.filter_abbreviated(option_string, [match[1] for match in matches])
+        return [match for match in matches if match[1] in allowed]
+
+
+class WrappingFormatter(argparse.HelpFormatter):
+    """Wraps a text of one line, and keeps a text of several lines as it is. An option is never broken."""
+
+    def _split_lines(self, text: str, width: int) -> list[str]:  # type: ignore[explicit-override]
+        return textwrap.wrap(text, width, break_on_hyphens=False)
+
+    def _fill_text(self, text: str, width: int, indent: str) -> str:  # type: ignore[explicit-override]
+        if "\n" not in text:
+            text = "\n".join(self._split_lines(text, width))
+        return textwrap.indent(text, indent)
