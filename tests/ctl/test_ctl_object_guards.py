@@ -10,7 +10,7 @@ import pytest
 from agent.ctl.result import ExitStatus
 from agent.images.wire import FileInStore
 from tests.support.ctl.running import ctl
-from tests.support.ctl.scripted_agent import Answers, Request, Script, in_turn, ok, refused, scripted
+from tests.support.ctl.scripted_agent import Answers, Request, Script, in_turn, ok, refused, restarting, scripted
 
 UID = "a" * 32
 PATCH = f"PATCH /image/{UID}"
@@ -67,3 +67,15 @@ def test_add_completes_only_the_revision_that_lacks_the_file(tmp_path: Path) -> 
     with scripted(tmp_path, {**image(), **in_store(tmp_path), PATCH: refused(412, "it has changed")}) as agent:
         assert ctl(agent.socket, "images", "add", "a", str(tmp_path / "a.img")).returncode == ExitStatus.FAILED
     assert [one.if_match for one in changes(agent)] == ['"7"']
+
+
+def test_add_uploads_only_into_the_revision_that_lacks_the_file(tmp_path: Path) -> None:
+    answers = {
+        **image(),
+        **dict.fromkeys(in_store(tmp_path), ok(None)),  # The file is not in the store.
+        "GET /head/peerurl": restarting(),
+        f"{PATCH}/upload": refused(412, "it has changed"),
+    }
+    with scripted(tmp_path, answers) as agent:
+        assert ctl(agent.socket, "images", "add", "a", str(tmp_path / "a.img")).returncode
+    assert [(one.route, one.if_match) for one in changes(agent)] == [(f"{PATCH}/upload", '"7"')]

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import json
+import signal
+import threading
 from collections import defaultdict
 from pathlib import Path
 from typing import Any
@@ -36,6 +38,7 @@ from tests.support.ctl.running import (
     unit,
 )
 from tests.support.ctl.scripted_agent import Answers, Envelope, Request, in_turn, ok, refused, scripted
+from tests.support.ctl.terminal import at_terminal
 
 SECOND = 1_000_000
 STARTED_AGAIN = {"since": 2 * SECOND}
@@ -79,8 +82,12 @@ class Cluster:
         return self.restart(name, "--yes", "--settle", "0", *words)
 
     def restart(self, *words: str) -> Done:
+        with scripted(self.directory, self.answers()) as agent:
+            return ctl(agent.socket, "services", "restart", "--all-heads", "--rolling", *words)
+
+    def answers(self) -> Answers:
         status, heads = heads_answer(self.heads, witnesses=self.witnesses)
-        answers: Answers = {
+        return {
             "GET /heads": (status, heads if self.has_quorum else heads | {"stale": 9}),
             "GET /head/doctor": ok({"findings": self.findings}),
             "GET /head/service/dns": self._show,
@@ -92,8 +99,6 @@ class Cluster:
             "POST /head/service/dns/check": self._check,
             **self.overrides,
         }
-        with scripted(self.directory, answers) as agent:
-            return ctl(agent.socket, "services", "restart", "--all-heads", "--rolling", *words)
 
     def _is_old(self, uid: str) -> bool:
         return bool(self.heads[uid]["version"] == "0.2.0")
@@ -424,3 +429,27 @@ def test_a_failed_restart_of_a_service_that_was_down_ends_it(cluster: Cluster) -
     cluster.before[ONE] = ok(details(**FAILED_UNIT))
     cluster.results[ONE] = "failed"
     assert results(cluster.run("--json")) == ["failed", "untouched", "untouched"]
+
+
+def test_ctrl_c_ends_it_and_names_the_heads_that_are_left(cluster: Cluster) -> None:
+    begun = threading.Event()
+    ended = threading.Event()
+
+    def restart(request: Request) -> Envelope:
+        if request.head == TWO:
+            begun.set()
+            ended.wait(60)
+        return ok([acted(service("dns"), "restart")])
+
+    cluster.overrides = {"POST /head/services": restart}
+    words = ("services", "restart", "dns", "--all-heads", "--rolling", "--yes", "--settle", "0")
+    with scripted(cluster.directory, cluster.answers()) as agent, at_terminal(agent.socket, *words) as session:
+        try:
+            assert begun.wait(60)
+            session.interrupt()
+            status = session.wait()
+        finally:
+            ended.set()
+    assert status == -signal.SIGINT
+    assert [one.head for one in agent.requests if one.route == "POST /head/services"] == [None, TWO]
+    assert "interrupted at rack-b. Not touched: rack-c" in session.output

@@ -1,31 +1,64 @@
-"""What `cw-headctl setup` removes and gives away. Each call runs in a chroot, which has no systemctl."""
+"""What `cw-headctl setup` writes, removes, gives away and restarts. Each call runs in a chroot without systemctl."""
 
 from __future__ import annotations
 
 import os
+import shutil
+import struct
 import subprocess
 import sys
 from pathlib import Path
 
 import pytest
 
-from agent.config.system_files import SERVICE_UNIT
+from agent.base.advice import Message
+from agent.base.installation import DATA
+from agent.config import StateConfig
+from agent.config.loader import UID_FILE
+from agent.config.system_files import AGENT_UNIT, AGENT_USER, ETCD_UNIT, SERVICE_UNIT, SOCKET_UNIT, restart_command
 from agent.ctl.host import pip_files
+from agent.doctor.finding import THIS_HEAD, Cause, warning
+from agent.heads.wire import StopCheck, StopObstacle
+from tests.support.ctl.running import ONE, TWO, doctor_report
+from tests.support.ctl.scripted_agent import Answers, in_turn, ok, scripted
 
 pytestmark = pytest.mark.root
 
 UNIT = pip_files.UNITS / SERVICE_UNIT
 AGENT_UID = 1234
+CONFIG = Path("/head-agent.ini")
 _PROGRAM = f"""
-import os, sys
+import os, subprocess, sys
 from argparse import Namespace
 from pathlib import Path
+import argcomplete.shell_integration, encodings.utf_8_sig  # The chroot has no modules for a late import.
+from agent.config import load
+from agent.ctl.agent_client import AgentEndpoint
 from agent.ctl.commands import setup
-from agent.ctl.host import storage_directories
+from agent.ctl.host import pip_setup, storage_directories
+
+def record_commands():
+    def run(command, **_):
+        line = " ".join(command)
+        with open("/commands", "a") as file:
+            print(line, file=file)
+        if "restart" in command:
+            sys.exit(line)
+        is_disabled = "is-enabled" in command and not os.path.exists("/enabled/" + command[-1])
+        return subprocess.CompletedProcess(command, int(is_disabled), "", "")
+    subprocess.run = run
+
+def set_up_until_restart():
+    record_commands()
+    unset = dict.fromkeys(setup._OPTION_KEYS)
+    setup._set_up(Namespace(yes=True, config="{CONFIG}", agent=AgentEndpoint("/s"), **unset), [])
+
+def create():
+    storage_directories.create_directories(load(Path("{CONFIG}"), dict()))
 
 def remove(**options):
     unset = dict.fromkeys(setup._OPTION_KEYS)
-    setup.setup(Namespace(remove=True, config="/head-agent.ini", **unset | options))
+    setup.setup(Namespace(remove=True, config="{CONFIG}", **unset | options))
 
 def prepare(boot, store):
     user = Namespace(pw_uid={AGENT_UID}, pw_gid={AGENT_UID})
@@ -54,6 +87,29 @@ def make_directory(path: Path, mode: int = 0o700) -> Path:
     path.mkdir()
     path.chmod(mode)
     return path
+
+
+def configure(root: Path, store: str = "/store", state: str = "/state", boot: str = "/nodes") -> None:
+    """Write the agent's account and a configuration."""
+    write(root, Path("/etc/passwd"), f"{AGENT_USER}:x:{AGENT_UID}:{AGENT_UID}::/:/bin/false\n")
+    write(root, Path("/etc/group"), f"{AGENT_USER}:x:{AGENT_UID}:\n")
+    directories = f"[files]\nroot = {store}\n[state]\ndirectory = {state}\n[boot]\ndirectory = {boot}\n"
+    write(root, CONFIG, f"[head]\nuid = {ONE}\n{directories}")
+
+
+def promise_mount(root: Path, point: str) -> Path:
+    """Make the mount point of a disk that is in fstab, and is not mounted."""
+    write(root, Path("/etc/fstab"), f"/dev/sdb {point} xfs defaults 0 0\n")
+    write(root, Path("/proc/self/mountinfo"), "2 1 8:1 / / rw - xfs /dev/sda rw\n")
+    return make_directory(root / point.removeprefix("/"))
+
+
+def copy_package_data(root: Path) -> None:
+    """Copy what an installation by pip makes its files from."""
+    data = root / DATA.relative_to("/")
+    shutil.copytree(DATA / "systemd", data / "systemd")
+    for suffix in ("sysusers", "sysctl"):
+        shutil.copy(DATA / f"{AGENT_UNIT}.{suffix}", data)
 
 
 @pytest.mark.parametrize(
@@ -109,3 +165,120 @@ def test_only_a_store_that_root_controls_is_opened_to_all_users(tmp_path: Path) 
     (tmp_path / "link").symlink_to("/target")
     assert run_in(tmp_path, "for store in ('/store', '/open/store', '/link'): prepare('/boot', store)") == ""
     assert [name for name in names if (tmp_path / name).stat().st_mode & 0o001] == ["store"]
+
+
+def test_a_store_with_an_acl_is_not_opened_to_all_users(tmp_path: Path) -> None:
+    store = make_directory(tmp_path / "store")
+    # user::rwx, user:77:--x, group::---, mask::--x, other::---, as in linux/posix_acl_xattr.h.
+    entries = ((0x01, 7, -1), (0x02, 1, 77), (0x04, 0, -1), (0x10, 1, -1), (0x20, 0, -1))
+    acl = struct.pack("<I", 2) + b"".join(struct.pack("<HHi", *entry) for entry in entries)
+    os.setxattr(store, "system.posix_acl_access", acl)
+    assert run_in(tmp_path, "prepare('/boot', '/store')") == ""
+    assert not store.stat().st_mode & 0o001
+
+
+@pytest.mark.parametrize(
+    "directories",
+    [{"store": "/disk/store"}, {"store": "/disk"}, {"state": "/disk/state"}, {"boot": "/disk/nodes"}],
+    ids=["below it", "the store", "state", "boot"],
+)
+def test_the_place_of_a_missing_disk_gets_no_directory_and_no_owner(
+    tmp_path: Path, directories: dict[str, str]
+) -> None:
+    configure(tmp_path, **directories)
+    point = promise_mount(tmp_path, "/disk")
+    assert run_in(tmp_path, "create()") == ""
+    assert (list(point.iterdir()), point.stat().st_gid) == ([], 0)
+
+
+@pytest.mark.parametrize(("content", "group"), [("lost+found", AGENT_UID), ("images", 0)])
+def test_only_an_empty_store_is_given_to_the_agents_group(tmp_path: Path, content: str, group: int) -> None:
+    configure(tmp_path)
+    store = make_directory(tmp_path / "store")
+    make_directory(store / content)
+    assert run_in(tmp_path, "create()") == ""
+    assert store.stat().st_gid == group
+
+
+@pytest.mark.parametrize(("uid", "is_refused"), [(ONE, True), (TWO, False)])
+def test_a_head_gets_no_empty_state_directory_in_place_of_its_own(
+    tmp_path: Path, uid: str, *, is_refused: bool
+) -> None:
+    configure(tmp_path)
+    write(tmp_path, StateConfig().directory / UID_FILE, uid)
+    assert ("keys and records are not there" in run_in(tmp_path, "create()")) == is_refused
+    assert (tmp_path / "state").exists() != is_refused
+
+
+def test_existing_directories_stay_as_they_are(tmp_path: Path) -> None:
+    configure(tmp_path)
+    write(tmp_path, StateConfig().directory / UID_FILE, ONE)
+    state = make_directory(tmp_path / "state")
+    assert run_in(tmp_path, "create()") == ""
+    assert state.stat().st_uid == 0
+
+
+def test_no_boot_directory_is_made_where_the_agent_cannot_see_it(tmp_path: Path) -> None:
+    configure(tmp_path, boot="/home/nodes")
+    assert run_in(tmp_path, "create()") == ""
+    assert not (tmp_path / "home").exists()
+
+
+def test_an_installation_replaces_its_own_program_and_not_that_of_pip(tmp_path: Path) -> None:
+    copy_package_data(tmp_path)
+    command, daemon = pip_files.PROGRAMS
+    foreign = write(tmp_path, command, "# Made by pip.\n")
+    outdated = write(tmp_path, daemon)
+    assert run_in(tmp_path, "pip_setup.install()") == ""
+    assert foreign.read_text() == "# Made by pip.\n"
+    assert "-m agent" in outdated.read_text()
+
+
+@pytest.mark.parametrize("enabled", [[], [SOCKET_UNIT]])
+def test_a_package_takes_over_only_the_files_of_pip_and_enables_nothing_new(tmp_path: Path, enabled: list[str]) -> None:
+    unit = write(tmp_path, UNIT)
+    foreign = write(tmp_path, pip_files.SYSCTL, "# The administrator's.\n")
+    for name in enabled:
+        write(tmp_path, Path("/enabled", name))
+    assert run_in(tmp_path, "record_commands(); pip_setup.give_way()") == ""
+    assert (unit.exists(), foreign.exists()) == (False, True)
+    commands = (tmp_path / "commands").read_text().splitlines()
+    assert [line.split()[-1] for line in commands if "reenable" in line] == enabled
+
+
+def test_a_package_takes_over_nothing_if_pip_has_installed_nothing(tmp_path: Path) -> None:
+    """To report a takeover would restart the agent."""
+    assert run_in(tmp_path, "record_commands(); assert pip_setup.give_way() == []") == ""
+    assert not (tmp_path / "commands").exists()
+
+
+@pytest.mark.parametrize(
+    ("unit", "obstacle", "checks"),
+    [
+        (ETCD_UNIT, StopObstacle.QUORUM, 2),
+        (ETCD_UNIT, StopObstacle.NO_QUORUM, 1),
+        (SERVICE_UNIT, StopObstacle.QUORUM, 0),
+    ],
+    ids=["etcd", "repair", "agent"],
+)
+def test_only_a_restart_of_etcd_that_would_end_the_quorum_waits(
+    tmp_path: Path, unit: str, obstacle: StopObstacle, checks: int
+) -> None:
+    configure(tmp_path)
+    copy_package_data(tmp_path)
+    (tmp_path / "run/systemd/system").mkdir(parents=True)
+    restart = restart_command([unit])
+    pending = warning(
+        "configuration", THIS_HEAD, "restart needed", Message.of(restart), cause=Cause.RESTART_NEEDED, command=restart
+    )
+    route = "GET /head/self/ok-to-stop"
+    answers: Answers = {
+        "GET /head/doctor": ok(doctor_report(pending)),
+        route: in_turn(
+            ok(StopCheck(ONE, ok=False, obstacle=obstacle, reason="too few")),
+            ok(StopCheck(ONE, ok=True, obstacle=None, reason="enough")),
+        ),
+    }
+    with scripted(tmp_path, answers) as agent:
+        assert run_in(tmp_path, "set_up_until_restart()") == f"systemctl restart {unit}"
+    assert agent.routes.count(route) == checks
