@@ -123,7 +123,7 @@ LIMITS = {
         text_reader.MAX_WORDS,
         walk.MAX_DEPTH,
     ),
-    "all larger text files, and those that only a guess or `[files] keep` leads to": (
+    "all text files above 1 MiB, and those that only a guess or `[files] keep` leads to": (
         text_reader.MAX_TOTAL_SIZE,
         text_reader.MAX_WORDS,
         walk.MAX_DEPTH,
