@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
+from agent.base.errors import Unavailable
 from agent.cluster.member.cross_signatures import CrossSignatures
 from agent.peers.messages import PeerResponse
 from tests.cluster.memory_member import HEADS
@@ -22,13 +23,17 @@ class Peers:
     def __init__(self, state: Path) -> None:
         self.signatures = {PEER: "valid"}
         self.valid = "valid"
+        self.status: int | None = 200
+        """None: no head answers."""
         self._file = state / "signatures.json"
 
     def start_agent(self) -> CrossSignatures:
         return CrossSignatures(DISKS, ME, self._file, self, self)
 
     async def request(self, *_: object, head: str, **__: object) -> PeerResponse:
-        return PeerResponse(200, {"data": {"cluster": CLUSTER, "signature": self.signatures.get(head)}})
+        if self.status is None:
+            raise Unavailable("no answer")
+        return PeerResponse(self.status, {"data": {"cluster": CLUSTER, "signature": self.signatures.get(head)}})
 
     def is_valid_signature(self, pem: str, *_: object) -> bool:
         return pem == self.valid
@@ -73,3 +78,11 @@ async def test_it_takes_two_heads_to_outvote_one_that_lists_this_head(
     peers: Peers, others: list[str], *, is_listed: bool
 ) -> None:
     assert await peers.start_agent().is_listed(dict.fromkeys(others, HEADS[PEER])) == is_listed
+
+
+@pytest.mark.parametrize(("status", "url"), [(None, HEADS[OTHER].url), (503, HEADS[OTHER].url), (200, None)])
+async def test_a_head_that_gives_no_answer_does_not_deny_this_head(
+    peers: Peers, status: int | None, url: str | None
+) -> None:
+    peers.status = status
+    assert await peers.start_agent().is_listed({OTHER: replace(HEADS[OTHER], url=url)})

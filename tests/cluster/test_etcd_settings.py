@@ -4,11 +4,15 @@ from __future__ import annotations
 
 import json
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
+import pytest
 from msgspec.structs import replace
 
-from agent.cluster.member.settings import LocalMember, render_settings
+from agent.base.errors import Unavailable
+from agent.cluster.member.settings import LocalMember, make_local_member, render_settings
+from agent.config import Config
 
 STATE = Path("/var/lib/agent")
 MEMBER = LocalMember("a" * 32, "192.0.2.1", "192.0.2.1", 52391, 52392, STATE, STATE / "etcd/1")
@@ -65,3 +69,8 @@ def test_peer_url_may_have_a_name() -> None:
 
     assert settings["initial-advertise-peer-urls"] == "https://head1.example:52392"
     assert settings["listen-peer-urls"] == "https://192.0.2.1:52392"
+
+
+def test_a_head_without_an_address_has_no_member() -> None:
+    with pytest.raises(Unavailable, match="has no address"):
+        make_local_member(Config(), SimpleNamespace(uid=MEMBER.uid, address=None), MEMBER.data_directory)

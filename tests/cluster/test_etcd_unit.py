@@ -6,11 +6,12 @@ import json
 import socket
 import sys
 from pathlib import Path
+from types import SimpleNamespace
 from typing import cast
 
 import pytest
 
-from agent.base.errors import Unavailable
+from agent.base.errors import AgentError, DependencyFailed, Forbidden, NotFound, TimedOut, Unavailable
 from agent.cluster.member.certificates import RELOAD_FILE
 from agent.cluster.member.settings import DATABASE_FILE, NEW_MEMBER_FILE, LocalMember
 from agent.cluster.member.unit import EtcdUnit
@@ -19,15 +20,18 @@ from tests.support.machine.disks import DISKS
 
 
 class RecordingUnits:
-    """Records the jobs, which all end with `result`."""
+    """Records the jobs, which all end with `result`, or raise `error`."""
 
     def __init__(self) -> None:
         self.jobs: list[JobType] = []
         self.result = "done"
+        self.error: AgentError | None = None
 
     async def run_job(self, verb: JobType, _unit: str, _timeout: float) -> str:
         """Record a job."""
         self.jobs.append(verb)
+        if self.error:
+            raise self.error
         return self.result
 
 
@@ -105,3 +109,56 @@ async def test_a_member_is_not_stopped_for_new_settings_if_its_program_is_gone(
     with pytest.raises(Unavailable, match="there is no"):
         await unit.run(settings)
     assert units.jobs == []
+
+
+@pytest.mark.parametrize(
+    ("error", "advice"),
+    [
+        (Forbidden, "config apply"),
+        (NotFound, "install the package again"),
+        (TimedOut, "journalctl"),
+        (DependencyFailed, "journalctl"),
+    ],
+)
+async def test_a_job_that_fails_says_what_to_do(
+    unit: EtcdUnit, units: RecordingUnits, settings: str, error: type[AgentError], advice: str
+) -> None:
+    units.error = error("systemd refuses")
+    with pytest.raises(Unavailable, match=advice):
+        await unit.run(settings)
+
+
+async def test_a_unit_that_is_not_installed_counts_as_stopped(
+    unit: EtcdUnit, units: RecordingUnits, settings: str
+) -> None:
+    await unit.run(settings)
+    units.error = NotFound("no such unit")
+    await unit.stop()
+    assert await unit.read_settings() is None
+
+
+async def test_a_member_whose_files_cannot_be_written_is_not_started(
+    tmp_path: Path, unit: EtcdUnit, units: RecordingUnits, settings: str
+) -> None:
+    (tmp_path / "etcd").touch()
+    with pytest.raises(Unavailable, match=f"cannot prepare the database: {tmp_path}/etcd: "):
+        await unit.run(settings)
+    assert JobType.START not in units.jobs
+
+
+async def test_no_connection_is_closed_without_a_revocation(
+    tmp_path: Path, unit: EtcdUnit, units: RecordingUnits
+) -> None:
+    await unit.close_peer_connections(LocalMember("a" * 32, "127.0.0.1", "127.0.0.1", 0, 0, tmp_path, tmp_path))
+    assert units.jobs == []
+
+
+@pytest.mark.parametrize(("taken", "key"), [(1, "client_port"), (2, "peer_port")])
+async def test_a_port_of_another_user_is_named(tmp_path: Path, units: RecordingUnits, taken: int, key: str) -> None:
+    async def probe(_is_port_taken: object, _address: str, port: int) -> bool:
+        return port == taken  # Only root could listen as another user.
+
+    disks = SimpleNamespace(system=SimpleNamespace(run=probe))
+    unit = EtcdUnit(disks, tmp_path, cast("UnitManager", units), Path(sys.executable))
+    member = LocalMember("a" * 32, "127.0.0.1", "127.0.0.1", 1, 2, tmp_path, tmp_path)
+    assert f"[etcd] {key}" in str(await unit.start_problem(member))

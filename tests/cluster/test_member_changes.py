@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import dataclasses
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from functools import partial
 from pathlib import Path
 from types import SimpleNamespace
@@ -12,9 +12,10 @@ import pytest
 from msgspec.structs import replace
 
 from agent.base.errors import Unavailable
+from agent.cluster.member.changer import REFUSAL_TIMEOUT
 from agent.cluster.member.checks import REFUSAL_FILE, MemberChecks
-from agent.cluster.member.settings import DATABASE_FILE
-from agent.cluster.member.supervisor import REPLACE_AFTER, MemberSupervisor
+from agent.cluster.member.settings import DATABASE_FILE, make_local_member, render_settings
+from agent.cluster.member.supervisor import REFUSED_START_INTERVAL, REPLACE_AFTER, MemberSupervisor
 from agent.cluster.member.vote_keeper import VoteKeeper
 from agent.cluster.state.directories import Membership
 from agent.config import Config
@@ -31,10 +32,11 @@ from tests.support.machine.disks import DISKS
 
 MEMBERS = {uid: ListedMember(number, uid, (HEADS[uid].peer_url,)) for number, uid in enumerate(HEADS, 1)}
 ALL_UP = ClusterView(QuorumState.MAJORITY, "agreed", dict.fromkeys(HEADS, HeadStatus(HeadState.UP)))
+OWN_URL = f"https://192.0.2.1:{Config().etcd.client_port}"
 
 
 class FakeEtcd:
-    """A fake of `EtcdClient`. The member of this head never answers."""
+    """A fake of `EtcdClient`. The member of this head answers only at `own_url`."""
 
     def __init__(self, clock: StillClock) -> None:
         self.clock = clock
@@ -42,7 +44,11 @@ class FakeEtcd:
         self.is_down = False
         self.silent = {ME}
         self.new_leaders: list[int] = []
-        self.endpoints = SimpleNamespace(replace=lambda _urls: None)
+        self.own_url: str | None = None
+        self.version = ""
+        self.refusal: Unavailable | None = None
+        self.urls: list[str] = []
+        self.endpoints = SimpleNamespace(replace=partial(setattr, self, "urls"))
 
     async def members(self) -> tuple[ListedMember, ...]:
         if self.is_down:
@@ -53,6 +59,8 @@ class FakeEtcd:
         return member.name
 
     async def status(self, url: str, *_: object) -> StatusResponse:
+        if url == self.own_url:
+            return StatusResponse(leader=MEMBERS[PEER].id)
         if url not in HEADS.keys() - self.silent:
             raise Unavailable("the member does not answer")
         return StatusResponse()
@@ -69,8 +77,16 @@ class FakeEtcd:
     async def txn(self, *_: object) -> None:
         pass
 
+    async def cluster_version(self, _url: str) -> str:
+        return self.version
+
+    async def change_members(self, *_: object, **__: object) -> None:
+        if self.refusal:
+            raise self.refusal
+
     async def wait_until_ready(self, *_: object) -> None:
-        pass
+        if self.refusal:
+            raise self.refusal
 
 
 class FakeUnit:
@@ -79,10 +95,15 @@ class FakeUnit:
     def __init__(self, data: Path) -> None:
         self.problem: str | None = None
         self.refuses = False
+        self.has_binary = True
+        self.version = ""
+        self.settings: str | None = None
+        self.starts = 0
         self.stops = 0
         self._data = data
 
     async def run(self, *_: object, **__: object) -> None:
+        self.starts += 1
         if self.refuses:
             (self._data / REFUSAL_FILE).write_text("this etcd is too old for the data")
 
@@ -90,13 +111,14 @@ class FakeUnit:
         self.stops += 1
 
     async def require_binary(self) -> None:
-        pass
+        if not self.has_binary:
+            raise Unavailable("there is no etcd")
 
-    async def read_settings(self) -> None:
-        return None
+    async def read_settings(self) -> str | None:
+        return self.settings
 
     async def installed_version(self) -> str:
-        return ""
+        return self.version
 
     async def start_problem(self, _member: object) -> str | None:
         return self.problem
@@ -121,20 +143,25 @@ class Member(MemoryMember):
             Membership(ETCD, member="1"),
             self.etcd,
             self.unit,
-            SimpleNamespace(is_valid_signature=lambda *_: True, write=lambda *_: False),
-            lambda: SimpleNamespace(uid=ME, address=HEADS[ME].addresses[0]),
+            SimpleNamespace(is_valid_signature=lambda *_: True, write=lambda *_: False, sign=lambda *_: "signed"),
+            lambda: SimpleNamespace(uid=ME, address=HEADS[ME].addresses[0], url=HEADS[ME].url),
             self.registry,
             self.store,
             self,
             self.clock,
         )
         self.changer = self.supervisor.cluster
+        self.planned: list[Callable[[], Awaitable[None]]] = []
+        """The interruptions of the member that wait for their turn."""
 
     async def request(self, *_: object, **__: object) -> PeerResponse:
         return PeerResponse(200, {"data": self.answer()})
 
     async def reconcile(self) -> None:
-        await self.supervisor.reconcile(lambda: ALL_UP, SimpleNamespace(end_wait=lambda: None))
+        await self.supervisor.reconcile(lambda: ALL_UP, SimpleNamespace(end_wait=lambda: None, run_in_turn=self._plan))
+
+    async def _plan(self, _what: str, work: Callable[[], Awaitable[None]]) -> None:
+        self.planned.append(work)
 
     async def next_change(self, *, leader: str) -> MemberChange | None:
         status = StatusResponse(ResponseHeader(member_id=MEMBERS[ME].id), leader=MEMBERS[leader].id)
@@ -327,3 +354,133 @@ async def test_a_probe_does_not_rely_on_earlier_samples(member: Member) -> None:
     member.changer.progress = SimpleNamespace(is_outdated=False, probe=probe, observe=observe)
     await member.changer.members(probe=True)
     assert probed == [MEMBERS[ME], MEMBERS[PEER]]
+
+
+async def test_a_head_that_the_others_deny_stops_its_member_and_no_longer_asks_theirs(member: Member) -> None:
+    await member.reconcile()
+    assert member.etcd.urls != [OWN_URL]
+    member.store.staleness = 60.0
+    member.answer = lambda: {"cluster": CLUSTER}
+    with pytest.raises(Unavailable) as refused:
+        await member.reconcile()
+    assert (refused.value.code, member.unit.stops) == ("removed", 1)
+    assert list(member.etcd.urls) == [OWN_URL]
+
+
+async def test_a_member_that_the_others_have_removed_is_stopped_and_forgotten(member: Member) -> None:
+    del member.etcd.listed[ME]
+    await member.reconcile()
+    assert (member.unit.stops, member.supervisor.data_directory) == (1, None)
+    with pytest.raises(Unavailable) as refused:
+        async with member.changer.forward("kv/range", b"{}"):
+            pass
+    assert refused.value.code == "no-member"
+
+
+@pytest.mark.parametrize(
+    ("fault", "is_offered"),
+    [({}, True), ({"has_binary": False}, False), ({"problem": "port taken"}, False), ({"version": "3.3.27"}, False)],
+)
+async def test_a_head_offers_only_a_member_that_could_run(
+    member: Member, fault: dict[str, object], *, is_offered: bool
+) -> None:
+    del member.etcd.listed[ME]
+    await member.reconcile()
+    await member.registry.set_peer_url(None)
+    vars(member.unit).update(fault)
+    await member.reconcile()
+    assert member.is_retired != is_offered
+    assert (member.supervisor.problem is None) == is_offered
+
+
+async def test_a_new_member_that_does_not_answer_is_a_problem(member: Member) -> None:
+    member.etcd.listed[ME] = replace(MEMBERS[ME], name="", learner=True)
+    member.etcd.refusal = Unavailable("the member does not answer")
+    with pytest.raises(Unavailable, match="Check the firewalls"):
+        await member.reconcile()
+    assert "Check the firewalls" in str(member.supervisor.problem)
+
+
+async def test_an_evicted_head_gets_no_signature_and_its_member_no_request(member: Member) -> None:
+    assert member.supervisor.cross_sign_ca(PEER)
+    assert member.changer.member_url(MEMBERS[PEER])
+    await member.store.update(Kind.HEAD, PEER, evicted=True)
+    await member.registry.load()
+    assert member.supervisor.cross_sign_ca(PEER) is None
+    assert member.changer.member_url(MEMBERS[PEER]) is None
+
+
+async def test_a_member_with_former_settings_keeps_them_and_its_url_until_its_turn(member: Member) -> None:
+    former = make_local_member(Config(), SimpleNamespace(uid=ME, address="192.0.2.77"), member.state)
+    member.unit.settings = render_settings(former, "")
+    member.etcd.own_url = former.client_url
+    await member.registry.set_peer_url(former.peer_url)
+    for _ in range(2):
+        await member.reconcile()
+    assert (member.unit.starts, member.registry.members.heads[ME].peer_url) == (0, former.peer_url)
+    (restart,) = member.planned
+    await restart()
+    assert (member.unit.starts, member.registry.members.heads[ME].peer_url) == (1, HEADS[ME].peer_url)
+
+
+async def test_an_etcd_that_is_older_than_the_last_known_version_of_the_cluster_is_not_started(member: Member) -> None:
+    member.etcd.own_url = OWN_URL
+    for member.etcd.version in ("3.6.0", "not_decided"):
+        await member.reconcile()
+    member.etcd.own_url = None
+    member.unit.version = "3.5.32"
+    member.unit.starts = 0
+    with pytest.raises(Unavailable, match=r"runs at version 3\.6, which is newer"):
+        await member.reconcile()
+    assert (member.unit.starts, member.unit.stops) == (0, 1)
+
+
+async def test_a_refused_start_is_repeated_only_after_an_interval(member: Member) -> None:
+    member.unit.refuses = True
+    for _ in range(2):
+        with pytest.raises(Unavailable, match="too old"):
+            await member.reconcile()
+    assert member.unit.starts == 1
+    member.unit.refuses = False
+    member.clock.move(REFUSED_START_INTERVAL)
+    await member.reconcile()
+    assert (member.unit.starts, member.supervisor.problem) == (2, None)
+
+
+@pytest.mark.parametrize(
+    ("action", "code", "seconds", "working", "moves"),
+    [
+        (MemberAction.REMOVE, "unhealthy", REFUSAL_TIMEOUT, [ME, PEER, OTHER], [2]),
+        (MemberAction.REMOVE, "unhealthy", REFUSAL_TIMEOUT - 1, [ME, PEER, OTHER], []),
+        (MemberAction.REMOVE, "unhealthy", REFUSAL_TIMEOUT, [ME, PEER], []),
+        (MemberAction.REMOVE, "no-space", REFUSAL_TIMEOUT, [ME, PEER, OTHER], []),
+        (MemberAction.PROMOTE, "unhealthy", REFUSAL_TIMEOUT, [ME, PEER, OTHER], []),
+    ],
+)
+async def test_the_lead_moves_only_if_etcd_keeps_calling_working_voters_unhealthy(
+    member: Member, action: MemberAction, code: str, seconds: float, working: list[str], moves: list[int]
+) -> None:
+    async def probe(_listed: object) -> dict[int, object]:
+        progress = SimpleNamespace(lags=False, status=StatusResponse(leader=MEMBERS[ME].id))
+        return {MEMBERS[uid].id: progress for uid in working}
+
+    member.etcd.listed = dict(MEMBERS)
+    member.etcd.refusal = Unavailable("etcd refuses", code=code)
+    member.changer.progress = SimpleNamespace(probe=probe)
+    for _ in range(2):
+        await member.changer.apply(MemberChange(action, OTHER, MEMBERS[OTHER].id))
+        member.clock.move(seconds)
+    assert member.etcd.new_leaders == moves
+
+
+async def test_a_head_with_a_quorum_is_not_ready_while_its_vote_is_due(member: Member) -> None:
+    keeper = VoteKeeper(
+        member.changer, member.registry, member.store, lambda: ALL_UP, member.database.remove_own_member
+    )
+    member.etcd.listed[ME] = replace(MEMBERS[ME], learner=True)
+    assert "waits for its vote" in str(await keeper.problem())
+    member.store.staleness = 60.0
+    assert await keeper.problem() is None
+    member.store.staleness = None
+    member.etcd.listed[ME] = MEMBERS[ME]  # No pass has seen this yet.
+    assert await keeper.problem() is None

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import shutil
+from types import SimpleNamespace
 
 import pytest
 
-from agent.cluster.member.checks import MemberChecks
+from agent.cluster.member.checks import VERSION_FILE, MemberChecks
 from agent.cluster.member.settings import LocalMember
 from agent.cluster.member.unit import EtcdUnit
 from agent.cluster.member.versions import parse_version
@@ -117,3 +118,61 @@ async def test_a_member_that_is_known_as_a_learner_is_not_replaced(tmp_path, mem
     own = ListedMember(id=7, name=member.uid, peer_urls=("https://first",), learner=is_listed_so)
     status = StatusResponse(version="3.5.30", raft_index=1, learner=says_so)
     assert not await MemberChecks(DISKS, None, None).lacks_listed_vote(lambda: member, own, status)
+
+
+@pytest.fixture
+def unit(tmp_path):
+    return EtcdUnit(DISKS, tmp_path, None, tmp_path / "etcd")
+
+
+@pytest.mark.parametrize(
+    ("running", "installed", "problem"),
+    [
+        (["3.5.26", "3.5.16"], "3.6.12", "data of etcd 3.5.16"),
+        (["3.5.26", "3.5.9"], "3.6.12", "data of etcd 3.5.9"),
+        (["3.6.12", "3.5.26"], "3.7.1", "cannot skip a minor version"),
+        (["3.6.12", "3.5.26"], "3.5.26", None),
+        (["3.5.26", "3.5.32"], "3.6.12", None),
+    ],
+)
+async def test_a_new_member_must_fit_the_oldest_running_member(tmp_path, member, unit, running, installed, problem):
+    async def statuses(_listed):
+        return {number: StatusResponse(version=version) for number, version in enumerate(running)}
+
+    install(tmp_path, installed)
+    found = await MemberChecks(DISKS, SimpleNamespace(statuses=statuses), unit).new_member_problem(member, [])
+    assert problem in found if problem else found is None
+
+
+async def test_a_damaged_version_file_permits_no_upgrade(tmp_path, member, unit):
+    (tmp_path / VERSION_FILE).write_bytes(b"3.5.32\xff")
+    install(tmp_path, "3.6.12")
+    assert "an unknown release" in await MemberChecks(DISKS, None, unit).start_problem(member, "3.5")
+
+
+async def test_a_version_that_could_not_be_saved_is_saved_by_the_next_pass(tmp_path, member, unit):
+    checks = MemberChecks(DISKS, None, unit)
+    running = StatusResponse(version="3.5.32")
+    install(tmp_path, "3.6.12")
+    (tmp_path / VERSION_FILE).mkdir()
+    assert await checks.running_member_problem(member, "3.5", running) is None
+    (tmp_path / VERSION_FILE).rmdir()
+    await checks.running_member_problem(member, "3.5", running)
+    assert await checks.start_problem(member, "3.5") is None
+
+
+async def test_the_program_that_runs_is_no_problem_if_the_clusters_version_is_stale(tmp_path, member, unit):
+    install(tmp_path, "3.6.4")
+    checks = MemberChecks(DISKS, None, unit)
+    assert await checks.running_member_problem(member, "3.4", StatusResponse(version="3.6.4")) is None
+
+
+async def test_a_log_of_an_unknown_format_is_read_only_three_times(tmp_path, member):
+    checks = MemberChecks(DISKS, None, None)
+    own = ListedMember(id=7, name=member.uid, peer_urls=("https://first",))
+    status = StatusResponse(version="3.5.30", raft_index=1)
+    for _ in range(3):
+        assert not await checks.lacks_listed_vote(lambda: member, own, status)
+    write_log(tmp_path, ADD_LEARNER)
+    assert not await checks.lacks_listed_vote(lambda: member, own, status)
+    assert await MemberChecks(DISKS, None, None).lacks_listed_vote(lambda: member, own, status)

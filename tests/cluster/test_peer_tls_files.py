@@ -11,6 +11,7 @@ import pytest
 from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding
 
+from agent.base.errors import Unavailable
 from agent.cluster.member.certificates import CRL_FILE, PEER_CERTIFICATE_FILE, RELOAD_FILE, PeerTlsFiles
 from agent.tls.certificate_authority import make_ca, sign_ca
 from agent.tls.identity_files import HeadAddresses, IdentityFiles
@@ -147,3 +148,12 @@ def test_a_revocation_of_unknown_heads_stays_unknown(heads: list[OneHead]) -> No
     (a.state / RELOAD_FILE).write_text("")
     assert a.show({})
     assert (a.state / RELOAD_FILE).read_text() == ""
+
+
+def test_nothing_is_signed_without_both_cas(heads: list[OneHead]) -> None:
+    a, b, _ = heads
+    with pytest.raises(Unavailable, match="has no valid CA"):
+        a.files.sign(b.uid, "no certificate")
+    (a.state / CA_KEY_FILE).unlink()
+    with pytest.raises(Unavailable, match="is missing"):
+        a.sign(b)

@@ -8,13 +8,15 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 import pytest
+from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
 from agent.base.errors import Unavailable
 from agent.tls.ca_certificates import is_rotating
 from agent.tls.identity_files import HeadAddresses, IdentityFiles
 from agent.tls.key_checks import check_ca_pem
+from agent.tls.key_files import read_key_file
 from tests.support.fakes.cluster_members import ME
-from tests.support.keys.pki import authority
+from tests.support.keys.pki import authority, certificate
 
 # Each is a part of a certificate in DER, and what replaces it.
 VERSION = bytes.fromhex("a003020102"), bytes.fromhex("a003020103")
@@ -53,3 +55,9 @@ def test_a_damaged_ca_is_refused_in_a_new_record_and_skipped_in_a_stored_one(dam
     with pytest.raises(ValueError, match="certificate"):
         check_ca_pem(pem)
     assert not is_rotating(pem)
+
+
+def test_a_key_of_another_type_is_refused(tmp_path):
+    path = certificate(authority(), ME, key=Ed25519PrivateKey.generate()).write(tmp_path / "head.pem")
+    with pytest.raises(Unavailable, match="not an elliptic-curve key"):
+        read_key_file(path)

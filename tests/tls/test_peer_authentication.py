@@ -11,8 +11,16 @@ from hypothesis import strategies as st
 
 from agent.base.errors import Forbidden
 from agent.tls.cluster_members import ClusterMembers, Head
-from agent.tls.peer_authentication import AuthenticatedPeer, TlsPeer, authenticate_head, normalize_address
+from agent.tls.peer_authentication import (
+    AuthenticatedPeer,
+    TlsPeer,
+    authenticate_head,
+    is_clone,
+    normalize_address,
+)
+from agent.tls.peer_certificate import PeerCertificate
 from tests.support.fakes.cluster_members import ME, OTHER, PEER, head, members
+from tests.support.keys.pki import authority, certificate
 
 NOW = datetime(2030, 5, 1, tzinfo=UTC)
 OWN = ("192.0.2.1", "2001:db8::1")
@@ -132,3 +140,12 @@ def test_any_text_is_an_address_or_none(text: str) -> None:
     assert normalize_address(text) is None or normalize_address(text) == normalize_address(
         normalize_address(text) or ""
     )
+
+
+@pytest.mark.parametrize(
+    ("uids", "address", "found"),
+    [([ME], "192.0.2.9", True), ([ME], OWN[1], False), ([PEER], "192.0.2.9", False), ([], "192.0.2.9", False)],
+)
+def test_a_clone_has_this_heads_uid_at_another_address(uids: list[str], address: str, *, found: bool) -> None:
+    shown = PeerCertificate.from_der(certificate(authority(), *uids).der)
+    assert is_clone(ME, TlsPeer(address, OWN[0], certificate=shown), OWN) == found
