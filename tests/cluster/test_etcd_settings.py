@@ -74,3 +74,10 @@ def test_peer_url_may_have_a_name() -> None:
 def test_a_head_without_an_address_has_no_member() -> None:
     with pytest.raises(Unavailable, match="has no address"):
         make_local_member(Config(), SimpleNamespace(uid=MEMBER.uid, address=None), MEMBER.data_directory)
+
+
+def test_a_data_directory_that_cannot_be_read_does_not_count_as_empty(tmp_path: Path) -> None:
+    assert not replace(MEMBER, data_directory=tmp_path).has_data()
+    (tmp_path / "loop").symlink_to("loop")
+    with pytest.raises(Unavailable, match="cannot read"):
+        replace(MEMBER, data_directory=tmp_path / "loop").has_data()

@@ -9,11 +9,13 @@ from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
+from msgspec import to_builtins
 from msgspec.structs import replace
 
 from agent.base.errors import Unavailable
-from agent.cluster.member.changer import REFUSAL_TIMEOUT
+from agent.cluster.member.changer import LEARNER_TIMEOUT, REFUSAL_TIMEOUT
 from agent.cluster.member.checks import REFUSAL_FILE, MemberChecks
+from agent.cluster.member.peer_routes import forward_to_etcd
 from agent.cluster.member.settings import DATABASE_FILE, make_local_member, render_settings
 from agent.cluster.member.supervisor import REFUSED_START_INTERVAL, REPLACE_AFTER, MemberSupervisor
 from agent.cluster.member.vote_keeper import VoteKeeper
@@ -136,6 +138,8 @@ class Member(MemoryMember):
         self.etcd = FakeEtcd(self.clock)
         self.unit = FakeUnit(directory.path / "etcd/1")
         self.answer: Callable[[], dict[str, object]] = lambda: {"cluster": CLUSTER, "signature": "signed"}
+        self.has_revoked = False
+        self.closings = 0
         self.supervisor = MemberSupervisor(
             DISKS,
             Config(head=dataclasses.replace(Config().head, uid=ME)),
@@ -143,7 +147,9 @@ class Member(MemoryMember):
             Membership(ETCD, member="1"),
             self.etcd,
             self.unit,
-            SimpleNamespace(is_valid_signature=lambda *_: True, write=lambda *_: False, sign=lambda *_: "signed"),
+            SimpleNamespace(
+                is_valid_signature=lambda *_: True, write=lambda *_: self.has_revoked, sign=lambda *_: "signed"
+            ),
             lambda: SimpleNamespace(uid=ME, address=HEADS[ME].addresses[0], url=HEADS[ME].url),
             self.registry,
             self.store,
@@ -158,7 +164,13 @@ class Member(MemoryMember):
         return PeerResponse(200, {"data": self.answer()})
 
     async def reconcile(self) -> None:
-        await self.supervisor.reconcile(lambda: ALL_UP, SimpleNamespace(end_wait=lambda: None, run_in_turn=self._plan))
+        interruptions = SimpleNamespace(
+            end_wait=lambda: None, run_in_turn=self._plan, close_revoked_connections=self._close
+        )
+        await self.supervisor.reconcile(lambda: ALL_UP, interruptions)
+
+    async def _close(self, *_: object) -> None:
+        self.closings += 1
 
     async def _plan(self, _what: str, work: Callable[[], Awaitable[None]]) -> None:
         self.planned.append(work)
@@ -468,7 +480,7 @@ async def test_the_lead_moves_only_if_etcd_keeps_calling_working_voters_unhealth
     member.etcd.refusal = Unavailable("etcd refuses", code=code)
     member.changer.progress = SimpleNamespace(probe=probe)
     for _ in range(2):
-        await member.changer.apply(MemberChange(action, OTHER, MEMBERS[OTHER].id))
+        await member.changer.apply(EtcdMemberChange(action, OTHER, MEMBERS[OTHER].id))
         member.clock.move(seconds)
     assert member.etcd.new_leaders == moves
 
@@ -484,3 +496,48 @@ async def test_a_head_with_a_quorum_is_not_ready_while_its_vote_is_due(member: M
     member.store.staleness = None
     member.etcd.listed[ME] = MEMBERS[ME]  # No pass has seen this yet.
     assert await keeper.problem() is None
+
+
+async def test_the_member_of_an_evicted_head_runs_until_etcd_has_removed_it(member: Member) -> None:
+    await member.store.update(Kind.HEAD, ME, evicted=True)
+    await member.registry.load()
+    await member.reconcile()
+    assert member.unit.stops == 0
+    del member.etcd.listed[ME]
+    await member.reconcile()
+    assert member.unit.stops == 1
+
+
+async def test_a_revocation_closes_the_connections_of_the_member(member: Member) -> None:
+    member.etcd.own_url = OWN_URL
+    await member.reconcile()
+    assert member.closings == 0
+    member.has_revoked = True
+    await member.reconcile()
+    assert member.closings == 1
+
+
+async def test_two_voters_are_assumed_unless_three_keep_their_votes(tmp_path: Path) -> None:
+    member = Member(tmp_path)
+    assert member.changer.may_have_two_voters, "the heads are not known yet"
+    await member.load(ME, PEER, OTHER)
+    await member.changer.read_members()
+    assert not member.changer.may_have_two_voters
+    await member.registry.set_peer_url(None)
+    assert member.changer.may_have_two_voters
+
+
+async def test_a_learner_that_does_not_start_in_time_loses_its_place(member: Member) -> None:
+    await member.store.commit(Put(Kind.HEAD, OTHER, to_builtins(HEADS[OTHER])))
+    await member.registry.load()
+    member.etcd.listed[PEER] = replace(MEMBERS[PEER], name="", learner=True)
+    assert await member.next_change(leader=ME) is None
+    member.clock.move(LEARNER_TIMEOUT + 1)
+    await member.next_change(leader=ME)  # This pass notices the delay.
+    assert await member.next_change(leader=ME) == EtcdMemberChange(MemberAction.REMOVE, PEER, MEMBERS[PEER].id)
+
+
+async def test_a_head_without_a_quorum_forwards_no_request_to_its_member(member: Member) -> None:
+    member.store.staleness = 60.0
+    with pytest.raises(Unavailable, match="no connection to the quorum"):
+        await forward_to_etcd(None, member.supervisor, member.store)

@@ -80,9 +80,12 @@ class LocalMember(Struct, frozen=True):
         Blocks. Raises Unavailable if the directory cannot be read.
         """
         try:
-            return (self.data_directory / DATABASE_FILE).exists()
+            (self.data_directory / DATABASE_FILE).stat()  # `exists` hides some errors, and in Python 3.14 all.
+        except (FileNotFoundError, NotADirectoryError):
+            return False
         except OSError as err:
             raise Unavailable(f"cannot read {self.data_directory}: {err.strerror}") from err
+        return True
 
 
 def make_local_member(config: Config, identity: HeadIdentity, data_directory: Path) -> LocalMember:
