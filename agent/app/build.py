@@ -56,7 +56,7 @@ from agent.peers.client import HttpPeerClient
 from agent.peers.head_registry import HeadRegistry
 from agent.records.sqlite.store import SqliteStore
 from agent.services.build import Services, build_services
-from agent.services.restarter import Restarter
+from agent.services.restart.restarter import Restarter
 from agent.systemd.dev_managers import UNIT_MANAGERS
 from agent.tls.cluster_members import ClusterMembers
 from agent.tls.server_tls import ServerTls

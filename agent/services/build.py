@@ -11,9 +11,9 @@ from agent.config.mode import SystemdAccess
 from agent.feature import Feature, Runtime
 from agent.services import inspection_routes
 from agent.services.findings import service_checks
-from agent.services.health_checker import HealthChecker
-from agent.services.health_probe import HealthProbe
-from agent.services.journal_stream import JournalStreams
+from agent.services.health.checker import HealthChecker
+from agent.services.health.probe import HealthProbe
+from agent.services.journal.reader import JournalStreams
 from agent.services.metrics import service_metrics
 from agent.services.routes import routes
 from agent.services.saved_state import STATE_FILE

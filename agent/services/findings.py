@@ -14,11 +14,11 @@ from agent.config import LiveConfig, ServicesConfig
 from agent.doctor.doctor import CHECK_TIMEOUT, DoctorCheck, DoctorCheckResult
 from agent.doctor.finding import Finding, make_service_action, ok, reword, warning
 from agent.doctor.wire import ServicesLine
-from agent.services.advice import RELOAD_AGENT, agent_verb, next_command
-from agent.services.health_checker import HealthChecker
-from agent.services.service_state import HEALTH_CHECK_FAILED, Assessment, Problem
+from agent.services.health.checker import HealthChecker
+from agent.services.state.advice import RELOAD_AGENT, agent_verb, next_command
+from agent.services.state.assessment import HEALTH_CHECK_FAILED, Assessment, Problem
+from agent.services.state.unit_status import is_up
 from agent.services.supervisor import Supervisor
-from agent.services.unit_status import is_up
 
 _HEALTH_CHECKS = "health checks"
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 from agent.base.errors import Forbidden, InvalidValue
 from agent.base.forms import split_list
 from agent.log.journal_query import DEFAULT_LINES, is_line_count
-from agent.services.health_checker import HealthChecker
-from agent.services.journal_stream import JournalStreams
+from agent.services.health.checker import HealthChecker
+from agent.services.journal.reader import JournalStreams
 from agent.services.supervisor import Supervisor
 from agent.services.wire import CHECK_SERVICE, READ_JOURNAL, CheckAttempt
 from agent.systemd.units import Unit

@@ -9,7 +9,7 @@ from agent.base.service_names import full_name
 from agent.config import LiveConfig
 from agent.config.mode import SystemdAccess
 from agent.config.system_files import AGENT_UNIT, read_allowed_units
-from agent.services.service_facts import Permission
+from agent.services.state.facts import Permission
 from agent.systemd.dbus_interface import UnitFilter
 from agent.systemd.units import Unit
 

@@ -8,9 +8,9 @@ from agent.base.errors import DependencyFailed, TimedOut
 from agent.base.formatting import join_some
 from agent.base.wire import Changed, steps_of
 from agent.config.values import duration
-from agent.services.failure_cause import describe_cause
+from agent.services.state.failure_cause import describe_cause
+from agent.services.state.unit_status import has_failed_result, is_up
 from agent.services.supervisor import Supervisor
-from agent.services.unit_status import has_failed_result, is_up
 from agent.services.wire import (
     CHANGE_SERVICES,
     FOLLOW_SERVICES,

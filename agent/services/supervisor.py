@@ -22,19 +22,19 @@ from agent.base.persistent_state import PersistentState
 from agent.base.service_names import full_name, short_name
 from agent.config import ConfigError, LiveConfig
 from agent.config.mode import SystemdAccess
-from agent.services.action_requests import ActionRequest, parse_request
-from agent.services.actions import ActionRunner
-from agent.services.exit_log import ExitLog
-from agent.services.last_lines import LastLines
+from agent.services.actions.request import ActionRequest, parse_request
+from agent.services.actions.request_runner import RequestRunner
+from agent.services.actions.runner import ActionRunner
+from agent.services.journal.exit_log import ExitLog
+from agent.services.journal.last_lines import LastLines
 from agent.services.permissions import Permissions
-from agent.services.request_runner import RequestRunner
-from agent.services.restart_policy import DecisionType
-from agent.services.restarter import Restarter
+from agent.services.restart.policy import DecisionType
+from agent.services.restart.restarter import Restarter
 from agent.services.saved_state import ALL_SERVICES, PersistentStateFile
-from agent.services.service_facts import Health
-from agent.services.service_states import ServiceStates
-from agent.services.unit_status import OWN_UNIT, is_up
-from agent.services.unit_table import UnitTable
+from agent.services.state.facts import Health
+from agent.services.state.unit_status import OWN_UNIT, is_up
+from agent.services.table.tracker import ServiceStates
+from agent.services.table.units import UnitTable
 from agent.services.wire import ActionResult, ActionStatus, ServiceAction, ServiceResult
 from agent.systemd.units import (
     JobEnded,

@@ -38,10 +38,10 @@ from agent.images.wire import Share, StoreUsage
 from agent.peers.head_status import ClusterView, HeadState, HeadStatus, QuorumState
 from agent.records.commit_gate import CommitGate
 from agent.records.wire import Backup
-from agent.services.check_state import CheckState
+from agent.services.health.check_state import CheckState
 from agent.services.metrics import service_metrics
-from agent.services.service_facts import ServiceFacts
-from agent.services.service_state import assess
+from agent.services.state.assessment import assess
+from agent.services.state.facts import ServiceFacts
 from agent.services.wire import ActionStatus, ServiceAction
 from agent.systemd.units import Unit
 from agent.tls.certificate_authority import make_ca

@@ -15,8 +15,8 @@ from agent.ctl.result import ExitStatus
 from agent.ctl.services.compat import to_details
 from agent.ctl.services.readiness import check_restart
 from agent.heads.wire import StopCheck, StopObstacle
-from agent.services.service_facts import Health, ServiceFacts
-from agent.services.service_row import to_service
+from agent.services.state.facts import Health, ServiceFacts
+from agent.services.state.row import to_service
 from agent.services.wire import CheckAttempt
 from tests.support.ctl.earlier_agents import NO_ROUTE, details_of_0_2
 from tests.support.ctl.running import (

@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from agent.services.service_events import ServiceEvents
+from agent.services.table.events import ServiceEvents
 from agent.systemd.units import SystemdDisconnected, Unit, UnitChanged, UnitRemoved, UnitSnapshot
 from agent.web.event_streams import EventStreams
 from agent.web.router import Route

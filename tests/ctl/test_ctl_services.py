@@ -13,8 +13,8 @@ from msgspec import to_builtins
 from agent import __version__
 from agent.config.mode import DEV_MARKER, SystemdAccess
 from agent.ctl.result import ExitStatus
-from agent.services.service_facts import ServiceFacts
-from agent.services.service_row import to_service
+from agent.services.state.facts import ServiceFacts
+from agent.services.state.row import to_service
 from agent.systemd.units import Unit
 from tests.support.ctl.earlier_agents import NO_ROUTE, details_of_0_2, service_of_0_2
 from tests.support.ctl.running import FAILED_UNIT, STOPPED_UNIT, TWO, acted, ctl, service, service_details

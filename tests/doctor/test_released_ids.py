@@ -46,8 +46,8 @@ from agent.heads.findings import (
     check_versions,
 )
 from agent.services.findings import check_service_patterns, to_finding, warn_of_check_without_service
-from agent.services.service_facts import Health, Permission, ServiceFacts
-from agent.services.service_state import assess
+from agent.services.state.assessment import assess
+from agent.services.state.facts import Health, Permission, ServiceFacts
 from agent.systemd.units import Trigger, Unit
 from agent.tokens.findings import check_signing_key
 from tests.support.fakes.clock import StillClock

@@ -23,8 +23,10 @@ from agent.peers.head_record import HEADS
 from agent.peers.messages import MAX_LIST_RESPONSE_BYTES
 from agent.records.change_checks import MAX_OBJECTS_SIZE
 from agent.records.record_schema import MAX_ERRORS
-from agent.services import action_requests, journal_stream, udp_probes
 from agent.services import routes as services
+from agent.services.actions import request as action_request
+from agent.services.health import udp_probes
+from agent.services.journal import reader as journal_reader
 from agent.tokens import routes as tokens
 from agent.web import (
     connection_limits,
@@ -92,9 +94,9 @@ LIMITS = {
     "prunes of one head that can be undone": MAX_PRUNES,
     "findings that a check or clean of the database lists": MAX_FINDINGS,
     "value in a line of the journal": MAX_VALUE_LENGTH,
-    "actions in one request for services": action_requests._MAX_ACTIONS,
-    "patterns in one request for services": action_requests._MAX_PATTERNS,
-    "readers of a service's journal through the agent": journal_stream.MAX_READERS,
+    "actions in one request for services": action_request._MAX_ACTIONS,
+    "patterns in one request for services": action_request._MAX_PATTERNS,
+    "readers of a service's journal through the agent": journal_reader.MAX_READERS,
     "file with a token": token_file.MAX_BYTES,
     "responses of the platform in one scan": (
         platform_answers.MAX_BYTES,

@@ -50,12 +50,12 @@ from agent.log.journal_query import range_options
 from agent.peers.head_record import HEADS
 from agent.records.etcd.errors import parse_error
 from agent.records.etcd.key_layout import KeyLayout
-from agent.services.action_requests import parse_request
-from agent.services.dns_query import DnsQuery
-from agent.services.journal_stream import parse_entry
-from agent.services.last_lines import select_lines
+from agent.services.actions.request import parse_request
+from agent.services.health.dns_query import DnsQuery
+from agent.services.health.udp_probes import _read_ntp
+from agent.services.journal.last_lines import select_lines
+from agent.services.journal.reader import parse_entry
 from agent.services.saved_state import PersistentStateFile
-from agent.services.udp_probes import _read_ntp
 from agent.services.wire import ServiceAction
 from agent.tls.ca_certificates import parse_cas
 from agent.tls.key_checks import check_ca_pem, ssh_fingerprint

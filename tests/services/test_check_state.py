@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from agent.config import CheckConfig
-from agent.services.check_state import CheckState, ProbeResult, add_result, initial_state, is_checked
+from agent.services.health.check_state import CheckState, ProbeResult, add_result, initial_state, is_checked
 from agent.systemd.units import Unit
 
 CHECK = CheckConfig(tcp="localhost:1", failures=3, start_period=90.0)

@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from agent.services.crash_loops import CRASH_LOOP_WINDOW, CrashLoopDetector, is_crash_loop
+from agent.services.restart.crash_loops import CRASH_LOOP_WINDOW, CrashLoopDetector, is_crash_loop
 from agent.systemd.units import Unit
 from tests.support.fakes.clock import StillClock
 

@@ -12,7 +12,7 @@ import pytest
 
 from agent.base.loops import Loops
 from agent.config import Config, LiveConfig, ServicesConfig
-from agent.services.failure_cause import describe_cause
+from agent.services.state.failure_cause import describe_cause
 from agent.services.supervisor import Supervisor
 from agent.systemd.unit_manager import SystemdUnitManager
 from agent.systemd.units import Unit

@@ -13,8 +13,8 @@ import pytest
 from agent.base.jobs import JobMonitor
 from agent.base.loops import Loops
 from agent.config import CheckConfig, Config, LiveConfig, ServicesConfig
-from agent.services.check_state import CheckState, ProbeResult
-from agent.services.health_checker import HealthChecker
+from agent.services.health.check_state import CheckState, ProbeResult
+from agent.services.health.checker import HealthChecker
 from agent.services.supervisor import Supervisor
 from agent.systemd.unit_manager import SystemdUnitManager
 from tests.support.fakes.clock import StillClock

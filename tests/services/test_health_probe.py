@@ -14,8 +14,8 @@ from pathlib import Path
 import pytest
 
 from agent.config import CheckConfig
-from agent.services.check_state import ProbeResult
-from agent.services.health_probe import HealthProbe
+from agent.services.health.check_state import ProbeResult
+from agent.services.health.probe import HealthProbe
 from tests.support.agents.daemon import free_port
 from tests.support.keys.pki import Holder, around_now, authority, certificate
 from tests.support.machine.disks import DISKS

@@ -10,8 +10,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from agent.config import ServicesConfig
-from agent.services.restart_policy import HOUR, DecisionType, RestartContext, RestartDecision, decide_restart
-from agent.services.unit_status import OWN_UNIT
+from agent.services.restart.policy import HOUR, DecisionType, RestartContext, RestartDecision, decide_restart
+from agent.services.state.unit_status import OWN_UNIT
 from agent.systemd.units import Unit, UnitDetails
 
 FAILED = Unit("clusterware-x.service", active_state="failed", sub_state="failed", file_state="enabled", result="signal")

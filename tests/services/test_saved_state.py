@@ -14,9 +14,9 @@ from agent.base.errors import Unavailable
 from agent.base.loops import Loops
 from agent.base.state_file import JsonStateFile
 from agent.config import Config, LiveConfig, ServicesConfig
-from agent.services.action_requests import ActionRequest
-from agent.services.request_runner import MAX_RESUME_AGE
-from agent.services.restart_policy import DecisionType
+from agent.services.actions.request import ActionRequest
+from agent.services.actions.request_runner import MAX_RESUME_AGE
+from agent.services.restart.policy import DecisionType
 from agent.services.saved_state import InterruptedRequest, PersistentStateFile, SavedState
 from agent.services.supervisor import Supervisor
 from agent.services.wire import ServiceAction

@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from agent.services.service_events import (
+from agent.services.table.events import (
     MAX_PENDING,
     ServiceEvent,
     ServiceEvents,

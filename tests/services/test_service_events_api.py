@@ -11,7 +11,7 @@ from pathlib import Path
 import aiohttp
 import pytest
 
-from agent.services.service_events import ServiceEvents
+from agent.services.table.events import ServiceEvents
 from agent.systemd.units import SystemdDisconnected, Unit, UnitChanged, UnitRemoved, UnitSnapshot
 from agent.web.event_streams import EventStreams, event_stream
 from agent.web.router import Route

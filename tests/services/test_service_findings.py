@@ -5,8 +5,8 @@ from __future__ import annotations
 from agent.config import ServicesConfig
 from agent.doctor.finding import Level
 from agent.services.findings import find_own_patterns, to_finding, warn_of_check_without_service
-from agent.services.service_facts import Health, ServiceFacts
-from agent.services.service_state import assess
+from agent.services.state.assessment import assess
+from agent.services.state.facts import Health, ServiceFacts
 from agent.systemd.units import Unit
 
 

@@ -16,7 +16,7 @@ from agent.base.loops import Loops
 from agent.config import Config, ConfigError, LiveConfig, ServicesConfig
 from agent.services import routes as services
 from agent.services.supervisor import Supervisor
-from agent.services.unit_table import DISCONNECT_GRACE
+from agent.services.table.units import DISCONNECT_GRACE
 from agent.services.wire import Service
 from agent.systemd.unit_manager import SystemdUnitManager
 from tests.support.fakes.clock import StillClock

@@ -10,10 +10,10 @@ from dataclasses import replace
 import pytest
 
 from agent.doctor.finding import Level
-from agent.services.result_messages import describe_job_failure
-from agent.services.service_facts import Health, ServiceFacts
-from agent.services.service_state import assess, assess_trigger
-from agent.services.unit_status import status
+from agent.services.actions.messages import describe_job_failure
+from agent.services.state.assessment import assess, assess_trigger
+from agent.services.state.facts import Health, ServiceFacts
+from agent.services.state.unit_status import status
 from agent.services.wire import ServiceAction
 from agent.systemd.dbus_interface import infer_job_result, since_property
 from agent.systemd.units import JobType, Trigger, Unit, UnitDetails

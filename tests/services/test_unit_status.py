@@ -8,10 +8,10 @@ from typing import Any
 import pytest
 
 from agent.base.service_names import full_name, short_name
-from agent.services.advice import advise_start
-from agent.services.service_facts import ServiceFacts
-from agent.services.service_row import to_service
-from agent.services.unit_status import status
+from agent.services.state.advice import advise_start
+from agent.services.state.facts import ServiceFacts
+from agent.services.state.row import to_service
+from agent.services.state.unit_status import status
 from agent.systemd.units import Unit
 
 FAILED = Unit("clusterware-x.service", active_state="failed", sub_state="failed", file_state="enabled", result="signal")

@@ -22,8 +22,8 @@ from agent.files.wire import KeptFile, StoredFile, TrashEntry
 from agent.heads.sole_files import SoleFiles
 from agent.heads.wire import DownHead, KeptHead
 from agent.peers.head_status import HeadState
-from agent.services.service_facts import ServiceFacts
-from agent.services.service_row import to_service
+from agent.services.state.facts import ServiceFacts
+from agent.services.state.row import to_service
 from agent.services.wire import ActionResult, ActionStatus, Service, ServiceAction, ServiceDetails, ServiceResult
 from agent.systemd.units import Unit
 from tests.support.ctl.scripted_agent import Envelope, ok

@@ -7,7 +7,7 @@ from unittest.mock import AsyncMock
 
 from agent.base.errors import NotFound
 from agent.base.service_names import describe_unknown
-from agent.services.service_events import ServiceEvents
+from agent.services.table.events import ServiceEvents
 
 
 def supervisor_with(events: ServiceEvents) -> SimpleNamespace:

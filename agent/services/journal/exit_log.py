@@ -15,10 +15,10 @@ from agent.base.environment import Clock
 from agent.base.errors import AgentError
 from agent.base.jobs import JobMonitor
 from agent.base.service_names import short_name
-from agent.services.advice import advise_reading, advise_restart_always
-from agent.services.failure_cause import describe_cause
-from agent.services.last_lines import START_SLACK, LastLines
-from agent.services.unit_status import ONE_SHOT, has_failed_result, is_between_runs
+from agent.services.journal.last_lines import START_SLACK, LastLines
+from agent.services.state.advice import advise_reading, advise_restart_always
+from agent.services.state.failure_cause import describe_cause
+from agent.services.state.unit_status import ONE_SHOT, has_failed_result, is_between_runs
 from agent.systemd.units import ServiceManager, Unit
 
 log = structlog.get_logger()

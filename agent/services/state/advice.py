@@ -5,8 +5,8 @@ from __future__ import annotations
 from agent.base.advice import CTL, Command, Message, Text, command, ctl, operands
 from agent.base.service_names import short_name
 from agent.config.system_files import AGENT_UNIT, ETCD_UNIT
-from agent.services.service_facts import Permission, ServiceFacts
-from agent.services.unit_status import OWN_UNIT
+from agent.services.state.facts import Permission, ServiceFacts
+from agent.services.state.unit_status import OWN_UNIT
 from agent.systemd.units import SystemdDisconnected, SystemdSilent, Trigger, Unit
 
 DAEMON_RELOAD = command("systemctl", "daemon-reload", root=True)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from agent.services.unit_status import has_failed_result
+from agent.services.state.unit_status import has_failed_result
 from agent.systemd.units import CLEAN_EXIT, Unit
 
 NOT_STARTED = "resources"

@@ -13,8 +13,8 @@ from agent.base.advice import Message, Text
 from agent.base.environment import Clock
 from agent.base.errors import AgentError, InvalidValue, NotFound, Unavailable
 from agent.base.service_names import describe_unknown, find_units, short_name
-from agent.services.action_requests import parse_services, unknown_names
-from agent.services.advice import advise_on_disconnection, advise_on_silence
+from agent.services.actions.request import parse_services, unknown_names
+from agent.services.state.advice import advise_on_disconnection, advise_on_silence
 from agent.systemd.units import ServiceManager, SystemdDisconnected, SystemdSilent, Unit
 
 log = structlog.get_logger()

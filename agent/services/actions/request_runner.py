@@ -17,7 +17,7 @@ from agent.base.errors import AgentError, Unavailable
 from agent.base.jobs import JobMonitor
 from agent.base.service_names import short_name
 from agent.config import LiveConfig
-from agent.services.actions import ActionRunner
+from agent.services.actions.runner import ActionRunner
 from agent.services.saved_state import InterruptedRequest, PersistentStateFile
 from agent.services.wire import ActionResult, ActionStatus, ServiceAction
 from agent.systemd.units import Unit

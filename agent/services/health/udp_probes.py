@@ -19,7 +19,7 @@ from urllib.parse import SplitResult
 from aiohttp.abc import ResolveResult
 
 from agent.config.check_targets import dns_question, tftp_file
-from agent.services.check_state import ProbeResult
+from agent.services.health.check_state import ProbeResult
 
 T = TypeVar("T")
 Address = tuple[Any, ...]
@@ -41,7 +41,7 @@ async def probe_udp(url: SplitResult, addresses: Sequence[ResolveResult], timeou
     """
     probe = {"dns": _query_dns, "tftp": _read_tftp, "ntp": _query_ntp}[url.scheme]
     if url.scheme == "dns":  # On a head without such a check, dnspython would only take memory.
-        await asyncio.to_thread(import_module, "agent.services.dns_query")
+        await asyncio.to_thread(import_module, "agent.services.health.dns_query")
     errors: list[OSError] = []
     for address in addresses:
         try:
@@ -70,7 +70,7 @@ async def _exchange(
 
 
 async def _query_dns(sock: socket.socket, server: Address, url: SplitResult) -> ProbeResult:
-    from agent.services.dns_query import DnsQuery
+    from agent.services.health.dns_query import DnsQuery
 
     query = DnsQuery(*dns_question(url))
     sock.connect(server)

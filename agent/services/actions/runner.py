@@ -14,13 +14,13 @@ from agent.base.environment import Clock
 from agent.base.errors import AgentError, Conflict, DependencyFailed, Forbidden, NotFound, TimedOut
 from agent.base.service_names import short_name
 from agent.base.wire import steps_of
-from agent.services import result_messages
-from agent.services.advice import systemctl
-from agent.services.affected_units import AffectedUnits, Outcome, find_affected, wait_for_outcome
-from agent.services.failure_cause import describe_cause
-from agent.services.last_lines import LastLines
+from agent.services.actions import messages
+from agent.services.actions.affected_units import AffectedUnits, Outcome, find_affected, wait_for_outcome
+from agent.services.journal.last_lines import LastLines
 from agent.services.permissions import Permissions
-from agent.services.unit_status import has_lost_process, is_up
+from agent.services.state.advice import systemctl
+from agent.services.state.failure_cause import describe_cause
+from agent.services.state.unit_status import has_lost_process, is_up
 from agent.services.wire import ActionResult, ActionStatus, ServiceAction
 from agent.systemd.units import DISABLED_STATES, Enablement, JobType, ServiceManager, Unit, UnitDetails
 
@@ -115,7 +115,7 @@ class ActionRunner:
                 self._permissions.record(unit, is_refused=True)
                 return _Verdict(ActionStatus.FAILED, err.message)
             case _:
-                return _Verdict(ActionStatus.FAILED, result_messages.describe_error(err, self._find(unit)))
+                return _Verdict(ActionStatus.FAILED, messages.describe_error(err, self._find(unit)))
 
     async def _explain(self, action: ServiceAction, verdict: _Verdict, unit: str, began: float) -> tuple[str, ...]:
         """What a program has written since `began`, if it has failed, or a service that it requires or has reached."""
@@ -172,24 +172,24 @@ class ActionRunner:
             job_result = "failed" if has_crashed or (action is ServiceAction.RELOAD and has_ended) else "done"
         if job_result != "done":
             status = ActionStatus.TIMEOUT if job_result == "timeout" else ActionStatus.FAILED
-            return status, result_messages.describe_job_failure(action, job_result, now, await self._details(unit))
+            return status, messages.describe_job_failure(action, job_result, now, await self._details(unit))
         if now is None:
             return None
         if action is ServiceAction.STOP and is_up(now):
-            return ActionStatus.FAILED, result_messages.describe_return(await self._details(unit))
+            return ActionStatus.FAILED, messages.describe_return(await self._details(unit))
         if action in _STARTS and now.active_state == "inactive" and not now.condition_met:
-            return ActionStatus.SKIPPED, result_messages.describe_unmet_conditions(await self._details(unit))
+            return ActionStatus.SKIPPED, messages.describe_unmet_conditions(await self._details(unit))
         if action in _STARTS and has_lost_process(now):
-            return ActionStatus.FAILED, result_messages.describe_lost_process(action, unit)
+            return ActionStatus.FAILED, messages.describe_lost_process(action, unit)
         return None
 
     async def _describe_effects(self, action: ServiceAction, unit: str, before: UnitDetails, others: list[str]) -> Text:
         if action is not ServiceAction.STOP:
-            return result_messages.describe_start(action, unit, before, others)
+            return messages.describe_start(action, unit, before, others)
         cause = ""
         if (now := self._find(unit)) is not None and now.active_state == "failed":
             cause = describe_cause(now, (await self._details(unit)).exit_description)
-        return result_messages.describe_stop(unit, before, others, cause, await self._list_processes(unit))
+        return messages.describe_stop(unit, before, others, cause, await self._list_processes(unit))
 
     async def _details(self, unit: str) -> UnitDetails:
         """The details of a unit. Empty if systemd does not answer: they only explain a result."""
@@ -221,10 +221,10 @@ class ActionRunner:
             if known is not None and not known.file_state:
                 return ActionStatus.UNSUPPORTED, "cannot enable it: it has no unit file"
             if known is not None and known.file_state.startswith("masked"):
-                return ActionStatus.FAILED, result_messages.describe_masked("cannot enable it", known)
+                return ActionStatus.FAILED, messages.describe_masked("cannot enable it", known)
             return _judge_enable(unit, await self._manager.enable(unit, timeout))
         if linked_from := (await self._details(unit)).linked_from:
-            return ActionStatus.UNSUPPORTED, result_messages.describe_linked_unit(unit, linked_from)
+            return ActionStatus.UNSUPPORTED, messages.describe_linked_unit(unit, linked_from)
         await self._manager.disable(unit, timeout)
         return _judge_disable(unit, await self._manager.read_enablement(unit), (await self._details(unit)).wanted_by)
 
@@ -244,7 +244,7 @@ def _judge_disable(unit: str, left: Enablement, wanted_by: Sequence[str]) -> tup
     """Return the result of `disable`, from what is left after it."""
     if left.state.startswith("masked"):
         if left.links or left.runtime_links:
-            return ActionStatus.FAILED, result_messages.describe_masked_links(unit, left)
+            return ActionStatus.FAILED, messages.describe_masked_links(unit, left)
         return ActionStatus.DONE, "it stays masked"
     if left.links or left.state == "enabled":
         return ActionStatus.FAILED, Message("it is still enabled. Run: {}", systemctl("disable", unit))

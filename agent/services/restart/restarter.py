@@ -17,12 +17,12 @@ from agent.base.formatting import rfc3339
 from agent.base.jobs import JobFailed, JobMonitor
 from agent.base.service_names import short_name
 from agent.config import LiveConfig
-from agent.services.advice import advise_start
-from agent.services.dependency_failures import DependencyFailures
 from agent.services.permissions import Permissions
-from agent.services.restart_policy import HOUR, DecisionType, RestartContext, RestartDecision, decide_restart
+from agent.services.restart.dependency_failures import DependencyFailures
+from agent.services.restart.policy import HOUR, DecisionType, RestartContext, RestartDecision, decide_restart
 from agent.services.saved_state import ALL_SERVICES, PersistentStateFile
-from agent.services.service_facts import Permission, ServiceFacts
+from agent.services.state.advice import advise_start
+from agent.services.state.facts import Permission, ServiceFacts
 from agent.systemd.units import ServiceManager, Unit
 
 log = structlog.get_logger()

@@ -10,9 +10,9 @@ from contextlib import suppress
 
 from agent.base.errors import AgentError
 from agent.base.formatting import strip_colours
-from agent.services.crash_loops import CRASH_LOOP_WINDOW
-from agent.services.failure_cause import NOT_STARTED
-from agent.services.journal_stream import read_entries
+from agent.services.journal.reader import read_entries
+from agent.services.restart.crash_loops import CRASH_LOOP_WINDOW
+from agent.services.state.failure_cause import NOT_STARTED
 from agent.systemd.units import ServiceManager, Unit
 
 MAX_LINE_LENGTH = 300

@@ -13,7 +13,7 @@ from agent.base.errors import FieldError, InvalidValue
 from agent.base.forms import split_list
 from agent.base.service_names import describe_unknown, find_units, full_name, is_pattern, short_name
 from agent.config.system_files import ETCD_UNIT
-from agent.services.unit_status import ONE_SHOT, OWN_UNIT
+from agent.services.state.unit_status import ONE_SHOT, OWN_UNIT
 from agent.services.wire import ServiceAction
 from agent.systemd.units import Unit
 

@@ -9,7 +9,7 @@ from msgspec import Struct
 from agent.base.advice import Command, Message, Text, command
 from agent.base.formatting import format_duration
 from agent.doctor.finding import Level
-from agent.services.advice import (
+from agent.services.state.advice import (
     RELOAD_AGENT,
     advise_applying,
     advise_on_silence,
@@ -21,8 +21,8 @@ from agent.services.advice import (
     advise_trigger,
     next_command,
 )
-from agent.services.service_facts import Permission, ServiceFacts
-from agent.services.unit_status import ONE_SHOT, has_lost_process, is_enabled, is_starting, is_up
+from agent.services.state.facts import Permission, ServiceFacts
+from agent.services.state.unit_status import ONE_SHOT, has_lost_process, is_enabled, is_starting, is_up
 from agent.services.wire import ServiceState
 from agent.systemd.units import KNOWN_FREEZER_STATES, KNOWN_STATES, Trigger, Unit
 

@@ -10,8 +10,8 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from agent.base.errors import InvalidValue
-from agent.services.action_requests import ActionRequest, parse_request
-from agent.services.unit_status import OWN_UNIT
+from agent.services.actions.request import ActionRequest, parse_request
+from agent.services.state.unit_status import OWN_UNIT
 from agent.services.wire import ServiceAction
 from agent.systemd.units import Unit
 

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from agent.ctl.services.logs import format_entry
-from agent.services.journal_stream import parse_entry
+from agent.services.journal.reader import parse_entry
 
 
 @pytest.mark.parametrize(

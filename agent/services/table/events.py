@@ -8,8 +8,8 @@ from enum import StrEnum
 from typing import Any, NamedTuple
 
 from agent.base.service_names import short_name
-from agent.services.service_facts import ServiceFacts
-from agent.services.service_row import to_service
+from agent.services.state.facts import ServiceFacts
+from agent.services.state.row import to_service
 from agent.services.wire import Service
 from agent.systemd.units import (
     JobEnded,

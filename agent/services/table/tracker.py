@@ -10,15 +10,15 @@ import structlog
 from agent.base.advice import Text
 from agent.base.environment import Clock
 from agent.doctor.finding import Level
-from agent.services.crash_loops import CrashLoopDetector
 from agent.services.permissions import Permissions
-from agent.services.restarter import Restarter
-from agent.services.service_events import ServiceEvents
-from agent.services.service_facts import Health, ServiceFacts
-from agent.services.service_row import to_service
-from agent.services.service_state import Assessment, Problem, assess, assess_trigger
-from agent.services.unit_status import OWN_UNIT, is_between_runs
-from agent.services.unit_table import UnitTable
+from agent.services.restart.crash_loops import CrashLoopDetector
+from agent.services.restart.restarter import Restarter
+from agent.services.state.assessment import Assessment, Problem, assess, assess_trigger
+from agent.services.state.facts import Health, ServiceFacts
+from agent.services.state.row import to_service
+from agent.services.state.unit_status import OWN_UNIT, is_between_runs
+from agent.services.table.events import ServiceEvents
+from agent.services.table.units import UnitTable
 from agent.services.wire import Service, ServiceState
 from agent.systemd.units import ACTIVE_STATES, Trigger, Unit
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from agent.services.saved_state import PersistentStateFile
-from agent.services.unit_status import ONE_SHOT, is_enabled
+from agent.services.state.unit_status import ONE_SHOT, is_enabled
 from agent.systemd.units import ServiceManager, Unit
 
 _SERVICE = ".service"

@@ -16,8 +16,8 @@ from typing_extensions import override
 from agent import __version__
 from agent.base.disks import Disks
 from agent.config import CheckConfig
-from agent.services.check_state import ProbeResult
-from agent.services.udp_probes import probe_udp
+from agent.services.health.check_state import ProbeResult
+from agent.services.health.udp_probes import probe_udp
 from agent.tls.client_errors import Failure, classify_error, describe_error
 from agent.tls.site_trust import client_context
 

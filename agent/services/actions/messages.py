@@ -7,9 +7,9 @@ from pathlib import Path
 
 from agent.base.advice import Command, Message, Text, command, operands
 from agent.base.errors import AgentError
-from agent.services.advice import DAEMON_RELOAD, agent_command, systemctl
-from agent.services.failure_cause import describe_cause
-from agent.services.unit_status import join_short_names
+from agent.services.state.advice import DAEMON_RELOAD, agent_command, systemctl
+from agent.services.state.failure_cause import describe_cause
+from agent.services.state.unit_status import join_short_names
 from agent.services.wire import ServiceAction
 from agent.systemd.units import Enablement, Unit, UnitDetails, UnitMasked
 

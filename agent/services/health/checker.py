@@ -14,8 +14,15 @@ from agent.base.jobs import JobMonitor
 from agent.base.loops import retry_delay, run_forever
 from agent.base.service_names import full_name, short_name
 from agent.config import CheckConfig, LiveConfig
-from agent.services.check_state import CheckState, ProbeResult, add_result, initial_state, is_checked, is_outdated
-from agent.services.service_facts import Health
+from agent.services.health.check_state import (
+    CheckState,
+    ProbeResult,
+    add_result,
+    initial_state,
+    is_checked,
+    is_outdated,
+)
+from agent.services.state.facts import Health
 from agent.systemd.units import Unit
 
 log = structlog.get_logger()

@@ -19,7 +19,7 @@ from enum import StrEnum
 
 from agent.base.advice import Text
 from agent.config import ServicesConfig
-from agent.services.unit_status import ONE_SHOT, OWN_UNIT, is_enabled, join_short_names
+from agent.services.state.unit_status import ONE_SHOT, OWN_UNIT, is_enabled, join_short_names
 from agent.systemd.units import Unit, UnitDetails
 
 HOUR = 3600.0

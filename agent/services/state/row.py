@@ -7,10 +7,10 @@ from datetime import UTC, datetime, timedelta
 from agent.base.formatting import rfc3339
 from agent.base.service_names import short_name
 from agent.base.wire import steps_of
-from agent.services.advice import possible_actions
-from agent.services.service_facts import ServiceFacts
-from agent.services.service_state import assess
-from agent.services.unit_status import is_enabled, is_starting, status
+from agent.services.state.advice import possible_actions
+from agent.services.state.assessment import assess
+from agent.services.state.facts import ServiceFacts
+from agent.services.state.unit_status import is_enabled, is_starting, status
 from agent.services.wire import Service
 
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)

@@ -10,7 +10,7 @@ from msgspec import Struct
 from agent.base.advice import Message, Text, command, operands
 from agent.base.errors import TimedOut
 from agent.base.service_names import short_name
-from agent.services.unit_status import has_lost_process, join_short_names
+from agent.services.state.unit_status import has_lost_process, join_short_names
 from agent.systemd.units import JobType, ServiceManager, Unit, UnitDetails
 
 MAX_UNITS = 100

@@ -11,7 +11,7 @@ import dns.rdataclass
 import dns.rdatatype
 
 from agent.config.check_targets import DNS_TYPES
-from agent.services.check_state import ProbeResult
+from agent.services.health.check_state import ProbeResult
 
 for _kind in DNS_TYPES:  # Otherwise dnspython would import their modules on the event loop.
     dns.rdata.get_rdata_class(dns.rdataclass.IN, dns.rdatatype.from_text(_kind))  # type: ignore[no-untyped-call]

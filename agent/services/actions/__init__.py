@@ -1,0 +1,1 @@
+"""Starts, stops, restarts, reloads, enables and disables services, and explains the results."""

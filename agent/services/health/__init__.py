@@ -1,0 +1,1 @@
+"""Health checks: whether a service that runs also answers."""

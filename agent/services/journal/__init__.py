@@ -1,0 +1,1 @@
+"""Reads the journal of services, and logs why a service has ended."""
