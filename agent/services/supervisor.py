@@ -36,9 +36,9 @@ from agent.services.state.unit_status import OWN_UNIT, is_up
 from agent.services.table.tracker import ServiceStates
 from agent.services.table.units import UnitTable
 from agent.services.wire import ActionResult, ActionStatus, ServiceAction, ServiceResult
+from agent.systemd.unit_manager import SystemdUnitManager
 from agent.systemd.units import (
     JobEnded,
-    ServiceManager,
     SystemdDisconnected,
     SystemdSilent,
     TriggersChanged,
@@ -61,7 +61,7 @@ class Supervisor:
     def __init__(
         self,
         disks: Disks,
-        manager: ServiceManager,
+        manager: SystemdUnitManager,
         live: LiveConfig,
         loops: Loops,
         clock: Clock,

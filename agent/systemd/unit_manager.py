@@ -48,7 +48,12 @@ JOB_METHODS = {
 
 
 class SystemdUnitManager:
-    """The ServiceManager for systemd. `address` is that of the bus. `max_silence` is in seconds."""
+    """The agent's client of systemd. `address` is that of the bus. `max_silence` is in seconds.
+
+    The methods that call systemd raise Unavailable (no connection), Forbidden (polkit refuses), NotFound (no such
+    unit), TimedOut (no answer within `timeout` seconds), Conflict with code `unsupported` (the unit does not support
+    it), or DependencyFailed (others).
+    """
 
     def __init__(self, disks: Disks, address: str | None = None, *, max_silence: float = MAX_SILENCE) -> None:
         self._disks = disks
@@ -58,32 +63,38 @@ class SystemdUnitManager:
         self._helper_slots = asyncio.Semaphore(MAX_PARALLEL_HELPERS)
 
     def select_units(self, patterns: Sequence[str]) -> None:
-        """See ServiceManager."""
+        """Follow the units whose names match a shell pattern. A UnitSnapshot follows if the patterns are new."""
         self._tracker.select_units(patterns)
 
     async def run(self, on_event: Callable[[UnitEvent], None]) -> None:
-        """See ServiceManager."""
+        """Follow systemd until cancelled. `on_event` gets a UnitSnapshot, then all changes in order.
+
+        The snapshot includes units that are installed but not loaded. It has no templates.
+        """
         await self._tracker.run(on_event)
 
     async def wait_until_current(self) -> None:
-        """See ServiceManager."""
+        """Wait a short time until the units that systemd has just loaded or reloaded are reported.
+
+        This covers the signals that have arrived. The answer to any call arrives after all earlier signals.
+        """
         await self._tracker.wait_until_current()
 
     async def run_job(self, verb: JobType, unit: str, timeout: float, *, replace: bool = True) -> str:
-        """See ServiceManager."""
+        """See UnitManager. Without `replace`, raises DependencyFailed if systemd has a conflicting job."""
         result = await self._run_job(f"{verb} {unit}", verb, unit, timeout, "replace" if replace else "fail")
         if result == UNKNOWN_RESULT:
             return infer_job_result(verb, (await self.read_units([unit])).get(unit))
         return result
 
     async def read_enablement(self, unit: str) -> Enablement:
-        """See ServiceManager."""
+        """Read from the disk what `enable` and `disable` change."""
         return await self._query(
             f"examine {unit}", lambda systemd: unit_details.read_enablement(self._disks, systemd, unit)
         )
 
     async def refresh_freezer_states(self, units: Sequence[str]) -> None:
-        """See ServiceManager."""
+        """Report which of these active units are frozen. systemd sends no signal for `freeze` and `thaw`."""
 
         async def refresh(systemd: SystemdProxy) -> None:
             for unit in units:
@@ -93,34 +104,34 @@ class SystemdUnitManager:
         await self._query("look for frozen services", refresh)
 
     async def list_processes(self, unit: str) -> list[int]:
-        """See ServiceManager."""
+        """The IDs of the processes in the control group of a unit."""
         (rows,) = await self._query(
             f"examine {unit}", lambda systemd: systemd.call_manager("GetUnitProcesses", "(s)", unit)
         )
         return [pid for _group, pid, _command in rows]
 
     async def resolve_names(self, names: Sequence[str]) -> dict[str, str]:
-        """See ServiceManager."""
+        """The primary names of those selected units that systemd can load."""
         return await self._query("find a service", lambda systemd: systemd.find(names, self._tracker.selection))
 
     async def read_details(self, unit: str) -> UnitDetails:
-        """See ServiceManager."""
+        """Read the details of a unit."""
         return await self._query(f"examine {unit}", lambda systemd: unit_details.read_details(systemd, unit))
 
     async def read_units(self, names: Sequence[str]) -> dict[str, Unit]:
-        """See ServiceManager."""
+        """Read those of the units that are loaded, also of other types and outside the selection."""
         return await self._query("examine related units", lambda systemd: systemd.read_loaded(names, {}))
 
     async def find_busy(self, names: Sequence[str]) -> list[str]:
-        """See ServiceManager."""
+        """Those of the units that have a job, also of other types and outside the selection."""
         return await self._query("examine related units", lambda systemd: systemd.find_busy(names))
 
     async def system_state(self) -> str:
-        """See ServiceManager."""
+        """The state of the system: running, degraded, maintenance, stopping, ..."""
         return await self._query("read the state of the system", SystemdProxy.system_state)
 
     async def reset_failed(self, unit: str, timeout: float) -> None:
-        """See ServiceManager."""
+        """Reset the failed state and the start counter of a unit. Does nothing if the unit is not loaded."""
         with suppress(NotFound):
             await self._call_manager(f"reset-failed {unit}", "ResetFailedUnit", "(s)", unit, timeout=timeout)
 
@@ -143,11 +154,11 @@ class SystemdUnitManager:
             return False
 
     async def enable(self, unit: str, timeout: float) -> str:
-        """See ServiceManager."""
+        """Enable a unit. Returns the new state of its unit file. Raises DependencyFailed if systemctl fails."""
         return await self._enable_or_disable("enable", unit, timeout)
 
     async def disable(self, unit: str, timeout: float) -> str:
-        """See ServiceManager."""
+        """Disable a unit. Returns the new state of its unit file."""
         return await self._enable_or_disable("disable", unit, timeout)
 
     async def _enable_or_disable(self, word: str, unit: str, timeout: float) -> str:

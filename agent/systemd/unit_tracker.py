@@ -98,13 +98,13 @@ class UnitTracker:
         """Changes that were signalled during the current read. They are newer than its result."""
 
     def select_units(self, patterns: Sequence[str]) -> None:
-        """See ServiceManager."""
+        """See SystemdUnitManager."""
         if tuple(patterns) != self.selection.patterns:
             self.selection = UnitFilter(patterns)
             self._request_full_read()
 
     async def run(self, on_event: Callable[[UnitEvent], None]) -> None:
-        """See ServiceManager."""
+        """See SystemdUnitManager."""
         self._on_event = on_event
         if self.todo:
             on_event(SystemdDisconnected(f"services need PyGObject ({IMPORT_ERROR})", self.todo))
@@ -129,7 +129,7 @@ class UnitTracker:
             thread.stop()
 
     async def wait_until_current(self) -> None:
-        """See ServiceManager."""
+        """See SystemdUnitManager."""
         if self._up_to_date.is_set():
             return  # The timer would cost a tenth of a request.
         with suppress(TimeoutError):

@@ -2,12 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from enum import StrEnum
 from typing import Protocol
-
-from typing_extensions import override
 
 from agent.base.advice import Text
 from agent.base.errors import DependencyFailed
@@ -280,81 +277,6 @@ class UnitManager(Protocol):
         """Run a job and return systemd's word for its result: done, failed, timeout, canceled, dependency, ...
 
         All events that the job causes come first. After TimedOut, systemd continues the job.
-        Raises the errors of ServiceManager.
+        Raises the errors of SystemdUnitManager.
         """
-        ...
-
-
-class ServiceManager(UnitManager, Protocol):
-    """The service manager of this head. All methods except `select_units` and `run` can raise these errors:
-
-    Unavailable (no connection), Forbidden (polkit refuses), NotFound (no such unit), TimedOut (no answer within
-    `timeout` seconds), Conflict with code `unsupported` (the unit does not support it), DependencyFailed (others).
-    """
-
-    def select_units(self, patterns: Sequence[str]) -> None:
-        """Follow the units whose names match a shell pattern. A UnitSnapshot follows if the patterns are new."""
-        ...
-
-    async def run(self, on_event: Callable[[UnitEvent], None]) -> None:
-        """Follow systemd until cancelled. `on_event` gets a UnitSnapshot, then all changes in order.
-
-        The snapshot includes units that are installed but not loaded. It has no templates.
-        """
-        ...
-
-    @override
-    async def run_job(self, verb: JobType, unit: str, timeout: float, *, replace: bool = True) -> str:
-        """See UnitManager. Without `replace`, raises DependencyFailed if systemd has a conflicting job."""
-        ...
-
-    async def reset_failed(self, unit: str, timeout: float) -> None:
-        """Reset the failed state and the start counter of a unit. Does nothing if the unit is not loaded."""
-        ...
-
-    async def enable(self, unit: str, timeout: float) -> str:
-        """Enable a unit. Returns the new state of its unit file. Raises DependencyFailed if systemctl fails."""
-        ...
-
-    async def disable(self, unit: str, timeout: float) -> str:
-        """Disable a unit. Returns the new state of its unit file."""
-        ...
-
-    async def read_enablement(self, unit: str) -> Enablement:
-        """Read from the disk what `enable` and `disable` change."""
-        ...
-
-    async def refresh_freezer_states(self, units: Sequence[str]) -> None:
-        """Report which of these active units are frozen. systemd sends no signal for `freeze` and `thaw`."""
-        ...
-
-    async def list_processes(self, unit: str) -> list[int]:
-        """The IDs of the processes in the control group of a unit."""
-        ...
-
-    async def resolve_names(self, names: Sequence[str]) -> dict[str, str]:
-        """The primary names of those selected units that systemd can load."""
-        ...
-
-    async def wait_until_current(self) -> None:
-        """Wait a short time until the units that systemd has just loaded or reloaded are reported.
-
-        This covers the signals that have arrived. The answer to any call arrives after all earlier signals.
-        """
-        ...
-
-    async def read_details(self, unit: str) -> UnitDetails:
-        """Read the details of a unit."""
-        ...
-
-    async def read_units(self, names: Sequence[str]) -> dict[str, Unit]:
-        """Read those of the units that are loaded, also of other types and outside the selection."""
-        ...
-
-    async def find_busy(self, names: Sequence[str]) -> list[str]:
-        """Those of the units that have a job, also of other types and outside the selection."""
-        ...
-
-    async def system_state(self) -> str:
-        """The state of the system: running, degraded, maintenance, stopping, ..."""
         ...

@@ -1,4 +1,4 @@
-"""The contract of `ServiceManager` for single units. Subclass it with a `world` fixture."""
+"""The contract of `SystemdUnitManager` for single units. Subclass it with a `world` fixture."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The contract of `ServiceManager`. Subclass it with a `world` fixture."""
+"""The contract of `SystemdUnitManager`. Subclass it with a `world` fixture."""
 
 from __future__ import annotations
 
@@ -9,10 +9,10 @@ from typing import Protocol
 import pytest
 
 from agent.base.errors import Conflict, DependencyFailed, NotFound, TimedOut
+from agent.systemd.unit_manager import SystemdUnitManager
 from agent.systemd.units import (
     JobEnded,
     JobType,
-    ServiceManager,
     SystemdDisconnected,
     SystemdSilent,
     Unit,
@@ -32,8 +32,8 @@ PATTERNS = ("clusterware-t-*.service", "elsewhere-t.service")
 class World(Protocol):
     """A systemd, with the commands of an operator."""
 
-    def manager(self) -> ServiceManager:
-        """A ServiceManager for this systemd, not running yet."""
+    def manager(self) -> SystemdUnitManager:
+        """A SystemdUnitManager for this systemd, not running yet."""
         ...
 
     async def install(self, unit: str, spec: Spec) -> None:
@@ -74,7 +74,7 @@ class World(Protocol):
 
 
 class EventRecorder:
-    """Records the events of a ServiceManager, and the current units."""
+    """Records the events of a SystemdUnitManager, and the current units."""
 
     def __init__(self) -> None:
         self.events: list[UnitEvent] = []
@@ -82,7 +82,7 @@ class EventRecorder:
         self._news = asyncio.Event()
 
     def on_event(self, event: UnitEvent) -> None:
-        """For `ServiceManager.run`."""
+        """For `SystemdUnitManager.run`."""
         self.events.append(event)
         match event:
             case UnitSnapshot(units, _):
@@ -126,9 +126,9 @@ class EventRecorder:
 
 
 class RunningManager:
-    """A running ServiceManager and its events."""
+    """A running SystemdUnitManager and its events."""
 
-    def __init__(self, manager: ServiceManager) -> None:
+    def __init__(self, manager: SystemdUnitManager) -> None:
         self.manager = manager
         self.recorder = EventRecorder()
         self._task: asyncio.Task[None] | None = None
@@ -156,7 +156,7 @@ class ManagerFixture:
 
     @pytest.fixture
     async def running(self, world: World) -> AsyncIterator[RunningManager]:
-        """A running ServiceManager, and the installed unit ONE."""
+        """A running SystemdUnitManager, and the installed unit ONE."""
         await world.install(ONE, Spec())
         await world.reload()
         async with RunningManager(world.manager()) as running:

@@ -11,7 +11,8 @@ from agent.base.advice import Message, Text, command, operands
 from agent.base.errors import TimedOut
 from agent.base.service_names import short_name
 from agent.services.state.unit_status import has_lost_process, join_short_names
-from agent.systemd.units import JobType, ServiceManager, Unit, UnitDetails
+from agent.systemd.unit_manager import SystemdUnitManager
+from agent.systemd.units import JobType, Unit, UnitDetails
 
 MAX_UNITS = 100
 """The most units whose relations are read."""
@@ -47,7 +48,7 @@ class Outcome(Struct, frozen=True):
     """About the units that may fail."""
 
 
-async def find_affected(manager: ServiceManager, verb: JobType, unit: str, details: UnitDetails) -> AffectedUnits:
+async def find_affected(manager: SystemdUnitManager, verb: JobType, unit: str, details: UnitDetails) -> AffectedUnits:
     """Find the units that a job will reach, also through others. Raises AgentError."""
     known = {unit: details}
 
@@ -75,7 +76,7 @@ def _passes_on(verb: JobType, details: UnitDetails) -> tuple[str, ...]:
 
 
 async def wait_for_outcome(
-    manager: ServiceManager, affected: AffectedUnits, timeout: float, is_followed: Callable[[str], object]
+    manager: SystemdUnitManager, affected: AffectedUnits, timeout: float, is_followed: Callable[[str], object]
 ) -> Outcome:
     """Wait until the jobs of the units have ended, and judge their states. Raises AgentError, also TimedOut."""
     deadline = asyncio.get_running_loop().time() + timeout

@@ -22,7 +22,8 @@ from agent.services.state.advice import systemctl
 from agent.services.state.failure_cause import describe_cause
 from agent.services.state.unit_status import has_lost_process, is_up
 from agent.services.wire import ActionResult, ActionStatus, ServiceAction
-from agent.systemd.units import DISABLED_STATES, Enablement, JobType, ServiceManager, Unit, UnitDetails
+from agent.systemd.unit_manager import SystemdUnitManager
+from agent.systemd.units import DISABLED_STATES, Enablement, JobType, Unit, UnitDetails
 
 log = structlog.get_logger()
 
@@ -48,7 +49,7 @@ class ActionRunner:
 
     def __init__(
         self,
-        manager: ServiceManager,
+        manager: SystemdUnitManager,
         find: Callable[[str], Unit | None],
         clock: Clock,
         permissions: Permissions,

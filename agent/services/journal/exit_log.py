@@ -19,7 +19,8 @@ from agent.services.journal.last_lines import START_SLACK, LastLines
 from agent.services.state.advice import advise_reading, advise_restart_always
 from agent.services.state.failure_cause import describe_cause
 from agent.services.state.unit_status import ONE_SHOT, has_failed_result, is_between_runs
-from agent.systemd.units import ServiceManager, Unit
+from agent.systemd.unit_manager import SystemdUnitManager
+from agent.systemd.units import Unit
 
 log = structlog.get_logger()
 
@@ -53,7 +54,7 @@ class ExitLog:
 
     def __init__(
         self,
-        manager: ServiceManager,
+        manager: SystemdUnitManager,
         last_lines: LastLines,
         clock: Clock,
         jobs: JobMonitor,

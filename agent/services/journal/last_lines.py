@@ -13,7 +13,8 @@ from agent.base.formatting import strip_colours
 from agent.services.journal.reader import read_entries
 from agent.services.restart.crash_loops import CRASH_LOOP_WINDOW
 from agent.services.state.failure_cause import NOT_STARTED
-from agent.systemd.units import ServiceManager, Unit
+from agent.systemd.unit_manager import SystemdUnitManager
+from agent.systemd.units import Unit
 
 MAX_LINE_LENGTH = 300
 _READ_LINES, _ERROR_LINES, _END_LINES = 60, 5, 3
@@ -64,7 +65,7 @@ def _select_errors(entries: Iterable[Mapping[str, str]]) -> tuple[str, ...]:
 class LastLines:
     """Reads the last lines of services. If the journal cannot be read, the one line of the result says so."""
 
-    def __init__(self, manager: ServiceManager, *, user_units: bool) -> None:
+    def __init__(self, manager: SystemdUnitManager, *, user_units: bool) -> None:
         self._manager = manager
         self._user_units = user_units
         self._slots = asyncio.Semaphore(2)

@@ -6,7 +6,8 @@ from collections.abc import Mapping
 
 from agent.services.saved_state import PersistentStateFile
 from agent.services.state.unit_status import ONE_SHOT, is_enabled
-from agent.systemd.units import ServiceManager, Unit
+from agent.systemd.unit_manager import SystemdUnitManager
+from agent.systemd.units import Unit
 
 _SERVICE = ".service"
 
@@ -14,7 +15,7 @@ _SERVICE = ".service"
 class DependencyFailures:
     """Tracks services that wait for a required unit."""
 
-    def __init__(self, manager: ServiceManager, saved: PersistentStateFile) -> None:
+    def __init__(self, manager: SystemdUnitManager, saved: PersistentStateFile) -> None:
         self._manager = manager
         self._saved = saved
         self._ended_units: set[str] = set()

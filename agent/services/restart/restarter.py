@@ -23,7 +23,8 @@ from agent.services.restart.policy import HOUR, DecisionType, RestartContext, Re
 from agent.services.saved_state import ALL_SERVICES, PersistentStateFile
 from agent.services.state.advice import advise_start
 from agent.services.state.facts import Permission, ServiceFacts
-from agent.systemd.units import ServiceManager, Unit
+from agent.systemd.unit_manager import SystemdUnitManager
+from agent.systemd.units import Unit
 
 log = structlog.get_logger()
 
@@ -49,7 +50,7 @@ class Restarter:
 
     def __init__(
         self,
-        manager: ServiceManager,
+        manager: SystemdUnitManager,
         live: LiveConfig,
         clock: Clock,
         saved: PersistentStateFile,

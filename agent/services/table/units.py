@@ -15,7 +15,8 @@ from agent.base.errors import AgentError, InvalidValue, NotFound, Unavailable
 from agent.base.service_names import describe_unknown, find_units, short_name
 from agent.services.actions.request import parse_services, unknown_names
 from agent.services.state.advice import advise_on_disconnection, advise_on_silence
-from agent.systemd.units import ServiceManager, SystemdDisconnected, SystemdSilent, Unit
+from agent.systemd.unit_manager import SystemdUnitManager
+from agent.systemd.units import SystemdDisconnected, SystemdSilent, Unit
 
 log = structlog.get_logger()
 
@@ -26,7 +27,7 @@ DISCONNECT_GRACE = 2.0
 class UnitTable:
     """The configured units, as systemd has last reported them."""
 
-    def __init__(self, manager: ServiceManager, clock: Clock) -> None:
+    def __init__(self, manager: SystemdUnitManager, clock: Clock) -> None:
         self._manager = manager
         self._clock = clock
         self.units: dict[str, Unit] = {}
