@@ -16,7 +16,8 @@ from agent.doctor.finding import Finding, make_service_action, ok, reword, warni
 from agent.doctor.wire import ServicesLine
 from agent.services.health.checker import HealthChecker
 from agent.services.state.advice import RELOAD_AGENT, agent_verb, next_command
-from agent.services.state.assessment import HEALTH_CHECK_FAILED, Assessment, Problem
+from agent.services.state.assessment import Assessment
+from agent.services.state.problems import HEALTH_CHECK_FAILED, Problem
 from agent.services.state.unit_status import is_up
 from agent.services.supervisor import Supervisor
 
@@ -68,7 +69,7 @@ async def _examine_services(supervisor: Supervisor) -> DoctorCheckResult:
     expected = sum(state.is_expected for state in states.values())
     line = ServicesLine(sum(map(is_up, supervisor.units)), len(states), supervisor.paused_until, ready, expected)
     failed = [unit for unit in supervisor.units if states[short_name(unit.name)].has_failed]
-    lone = supervisor.states.find_lone_problems()
+    lone = supervisor.states.find_trigger_problems()
     journals = await supervisor.last_lines.of_last_runs(failed)
     found = [
         replace(finding, journal=journals.get(full_name(finding.subject), ()))

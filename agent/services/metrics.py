@@ -9,7 +9,7 @@ from prometheus_client.metrics_core import Metric
 from agent.base.service_names import short_name
 from agent.services.health.checker import HealthChecker
 from agent.services.restart.restarter import RestartCount
-from agent.services.state.assessment import HEALTH_CHECK_FAILED
+from agent.services.state.problems import HEALTH_CHECK_FAILED
 from agent.services.state.unit_status import is_enabled, is_up
 from agent.services.supervisor import Supervisor
 from agent.services.wire import ServiceState
@@ -27,7 +27,7 @@ async def service_metrics(supervisor: Supervisor, checker: HealthChecker) -> Asy
     states = {name: supervisor.states.assess(unit) for name, unit in units.items()}
     problems = [(name, problem) for name, state in states.items() for problem in state.problems]
     unhealthy = {name for name, problem in problems if problem.cause == HEALTH_CHECK_FAILED}
-    problems += supervisor.states.find_lone_problems().items() if supervisor.problem is None else ()
+    problems += supervisor.states.find_trigger_problems().items() if supervisor.problem is None else ()
     yield gauge(
         "service_state",
         "1 for the state of the service, as `cw-headctl services` shows it. Other states have no series.",

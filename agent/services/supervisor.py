@@ -33,7 +33,7 @@ from agent.services.restart.restarter import Restarter
 from agent.services.saved_state import ALL_SERVICES, PersistentStateFile
 from agent.services.state.facts import Health
 from agent.services.state.unit_status import OWN_UNIT, is_up
-from agent.services.table.tracker import ServiceStates
+from agent.services.table.tracker import StateTracker
 from agent.services.table.units import UnitTable
 from agent.services.wire import ActionResult, ActionStatus, ServiceAction, ServiceResult
 from agent.systemd.unit_manager import SystemdUnitManager
@@ -101,7 +101,7 @@ class Supervisor:
         self._request_runner = RequestRunner(self.action_runner, live, clock, self._saved, loops.jobs)
         self.table = UnitTable(manager, clock)
         self._units = self.table.units
-        self.states = ServiceStates(self.table, self.restarter, self._permissions, clock, health)
+        self.states = StateTracker(self.table, self.restarter, self._permissions, clock, health)
         self.events = self.states.events
         self._exit_log = ExitLog(manager, self.last_lines, clock, loops.jobs, self._is_missed)
         self._table_json = (-1, b"")

@@ -88,7 +88,7 @@ def metric_sources(*, readable=True) -> dict[str, list[MetricSource]]:
         problem=None,
         table=SimpleNamespace(units=[unit.name for unit in units], wait_until_current=partial(asyncio.sleep, 0)),
         states=SimpleNamespace(
-            assess=lambda unit: assess(ServiceFacts(unit, crash_loop=True)), find_lone_problems=dict
+            assess=lambda unit: assess(ServiceFacts(unit, crash_loop=True)), find_trigger_problems=dict
         ),
         restarter=SimpleNamespace(restart_counts={}, reached_limit=lambda _: False, pause_reason=lambda _: ""),
         action_runner=SimpleNamespace(result_counts=dict.fromkeys(product(ServiceAction, ActionStatus), 1)),

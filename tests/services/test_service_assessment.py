@@ -15,8 +15,9 @@ from agent.config.system_files import ETCD_UNIT, SERVICE_UNIT
 from agent.doctor.finding import Level
 from agent.services.journal.last_lines import MAX_LINE_LENGTH, select_lines
 from agent.services.state.advice import next_command
-from agent.services.state.assessment import assess, assess_trigger
+from agent.services.state.assessment import assess
 from agent.services.state.facts import Health, Permission, ServiceFacts
+from agent.services.state.problems import assess_trigger
 from agent.services.state.row import to_service
 from agent.services.wire import ServiceState
 from agent.systemd.dbus_interface import has_run_before_exit

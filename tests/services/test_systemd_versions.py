@@ -11,8 +11,9 @@ import pytest
 
 from agent.doctor.finding import Level
 from agent.services.actions.messages import describe_job_failure
-from agent.services.state.assessment import assess, assess_trigger
+from agent.services.state.assessment import assess
 from agent.services.state.facts import Health, ServiceFacts
+from agent.services.state.problems import assess_trigger
 from agent.services.state.unit_status import status
 from agent.services.wire import ServiceAction
 from agent.systemd.dbus_interface import infer_job_result, since_property

@@ -16,9 +16,10 @@ _START_LIMITS = ("start-limit-hit", "service-start-limit-hit", "unit-start-limit
 
 def next_command(advice: Message) -> Command | None:
     """Return the last command that root can run at once: a reload follows an edit, and `disable` is a second choice."""
-    later = (DAEMON_RELOAD, RELOAD_AGENT)
-    found = [one for one in advice.commands if one not in later and agent_verb(one) != "disable"]
-    return found[-1] if found else None
+    for line in reversed(advice.commands):
+        if line not in (DAEMON_RELOAD, RELOAD_AGENT) and agent_verb(line) != "disable":
+            return line
+    return None
 
 
 def agent_verb(line: Command) -> str | None:
@@ -28,7 +29,8 @@ def agent_verb(line: Command) -> str | None:
 
 def systemctl(verb: str, *units: str, is_runtime: bool = False) -> Command:
     """Return the command with which root changes units."""
-    return command("systemctl", verb, *["--runtime"] * is_runtime, *operands(*units), root=True)
+    options = ["--runtime"] if is_runtime else []
+    return command("systemctl", verb, *options, *operands(*units), root=True)
 
 
 def agent_command(verb: str, unit: str) -> Command:
@@ -38,7 +40,9 @@ def agent_command(verb: str, unit: str) -> Command:
 
 def log_command(unit: str) -> Command:
     """Return the command that shows the journal of a unit."""
-    return agent_command("logs", unit) if unit.endswith(".service") else command("journalctl", "-n", "50", "-u", unit)
+    if unit.endswith(".service"):
+        return agent_command("logs", unit)
+    return command("journalctl", "-n", "50", "-u", unit)
 
 
 def advise_reading(unit: str, then: Text = "") -> Message:
@@ -55,10 +59,10 @@ def advise_on_silence(silence: SystemdSilent) -> Message:
 
 def advise_on_disconnection(outage: SystemdDisconnected) -> Message:
     """Advise how to bring the bus back, or systemd back to the bus."""
-    look = Message("see `{}`; the agent connects again by itself", command("systemctl", "status", "dbus"))
+    advice = Message("see `{}`; the agent connects again by itself", command("systemctl", "status", "dbus"))
     if outage.has_bus:
-        return Message("{}. If systemd stays away from the bus, run `{}`", look, systemctl("daemon-reexec"))
-    return look
+        return Message("{}. If systemd stays away from the bus, run `{}`", advice, systemctl("daemon-reexec"))
+    return advice
 
 
 def _advise_after_reading(unit: str, line: Command) -> Message:
@@ -112,30 +116,36 @@ def advise_start(facts: ServiceFacts, *, or_disable: bool = False) -> Message:
         return advise_repair(unit)
     if unit.unloadable:
         return advise_repair(unit.unloadable)
-    if not unit.is_stuck_in_reload and (unit.job_id or unit.active_state not in ("active", "inactive", "failed")):
-        return advise_reading(unit.name)  # systemd is at work on it.
+    is_in_transition = unit.job_id != 0 or unit.active_state not in ("active", "inactive", "failed")
+    if is_in_transition and not unit.is_stuck_in_reload:
+        return advise_reading(unit.name)
     if unit.refuses_start or (verb == "restart" and unit.refuses_stop):
         return advise_reading(
             unit.name, Message(". Its unit file refuses a manual {}: only another unit can start it", verb)
         )
     if facts.permission is Permission.NEVER or _is_protected(unit.name, verb):
         line = systemctl(verb, unit.name)
-        is_failed = unit.active_state == "failed"
-        return _advise_after_reading(unit.name, systemctl("reset-failed", unit.name).then(line) if is_failed else line)
+        if unit.active_state == "failed":  # The agent resets the start limit before a start. systemctl does not.
+            line = systemctl("reset-failed", unit.name).then(line)
+        return _advise_after_reading(unit.name, line)
     if facts.permission is Permission.NOT_APPLIED:
         return advise_applying()
     advice = _advise_after_reading(unit.name, agent_command(verb, unit.name))
-    can_disable = or_disable and unit.file_state == "enabled" and not _is_protected(unit.name, "disable")
-    return Message("{}; or `{}`", advice, agent_command("disable", unit.name)) if can_disable else advice
+    if or_disable and unit.file_state == "enabled" and not _is_protected(unit.name, "disable"):
+        return Message("{}; or `{}`", advice, agent_command("disable", unit.name))
+    return advice
 
 
 def advise_trigger(trigger: Trigger, service: Unit | None) -> Message:
     """Advise how to start a socket, timer or path. `service` is the unit that it starts, if the agent follows that."""
-    for unit in (trigger, service, service and service.unloadable):
+    requirement = service.unloadable if service else None
+    for unit in (trigger, service, requirement):
         if unit is not None and unit.load_state != "loaded":
             return advise_repair(unit)
     # systemd refuses to start a socket while its service runs.
-    running = service if service and trigger.name.endswith(".socket") and not service.has_ended else None
+    running = None
+    if service and trigger.name.endswith(".socket") and not service.has_ended:
+        running = service
     if trigger.refuses_start or (running and (running.refuses_stop or running.refuses_start)):
         return advise_reading(trigger.name)
     line = systemctl("start", trigger.name)
@@ -150,16 +160,15 @@ def advise_trigger(trigger: Trigger, service: Unit | None) -> Message:
 def possible_actions(facts: ServiceFacts) -> tuple[str, ...]:
     """Return those of start, restart and stop that the agent would accept now, and that would have an effect."""
     unit = facts.unit
+    if facts.permission is not Permission.GRANTED or facts.silence is not None:
+        return ()
     can_start = unit.is_startable and not unit.refuses_start
-    possible = {
+    is_possible = {
         "start": can_start and unit.has_ended and not unit.job_id,
         "restart": can_start and not unit.has_ended and not unit.refuses_stop,
         "stop": not unit.refuses_stop and (not unit.has_ended or unit.job_id != 0),
     }
-    is_granted = facts.permission is Permission.GRANTED and facts.silence is None
-    return tuple(
-        verb for verb, holds in possible.items() if holds and is_granted and not _is_protected(unit.name, verb)
-    )
+    return tuple(verb for verb in is_possible if is_possible[verb] and not _is_protected(unit.name, verb))
 
 
 def _is_protected(unit: str, verb: str) -> bool:

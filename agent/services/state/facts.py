@@ -17,10 +17,11 @@ class Permission(StrEnum):
     NOT_APPLIED = "not-applied"
     """polkit's rule does not have the service until `cw-headctl config apply`."""
     NEVER = "never"
+    """`cw-headctl config apply` would not help."""
 
 
 class Health(Struct, frozen=True, kw_only=True):
-    """The health check of a service that runs."""
+    """The status of the health check of a running service."""
 
     name: str = ""
     """The name in [check NAME]. It may be an alias of the service."""

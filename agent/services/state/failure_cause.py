@@ -24,8 +24,15 @@ def describe_cause(unit: Unit, exit_description: str) -> str:
     if result == NOT_STARTED:  # An exit status would be that of an earlier run.
         return f"systemd could not start its program ({result})"
     if not has_failed_result(unit):
-        return f"it ended with {exit_description}" if exit_description else "it ended"
+        if exit_description:
+            return f"it ended with {exit_description}"
+        return "it ended"
     has_status = exit_description not in ("", CLEAN_EXIT)
-    if reason := _RESULTS.get(result):
-        return f"{reason}, and ended with {exit_description} ({result})" if has_status else f"{reason} ({result})"
-    return f"it ended with {exit_description} ({result})" if has_status else f"it failed ({result})"
+    reason = _RESULTS.get(result)
+    if reason and has_status:
+        return f"{reason}, and ended with {exit_description} ({result})"
+    if reason:
+        return f"{reason} ({result})"
+    if has_status:
+        return f"it ended with {exit_description} ({result})"
+    return f"it failed ({result})"

@@ -12,14 +12,16 @@ from agent.services.state.assessment import assess
 from agent.services.state.facts import ServiceFacts
 from agent.services.state.unit_status import is_enabled, is_starting, status
 from agent.services.wire import Service
+from agent.systemd.units import Unit
 
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 
 
 def to_service(facts: ServiceFacts) -> Service:
     """Return a service as GET /head/services shows it."""
-    unit, assessment = facts.unit, assess(facts)
-    line = assessment.command
+    unit = facts.unit
+    assessment = assess(facts)
+    command = assessment.command
     return Service(
         name=short_name(unit.name),
         status=status(unit),
@@ -28,7 +30,7 @@ def to_service(facts: ServiceFacts) -> Service:
         load_state=unit.load_state,
         active_state=unit.active_state,
         sub_state=unit.sub_state,
-        enabled=("enabled" if is_enabled(unit) else "disabled") if unit.is_init_script else unit.file_state,
+        enabled=_describe_enablement(unit),
         since=rfc3339(_EPOCH + timedelta(microseconds=unit.since)) if unit.since else None,
         pid=unit.main_pid or None,
         restarts=unit.restarts,
@@ -39,9 +41,16 @@ def to_service(facts: ServiceFacts) -> Service:
         state=assessment.state,
         reason=str(assessment.reason),
         level=assessment.level,
-        command=str(line) if line else None,
+        command=str(command) if command else None,
         expected=assessment.is_expected,
         possible_actions=possible_actions(facts),
         reason_steps=steps_of(assessment.reason),
-        command_steps=steps_of(line),
+        command_steps=steps_of(command),
     )
+
+
+def _describe_enablement(unit: Unit) -> str:
+    if not unit.is_init_script:
+        return unit.file_state
+    # The unit file of an init script is `generated`, whether or not it starts at boot.
+    return "enabled" if is_enabled(unit) else "disabled"

@@ -1,11 +1,11 @@
-"""The status of units as the API shows it, and their names. Pure."""
+"""Tests and phrases for the state that systemd reports for a unit. Pure."""
 
 from __future__ import annotations
 
 from collections.abc import Iterable
 
 from agent.base.service_names import short_name
-from agent.systemd.units import ENABLED_STATES, Unit
+from agent.systemd.units import ENABLED_STATES, KNOWN_FREEZER_STATES, KNOWN_STATES, Unit
 
 OWN_UNIT = "clusterware-head-agent.service"
 """The unit of this agent."""
@@ -38,7 +38,12 @@ def is_starting(unit: Unit) -> bool:
 
 def is_between_runs(unit: Unit) -> bool:
     """Return whether a unit has ended, or waits for its restart by systemd."""
-    return unit.has_ended or unit.sub_state.startswith("auto-restart")
+    return unit.has_ended or awaits_auto_restart(unit)
+
+
+def awaits_auto_restart(unit: Unit) -> bool:
+    """Return whether a unit waits for its restart by systemd (Restart=)."""
+    return unit.sub_state.startswith("auto-restart")  # It also matches auto-restart-queued.
 
 
 def has_failed_result(unit: Unit) -> bool:
@@ -55,3 +60,23 @@ def has_lost_process(unit: Unit) -> bool:
     """Return whether systemd calls a unit active although its daemon has ended (RemainAfterExit=, init scripts)."""
     is_daemon = unit.was_killed or (unit.had_process and unit.type in _DAEMON_TYPES)
     return unit.sub_state == "exited" and unit.type != ONE_SHOT and is_daemon
+
+
+def describe_unknown_state(unit: Unit) -> str | None:
+    """Describe a state that a later version of systemd has added. None if the state is known."""
+    if unit.active_state not in KNOWN_STATES:
+        return f"systemd calls it {unit.active_state} ({unit.sub_state})"
+    if unit.is_active and unit.freezer_state not in KNOWN_FREEZER_STATES:
+        return f"systemd calls its freezer {unit.freezer_state}"
+    return None
+
+
+def describe_load_fault(unit: Unit) -> str:
+    """Say why systemd cannot load a unit, or a unit that it requires."""
+    if unit.load_state == "loaded" and unit.unloadable:
+        return f"it requires {unit.unloadable.name}, which systemd cannot load ({unit.unloadable.load_state})"
+    if unit.load_state == "masked":
+        return "it is masked"
+    if unit.load_state == "not-found":
+        return "its unit file is gone"
+    return f"systemd cannot load its unit file ({unit.load_state})"

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from enum import StrEnum
 from typing import Any, NamedTuple
 
@@ -88,12 +88,7 @@ class ServiceEvents:
         """Apply an event of systemd. This never waits for a subscriber."""
         match event:
             case UnitSnapshot(units):
-                old, self._services = self._services, {unit.name: self._describe(unit) for unit in units}
-                for name, service in self._services.items():
-                    if self.revision and service != old.get(name):
-                        self._on_change(old.get(name), service)
-                self.unavailable_reason = None
-                self._resend_table()
+                self._replace_table(units)
             case UnitChanged(unit):
                 self.update(unit)
             case UnitRemoved(name):
@@ -108,11 +103,22 @@ class ServiceEvents:
 
     def update(self, unit: Unit) -> None:
         """Publish the row of a unit if it has changed."""
-        old, new = self._services.get(unit.name), self._describe(unit)
+        old = self._services.get(unit.name)
+        new = self._describe(unit)
         if new != old:
             self._on_change(old, new)
             self._services[unit.name] = new
-            self._publish(unit.name, ServiceEventType.ADDED if old is None else ServiceEventType.CHANGED)
+            event_type = ServiceEventType.ADDED if old is None else ServiceEventType.CHANGED
+            self._publish(unit.name, event_type)
+
+    def _replace_table(self, units: Sequence[Unit]) -> None:
+        old = self._services
+        self._services = {unit.name: self._describe(unit) for unit in units}
+        for name, service in self._services.items():
+            if self.revision and service != old.get(name):  # At revision 0, this is the first table.
+                self._on_change(old.get(name), service)
+        self.unavailable_reason = None
+        self._resend_table()
 
     def _publish(self, unit: str, event_type: ServiceEventType) -> None:
         self.revision += 1
@@ -139,8 +145,9 @@ class ServiceSubscription:
         """Add a change of a unit."""
         if self._table_pending:
             return
-        is_new = self._pending.get(unit) is ServiceEventType.ADDED and event_type is ServiceEventType.CHANGED
-        self._pending[unit] = ServiceEventType.ADDED if is_new else event_type
+        if self._pending.get(unit) is ServiceEventType.ADDED and event_type is ServiceEventType.CHANGED:
+            event_type = ServiceEventType.ADDED  # The subscriber does not know the service yet.
+        self._pending[unit] = event_type
         if len(self._pending) > MAX_PENDING:
             self.resend_table()
         self.has_events.set()
@@ -157,7 +164,8 @@ class ServiceSubscription:
         if self._table_pending:
             self._table_pending = False
             return [self._table_event()]
-        pending, self._pending = self._pending, {}
+        pending = self._pending
+        self._pending = {}
         return [self._change_event(unit, event_type) for unit, event_type in pending.items()]
 
     def close(self) -> None:
@@ -171,9 +179,10 @@ class ServiceSubscription:
         return ServiceEvent(ServiceEventType.TABLE, events.revision, events.services)
 
     def _change_event(self, unit: str, event_type: ServiceEventType) -> ServiceEvent:
-        revision, service = self._events.revision, self._events.service(unit)
+        revision = self._events.revision
+        service = self._events.service(unit)
         if service is None:
             return ServiceEvent(ServiceEventType.REMOVED, revision, {"name": short_name(unit), "unit": unit})
-        if event_type is ServiceEventType.REMOVED:  # it came back
+        if event_type is ServiceEventType.REMOVED:  # The service has come back since.
             event_type = ServiceEventType.CHANGED
         return ServiceEvent(event_type, revision, service)

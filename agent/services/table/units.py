@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
-from typing import Any
+from typing import Any, NamedTuple
 
 import structlog
 
@@ -13,8 +13,8 @@ from agent.base.advice import Message, Text
 from agent.base.environment import Clock
 from agent.base.errors import AgentError, InvalidValue, NotFound, Unavailable
 from agent.base.service_names import describe_unknown, find_units, short_name
-from agent.services.actions.request import parse_services, unknown_names
 from agent.services.state.advice import advise_on_disconnection, advise_on_silence
+from agent.services.table.selection import parse_services, unknown_names
 from agent.systemd.unit_manager import SystemdUnitManager
 from agent.systemd.units import SystemdDisconnected, SystemdSilent, Unit
 
@@ -22,6 +22,14 @@ log = structlog.get_logger()
 
 DISCONNECT_GRACE = 2.0
 """Seconds for which the last states stay valid after the connection to systemd is lost."""
+
+
+class _Outage(NamedTuple):
+    """A time without a connection to systemd."""
+
+    since: float
+    """In monotonic seconds."""
+    reason: Text
 
 
 class UnitTable:
@@ -35,8 +43,8 @@ class UnitTable:
         self.silence: SystemdSilent | None = None
         """Set while the connection is open, and the states are too old."""
         self._primary_names: dict[str, str] = {}
-        self._outage: tuple[float, Text] | None = (float("-inf"), "systemd's units have not been read yet")
-        """When the connection was lost, and why."""
+        # The first outage has no grace period: there are no earlier states to show.
+        self._outage: _Outage | None = _Outage(float("-inf"), "systemd's units have not been read yet")
         self._is_outage_logged = False
         self.todo: Text | None = None
         """The next step for the last `problem`."""
@@ -49,13 +57,16 @@ class UnitTable:
     @property
     def problem(self) -> Text | None:
         """Why the states are not valid. None if they are."""
-        if self._outage is not None and (self.silence or self._clock.monotonic() - self._outage[0] >= DISCONNECT_GRACE):
-            return self._outage[1]
+        outage = self._outage
+        if outage is not None and (self.silence or self._clock.monotonic() - outage.since >= DISCONNECT_GRACE):
+            return outage.reason
         return self.silence.reason if self.silence else None
 
     def require_connection(self, *, may_be_silent: bool = False) -> None:
         """Raise Unavailable if the states are not valid. `may_be_silent` accepts an open connection without answers."""
-        if not (may_be_silent and self._outage is None) and (problem := self.problem) is not None:
+        if may_be_silent and self._outage is None:
+            return
+        if (problem := self.problem) is not None:
             raise Unavailable(problem, code="systemd-away")
 
     def get(self, name: str) -> Unit | None:
@@ -81,20 +92,25 @@ class UnitTable:
         """Record that all units have been read."""
         if self._is_outage_logged:
             log.info("Systemd reachable again", units=len(self.units))
-        self._outage, self.silence, self._is_outage_logged = None, None, False
+        self._outage = None
+        self.silence = None
+        self._is_outage_logged = False
 
     def on_disconnected(self, outage: SystemdDisconnected) -> None:
         """Record that the connection is lost."""
-        reason, todo = outage.reason, outage.todo
-        since = self._outage[0] if self._outage is not None else self._clock.monotonic()
-        self._outage = (since, Message("{}: {}", reason, todo) if todo else reason)
-        self._report_outage(reason, todo or advise_on_disconnection(outage))
+        # Each failed attempt to connect is reported. It must not extend the grace period.
+        since = self._outage.since if self._outage is not None else self._clock.monotonic()
+        reason: Text = outage.reason
+        if outage.todo:
+            reason = Message("{}: {}", outage.reason, outage.todo)
+        self._outage = _Outage(since, reason)
+        self._report_outage(outage.reason, outage.todo or advise_on_disconnection(outage))
 
     def on_silence(self, silence: SystemdSilent) -> None:
         """Record that the bus or systemd does not answer."""
         self.silence = silence
         if self._outage is not None:
-            self._outage = (self._outage[0], silence.reason)
+            self._outage = _Outage(self._outage.since, silence.reason)
         self._report_outage(silence.reason, advise_on_silence(silence))
 
     def _report_outage(self, reason: str, todo: Text) -> None:
@@ -135,4 +151,8 @@ class UnitTable:
         await self.wait_until_current(ask_systemd=True)
         unknown = unknown_names(services, self._primary_names)
         self.require_connection(may_be_silent=not unknown)
-        return {**self._primary_names, **await self._manager.resolve_names(unknown)} if unknown else self._primary_names
+        if not unknown:
+            return self._primary_names
+        names = dict(self._primary_names)
+        names.update(await self._manager.resolve_names(unknown))
+        return names

@@ -1,0 +1,173 @@
+"""Finds the problems of a service or of a trigger, each with its advice. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from msgspec import Struct
+
+from agent.base.advice import Message, Text, command
+from agent.base.formatting import format_duration
+from agent.doctor.finding import Level
+from agent.services.state.advice import (
+    RELOAD_AGENT,
+    advise_applying,
+    advise_reading,
+    advise_repair,
+    advise_reset,
+    advise_start,
+    advise_thaw,
+    advise_trigger,
+)
+from agent.services.state.facts import Permission, ServiceFacts
+from agent.services.state.unit_status import describe_load_fault, describe_unknown_state, is_starting, is_up
+from agent.services.wire import ServiceState
+from agent.systemd.units import KNOWN_STATES, Trigger, Unit
+
+LONG_START = 300.0
+"""Seconds after which a start that has not finished is a problem."""
+HEALTH_CHECK_FAILED = "health-check-failed"
+
+
+class Problem(Struct, frozen=True):
+    """A fault of a service that an operator should act on. Each problem is one finding."""
+
+    cause: str
+    level: Level
+    detail: Text
+    advice: Message
+    items: tuple[str, ...] = ()
+    """The units that have the problem, if a service can have several."""
+
+
+def find_problems(facts: ServiceFacts, state: ServiceState, *, should_run: bool) -> Iterator[Problem]:
+    """Yield the problems of a service. Of two problems with the same level, the more important one comes first."""
+    unit = facts.unit
+    # A trigger comes first: a start of the service alone would hide that it is missing.
+    for trigger in facts.triggers:
+        if problem := assess_trigger(trigger, unit):
+            yield problem
+    if problem := _find_run_problem(facts, state, should_run=should_run):
+        suffix = Message("; the agent could not start it: {}", facts.start_error) if facts.start_error else ""
+        yield Problem(problem.cause, problem.level, Message.of(problem.detail, suffix), problem.advice)
+    if state is not ServiceState.NO_PROCESS and (problem := _find_health_problem(facts)):
+        yield problem
+    if not unit.is_startable and (is_up(unit) or state is ServiceState.IDLE):
+        activity = "runs" if is_up(unit) else "waits"
+        detail = f"it {activity}, but will not start again: {describe_load_fault(unit)}"
+        yield Problem("unit-not-loadable", Level.WARNING, detail, advise_start(facts))
+    elif facts.permission is Permission.NOT_APPLIED and state is ServiceState.READY:
+        detail = "the agent may not restart it: polkit's rule does not have it yet"
+        yield Problem("not-allowed", Level.WARNING, detail, advise_applying())
+
+
+def assess_trigger(trigger: Trigger, service: Unit | None = None) -> Problem | None:
+    """Return the problem of a socket, timer or path. `service` is the unit that it starts, if the agent follows it."""
+    is_needed = service is None or service.has_ended
+    subject = "it" if service is None else f"{trigger.name}, which starts it,"
+    if trigger.active_state == "failed":
+        level = Level.FAILED if trigger.is_enabled and is_needed else Level.WARNING
+        detail = f"{subject} has failed ({trigger.result})"
+        return Problem("trigger-failed", level, detail, advise_trigger(trigger, service), (trigger.name,))
+    if trigger.active_state == "inactive" and trigger.is_enabled and trigger.condition_met and is_needed:
+        detail = f"{subject} is enabled and stopped"
+        return Problem("trigger-stopped", Level.FAILED, detail, advise_trigger(trigger, service), (trigger.name,))
+    if trigger.active_state not in KNOWN_STATES:
+        detail = f"{subject} has a state that this agent does not know: {trigger.active_state}"
+        return Problem("state-unknown", Level.WARNING, detail, advise_reading(trigger.name), (trigger.name,))
+    return None
+
+
+def _find_run_problem(facts: ServiceFacts, state: ServiceState, *, should_run: bool) -> Problem | None:
+    """Return the first reason why the service does not run as it should."""
+    unit = facts.unit
+    if facts.crash_loop:
+        return _describe_crash_loop(facts)
+    if unit.active_state == "activating" and facts.starting_for > LONG_START:
+        took = format_duration(facts.starting_for)
+        detail = f"it has been starting for {took}, and has not reported that it is ready"
+        return Problem("start-slow", Level.WARNING, detail, advise_reading(unit.name))
+    # During a pause, an operator is probably working on the service.
+    outage_level = Level.WARNING if facts.pause_reason else Level.FAILED
+    if state is ServiceState.NO_PROCESS:
+        detail = "its process has ended, but systemd still calls it active (exited)"
+        return Problem("no-process", outage_level, detail, advise_start(facts))
+    if unit.is_frozen:
+        return Problem("frozen", outage_level, "it is frozen: its processes get no processor time", advise_thaw(unit))
+    if unit.is_stuck_in_reload:
+        detail = "its reload has not ended within systemd's time limit"
+        return Problem("reload-stuck", Level.WARNING, detail, advise_start(facts))
+    if is_starting(unit):
+        advice = Message("wait. To see which jobs come first: `{}`", command("systemctl", "list-jobs"))
+        return Problem("start-queued", Level.WARNING, "it is starting: systemd has queued its start", advice)
+    if state is ServiceState.UNKNOWN and (is_up(unit) or not should_run):
+        detail = f"it has a state that this agent does not know: {describe_unknown_state(unit)}"
+        return Problem("state-unknown", Level.WARNING, detail, advise_reading(unit.name))
+    if is_up(unit) or state is ServiceState.STARTING:
+        return None
+    return _find_down_problem(facts, should_run=should_run)
+
+
+def _describe_crash_loop(facts: ServiceFacts) -> Problem:
+    unit = facts.unit
+    now = "up now" if unit.active_state == "active" else f"{unit.active_state} ({unit.sub_state})"
+    times = "once" if unit.restarts == 1 else f"{unit.restarts} times"
+    detail = f"it keeps failing: systemd restarted it {times}; it is {now}"
+    if unit.has_ended:
+        return Problem("crash-loop", Level.FAILED, detail, advise_start(facts))
+    return Problem("crash-loop", Level.FAILED, detail, advise_reading(unit.name, Message(", and fix the cause")))
+
+
+def _find_down_problem(facts: ServiceFacts, *, should_run: bool) -> Problem | None:
+    unit = facts.unit
+    if facts.reached_limit:
+        detail = Message(
+            "it failed ({}), and has reached the limit of restarts: {}", unit.result, facts.no_restart_reason
+        )
+        return Problem("restart-limit", Level.FAILED, detail, advise_start(facts))
+    systemd_state = unit.active_state
+    if unit.result != "success":
+        systemd_state += f", {unit.result}"
+    if should_run and facts.pause_reason:
+        detail = Message("it is down ({}): {}", systemd_state, facts.pause_reason)
+        return Problem("restarts-paused", Level.WARNING, detail, advise_start(facts))
+    if should_run:
+        outlook = _describe_restart_outlook(facts)
+        suffix = Message(": {}", outlook) if outlook else ""
+        detail = Message("it is enabled and down ({}){}", systemd_state, suffix)
+        return Problem("service-down", Level.FAILED, detail, advise_start(facts, or_disable=True))
+    if unit.active_state == "failed":
+        detail = Message("it failed ({}), and is not enabled", unit.result)
+        if facts.triggers:
+            detail = Message("{}: {} starts it", detail, ", ".join(trigger.name for trigger in facts.triggers))
+        return Problem("service-failed", Level.WARNING, detail, advise_reset(unit))
+    if unit.load_state not in ("loaded", "masked", "not-found"):
+        return Problem("unit-not-loadable", Level.WARNING, describe_load_fault(unit), advise_repair(unit))
+    return None
+
+
+def _describe_restart_outlook(facts: ServiceFacts) -> Text:
+    """Say that the agent will restart a service, or why not. Empty if the agent has not decided."""
+    if not facts.unit.is_startable:
+        return describe_load_fault(facts.unit)
+    if facts.will_restart:
+        return "the agent restarts it after a delay"
+    return facts.no_restart_reason
+
+
+def _find_health_problem(facts: ServiceFacts) -> Problem | None:
+    unit = facts.unit
+    health = facts.health
+    if health is None or health.error is None or health.is_paused or not unit.is_active:
+        return None
+    detail = Message("it runs, but fails its health check ({}): {}", health.target, health.error)
+    if facts.start_error:
+        detail = Message("{}; the agent could not restart it: {}", detail, facts.start_error)
+    correct = Message("; if the service is right, correct [check {}], then run `{}`", health.name, RELOAD_AGENT)
+    if health.unresolved:
+        advice = Message("fix DNS until `{}` works{}", command("getent", "hosts", health.unresolved), correct)
+    elif health.restart_may_help:
+        advice = advise_start(facts)
+    else:
+        advice = advise_reading(unit.name, correct)
+    return Problem(HEALTH_CHECK_FAILED, Level.FAILED, detail, advice)
