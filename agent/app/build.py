@@ -56,7 +56,7 @@ from agent.peers.client import HttpPeerClient
 from agent.peers.head_registry import HeadRegistry
 from agent.records.sqlite.store import SqliteStore
 from agent.services.build import Services, build_services
-from agent.services.restart.restarter import Restarter
+from agent.services.restart.pauses import RestartPauses
 from agent.systemd.dev_managers import UNIT_MANAGERS
 from agent.tls.cluster_members import ClusterMembers
 from agent.tls.server_tls import ServerTls
@@ -126,7 +126,7 @@ async def build_agent(
         etcd_members=partial(etcd.cluster.members, probe=True) if etcd is not None else None,
         has_etcd_member=etcd.cluster.has_member if etcd is not None else None,
     )  # fmt: skip
-    registry.follow(partial(_pause_restarts, services.supervisor.restarter))
+    registry.follow(partial(_pause_restarts, services.supervisor.restarter.pauses))
     upgrade = await build_upgrade(runtime, database, registry)
     tokens = build_tokens(runtime, store, registry, ssh_key_path, upgrade.records.unlisted_tokens_end)
     file_store = build_file_store(runtime)
@@ -234,13 +234,13 @@ async def build_agent(
     )
 
 
-def _pause_restarts(restarter: Restarter, members: ClusterMembers) -> None:
+def _pause_restarts(pauses: RestartPauses, members: ClusterMembers) -> None:
     """Tell the restarter whether this head is a witness or in maintenance."""
     own = members.heads.get(members.self_uid)
     if own is not None and own.witness:
-        restarter.pause_head("this machine is a witness, which runs no services")
+        pauses.pause_head("this machine is a witness, which runs no services")
     elif own is not None and own.maintenance is not None:
         reason = Message("the head is in maintenance {}", moment(own.maintenance, "until "))
-        restarter.pause_head(reason, datetime.fromisoformat(own.maintenance).timestamp())
+        pauses.pause_head(reason, datetime.fromisoformat(own.maintenance).timestamp())
     else:
-        restarter.pause_head("")
+        pauses.pause_head("")

@@ -46,7 +46,7 @@ def build_services(runtime: Runtime, config_path: Path) -> Services:
         HealthProbe(runtime.disks).connect,
         clock,
         runtime.loops.jobs,
-        paused=lambda unit: bool(supervisor.restarter.pause_reason(unit)),
+        paused=lambda unit: bool(supervisor.restarter.pauses.reason(unit)),
         on_failure=supervisor.restarter.wake.set,
         on_result=supervisor.states.refresh,
     )

@@ -60,7 +60,7 @@ async def service_metrics(supervisor: Supervisor, checker: HealthChecker) -> Asy
     yield gauge(
         "unit_should_run",
         "1 if the service should be up: it is enabled, not paused, not waiting, and not a finished one-shot.",
-        {name: states[name].should_run and not restarter.pause_reason(unit.name) for name, unit in units.items()},
+        {name: states[name].should_run and not restarter.pauses.reason(unit.name) for name, unit in units.items()},
         "unit",
     )
     yield counter(

@@ -15,7 +15,7 @@ from agent.systemd.units import Unit
 
 
 class Permissions:
-    """The agent may not read polkit's rule. It learns from a line of its own drop-in, and from each refusal."""
+    """What the agent knows of polkit's rule, which it may not read: a line of its own drop-in, and each refusal."""
 
     def __init__(self, disks: Disks, live: LiveConfig) -> None:
         self._disks = disks
@@ -33,11 +33,15 @@ class Permissions:
 
     def record(self, unit: str, *, is_refused: bool) -> None:
         """Record whether polkit has refused a job."""
-        (self._refused.add if is_refused else self._refused.discard)(unit)
+        if is_refused:
+            self._refused.add(unit)
+        else:
+            self._refused.discard(unit)
 
     def forget_refusals(self) -> set[str]:
         """Return and forget the refused units. Call this after a daemon-reload, which `config apply` causes."""
-        refused, self._refused = self._refused, set()
+        refused = self._refused
+        self._refused = set()
         return refused
 
     async def read(self) -> None:
@@ -52,6 +56,6 @@ class Permissions:
 
 def _find_missing_permission(unit: Unit, patterns: Collection[str]) -> Permission:
     """Return whether `cw-headctl config apply` would allow a unit. It resolves only aliases without a wildcard."""
-    whole = [full_name(pattern) for pattern in patterns]
-    is_named = unit.name in UnitFilter(whole) or not unit.aliases.isdisjoint(whole)
+    full_patterns = [full_name(pattern) for pattern in patterns]
+    is_named = unit.name in UnitFilter(full_patterns) or not unit.aliases.isdisjoint(full_patterns)
     return Permission.NOT_APPLIED if is_named else Permission.NEVER

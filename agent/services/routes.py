@@ -78,7 +78,7 @@ async def show_service(request: RequestContext, supervisor: Supervisor) -> Resul
     journal: tuple[str, ...] = ()
     if supervisor.states.assess(unit).has_failed and request.caller.authenticated_by != "address":
         journal = await supervisor.last_lines.of_last_run(unit)
-    decision, paused = supervisor.restarter.decisions.get(unit_name), supervisor.restarter.pause_reason(unit_name)
+    decision, paused = supervisor.restarter.decisions.get(unit_name), supervisor.restarter.pauses.reason(unit_name)
     return Result(
         ServiceDetails(
             service=supervisor.states.service(unit),

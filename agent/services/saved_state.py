@@ -55,6 +55,7 @@ class SavedState(Struct):
     paused: dict[str, Timestamp] = field(default_factory=dict)
     """The end of the pause of each unit, or of ALL_SERVICES."""
     sequences: dict[str, InterruptedRequest] = field(default_factory=dict)
+    """The requests that have not finished, by a random key."""
 
 
 def _decode_state(content: dict[str, Any]) -> SavedState:
@@ -75,9 +76,10 @@ def _is_valid(part: dict[str, Any], key: str = "") -> bool:
     try:
         msgspec.convert(part, SavedState)
     except msgspec.ValidationError as err:
+        place = f"{STATE_FILE}: {key[:200]}" if key else STATE_FILE
         log.warning(
             "Saved state of services not readable",
-            reason=f"{STATE_FILE}: {key[:200]}: {err}" if key else f"{STATE_FILE}: {err}",
+            reason=f"{place}: {err}",
             todo="this entry is lost. Check the services and their pauses",
         )
         return False
@@ -97,7 +99,7 @@ def _can_resume(request: InterruptedRequest) -> bool:
     return False
 
 
-class PersistentStateFile:
+class SavedStateFile:
     """The saved state and its file."""
 
     def __init__(self, file: PersistentState | None) -> None:
@@ -126,11 +128,15 @@ class PersistentStateFile:
 
         `boot` is the boot time in microseconds since 1970, `now` is in seconds since 1970.
         """
-        rebooted = self.state.boot != boot if self.state.boot else now - boot / 1e6 < RECENT_BOOT
-        if rebooted:
+        if self.state.boot:
+            has_rebooted = self.state.boot != boot
+        else:
+            uptime = now - boot / 1e6
+            has_rebooted = uptime < RECENT_BOOT
+        if has_rebooted:
             self.state = SavedState(paused=self.state.paused, sequences=self.state.sequences)
         self.state.boot = boot
-        return rebooted
+        return has_rebooted
 
     async def save(self) -> None:
         """Write the state to disk if it has changed. Raises Unavailable."""
@@ -153,7 +159,8 @@ class PersistentStateFile:
             return unit
         known = self.state.failures.get(unit.name)
         if known is None or known.since != unit.since:
-            known = self.state.failures[unit.name] = UnitFailure(unit.since, unit.stop_requested)
+            known = UnitFailure(unit.since, unit.stop_requested)
+            self.state.failures[unit.name] = known
         return replace(unit, stop_requested=known.stopped)
 
     def record_stop(self, unit: Unit) -> None:

@@ -5,23 +5,23 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
-from datetime import UTC, datetime
 from functools import partial
+from itertools import chain
 from typing import Any
 
 import msgspec
 import structlog
 
-from agent.base.advice import Message, Text, command
+from agent.base.advice import Text
 from agent.base.disks import Disks
 from agent.base.environment import Clock
-from agent.base.errors import AgentError, Conflict, Unavailable
-from agent.base.formatting import rfc3339
+from agent.base.errors import AgentError
 from agent.base.loops import Loops, run_forever
 from agent.base.persistent_state import PersistentState
 from agent.base.service_names import full_name, short_name
-from agent.config import ConfigError, LiveConfig
+from agent.config import LiveConfig
 from agent.config.mode import SystemdAccess
+from agent.services.actions import own_unit
 from agent.services.actions.request import ActionRequest, parse_request
 from agent.services.actions.request_runner import RequestRunner
 from agent.services.actions.runner import ActionRunner
@@ -30,7 +30,7 @@ from agent.services.journal.last_lines import LastLines
 from agent.services.permissions import Permissions
 from agent.services.restart.policy import DecisionType
 from agent.services.restart.restarter import Restarter
-from agent.services.saved_state import ALL_SERVICES, PersistentStateFile
+from agent.services.saved_state import ALL_SERVICES, SavedStateFile
 from agent.services.state.facts import Health
 from agent.services.state.unit_status import OWN_UNIT, is_up
 from agent.services.table.tracker import StateTracker
@@ -53,10 +53,11 @@ from agent.systemd.units import (
 log = structlog.get_logger()
 
 _INTERVAL = 30.0
+"""Seconds between two runs of the restart policy without an event, and between two polls for frozen units."""
 
 
 class Supervisor:
-    """Follows the configured units, runs actions on them, and restarts them."""
+    """The coordinator of this folder. It passes systemd's events and the API's requests to the other parts."""
 
     def __init__(
         self,
@@ -83,7 +84,7 @@ class Supervisor:
         self._clock = clock
         self._loops = loops
         self._loop = loops.add("services", _INTERVAL)
-        self._saved = PersistentStateFile(state_file)
+        self._saved = SavedStateFile(state_file)
         self._permissions = Permissions(disks, live)
         self.restarter = Restarter(
             manager,
@@ -104,8 +105,8 @@ class Supervisor:
         self.states = StateTracker(self.table, self.restarter, self._permissions, clock, health)
         self.events = self.states.events
         self._exit_log = ExitLog(manager, self.last_lines, clock, loops.jobs, self._is_missed)
-        self._table_json = (-1, b"")
-        """The revision of the table, and its JSON."""
+        self._table_json = b""
+        self._table_json_revision = -1
         self._first_snapshot = asyncio.Event()
 
     @property
@@ -117,9 +118,10 @@ class Supervisor:
     def table_json(self) -> bytes:
         """All services as a JSON list, cached until the next change. Raises Unavailable."""
         self.table.require_connection(may_be_silent=True)
-        if self._table_json[0] != self.events.revision:
-            self._table_json = (self.events.revision, msgspec.json.encode(self.events.services))
-        return self._table_json[1]
+        if self._table_json_revision != self.events.revision:
+            self._table_json = msgspec.json.encode(self.events.services)
+            self._table_json_revision = self.events.revision
+        return self._table_json
 
     def unit(self, name: str) -> Unit | None:
         """The state of a unit, by its full name or an alias."""
@@ -170,12 +172,16 @@ class Supervisor:
         Raises Unavailable while the agent starts or stops, and Conflict if the agent could not start again.
         """
         if request.own_jobs:
-            await self._check_own_config()
+            await own_unit.require_valid_config(self._disks, self._check_config)
         others = [name for name in request.units if name != OWN_UNIT]
-        results = await self._request_runner.run(request.actions, others) if others else {}
-        succeeded = all(r.result is ActionStatus.DONE for of_unit in results.values() for r in of_unit)
+        results: dict[str, list[ActionResult]] = {}
+        if others:
+            results = await self._request_runner.run(request.actions, others)
         if request.includes_agent:
-            results[OWN_UNIT] = [_own_result(action, others_succeeded=succeeded) for action in request.actions]
+            succeeded = all(result.result is ActionStatus.DONE for result in chain.from_iterable(results.values()))
+            results[OWN_UNIT] = [
+                own_unit.predict_result(action, others_succeeded=succeeded) for action in request.actions
+            ]
         for name, reason in request.left_out.items():
             results[name] = [ActionResult(action, ActionStatus.SKIPPED, reason, 0.0) for action in request.actions]
         return [
@@ -200,21 +206,6 @@ class Supervisor:
             row.command_steps,
         )
 
-    async def _check_own_config(self) -> None:
-        try:
-            await self._disks.store.attempt("check the configuration", self._check_config)  # It looks at the store.
-        except ConfigError as err:
-            log.error("Configuration refused", reason=str(err), todo="fix the file, then repeat the request")
-            raise Conflict(
-                Message(
-                    "{} could not start again, because its configuration is wrong. Nothing was done. "
-                    "Run on that head: {}",
-                    short_name(OWN_UNIT),
-                    command("clusterware-head-agent", "--check-config", root=True),
-                ),
-                code="configuration",
-            ) from err
-
     def run_own_actions(self, actions: Sequence[ServiceAction]) -> None:
         """Restart or reload this agent, in the background."""
 
@@ -232,19 +223,7 @@ class Supervisor:
         Raises InvalidValue for an unknown service, and Unavailable if the pause cannot be saved.
         """
         units = await self.table.find_units(names) if names else [ALL_SERVICES]
-        until = self._clock.now().timestamp() + seconds
-        before = self._saved.state.paused
-        if seconds:
-            self._saved.state.paused = before | dict.fromkeys(units, until)
-        elif names:
-            self._saved.state.paused = {unit: at for unit, at in before.items() if unit not in units}
-        else:
-            self._saved.state.paused = {}
-        try:
-            await self._saved.save()
-        except Unavailable:
-            self._saved.state.paused = before
-            raise
+        await self.restarter.pauses.pause_units(units, seconds)
         log.info("Restarts paused" if seconds else "Restarts resumed", unit=units, seconds=seconds)
         self.states.refresh()
         self.restarter.wake.set()
@@ -255,9 +234,7 @@ class Supervisor:
     @property
     def paused_until(self) -> dict[str, str]:
         """Service -> end of its pause (RFC 3339 UTC). `*` means all services."""
-        now = self._clock.now().timestamp()
-        pauses = self._saved.state.paused.items()
-        return {short_name(name): rfc3339(datetime.fromtimestamp(at, UTC)) for name, at in pauses if at > now}
+        return self.restarter.pauses.until
 
     async def details(self, unit: str) -> UnitDetails:
         """Read the details of a unit from systemd. They are empty while it is silent."""
@@ -297,7 +274,10 @@ class Supervisor:
         try:
             async with self._request_runner.lock(name):
                 unit = self._units.get(name)
-                if unit is None or (await self.restarter.decide(unit, cause)).type is not DecisionType.RESTART:
+                if unit is None:
+                    return
+                decision = await self.restarter.decide(unit, cause)
+                if decision.type is not DecisionType.RESTART:
                     return  # another request has changed the unit
                 self.restarter.record_restart(name)
                 action = ServiceAction.RESTART if is_up(unit) else ServiceAction.START
@@ -328,26 +308,28 @@ class Supervisor:
             case SystemdDisconnected():
                 self.table.on_disconnected(event)
                 self.restarter.on_disconnected()
-                if event.todo:
+                if event.todo:  # No snapshot comes until an operator acts, so the start of the agent must not wait.
                     self._first_snapshot.set()
             case SystemdSilent():
                 self.table.on_silence(event)
                 self.states.refresh()
             case JobEnded(name, result):
                 self._on_job_ended(name, result)
-        self.events.on_event(event)
+        self.events.on_event(event)  # Last, because the rows are made from what the other parts now know.
 
     def _on_job_ended(self, name: str, result: str) -> None:
         unit = self._units.get(name)
-        if unit is not None and unit.active_state in ("failed", "inactive") and result == "done":
+        if unit is not None and unit.has_ended and result == "done":  # The event lacks the job's type: assume a stop.
             self._saved.record_stop(unit)
             self._update_unit(unit)
         self.restarter.on_job_ended(name, result, unit)
 
     def _on_snapshot(self, units: Sequence[Unit], boot: int) -> None:
-        first = not self._first_snapshot.is_set()
-        rebooted = first and self._saved.detect_reboot(boot, self._clock.now().timestamp())
-        if first:
+        is_first = not self._first_snapshot.is_set()
+        is_after_boot = False
+        if is_first:
+            # This must precede `_update_unit`, which would restore the stops of the previous boot.
+            is_after_boot = self._saved.detect_reboot(boot, self._clock.now().timestamp())
             log.info("Services read", units=len(units), up=sum(map(is_up, units)))
         else:
             for name in self._units.keys() - {unit.name for unit in units}:
@@ -355,15 +337,16 @@ class Supervisor:
         for unit in units:
             self._update_unit(unit)
         if not self.table.is_connected:
-            self.restarter.dependency_failures.on_connected(self._units, is_after_boot=rebooted)
+            self.restarter.dependency_failures.on_connected(self._units, is_after_boot=is_after_boot)
         self.table.on_connected()
-        if first:
+        if is_first:
             self._request_runner.resume_interrupted(self._units.get)
         self._first_snapshot.set()
         self.restarter.wake.set()
 
     def _update_unit(self, unit: Unit) -> None:
-        old, unit = self._units.get(unit.name), self._saved.restore_stopped(unit)
+        old = self._units.get(unit.name)
+        unit = self._saved.restore_stopped(unit)
         self.table.put(unit)
         if is_up(unit):
             self.states.start_errors.pop(unit.name, None)
@@ -380,14 +363,6 @@ class Supervisor:
         log.info("Service vanished", unit=name)
 
     def _is_missed(self, name: str) -> bool:
+        """Return whether a unit is down although it should run."""
         unit = self._units.get(name)
         return unit is not None and unit.has_ended and self.states.assess(unit).should_run
-
-
-def _own_result(action: ServiceAction, *, others_succeeded: bool) -> ActionResult:
-    """The result of an action on the agent's own unit. It is given before the action runs."""
-    if action is ServiceAction.START:
-        return ActionResult(action, ActionStatus.DONE, None, 0.0)
-    if others_succeeded:
-        return ActionResult(action, ActionStatus.DONE, "it starts after this answer", 0.0, changed=True)
-    return ActionResult(action, ActionStatus.SKIPPED, "because an action on another service failed", 0.0)

@@ -90,7 +90,9 @@ def metric_sources(*, readable=True) -> dict[str, list[MetricSource]]:
         states=SimpleNamespace(
             assess=lambda unit: assess(ServiceFacts(unit, crash_loop=True)), find_trigger_problems=dict
         ),
-        restarter=SimpleNamespace(restart_counts={}, reached_limit=lambda _: False, pause_reason=lambda _: ""),
+        restarter=SimpleNamespace(
+            restart_counts={}, reached_limit=lambda _: False, pauses=SimpleNamespace(reason=lambda _: "")
+        ),
         action_runner=SimpleNamespace(result_counts=dict.fromkeys(product(ServiceAction, ActionStatus), 1)),
     )
     checker = SimpleNamespace(state=lambda _: CheckState(since=0, started_at=0.0))

@@ -28,13 +28,13 @@ async def test_a_witness_and_a_head_in_maintenance_restart_no_service(tmp_path: 
         own = head.members().heads[head.uid]
         restarter = head.agent.services.supervisor.restarter
         await head.put_head(head.uid, replace(own, witness=True))
-        assert "witness" in str(restarter.pause_reason(UNIT))
+        assert "witness" in str(restarter.pauses.reason(UNIT))
         await head.put_head(head.uid, own)
-        assert not restarter.pause_reason(UNIT)
+        assert not restarter.pauses.reason(UNIT)
         await head.put_head(head.uid, replace(own, maintenance=rfc3339(head.clock.now() + timedelta(hours=1))))
 
     async with head.built():
         restarter = head.agent.services.supervisor.restarter
-        assert "in maintenance until" in str(restarter.pause_reason(UNIT))
+        assert "in maintenance until" in str(restarter.pauses.reason(UNIT))
         head.clock.move(3600)
-        assert not restarter.pause_reason(UNIT)
+        assert not restarter.pauses.reason(UNIT)

@@ -55,7 +55,7 @@ from agent.services.health.dns_query import DnsQuery
 from agent.services.health.udp_probes import _read_ntp
 from agent.services.journal.last_lines import select_lines
 from agent.services.journal.reader import parse_entry
-from agent.services.saved_state import PersistentStateFile
+from agent.services.saved_state import SavedStateFile
 from agent.services.wire import ServiceAction
 from agent.tls.ca_certificates import parse_cas
 from agent.tls.key_checks import check_ca_pem, ssh_fingerprint
@@ -141,7 +141,7 @@ def find_mount(table, path):
 
 def load_saved_state(path):
     """What is loaded must be usable."""
-    saved = PersistentStateFile(JsonStateFile(DISKS, path))
+    saved = SavedStateFile(JsonStateFile(DISKS, path))
     asyncio.run(saved.load())
     for until in saved.state.paused.values():
         datetime.fromtimestamp(until, UTC)

@@ -176,12 +176,12 @@ async def test_restarts_are_counted_until_the_unit_disappears(setting: Setting) 
 
 
 async def test_during_maintenance_nothing_is_restarted(setting: Setting) -> None:
-    setting.supervisor.restarter.pause_head("the head is in maintenance until 2030-05-01T16:00:00.000Z")
+    setting.supervisor.restarter.pauses.pause_head("the head is in maintenance until 2030-05-01T16:00:00.000Z")
     await setting.fail()
     await setting.pass_time(1000)
     await wait_for(lambda: ONE in setting.supervisor.restarter.decisions)
     assert (setting.starts(), setting.state()) == (0, "failed")
     assert "maintenance until 2030-05-01T16" in setting.supervisor.restarter.decisions[ONE].reason
-    setting.supervisor.restarter.pause_head("")
+    setting.supervisor.restarter.pauses.pause_head("")
     await setting.pass_time(1)
     await wait_for(lambda: setting.state() == "active")

@@ -17,7 +17,7 @@ from agent.config import Config, LiveConfig, ServicesConfig
 from agent.services.actions.request import ActionRequest
 from agent.services.actions.request_runner import MAX_RESUME_AGE
 from agent.services.restart.policy import DecisionType
-from agent.services.saved_state import InterruptedRequest, PersistentStateFile, SavedState
+from agent.services.saved_state import InterruptedRequest, SavedState, SavedStateFile
 from agent.services.supervisor import Supervisor
 from agent.services.wire import ServiceAction
 from agent.systemd.unit_manager import SystemdUnitManager
@@ -218,7 +218,7 @@ async def test_an_invalid_entry_is_dropped_and_the_others_stay(name: str, entry:
     file = MemoryState()
     file.content = {"paused": {ONE: 5.0}, "sequences": {"good": REQUEST}, "of a later version": {"a": 1}}
     file.content.setdefault(name, {})["bad"] = entry
-    saved = PersistentStateFile(file)
+    saved = SavedStateFile(file)
     with log_lines() as logs:
         await saved.load()
     assert saved.state == SavedState(paused={ONE: 5.0}, sequences={"good": InterruptedRequest(**REQUEST)})

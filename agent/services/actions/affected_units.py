@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Collection, Mapping
+from functools import partial
 
 from msgspec import Struct
 
 from agent.base.advice import Message, Text, command, operands
 from agent.base.errors import TimedOut
 from agent.base.service_names import short_name
-from agent.services.state.unit_status import has_lost_process, join_short_names
+from agent.services.state.unit_status import awaits_auto_restart, has_lost_process, join_short_names
 from agent.systemd.unit_manager import SystemdUnitManager
 from agent.systemd.units import JobType, Unit, UnitDetails
 
@@ -18,7 +19,7 @@ MAX_UNITS = 100
 """The most units whose relations are read."""
 _POLL_INTERVAL = 0.2
 """Seconds. The agent gets no signals about units that are not its services."""
-_SETTLE = 1.0
+_SETTLE_TIME = 1.0
 """Seconds for which such a unit is given to fail. A client can watch the others itself."""
 
 
@@ -39,11 +40,13 @@ class AffectedUnits(Struct, frozen=True):
         return (*self.running, *self.started)
 
 
-class Outcome(Struct, frozen=True):
-    """What has become of the affected units."""
+class PropagationResult(Struct, frozen=True):
+    """The result of a job for the other units that it has reached."""
 
     failure: Text = ""
+    """Why the action counts as failed. Empty if it does not."""
     culprits: tuple[str, ...] = ()
+    """The units that `failure` is about."""
     note: Text = ""
     """About the units that may fail."""
 
@@ -54,19 +57,22 @@ async def find_affected(manager: SystemdUnitManager, verb: JobType, unit: str, d
 
     async def follow(relation: Callable[[UnitDetails], Collection[str]]) -> list[str]:
         found = [unit]
-        for name in found:  # It grows meanwhile.
+        for name in found:  # A breadth-first search: the list grows during the loop.
             if name not in known and len(known) < MAX_UNITS:
                 known[name] = await manager.read_details(name)
             found += [other for other in relation(known.get(name, UnitDetails())) if other not in found]
         return found[1:]
 
-    running = await manager.read_units(await follow(lambda one: _passes_on(verb, one)))
+    reached = await follow(partial(_propagates_to, verb))
+    running = await manager.read_units(reached)
     starts = details.also_starts if verb in (JobType.START, JobType.RESTART) else ()
-    needed = await follow(lambda one: [name for name in (*one.parts, *one.requires) if name in starts])
-    return AffectedUnits(verb, running, tuple(needed), tuple(name for name in starts if name not in needed))
+    needed = await follow(lambda related: [name for name in (*related.parts, *related.requires) if name in starts])
+    wanted = [name for name in starts if name not in needed]
+    return AffectedUnits(verb, running, tuple(needed), tuple(wanted))
 
 
-def _passes_on(verb: JobType, details: UnitDetails) -> tuple[str, ...]:
+def _propagates_to(verb: JobType, details: UnitDetails) -> tuple[str, ...]:
+    """Return the active units to which systemd propagates a job of a unit."""
     return {
         JobType.START: (),
         JobType.STOP: tuple(dict.fromkeys((*details.also_stops, *details.stop_propagated_to))),
@@ -75,9 +81,9 @@ def _passes_on(verb: JobType, details: UnitDetails) -> tuple[str, ...]:
     }[verb]
 
 
-async def wait_for_outcome(
+async def wait_for_affected(
     manager: SystemdUnitManager, affected: AffectedUnits, timeout: float, is_followed: Callable[[str], object]
-) -> Outcome:
+) -> PropagationResult:
     """Wait until the jobs of the units have ended, and judge their states. Raises AgentError, also TimedOut."""
     deadline = asyncio.get_running_loop().time() + timeout
     while busy := await manager.find_busy(affected.names):
@@ -85,23 +91,25 @@ async def wait_for_outcome(
             raise TimedOut(f"it has reached {join_short_names(busy)} too, which has not finished. systemd continues")
         await asyncio.sleep(_POLL_INTERVAL)
     if affected.verb is not JobType.STOP and not all(map(is_followed, affected.names)):
-        await asyncio.sleep(_SETTLE)
+        await asyncio.sleep(_SETTLE_TIME)
     return judge(affected, await manager.read_units((*affected.names, *affected.wanted)))
 
 
-def judge(affected: AffectedUnits, now: Mapping[str, Unit]) -> Outcome:
+def judge(affected: AffectedUnits, now: Mapping[str, Unit]) -> PropagationResult:
     """Compare the units with what the job should lead to. `now` lacks those that systemd has unloaded. Pure."""
-    faults = {
-        name: fault
-        for name in affected.names
-        if (fault := _find_fault(affected.verb, affected.running.get(name), now.get(name, Unit(name))))
-    }
+    faults = {}
+    for name in affected.names:
+        if fault := _find_fault(affected.verb, affected.running.get(name), now.get(name, Unit(name))):
+            faults[name] = fault
     if faults:
-        what = ", ".join(f"{short_name(name)} {fault}" for name, fault in faults.items())
-        look = command("systemctl", "status", *operands(*faults))
-        return Outcome(Message("the {} has reached other units: {}. Run: {}", affected.verb, what, look), tuple(faults))
+        summary = ", ".join(f"{short_name(name)} {fault}" for name, fault in faults.items())
+        show_status = command("systemctl", "status", *operands(*faults))
+        failure = Message("the {} has reached other units: {}. Run: {}", affected.verb, summary, show_status)
+        return PropagationResult(failure, tuple(faults))
     failed = [name for name in affected.wanted if name in now and _has_failed(now[name])]
-    return Outcome(note=f"{join_short_names(failed)}, which it does not require, has failed" if failed else "")
+    if failed:
+        return PropagationResult(note=f"{join_short_names(failed)}, which it does not require, has failed")
+    return PropagationResult()
 
 
 def _find_fault(verb: JobType, before: Unit | None, now: Unit) -> str:
@@ -111,8 +119,10 @@ def _find_fault(verb: JobType, before: Unit | None, now: Unit) -> str:
         return "has failed"
     if now.has_ended and before is not None and before.is_active:
         return "is down now"
-    return "could not reload" if verb is JobType.RELOAD and now.reload_result != "success" else ""
+    if verb is JobType.RELOAD and now.reload_result != "success":
+        return "could not reload"
+    return ""
 
 
 def _has_failed(unit: Unit) -> bool:
-    return (unit.active_state == "failed" and not unit.job_id) or unit.sub_state.startswith("auto-restart")
+    return (unit.active_state == "failed" and not unit.job_id) or awaits_auto_restart(unit)

@@ -13,6 +13,8 @@ from agent.services.state.unit_status import join_short_names
 from agent.services.wire import ServiceAction
 from agent.systemd.units import Enablement, Unit, UnitDetails, UnitMasked
 
+_MAX_PIDS = 5
+"""The most PIDs that a message lists."""
 _JOB_RESULTS = {
     "timeout": "it took too long, and systemd stopped waiting",
     "skipped": "systemd skipped it",
@@ -32,8 +34,10 @@ def describe_job_failure(action: ServiceAction, job_result: str, now: Unit | Non
         return f"another request replaced it; the service is {state} now"
     if job_result == "dependency":
         missing = details.missing_requirements
-        look = Message(". Run: {}", command("systemctl", "status", *operands(*missing))) if missing else ""
-        return Message("{}, which it requires, did not start{}", join_short_names(missing) or "a unit", look)
+        advice: Text = ""
+        if missing:
+            advice = Message(". Run: {}", command("systemctl", "status", *operands(*missing)))
+        return Message("{}, which it requires, did not start{}", join_short_names(missing) or "a unit", advice)
     if job_result == "assert":
         return f"an assertion failed: {', '.join(details.conditions) or 'systemd does not say which'}"
     if job_result == "frozen":
@@ -70,7 +74,7 @@ def describe_lost_process(action: ServiceAction, unit: str) -> Text:
     return Message("its process has ended, but systemd calls it active and starts nothing. Run: {}", restart)
 
 
-def describe_return(details: UnitDetails) -> Text:
+def describe_reactivation(details: UnitDetails) -> Text:
     """Explain why a service runs although its stop has succeeded."""
     if names := details.triggered_by:
         return Message("{} has started it again. Run: {}", ", ".join(names), systemctl("stop", *names))
@@ -83,7 +87,9 @@ def describe_stop(unit: str, before: UnitDetails, others: Sequence[str], cause: 
     if others:
         effects.append(f"this stopped {join_short_names(others)} too, which depends on it")
     if left_pids:
-        pids = ", ".join(map(str, left_pids[:5])) + (", ..." if len(left_pids) > 5 else "")
+        pids = ", ".join(map(str, left_pids[:_MAX_PIDS]))
+        if len(left_pids) > _MAX_PIDS:
+            pids += ", ..."
         effects.append(Message("processes of it still run (PID {}). To end them: {}", pids, systemctl("kill", unit)))
     if before.triggered_by:
         names = before.triggered_by
@@ -113,7 +119,9 @@ def describe_error(err: AgentError, now: Unit | None) -> Text:
     if now is None or not now.file_state.startswith("masked"):
         return err.message
     reason = err.message if err.message.commands else err.reason.rstrip(".")
-    return Message("{}. Run: {}", reason, _unmask(now)) if isinstance(err, UnitMasked) else describe_masked(reason, now)
+    if isinstance(err, UnitMasked):  # The reason already says that it is masked.
+        return Message("{}. Run: {}", reason, _unmask(now))
+    return describe_masked(reason, now)
 
 
 def describe_masked(failure: Text, unit: Unit) -> Message:

@@ -18,7 +18,7 @@ from agent.base.jobs import JobMonitor
 from agent.base.service_names import short_name
 from agent.config import LiveConfig
 from agent.services.actions.runner import ActionRunner
-from agent.services.saved_state import InterruptedRequest, PersistentStateFile
+from agent.services.saved_state import InterruptedRequest, SavedStateFile
 from agent.services.wire import ActionResult, ActionStatus, ServiceAction
 from agent.systemd.units import Unit
 
@@ -31,10 +31,10 @@ MAX_RESUME_AGE = 3600.0
 
 
 class RequestRunner:
-    """Runs the actions of requests, one request at a time for each unit."""
+    """The owner of the tasks that act on units. For each unit, it runs one request or restart at a time."""
 
     def __init__(
-        self, runner: ActionRunner, live: LiveConfig, clock: Clock, saved: PersistentStateFile, jobs: JobMonitor
+        self, runner: ActionRunner, live: LiveConfig, clock: Clock, saved: SavedStateFile, jobs: JobMonitor
     ) -> None:
         self._jobs = jobs
         self._action_runner = runner
@@ -74,12 +74,13 @@ class RequestRunner:
         return self._task_group
 
     def lock(self, unit: str) -> asyncio.Lock:
-        """The lock of a unit."""
+        """Return the lock of a unit. It exists only while somebody holds it or waits for it."""
         return self._locks.setdefault(unit, asyncio.Lock())
 
     async def run(self, actions: Sequence[ServiceAction], units: Sequence[str]) -> dict[str, list[ActionResult]]:
         """Run the actions one after the other, on all units in parallel. Raises Unavailable if the agent stops."""
         results: asyncio.Future[Any] = asyncio.get_running_loop().create_future()
+        # The request has a task of its own, so that it continues if this handler is cancelled.
         self._require_task_group().create_task(self._run_request(results, actions, units))
         stopping: asyncio.Future[Any] = asyncio.ensure_future(self.stopping.wait())
         try:
@@ -110,21 +111,22 @@ class RequestRunner:
             if not results.done():
                 results.set_result(done)
         finally:
-            results.cancel()
+            results.cancel()  # If this task is cancelled, the caller must not wait for a result.
 
     def resume_interrupted(self, find: Callable[[str], Unit | None]) -> None:
         """Finish the requests that a restart of the agent interrupted."""
         now = self._clock.now().timestamp()
-        for key, rest in list(self._saved.state.sequences.items()):
-            if now - rest.began > MAX_RESUME_AGE:
-                log.warning("Interrupted request dropped", unit=rest.units, action=rest.actions)
+        for key, request in list(self._saved.state.sequences.items()):
+            if now - request.began > MAX_RESUME_AGE:
+                log.warning("Interrupted request dropped", unit=request.units, action=request.actions)
                 del self._saved.state.sequences[key]
                 continue
-            actions = [ServiceAction(word) for word in rest.actions]
-            if actions[0] is ServiceAction.RESTART and all(_is_up_since(find(name), rest.began) for name in rest.units):
+            actions = [ServiceAction(word) for word in request.actions]
+            are_all_up_since = all(_is_up_since(find(name), request.began) for name in request.units)
+            if actions[0] is ServiceAction.RESTART and are_all_up_since:
                 actions[0] = ServiceAction.START  # systemd finished the restart while the agent did not run
-            log.info("Finishing interrupted request", unit=rest.units, action=rest.actions)
-            self.run_in_background("interrupted request", partial(self._run, key, actions, rest.units))
+            log.info("Finishing interrupted request", unit=request.units, action=request.actions)
+            self.run_in_background("interrupted request", partial(self._run, key, actions, request.units))
 
     async def _run(
         self, key: str, actions: Sequence[ServiceAction], units: Sequence[str]
@@ -148,8 +150,9 @@ class RequestRunner:
             for name in sorted(units):  # the fixed order prevents a deadlock between requests
                 await stack.enter_async_context(self.lock(name))
             for number, action in enumerate(actions):
-                left = [name for name in units if not done[name] or done[name][-1].result is ActionStatus.DONE]
-                await self._save_remaining(key, actions[number:], left)
+                # Save first: the agent may be killed during the action. A unit drops out after an action not done.
+                remaining = [name for name in units if not done[name] or done[name][-1].result is ActionStatus.DONE]
+                await self._save_remaining(key, actions[number:], remaining)
                 async with asyncio.TaskGroup() as group:
                     tasks = {
                         name: group.create_task(self._action_runner.run(action, name, timeout, done[name]))
@@ -166,11 +169,9 @@ class RequestRunner:
 
     async def _save_remaining(self, key: str, actions: Sequence[ServiceAction], units: Sequence[str]) -> None:
         """Save the remaining actions. A single systemd job needs no saving: it ends without the agent."""
-        if (
-            len(actions) > 1
-            or actions[0] in (ServiceAction.ENABLE, ServiceAction.DISABLE)
-            or key in self._saved.state.sequences
-        ):
+        is_single_job = len(actions) == 1 and actions[0] not in (ServiceAction.ENABLE, ServiceAction.DISABLE)
+        # An entry that exists must be updated, or a restart of the agent would repeat the finished actions.
+        if not is_single_job or key in self._saved.state.sequences:
             began = self._clock.now().timestamp()
             self._saved.state.sequences[key] = InterruptedRequest(list(units), [str(word) for word in actions], began)
             await self._save()

@@ -14,7 +14,7 @@ CRASH_LOOP_RESTARTS = 3
 
 
 class CrashLoopDetector:
-    """Remembers the last restarts of each unit by systemd."""
+    """The times of the last restarts of each unit by systemd."""
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
@@ -24,13 +24,13 @@ class CrashLoopDetector:
         """Record new restarts of a unit."""
         before = old.restarts if old is not None else 0
         if unit.restarts > before:
-            now = self._clock.monotonic()
-            at = now
-            if old is None and unit.since:  # its last restart was not later
-                at = now - max(0.0, self._clock.now().timestamp() - unit.since / 1e6)
-            times = [*self._restart_times.get(unit.name, ()), *[at] * min(CRASH_LOOP_RESTARTS, unit.restarts - before)]
+            restarted_at = self._clock.monotonic()
+            if old is None and unit.since:  # The agent did not see these restarts. The last was not after `since`.
+                restarted_at -= max(0.0, self._clock.now().timestamp() - unit.since / 1e6)
+            new_restarts = min(CRASH_LOOP_RESTARTS, unit.restarts - before)
+            times = self._restart_times.get(unit.name, []) + [restarted_at] * new_restarts
             self._restart_times[unit.name] = times[-CRASH_LOOP_RESTARTS:]
-        elif unit.restarts < before:
+        elif unit.restarts < before:  # A manual start resets systemd's counter.
             self.forget(unit.name)
 
     def forget(self, name: str) -> None:
@@ -46,4 +46,5 @@ def is_crash_loop(unit: Unit, restarts: Sequence[float], now: float) -> bool:
     """Return whether a unit restarted often, or is not up again after a restart."""
     if unit.restarts and unit.active_state == "activating":
         return True
-    return sum(now - at < CRASH_LOOP_WINDOW for at in restarts) >= CRASH_LOOP_RESTARTS
+    recent = [at for at in restarts if now - at < CRASH_LOOP_WINDOW]
+    return len(recent) >= CRASH_LOOP_RESTARTS

@@ -4,18 +4,18 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from agent.services.saved_state import PersistentStateFile
+from agent.services.saved_state import SavedStateFile
 from agent.services.state.unit_status import ONE_SHOT, is_enabled
 from agent.systemd.unit_manager import SystemdUnitManager
-from agent.systemd.units import Unit
+from agent.systemd.units import Unit, UnitDetails
 
 _SERVICE = ".service"
 
 
 class DependencyFailures:
-    """Tracks services that wait for a required unit."""
+    """The services that wait for a required unit."""
 
-    def __init__(self, manager: SystemdUnitManager, saved: PersistentStateFile) -> None:
+    def __init__(self, manager: SystemdUnitManager, saved: SavedStateFile) -> None:
         self._manager = manager
         self._saved = saved
         self._ended_units: set[str] = set()
@@ -31,7 +31,9 @@ class DependencyFailures:
 
     def reason(self, name: str) -> str:
         """Why a unit is down, if it waits for a required unit. Otherwise empty."""
-        return "a unit that it requires was down" if name in self._saved.state.waiting else ""
+        if name in self._saved.state.waiting:
+            return "a unit that it requires was down"
+        return ""
 
     def on_connected(self, units: Mapping[str, Unit], *, is_after_boot: bool) -> None:
         """Remember the units that have never run. A required unit may have failed while the agent got no signals."""
@@ -44,8 +46,9 @@ class DependencyFailures:
 
     def on_change(self, old: Unit | None, unit: Unit) -> bool:
         """Record a change of a unit. Returns whether the restart policy should run soon."""
-        failed = unit.active_state == "failed" and not unit.stop_requested
-        if failed or unit.restarts > (old.restarts if old is not None else 0):
+        has_failed = unit.active_state == "failed" and not unit.stop_requested
+        restarts_before = old.restarts if old is not None else 0
+        if has_failed or unit.restarts > restarts_before:
             self._ended_units.add(unit.name)
             return True
         came_up = unit.active_state == "active" and (old is None or old.active_state != "active")
@@ -62,11 +65,12 @@ class DependencyFailures:
         """The waiting units whose requirements are all up now. Raises Unavailable."""
         await self._find_never_run(units)
         await self._find_bound(units)
-        startable, waiting = [], self._saved.state.waiting
+        startable = []
+        waiting = self._saved.state.waiting
         for name, since in list(waiting.items()):
             unit = units.get(name)
             if unit is None or unit.since != since or not _is_down_and_enabled(unit):
-                if unit is None or not unit.job_id:
+                if unit is None or not unit.job_id:  # A pending job may still fail for the same requirement.
                     del waiting[name]
                 continue
             details = await self._manager.read_details(name)
@@ -80,34 +84,44 @@ class DependencyFailures:
 
         Only at a boot is it certain that a start was asked for. Later, the requirement must still be down.
         """
-        names, self._never_run = self._never_run, set()
+        names = self._never_run
+        self._never_run = set()
         for name in names & units.keys():
             details = await self._manager.read_details(name)
-            required = [other for other in details.requires if other.endswith(_SERVICE) and self._is_after_boot]
             if details.start_attempted or not _is_down_and_enabled(units[name]):
                 continue
-            if details.missing_requirements or any(
-                [(await self._manager.read_details(other)).inactive_enter_time for other in required]
-            ):
+            if details.missing_requirements or (self._is_after_boot and await self._has_requirement_ended(details)):
                 self._saved.state.waiting[name] = units[name].since
+
+    async def _has_requirement_ended(self, details: UnitDetails) -> bool:
+        """Return whether a required service has ended since the boot."""
+        required = [await self._manager.read_details(name) for name in details.requires if name.endswith(_SERVICE)]
+        return any(requirement.inactive_enter_time for requirement in required)
 
     async def _find_bound(self, units: Mapping[str, Unit]) -> None:
         """Find units that systemd stopped because the unit that they are bound to (BindsTo=) failed."""
-        names, self._ended_units = self._ended_units, set()
+        names = self._ended_units
+        self._ended_units = set()
         for name in names:
             ended = await self._manager.read_details(name)
             for other in ended.bound_by:
                 unit = units.get(other)
                 if unit is not None and unit.active_state == "deactivating":
-                    self._ended_units.add(name)
+                    self._ended_units.add(name)  # Look again when it has stopped.
                 if unit is None or not _is_down_and_enabled(unit) or other in self._saved.state.waiting:
                     continue
-                left = (await self._manager.read_details(other)).active_exit_time
-                if ended.active_exit_time <= left and (
-                    left <= ended.active_enter_time or ended.active_enter_time <= ended.active_exit_time
-                ):
+                bound = await self._manager.read_details(other)
+                if _was_down_at(ended, bound.active_exit_time):
                     self._saved.state.waiting[other] = unit.since
-                    self._ended_units.add(other)
+                    self._ended_units.add(other)  # Further units may be bound to this one.
+
+
+def _was_down_at(details: UnitDetails, moment: int) -> bool:
+    """Return whether a moment lies in the last downtime of a unit. It is in microseconds of the monotonic clock."""
+    if moment < details.active_exit_time:
+        return False
+    is_still_down = details.active_enter_time <= details.active_exit_time
+    return is_still_down or moment <= details.active_enter_time
 
 
 def _is_down_and_enabled(unit: Unit) -> bool:

@@ -84,27 +84,37 @@ def decide_restart(unit: Unit, context: RestartContext, settings: ServicesConfig
             DecisionType.LIMIT_REACHED, f"the agent restarted it {len(recent)} times within an hour", until
         )
     reason = context.cause or f"systemd gave up on it ({unit.result})"
-    at = context.down_since + min(settings.heal_backoff * 2.0 ** len(recent), HOUR)
-    return RestartDecision(DecisionType.RESTART if now >= at else DecisionType.WAIT, reason, at)
+    backoff = min(settings.heal_backoff * 2.0 ** len(recent), HOUR)
+    restart_at = context.down_since + backoff
+    if now >= restart_at:
+        return RestartDecision(DecisionType.RESTART, reason, restart_at)
+    return RestartDecision(DecisionType.WAIT, reason, restart_at)
 
 
 def _no_restart_reason(unit: Unit, context: RestartContext, settings: ServicesConfig) -> Text:
     """Return why a condition other than 6 does not hold. Empty if all hold."""
-    return (
-        _unsupervised_reason(unit)
-        or ("" if context.cause else _not_failed_reason(unit))
-        or (
-            "its RestartPreventExitStatus= names " + context.details.exit_description
-            if _is_restart_prevented(context)
-            else ""
-        )
-        or _conflict_reason(context.details.conflicts)
-        or _stopped_units_reason(context.stopped_units)
-        or ("systemd has a job for it" if unit.job_id else "")
-        or _NO_RESTART_SYSTEM_STATES.get(context.system_state, "")
-        or ("" if settings.heal else "restarts are switched off (services.heal)")
-        or context.pause_reason
-    )
+    if reason := _unsupervised_reason(unit):
+        return reason
+    if not context.cause and (reason := _not_failed_reason(unit)):
+        return reason
+    # Condition 3. With a `cause`, the exit status is not the reason for the restart.
+    if context.details.restart_prevented and not context.cause:
+        return "its RestartPreventExitStatus= names " + context.details.exit_description
+    # Condition 4.
+    if context.details.conflicts:
+        return f"its start would stop {join_short_names(context.details.conflicts)}: they conflict"
+    # Condition 2, for units that are started together with the service.
+    if context.stopped_units:
+        return f"its start would start {join_short_names(context.stopped_units)} too, but an operator stopped that"
+    # Condition 5.
+    if unit.job_id:
+        return "systemd has a job for it"
+    if context.system_state in _NO_RESTART_SYSTEM_STATES:
+        return _NO_RESTART_SYSTEM_STATES[context.system_state]
+    # Condition 7.
+    if not settings.heal:
+        return "restarts are switched off (services.heal)"
+    return context.pause_reason
 
 
 def _unsupervised_reason(unit: Unit) -> str:
@@ -124,19 +134,6 @@ def _not_failed_reason(unit: Unit) -> str:
     """Condition 2."""
     if unit.stop_requested:
         return "an operator stopped it"
-    return "" if unit.active_state == "failed" else "it has not failed"
-
-
-def _stopped_units_reason(stopped: Sequence[str]) -> str:
-    """Condition 2, for units that are started together with the service."""
-    return f"its start would start {join_short_names(stopped)} too, but an operator stopped that" if stopped else ""
-
-
-def _is_restart_prevented(context: RestartContext) -> bool:
-    """Condition 3."""
-    return context.details.restart_prevented and not context.cause
-
-
-def _conflict_reason(conflicts: Sequence[str]) -> str:
-    """Condition 4."""
-    return f"its start would stop {join_short_names(conflicts)}: they conflict" if conflicts else ""
+    if unit.active_state != "failed":
+        return "it has not failed"
+    return ""

@@ -3,24 +3,21 @@
 from __future__ import annotations
 
 import asyncio
-import math
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
-from datetime import UTC, datetime
 from functools import partial
 
 import structlog
 
-from agent.base.advice import Message, Text, moment
 from agent.base.environment import Clock
-from agent.base.formatting import rfc3339
 from agent.base.jobs import JobFailed, JobMonitor
 from agent.base.service_names import short_name
 from agent.config import LiveConfig
 from agent.services.permissions import Permissions
 from agent.services.restart.dependency_failures import DependencyFailures
+from agent.services.restart.pauses import RestartPauses
 from agent.services.restart.policy import HOUR, DecisionType, RestartContext, RestartDecision, decide_restart
-from agent.services.saved_state import ALL_SERVICES, PersistentStateFile
+from agent.services.saved_state import SavedStateFile
 from agent.services.state.advice import advise_start
 from agent.services.state.facts import Permission, ServiceFacts
 from agent.systemd.unit_manager import SystemdUnitManager
@@ -43,17 +40,14 @@ class RestartCount:
 
 
 class Restarter:
-    """Applies `restart_policy` to the services that are down, and logs each decision once.
-
-    The supervisor gives it `start_restart`, which restarts a service.
-    """
+    """The scheduler of restarts. It applies the policy to the services that are down, and logs each decision once."""
 
     def __init__(
         self,
         manager: SystemdUnitManager,
         live: LiveConfig,
         clock: Clock,
-        saved: PersistentStateFile,
+        saved: SavedStateFile,
         find: Callable[[str], Unit | None],
         start_restart: Callable[[str, str], None],
         needs_restart: Callable[[Unit], bool],
@@ -67,7 +61,6 @@ class Restarter:
         self._saved = saved
         self._find = find
         self._start_restart = start_restart
-        self._head_pause: tuple[Text, float] = ("", 0.0)
         self._permissions = permissions
         self._jobs = jobs
         self._needs_restart = needs_restart
@@ -78,6 +71,7 @@ class Restarter:
         """Units whose restart has begun, until a job ends. A restart first resets the failure: if it gets no
         further, the unit looks as if somebody had stopped it."""
         self._wake_timer: asyncio.TimerHandle | None = None
+        self.pauses = RestartPauses(live, clock, saved)
         self.dependency_failures = DependencyFailures(manager, saved)
         self.decisions: dict[str, RestartDecision] = {}
         """The last decision about each unit that is down."""
@@ -90,6 +84,7 @@ class Restarter:
         """Load the times of earlier restarts from the saved state."""
         offset = self._clock.now().timestamp() - self._clock.monotonic()
         now = self._clock.monotonic()
+        # The file has wall-clock times. If the clock was set back, they must not lie in the future.
         self._restart_times = {
             name: [min(now, at - offset) for at in times] for name, times in self._saved.state.restarts.items()
         }
@@ -102,9 +97,11 @@ class Restarter:
             self._down_since.setdefault(unit.name, self._clock.monotonic())
         else:
             self._down_since.pop(unit.name, None)
-            if unit.active_state != "inactive" or unit.name not in self._saved.state.waiting:
+            awaits_requirement = unit.active_state == "inactive" and unit.name in self._saved.state.waiting
+            if not awaits_requirement:
                 self.decisions.pop(unit.name, None)
-        if self.dependency_failures.on_change(old, unit) or unit.active_state == "failed":
+        affects_dependents = self.dependency_failures.on_change(old, unit)
+        if affects_dependents or unit.active_state == "failed":
             self.wake_within(DECISION_DELAY)
 
     def on_job_ended(self, name: str, result: str, unit: Unit | None) -> None:
@@ -155,12 +152,13 @@ class Restarter:
     async def run_once(self, units: Mapping[str, Unit]) -> None:
         """Decide about all units that are down. Raises Unavailable if systemd or the disk does not answer."""
         now = self._clock.monotonic()
+        # A unit that runs counts as down while it fails its health check.
         for name in [unit.name for unit in units.values() if unit.active_state == "active"]:
             if self._needs_restart(units[name]):
                 self._down_since.setdefault(name, now)
             elif self._down_since.pop(name, None) is not None:
                 self.decisions.pop(name, None)
-        for name, since in list(self._down_since.items()):
+        for name, since in list(self._down_since.items()):  # A copy: systemd's events change it during each await.
             if now - since < DECISION_DELAY:
                 self.wake_within(since + DECISION_DELAY - now)
             elif (unit := units.get(name)) is not None:
@@ -175,14 +173,16 @@ class Restarter:
         """Decide about one unit, with the current state of everything that the policy needs."""
         now = self._clock.monotonic()
         details = await self._manager.read_details(unit.name)
+        # A unit that only waited for a requirement has no time of failure. It needs no back-off.
+        assumed_down_since = now - HOUR if cause else now
         context = RestartContext(
-            details,
-            await self._manager.system_state(),
-            self._down_since.get(unit.name, now if not cause else now - HOUR),
-            self._restart_times.get(unit.name, ()),
-            self.pause_reason(unit.name),
-            await self._find_stopped(details.also_starts),
-            cause,
+            details=details,
+            system_state=await self._manager.system_state(),
+            down_since=self._down_since.get(unit.name, assumed_down_since),
+            restart_times=self._restart_times.get(unit.name, ()),
+            pause_reason=self.pauses.reason(unit.name),
+            stopped_units=await self._find_stopped(details.also_starts),
+            cause=cause,
         )
         return decide_restart(unit, context, self._live.config.services, now)
 
@@ -195,19 +195,6 @@ class Restarter:
                 if not details.missing_requirements and not details.stop_when_unneeded:
                     stopped.append(name)
         return stopped
-
-    def pause_reason(self, name: str) -> Text:
-        """Why restarts of a unit are paused. Empty if they are not."""
-        pauses, now = self._saved.state.paused, self._clock.now().timestamp()
-        for key, what in ((name, "its restarts are paused"), (ALL_SERVICES, "all restarts are paused")):
-            if (until := pauses.get(key, 0.0)) > now:
-                return Message("{} {}", what, moment(rfc3339(datetime.fromtimestamp(until, UTC)), "until "))
-        reason, until = self._head_pause
-        return self._live.mode.no_restart_reason or (reason if until > now else "")
-
-    def pause_head(self, reason: Text, until: float = math.inf) -> None:
-        """Restart no unit before `until`, a Unix time. An empty reason ends the pause."""
-        self._head_pause = (reason, until)
 
     def record_restart(self, name: str) -> None:
         """Record a restart that begins now."""

@@ -92,7 +92,7 @@ class StateTracker:
             # The agent restarts itself, for example after joining a cluster. While it answers, it does not crash.
             crash_loop=unit.name != OWN_UNIT and self.crash_loops.is_crash_looping(unit),
             starting_for=self._starting_for(unit),
-            pause_reason=restarter.pause_reason(unit.name),
+            pause_reason=restarter.pauses.reason(unit.name),
             start_error=self.start_errors.get(unit.name, ""),
             silence=self._table.silence,
         )

@@ -1,0 +1,99 @@
+"""Enables and disables units. The new state of the unit file, with its links, decides whether that has succeeded."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Sequence
+
+from agent.base.advice import Message, Text
+from agent.services.actions import messages
+from agent.services.state.advice import systemctl
+from agent.services.wire import ActionStatus, ServiceAction
+from agent.systemd.unit_manager import SystemdUnitManager
+from agent.systemd.units import DISABLED_STATES, Enablement, Unit, UnitDetails
+
+_CANNOT_ENABLE_REASONS = {
+    "static": "its unit file has no [Install] section",
+    "generated": "its unit file is generated, not installed",
+    "transient": "it has no unit file of its own",
+}
+"""Unit file state -> why enable and disable have no effect."""
+
+
+class UnitFileActions:
+    """The actions that change the links of a unit file, and need no job of the unit."""
+
+    def __init__(
+        self,
+        manager: SystemdUnitManager,
+        find: Callable[[str], Unit | None],
+        read_details: Callable[[str], Awaitable[UnitDetails]],
+    ) -> None:
+        """`find` returns the current state of a unit. `read_details` raises no AgentError."""
+        self._manager = manager
+        self._find = find
+        self._read_details = read_details
+
+    async def run(self, action: ServiceAction, unit: str, timeout: float) -> tuple[ActionStatus, Text]:
+        """Enable or disable a unit. Returns the result and its explanation. Raises AgentError."""
+        await self._manager.wait_until_current()  # `systemctl daemon-reload` is often the previous command.
+        known = self._find(unit)  # None for an instance that does not run
+        if known is not None and known.is_init_script:
+            should_be_wanted = action is ServiceAction.ENABLE
+            if known.is_wanted == should_be_wanted:
+                return ActionStatus.DONE, ""
+            return ActionStatus.UNSUPPORTED, Message(
+                "the agent cannot {} an init script. Run: {}", action, systemctl(str(action), unit)
+            )
+        if known is not None and (reason := _CANNOT_ENABLE_REASONS.get(known.file_state)):
+            return ActionStatus.UNSUPPORTED, f"cannot {action} it: {reason}"
+        if action is ServiceAction.ENABLE:
+            return await self._enable(unit, known, timeout)
+        return await self._disable(unit, timeout)
+
+    async def _enable(self, unit: str, known: Unit | None, timeout: float) -> tuple[ActionStatus, Text]:
+        if known is not None and not known.file_state:
+            return ActionStatus.UNSUPPORTED, "cannot enable it: it has no unit file"
+        if known is not None and known.file_state.startswith("masked"):
+            return ActionStatus.FAILED, messages.describe_masked("cannot enable it", known)
+        file_state = await self._manager.enable(unit, timeout)
+        return _judge_enable(unit, file_state)
+
+    async def _disable(self, unit: str, timeout: float) -> tuple[ActionStatus, Text]:
+        before = await self._read_details(unit)
+        if before.linked_from:
+            return ActionStatus.UNSUPPORTED, messages.describe_linked_unit(unit, before.linked_from)
+        await self._manager.disable(unit, timeout)
+        left = await self._manager.read_enablement(unit)
+        after = await self._read_details(unit)
+        return _judge_disable(unit, left, after.wanted_by)
+
+
+def _judge_enable(unit: str, state: str) -> tuple[ActionStatus, Text]:
+    """Return the result of `enable`, from the state of the unit file after it."""
+    if state in ("enabled", "alias", "indirect"):
+        return ActionStatus.DONE, ""
+    if state in ("static", "linked", "linked-runtime"):
+        return ActionStatus.UNSUPPORTED, f"cannot enable it: {_CANNOT_ENABLE_REASONS['static']}"
+    return ActionStatus.FAILED, Message(
+        "its unit file is still {}. Run: {}", state or "missing", systemctl("enable", unit)
+    )
+
+
+def _judge_disable(unit: str, left: Enablement, wanted_by: Sequence[str]) -> tuple[ActionStatus, Text]:
+    """Return the result of `disable`, from what is left after it."""
+    if left.state.startswith("masked"):
+        if left.links or left.runtime_links:
+            return ActionStatus.FAILED, messages.describe_masked_links(unit, left)
+        return ActionStatus.DONE, "it stays masked"
+    if left.links or left.state == "enabled":
+        return ActionStatus.FAILED, Message("it is still enabled. Run: {}", systemctl("disable", unit))
+    if left.runtime_links or left.state == "enabled-runtime":
+        return ActionStatus.FAILED, Message(
+            "it is enabled until the next boot (enabled-runtime), which `disable` does not change. Run: {}",
+            systemctl("disable", unit, is_runtime=True),
+        )
+    if left.state not in DISABLED_STATES:
+        return ActionStatus.FAILED, Message("its unit file is {}. Run: {}", left.state, systemctl("disable", unit))
+    if targets := [name for name in wanted_by if name.endswith(".target")]:
+        return ActionStatus.DONE, f"{', '.join(targets)} still starts it, which `disable` does not change"
+    return ActionStatus.DONE, ""
