@@ -9,11 +9,10 @@ from agent.base.state_file import JsonStateFile
 from agent.config import load
 from agent.config.mode import SystemdAccess
 from agent.feature import Feature, Runtime
-from agent.services import inspection_routes
 from agent.services.findings import service_checks
 from agent.services.health.checker import HealthChecker
 from agent.services.health.probe import HealthProbe
-from agent.services.journal.reader import JournalStreams
+from agent.services.journal.streams import JournalStreams
 from agent.services.metrics import service_metrics
 from agent.services.routes import routes
 from agent.services.saved_state import STATE_FILE
@@ -29,7 +28,9 @@ class Services(Feature, frozen=True, kw_only=True):
 
 def build_services(runtime: Runtime, config_path: Path) -> Services:
     """The services need no other feature, so that they are supervised while the database opens."""
-    live, clock, mode = runtime.live, runtime.clock, runtime.live.mode
+    live = runtime.live
+    clock = runtime.clock
+    # The supervisor and the health checker need each other. The lambdas are first called when both exist.
     supervisor = Supervisor(
         runtime.disks,
         runtime.units,
@@ -50,11 +51,11 @@ def build_services(runtime: Runtime, config_path: Path) -> Services:
         on_failure=supervisor.restarter.wake.set,
         on_result=supervisor.states.refresh,
     )
-    journals = JournalStreams(user_units=mode.systemd is SystemdAccess.USER)
+    journals = JournalStreams(user_units=live.mode.systemd is SystemdAccess.USER)
     return Services(
         supervisor=supervisor,
         health_checker=health_checker,
-        routes=[*routes(supervisor), *inspection_routes.routes(supervisor, health_checker, journals)],
+        routes=routes(supervisor, health_checker, journals),
         checks=service_checks(supervisor, health_checker, live),
         metrics=[partial(service_metrics, supervisor, health_checker)],
         tasks=[supervisor.run, partial(health_checker.run, supervisor.unit)],

@@ -20,6 +20,7 @@ from agent.services.state.assessment import Assessment
 from agent.services.state.problems import HEALTH_CHECK_FAILED, Problem
 from agent.services.state.unit_status import is_up
 from agent.services.supervisor import Supervisor
+from agent.systemd.units import Unit
 
 _HEALTH_CHECKS = "health checks"
 
@@ -35,16 +36,17 @@ def service_checks(supervisor: Supervisor, health_checker: HealthChecker, live: 
 
 def to_finding(name: str, problem: Problem) -> Finding:
     """Return the finding for a problem of a service."""
-    line = next_command(problem.advice)
-    verb = line and agent_verb(line)
+    command = next_command(problem.advice)
+    verb = agent_verb(command) if command else None
+    check = _HEALTH_CHECKS if problem.cause == HEALTH_CHECK_FAILED else "services"
     finding = Finding(
-        _HEALTH_CHECKS if problem.cause == HEALTH_CHECK_FAILED else "services",
+        check,
         problem.level,
         name,
         "",
         action=make_service_action(verb, name) if verb in ("start", "restart") else None,
         cause=problem.cause,
-        command=str(line) if line else None,
+        command=str(command) if command else None,
         items=problem.items,
     )
     return reword(finding, detail=problem.detail, todo=problem.advice)
@@ -63,22 +65,24 @@ def _findings_of(check: str, states: Mapping[str, Assessment]) -> list[Finding]:
 async def _examine_services(supervisor: Supervisor) -> DoctorCheckResult:
     if supervisor.problem is not None:
         return DoctorCheckResult([], is_complete=False)  # The finding about systemd has the reason.
+    # systemd sends no signal for a thaw. Ask, so that the finding ends at once.
     await supervisor.refresh_freezer_states(lambda unit: unit.freezer_state != "running")
     states = _assess_all(supervisor)
     ready = sum(state.is_available for state in states.values())
     expected = sum(state.is_expected for state in states.values())
-    line = ServicesLine(sum(map(is_up, supervisor.units)), len(states), supervisor.paused_until, ready, expected)
+    up = sum(map(is_up, supervisor.units))
+    line = ServicesLine(up, len(states), supervisor.paused_until, ready, expected)
     failed = [unit for unit in supervisor.units if states[short_name(unit.name)].has_failed]
-    lone = supervisor.states.find_trigger_problems()
+    trigger_problems = supervisor.states.find_trigger_problems()
     journals = await supervisor.last_lines.of_last_runs(failed)
     found = [
         replace(finding, journal=journals.get(full_name(finding.subject), ()))
         for finding in _findings_of("services", states)
     ]
-    found += [to_finding(name, problem) for name, problem in lone.items()]
-    return DoctorCheckResult(
-        found or [ok("services", "all services", f"{ready} of {expected} ready")], {"services": line}
-    )
+    found += [to_finding(name, problem) for name, problem in trigger_problems.items()]
+    if not found:
+        found = [ok("services", "all services", f"{ready} of {expected} ready")]
+    return DoctorCheckResult(found, {"services": line})
 
 
 async def _examine_patterns(supervisor: Supervisor, live: LiveConfig) -> DoctorCheckResult:
@@ -104,11 +108,20 @@ async def _examine_health(supervisor: Supervisor, health_checker: HealthChecker,
     found += [warn_of_check_without_service(name) for name, unit in units.items() if unit is None]
     present = [unit for unit in units.values() if unit is not None]
     if units and not found:
-        checked = filter(health_checker.state, present)
-        passed = sum(health is not None and health.has_passed for health in map(health_checker.health, checked))
-        others = f"; {len(units) - passed} without a result" if passed < len(units) else ""
-        found = [ok(_HEALTH_CHECKS, "all services", f"{passed} of {len(units)} passed{others}")]
+        passed = sum(_has_passed(health_checker, unit) for unit in present)
+        detail = f"{passed} of {len(units)} passed"
+        if passed < len(units):
+            detail += f"; {len(units) - passed} without a result"
+        found = [ok(_HEALTH_CHECKS, "all services", detail)]
     return DoctorCheckResult(found, is_complete=all(map(health_checker.is_conclusive, present)))
+
+
+def _has_passed(health_checker: HealthChecker, unit: Unit) -> bool:
+    """Return whether a unit is checked now, and has passed its check."""
+    if health_checker.state(unit) is None:
+        return False
+    health = health_checker.health(unit)
+    return health is not None and health.has_passed
 
 
 def warn_of_check_without_service(name: str) -> Finding:
@@ -123,18 +136,19 @@ def warn_of_check_without_service(name: str) -> Finding:
 def find_own_patterns(patterns: Sequence[str]) -> list[str]:
     """Return the patterns that the operator has chosen. Few heads have all services of the default list."""
     defaults = set(ServicesConfig().patterns)
-    is_extended = defaults.issubset(map(full_name, patterns))
-    return [pattern for pattern in unique_names(patterns) if not (is_extended and full_name(pattern) in defaults)]
+    extends_defaults = defaults.issubset(map(full_name, patterns))
+    if extends_defaults:
+        return [pattern for pattern in unique_names(patterns) if full_name(pattern) not in defaults]
+    return unique_names(patterns)
 
 
 def check_service_patterns(patterns: Sequence[str], units: Collection[str]) -> list[Finding]:
     """Return a finding for each pattern that matches none of the names and aliases of the units."""
     todo = Message("install the service, or correct [services] patterns and run `{}`", ctl("setup", root=True))
-    return [
-        warning(
-            "service patterns", pattern, "matches no service, so it supervises nothing", todo, cause="pattern-unmatched"
-        )
-        for pattern in patterns
-        if (whole := f"{pattern.removesuffix('.service')}.service") != "*.service"
-        and not any(fnmatchcase(unit, whole) for unit in units)
-    ]
+    detail = "matches no service, so it supervises nothing"
+    findings = []
+    for pattern in patterns:
+        full_pattern = f"{pattern.removesuffix('.service')}.service"
+        if full_pattern != "*.service" and not any(fnmatchcase(unit, full_pattern) for unit in units):
+            findings.append(warning("service patterns", pattern, detail, todo, cause="pattern-unmatched"))
+    return findings

@@ -21,17 +21,22 @@ async def service_metrics(supervisor: Supervisor, checker: HealthChecker) -> Asy
     await supervisor.table.wait_until_current()
     restarter = supervisor.restarter
     units = {short_name(unit.name): unit for unit in supervisor.units}
-    names = map(short_name, supervisor.table.units)  # Without systemd, only the state has a series.
     restarts = {name: restarter.restart_counts.get(unit.name, RestartCount()) for name, unit in units.items()}
     checks = {name: checker.state(unit) for name, unit in units.items()}
     states = {name: supervisor.states.assess(unit) for name, unit in units.items()}
     problems = [(name, problem) for name, state in states.items() for problem in state.problems]
     unhealthy = {name for name, problem in problems if problem.cause == HEALTH_CHECK_FAILED}
-    problems += supervisor.states.find_trigger_problems().items() if supervisor.problem is None else ()
+    if supervisor.problem is None:
+        problems += supervisor.states.find_trigger_problems().items()
+    # Without systemd, `units` is empty. Then only the state has a series, and it is `unknown`.
+    state_series = {}
+    for name in map(short_name, supervisor.table.units):
+        state = states[name].state if name in states else ServiceState.UNKNOWN
+        state_series[name, str(state)] = 1
     yield gauge(
         "service_state",
         "1 for the state of the service, as `cw-headctl services` shows it. Other states have no series.",
-        {(name, str(states[name].state if name in states else ServiceState.UNKNOWN)): 1 for name in names},
+        state_series,
         "unit",
         "state",
     )

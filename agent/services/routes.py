@@ -1,24 +1,31 @@
-"""Services of this head: their states, actions, and pauses of the restart policy."""
+"""Services of this head: their states, actions, pauses of the restart policy, health checks, and journal."""
 
 from __future__ import annotations
 
 import msgspec
 
-from agent.base.errors import DependencyFailed, TimedOut
+from agent.base.errors import DependencyFailed, Forbidden, InvalidValue, TimedOut
 from agent.base.formatting import join_some
+from agent.base.forms import split_list
 from agent.base.wire import Changed, steps_of
 from agent.config.values import duration
+from agent.log.journal_query import DEFAULT_LINES, is_line_count
+from agent.services.health.checker import HealthChecker
+from agent.services.journal.streams import JournalStreams
 from agent.services.state.failure_cause import describe_cause
 from agent.services.state.unit_status import has_failed_result, is_up
 from agent.services.supervisor import Supervisor
 from agent.services.wire import (
     CHANGE_SERVICES,
+    CHECK_SERVICE,
     FOLLOW_SERVICES,
     LIST_SERVICES,
     PAUSE_RESTARTS,
+    READ_JOURNAL,
     RESUME_RESTARTS,
     SHOW_SERVICE,
     ActionStatus,
+    CheckAttempt,
     ServiceDetails,
     ServiceResult,
 )
@@ -76,9 +83,11 @@ async def show_service(request: RequestContext, supervisor: Supervisor) -> Resul
     await supervisor.table.wait_until_current()
     unit = supervisor.unit(unit_name) or Unit(unit_name)
     journal: tuple[str, ...] = ()
+    # An address does not authenticate for the journal: every user of the other head has that address.
     if supervisor.states.assess(unit).has_failed and request.caller.authenticated_by != "address":
         journal = await supervisor.last_lines.of_last_run(unit)
-    decision, paused = supervisor.restarter.decisions.get(unit_name), supervisor.restarter.pauses.reason(unit_name)
+    decision = supervisor.restarter.decisions.get(unit_name)
+    paused = supervisor.restarter.pauses.reason(unit_name)
     return Result(
         ServiceDetails(
             service=supervisor.states.service(unit),
@@ -104,23 +113,56 @@ async def show_service(request: RequestContext, supervisor: Supervisor) -> Resul
 async def pause_restarts(request: RequestContext, supervisor: Supervisor) -> Result[dict[str, str]]:
     """Pause the restart policy for some services, or for all."""
     body = await request.body_as(PAUSE_RESTARTS.body)
-    return await _set_pause(
-        request, supervisor, body.services, parse_duration("duration", body.duration, PAUSE_DURATION)
-    )
+    seconds = parse_duration("duration", body.duration, PAUSE_DURATION)
+    return await _set_pause(request, supervisor, body.services, seconds)
 
 
 @Route(RESUME_RESTARTS, RouteAccess.KNOWN_HEAD)
 async def resume_restarts(request: RequestContext, supervisor: Supervisor) -> Result[dict[str, str]]:
     """Resume the restart policy for some services, or for all."""
-    return await _set_pause(request, supervisor, (await request.body_as(RESUME_RESTARTS.body)).services, 0.0)
+    body = await request.body_as(RESUME_RESTARTS.body)
+    return await _set_pause(request, supervisor, body.services, 0.0)
 
 
 async def _set_pause(request: RequestContext, supervisor: Supervisor, services: list[str], seconds: float) -> Result:
-    request.audit_fields["unit"] = services or ["*"]
+    request.audit_fields["unit"] = services or ["*"]  # For the case that the request fails.
     before = supervisor.paused_until
     request.audit_fields["unit"] = await supervisor.pause_restarts(services, seconds)
     until = supervisor.paused_until
     return Result(until, meta=Changed(changed=until != before))
+
+
+@Route(CHECK_SERVICE, RouteAccess.KNOWN_HEAD, read_only=True)
+async def check_service(
+    request: RequestContext, supervisor: Supervisor, health_checker: HealthChecker
+) -> Result[CheckAttempt]:
+    """Run the health check of a service now, even during a pause. The result does not change its state."""
+    name = await supervisor.table.find_unit(request.path_param("name"))
+    attempt = await health_checker.try_now(supervisor.unit(name) or Unit(name))
+    return Result(CheckAttempt(attempt is not None, attempt.error if attempt else None))
+
+
+@Route(
+    READ_JOURNAL,
+    RouteAccess.KNOWN_HEAD,
+    flags=("follow",),
+    parameters=("services", "lines", "since"),
+    media_types=(EVENT_STREAM_TYPE,),
+)
+async def read_journal(request: RequestContext, supervisor: Supervisor, journals: JournalStreams) -> Result:
+    """Read the journal of services as Server-Sent Events. Secrets are masked. An address does not authenticate."""
+    if request.caller.authenticated_by == "address":  # Every user of the other head has its address.
+        raise Forbidden(
+            "the journal needs the certificate of a head. Use the option --head of `services logs`",
+            code="not-a-known-head",
+        )
+    names = split_list(request.query_param("services"))
+    since = request.query_param("since", "")
+    lines = request.query_param("lines", "all" if since else DEFAULT_LINES)
+    if not is_line_count(lines):
+        raise InvalidValue("?lines must be a number, or all")
+    units = await supervisor.table.find_units(names)
+    return await request.stream(await journals.open(units, lines, since, follow=request.flag("follow")))
 
 
 def raise_for_failures(results: list[ServiceResult]) -> None:
@@ -140,7 +182,7 @@ def raise_for_failures(results: list[ServiceResult]) -> None:
     raise DependencyFailed(reason, data=results)
 
 
-def routes(supervisor: Supervisor) -> list[Route]:
+def routes(supervisor: Supervisor, health_checker: HealthChecker, journals: JournalStreams) -> list[Route]:
     """Return the routes of the services."""
     return [
         list_services.bind(supervisor),
@@ -149,4 +191,6 @@ def routes(supervisor: Supervisor) -> list[Route]:
         show_service.bind(supervisor),
         pause_restarts.bind(supervisor),
         resume_restarts.bind(supervisor),
+        check_service.bind(supervisor, health_checker),
+        read_journal.bind(supervisor, journals),
     ]

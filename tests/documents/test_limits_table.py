@@ -26,7 +26,7 @@ from agent.records.record_schema import MAX_ERRORS
 from agent.services import routes as services
 from agent.services.actions import request as action_request
 from agent.services.health import udp_probes
-from agent.services.journal import reader as journal_reader
+from agent.services.journal import streams as journal_streams
 from agent.services.table import selection
 from agent.tokens import routes as tokens
 from agent.web import (
@@ -97,7 +97,7 @@ LIMITS = {
     "value in a line of the journal": MAX_VALUE_LENGTH,
     "actions in one request for services": action_request._MAX_ACTIONS,
     "patterns in one request for services": selection._MAX_PATTERNS,
-    "readers of a service's journal through the agent": journal_reader.MAX_READERS,
+    "readers of a service's journal through the agent": journal_streams.MAX_READERS,
     "file with a token": token_file.MAX_BYTES,
     "responses of the platform in one scan": (
         platform_answers.MAX_BYTES,

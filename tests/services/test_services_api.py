@@ -100,7 +100,7 @@ async def setting(tmp_path: Path) -> AsyncIterator[Setting]:
     running = asyncio.create_task(supervisor.run())
     await supervisor.wait_until_ready()
     async with (
-        served(tmp_path / "agent", services.routes(supervisor)),
+        served(tmp_path / "agent", services.routes(supervisor, None, None)),
         client(tmp_path / "agent") as session,
     ):
         yield Setting(systemd, bus, supervisor, live, clock, session, faults)

@@ -55,8 +55,8 @@ def is_checked(unit: Unit, *, paused: bool) -> bool:
 
 def initial_state(unit: Unit, now: float, wall: float) -> CheckState:
     """The state before the first attempt. `now` is in monotonic seconds, `wall` in seconds since 1970."""
-    running = max(0.0, wall - unit.since / 1e6) if unit.since else 0.0
-    return CheckState(unit.since, now - running)
+    uptime = max(0.0, wall - unit.since / 1e6) if unit.since else 0.0
+    return CheckState(unit.since, now - uptime)
 
 
 def is_outdated(state: CheckState, now: float, check: CheckConfig) -> bool:
@@ -73,8 +73,8 @@ def add_result(state: CheckState, attempt: ProbeResult, now: float, check: Check
     if attempt.error is None:
         return CheckState(state.since, state.started_at, attempt, has_answered=True, answered_at=now)
     failures = state.failures + 1
-    starting = not state.has_answered and now < state.started_at + check.start_period
+    is_starting = not state.has_answered and now < state.started_at + check.start_period
     failed_at = state.failed_at
-    if failed_at is None and failures >= check.failures and not starting:
+    if failed_at is None and failures >= check.failures and not is_starting:
         failed_at = now
     return replace(state, last_result=attempt, failures=failures, failed_at=failed_at)

@@ -33,7 +33,7 @@ READY_INTERVAL = 1.0
 
 
 class HealthChecker:
-    """Checks whether services answer."""
+    """The scheduler of the health checks, with their results."""
 
     def __init__(
         self,
@@ -70,7 +70,8 @@ class HealthChecker:
 
     def health(self, unit: Unit) -> Health | None:
         """What the check of a unit has shown since the unit's start. None if the unit has no check."""
-        name, now = self._check_name(unit), self._clock.monotonic()
+        name = self._check_name(unit)
+        now = self._clock.monotonic()
         if (check := self._live.config.checks.get(name)) is None:
             return None
         state = self._state_since_start(name, unit)
@@ -91,11 +92,14 @@ class HealthChecker:
     def is_conclusive(self, unit: Unit) -> bool:
         """Return whether the results are conclusive. True for a unit that is not checked now."""
         state = self.state(unit)
-        return state.is_conclusive if state is not None else not self._is_checked(unit)
+        if state is None:
+            return not self._is_checked(unit)
+        return state.is_conclusive
 
     def needs_restart(self, unit: Unit) -> bool:
         """Return whether the agent restarts the unit because its check fails (`restart = yes`)."""
-        check, state = self._live.config.checks.get(self._check_name(unit)), self.state(unit)
+        check = self._live.config.checks.get(self._check_name(unit))
+        state = self.state(unit)
         if check is None or state is None or state.last_result is None:
             return False
         return check.restart and state.failed and state.last_result.restart_may_help
@@ -103,7 +107,9 @@ class HealthChecker:
     async def try_now(self, unit: Unit) -> ProbeResult | None:
         """Make one attempt that does not count. None if the unit has no check."""
         check = self._live.config.checks.get(self._check_name(unit))
-        return None if check is None else await self._connect(check)
+        if check is None:
+            return None
+        return await self._connect(check)
 
     def _check_name(self, unit: Unit) -> str:
         """The name of the unit in [check NAME], which may be an alias."""
@@ -136,13 +142,13 @@ class HealthChecker:
         while True:
             is_due = now() >= due
             before = find(full_name(name))
+            # Attempts continue during a pause, to show that a service is ready. Their failures do not count.
             if before is not None and is_checked(before, paused=False):
                 counts = is_due and not self._is_paused(before.name)
                 if counts or self._is_awaited(name, before, check, is_due=is_due):
+                    attempt = partial(self._attempt, name, before, check, find, counts=counts)
                     try:
-                        await self._jobs.run(
-                            JOB, partial(self._attempt, name, before, check, find, counts=counts), name
-                        )
+                        await self._jobs.run(JOB, attempt, name)
                         errors = 0
                     except AgentError:  # It says nothing about the service, which neither passes nor is restarted.
                         errors += 1
@@ -162,8 +168,10 @@ class HealthChecker:
         attempt = await self._connect(check)
         unit = find(full_name(name))
         # Ignore the result if the service stopped or restarted during the attempt.
-        is_current = unit is not None and unit.since == before.since and is_checked(unit, paused=False)
-        if unit and is_current and (attempt.error is None or (counts and self._is_checked(unit))):
+        if unit is None or unit.since != before.since or not is_checked(unit, paused=False):
+            return
+        # A pause may have begun during the attempt.
+        if attempt.error is None or (counts and self._is_checked(unit)):
             self._record_result(name, unit, attempt, check)
 
     def _is_awaited(self, name: str, unit: Unit, check: CheckConfig, *, is_due: bool) -> bool:
@@ -185,7 +193,8 @@ class HealthChecker:
 
     def _record_result(self, name: str, unit: Unit, attempt: ProbeResult, check: CheckConfig) -> None:
         old = self._state_since_start(name, unit)
-        new = self._states[name] = add_result(old, attempt, self._clock.monotonic(), check)
+        new = add_result(old, attempt, self._clock.monotonic(), check)
+        self._states[name] = new
         if new.failed and not old.failed:
             log.warning("Health check failed", unit=unit.name, reason=attempt.error, failures=new.failures)
         elif old.failed and not new.failed:

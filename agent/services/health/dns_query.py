@@ -21,7 +21,8 @@ class DnsQuery:
     """One query for the records of a name."""
 
     def __init__(self, name: str, kind: str) -> None:
-        self._name, self._kind = name, kind
+        self._name = name
+        self._kind = kind
         self._query = dns.message.make_query(name, kind)
         self.packet = self._query.to_wire()
 
@@ -36,7 +37,7 @@ class DnsQuery:
         if answer.rcode() != dns.rcode.NOERROR:
             code = dns.rcode.to_text(answer.rcode())
             return ProbeResult(f"it answers {code} for {self._name}", restart_may_help=False)
-        has_too_many = answer.flags & dns.flags.TC
-        if has_too_many or any(records.rdtype == self._query.question[0].rdtype for records in answer.answer):
+        is_truncated = answer.flags & dns.flags.TC  # The name has more records than fit into a packet.
+        if is_truncated or any(records.rdtype == self._query.question[0].rdtype for records in answer.answer):
             return ProbeResult()
         return ProbeResult(f"it has no {self._kind} record for {self._name}", restart_may_help=False)

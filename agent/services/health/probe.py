@@ -39,7 +39,7 @@ _WORDING = {
 
 
 class HealthProbe:
-    """Runs the health checks of all services. `read_timeout` is in seconds."""
+    """The client that makes single attempts of health checks. `read_timeout` is in seconds."""
 
     def __init__(self, disks: Disks, read_timeout: float = READ_TIMEOUT) -> None:
         self._disks = disks
@@ -50,7 +50,9 @@ class HealthProbe:
     async def connect(self, check: CheckConfig) -> ProbeResult:
         """Connect once. The result has the error of the service, the network or the configuration."""
         url = urlsplit(check.url)
-        host, port = url.hostname or "", url.port or _DEFAULT_PORTS[url.scheme]
+        host = url.hostname or ""
+        port = url.port or _DEFAULT_PORTS[url.scheme]
+        # DNS and the file of the CA have their own timeouts: their faults are no reason to restart the service.
         try:
             async with asyncio.timeout(RESOLVE_TIMEOUT):
                 addresses = await self._resolve(host, port)
@@ -70,7 +72,9 @@ class HealthProbe:
             if not (check.http or check.tcp):
                 return await probe_udp(url, addresses, check.timeout)
             async with asyncio.timeout(check.timeout):
-                return await (_probe_http(check, addresses, trust) if check.http else _probe_tcp(addresses))
+                if check.http:
+                    return await _probe_http(check, addresses, trust)
+                return await _probe_tcp(addresses)
         except TimeoutError:
             return ProbeResult(f"no answer within {check.timeout:g} s")
         except (aiohttp.ClientError, OSError) as err:
@@ -102,7 +106,7 @@ class HealthProbe:
 
 
 class _StaticResolver(AbstractResolver):
-    """Gives aiohttp addresses that were resolved before."""
+    """A resolver for aiohttp that returns addresses which were resolved before."""
 
     def __init__(self, addresses: Sequence[ResolveResult]) -> None:
         self._addresses = list(addresses)

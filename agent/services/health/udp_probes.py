@@ -30,8 +30,18 @@ _RESEND_INTERVAL = 2.0
 """Seconds. NTP servers punish clients that ask more often."""
 _REPORT_ERRORS = {socket.AF_INET: (socket.IPPROTO_IP, 11), socket.AF_INET6: (socket.IPPROTO_IPV6, 25)}
 """IP_RECVERR and IPV6_RECVERR of Linux. Without them, only a connected socket learns that a port is closed."""
-_READ, _DATA, _ACK, _ERROR, _OPTIONS = b"\0\1", b"\0\3", b"\0\4", b"\0\5", b"\0\6"
-"""The opcodes of TFTP (RFC 1350 and 2347)."""
+
+# The opcodes of TFTP (RFC 1350 and 2347).
+_READ = b"\0\1"
+_DATA = b"\0\3"
+_ACK = b"\0\4"
+_ERROR = b"\0\5"
+_OPTIONS = b"\0\6"
+_DEFAULT_BLOCK_SIZE = 512
+
+# The values of NTP (RFC 5905).
+_NTP_MODE_SERVER = 4
+_NTP_LEAP_UNSYNCHRONISED = 3
 
 
 async def probe_udp(url: SplitResult, addresses: Sequence[ResolveResult], timeout: float) -> ProbeResult:
@@ -74,23 +84,29 @@ async def _query_dns(sock: socket.socket, server: Address, url: SplitResult) -> 
 
     query = DnsQuery(*dns_question(url))
     sock.connect(server)
-    return (await _exchange(sock, server, query.packet, query.read_answer))[0]
+    result, _ = await _exchange(sock, server, query.packet, query.read_answer)
+    return result
 
 
 async def _query_ntp(sock: socket.socket, server: Address, _url: SplitResult) -> ProbeResult:
     """Ask as a client of version 4. The server repeats the time of transmission, which may be random (RFC 5905)."""
     nonce = secrets.token_bytes(8)
+    request = b"\x23" + bytes(39) + nonce
     sock.connect(server)
-    return (await _exchange(sock, server, b"\x23" + bytes(39) + nonce, lambda packet: _read_ntp(packet, nonce)))[0]
+    result, _ = await _exchange(sock, server, request, lambda packet: _read_ntp(packet, nonce))
+    return result
 
 
 def _read_ntp(packet: bytes, nonce: bytes) -> ProbeResult | None:
-    if len(packet) < 48 or packet[0] & 7 != 4 or packet[24:32] != nonce:
+    """Return the result of the check. None if the packet is not the answer to the query with this nonce."""
+    if len(packet) < 48 or packet[0] & 7 != _NTP_MODE_SERVER or packet[24:32] != nonce:
         return None
-    leap, stratum, code = packet[0] >> 6, packet[1], packet[12:16]
+    leap = packet[0] >> 6
+    stratum = packet[1]
+    code = packet[12:16]
     if stratum == 0 and code.isalpha() and code not in (b"INIT", b"STEP"):  # These two mean: not synchronised yet.
         return ProbeResult(f"it refuses to tell the time (kiss-of-death {code.decode()})", restart_may_help=False)
-    if leap == 3 or not 1 <= stratum <= 15:
+    if leap == _NTP_LEAP_UNSYNCHRONISED or not 1 <= stratum <= 15:
         return ProbeResult("its clock is not synchronised", restart_may_help=False)
     return ProbeResult()
 
@@ -102,21 +118,33 @@ async def _read_tftp(sock: socket.socket, server: Address, url: SplitResult) -> 
     request = _READ + tftp_file(url) + b"\0octet\0blksize\0%d\0" % wanted
     packet, server = await _exchange(sock, server, request, _accept(_OPTIONS, _DATA + b"\0\1"))
     sock.connect(server)  # The server has answered from a new port, which it uses for the rest.
-    block, block_size = 1, 512
+    block = 1
+    block_size = _DEFAULT_BLOCK_SIZE
     if packet.startswith(_OPTIONS):
-        agreed = packet.lower().partition(b"blksize\0")[2].partition(b"\0")[0][:5]
-        block_size = max(int(agreed), 512) if agreed.isdigit() else block_size
+        block_size = _parse_block_size(packet)
         packet, _ = await _exchange(sock, server, _ACK + b"\0\0", _accept(_DATA + b"\0\1"))
     while packet.startswith(_DATA):
         ack = _ACK + block.to_bytes(2)
-        is_last = len(packet) - 4 < block_size
-        if is_last or block * block_size > MAX_TFTP_BYTES:
-            sock.send(ack if is_last else _ERROR + b"\0\0the health check has read enough\0")
+        if len(packet) - 4 < block_size:  # A short block is the last one. The header has 4 bytes.
+            sock.send(ack)
+            return ProbeResult()
+        if block * block_size > MAX_TFTP_BYTES:
+            sock.send(_ERROR + b"\0\0the health check has read enough\0")
             return ProbeResult()
         block += 1
         packet, _ = await _exchange(sock, server, ack, _accept(_DATA + block.to_bytes(2)))
     text = "".join(filter(str.isprintable, packet[4:204].decode(errors="replace")))
     return ProbeResult(f"TFTP error {int.from_bytes(packet[2:4])}: {text}", restart_may_help=False)
+
+
+def _parse_block_size(packet: bytes) -> int:
+    """Return the block size that the server's acknowledgement of options agrees to (RFC 2348)."""
+    _, _, rest = packet.lower().partition(b"blksize\0")
+    value, _, _ = rest.partition(b"\0")
+    digits = value[:5]
+    if not digits.isdigit():
+        return _DEFAULT_BLOCK_SIZE
+    return max(int(digits), _DEFAULT_BLOCK_SIZE)
 
 
 def _accept(*beginnings: bytes) -> Callable[[bytes], bytes | None]:

@@ -42,6 +42,8 @@ class _Run:
 
 @dataclass(frozen=True, slots=True)
 class _Exit:
+    """An end of a run that is not logged yet."""
+
     unit: Unit
     """The unit when the run ended."""
     run: _Run
@@ -50,7 +52,7 @@ class _Exit:
 
 
 class ExitLog:
-    """Logs the ends of services. For each service, at most one exit is being read, and only the latest one waits."""
+    """The log of the exits of services. For each service, one exit at most is being read, and only the latest waits."""
 
     def __init__(
         self,
@@ -73,15 +75,18 @@ class ExitLog:
     def on_change(self, old: Unit | None, unit: Unit) -> None:
         """Note the start or the end of a run. The listener to systemd calls this, so it does no I/O."""
         if old is None:
-            self._runs[unit.name] = _Run(None if has_failed_result(unit) else _start_of(unit))
+            start = None if has_failed_result(unit) else _start_of(unit)
+            self._runs[unit.name] = _Run(start)
         run = self._runs[unit.name]
         if old is not None and old.active_state == "active" and not unit.is_active:
             run.is_stop_requested = bool(old.job_id or unit.job_id)
         if _has_failed(old, unit) or _has_exited_by_itself(old, unit):
             earlier = self._waiting.get(unit.name)
-            self._waiting[unit.name] = _Exit(unit, run, earlier.count + 1 if earlier else 1)
+            count = earlier.count + 1 if earlier else 1
+            self._waiting[unit.name] = _Exit(unit, run, count)
             self._has_waiting.set()
         elif old is not None and is_between_runs(old) and not is_between_runs(unit):
+            # An exit that waits shares this object. Its lines must end where those of the new run begin.
             run.next_start = self._clock.now().timestamp()
             self._runs[unit.name] = _Run(_start_of(unit))
 

@@ -7,18 +7,24 @@ import math
 import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
+from typing import NamedTuple
 
 from agent.base.errors import AgentError
 from agent.base.formatting import strip_colours
 from agent.services.journal.reader import read_entries
 from agent.services.restart.crash_loops import CRASH_LOOP_WINDOW
 from agent.services.state.failure_cause import NOT_STARTED
+from agent.services.state.unit_status import awaits_auto_restart
 from agent.systemd.unit_manager import SystemdUnitManager
 from agent.systemd.units import Unit
 
 MAX_LINE_LENGTH = 300
-_READ_LINES, _ERROR_LINES, _END_LINES = 60, 5, 3
-"""Of the lines that are read, the last ones that look like errors are shown, and the very last ones."""
+_READ_LINES = 60
+"""How many entries are read from the journal."""
+_ERROR_LINES = 5
+"""How many of the last lines that look like errors are shown."""
+_END_LINES = 3
+"""How many of the very last lines are shown, whatever they look like."""
 _ERROR_PRIORITIES = ("0", "1", "2", "3")
 _WARNING_PRIORITIES = (*_ERROR_PRIORITIES, "4")
 _ERROR_WORDS = re.compile(r"(?i)error|fail|fatal|cannot|can't|could not|unable|denied|invalid|no such|\bline \d")
@@ -28,9 +34,32 @@ _WRITE_DELAYS = (0.2, 0.6)
 """Seconds that journald may need for the last lines of a program that has just ended."""
 START_SLACK = 1.0
 """Seconds. systemd notes a start after it has made the process, which may have written its lines by then."""
-_FINDING_WAIT, _FINDING_AGE = 1.0, 10.0
-"""Seconds for which the doctor waits for lines, and after which they are read again."""
+_DOCTOR_TIMEOUT = 1.0
+"""Seconds for which the doctor waits for lines."""
+_MAX_CACHE_AGE = 10.0
+"""Seconds after which the lines for the doctor are read again."""
 _NOT_READ = "(its journal has not been read yet)"
+
+
+class _ErrorSigns(NamedTuple):
+    """The reasons to take a line for an error."""
+
+    has_error_word: bool
+    has_error_priority: bool
+
+
+class _CachedRead(NamedTuple):
+    """A read of a unit's lines for the doctor. It may still run."""
+
+    since: int
+    """`Unit.since` when the read began."""
+    began: float
+    """In the time of the event loop."""
+    task: asyncio.Task[tuple[str, ...]]
+
+    def is_stale(self, unit: Unit, now: float) -> bool:
+        """Return whether to read again. A read that still runs is never repeated."""
+        return self.task.done() and (self.since != unit.since or now - self.began > _MAX_CACHE_AGE)
 
 
 def select_lines(entries: Iterable[Mapping[str, str]], *, has_run: bool = True) -> tuple[str, ...]:
@@ -51,26 +80,31 @@ def _is_of_program(entry: Mapping[str, str]) -> bool:
 
 
 def _select_errors(entries: Iterable[Mapping[str, str]]) -> tuple[str, ...]:
-    lines: dict[str, tuple[bool, bool]] = {}
+    lines: dict[str, _ErrorSigns] = {}
     for entry in entries:
+        has_error_priority = entry.get("PRIORITY") in _ERROR_PRIORITIES
         for raw in strip_colours(entry["MESSAGE"]).expandtabs(1).splitlines():
-            if line := "".join(char if char.isprintable() else "?" for char in raw.strip()[:MAX_LINE_LENGTH]):
-                lines.pop(line, None)
-                lines[line] = bool(_ERROR_WORDS.search(line)), entry.get("PRIORITY") in _ERROR_PRIORITIES
-    errors = sorted((line for line, signs in lines.items() if any(signs)), key=lambda line: lines[line][0])
+            if line := _make_printable(raw):
+                lines.pop(line, None)  # A repeated line counts once, at its last position.
+                lines[line] = _ErrorSigns(bool(_ERROR_WORDS.search(line)), has_error_priority)
+    errors = [line for line, signs in lines.items() if any(signs)]
+    errors.sort(key=lambda line: lines[line].has_error_word)  # A word is the better sign, so such lines are kept.
     chosen = {*errors[-_ERROR_LINES:], *list(lines)[-_END_LINES:]}
     return tuple(line for line in lines if line in chosen)
 
 
+def _make_printable(line: str) -> str:
+    return "".join(char if char.isprintable() else "?" for char in line.strip()[:MAX_LINE_LENGTH])
+
+
 class LastLines:
-    """Reads the last lines of services. If the journal cannot be read, the one line of the result says so."""
+    """The reader of services' last lines. If the journal cannot be read, the one line of the result says so."""
 
     def __init__(self, manager: SystemdUnitManager, *, user_units: bool) -> None:
         self._manager = manager
         self._user_units = user_units
         self._slots = asyncio.Semaphore(2)
-        self._reads: dict[str, tuple[int, float, asyncio.Task[tuple[str, ...]]]] = {}
-        """Unit -> its `since` and the loop's time when a read for the doctor began, and that read."""
+        self._reads: dict[str, _CachedRead] = {}
 
     async def after_exit(
         self, units: Sequence[Unit], start: float, end: Callable[[], float] = lambda: math.inf
@@ -80,27 +114,29 @@ class LastLines:
 
     async def of_last_runs(self, units: Sequence[Unit]) -> dict[str, tuple[str, ...]]:
         """Return the lines of each unit. A read that takes long continues, and the next call has its result."""
-        now, earlier = asyncio.get_running_loop().time(), self._reads
+        now = asyncio.get_running_loop().time()
+        earlier = self._reads
         self._reads = {}
         for unit in units:
             read = earlier.pop(unit.name, None)
-            if read is None or (read[2].done() and (read[0] != unit.since or now - read[1] > _FINDING_AGE)):
-                read = unit.since, now, asyncio.create_task(self.of_last_run(unit))
+            if read is None or read.is_stale(unit, now):
+                read = _CachedRead(unit.since, now, asyncio.create_task(self.of_last_run(unit)))
             self._reads[unit.name] = read
-        for _, _, task in earlier.values():
-            task.cancel()
-        tasks = {name: task for name, (_, _, task) in self._reads.items()}
+        for unwanted in earlier.values():
+            unwanted.task.cancel()
+        tasks = {name: read.task for name, read in self._reads.items()}
         if tasks:
-            await asyncio.wait(tasks.values(), timeout=_FINDING_WAIT)
+            await asyncio.wait(tasks.values(), timeout=_DOCTOR_TIMEOUT)
         return {name: task.result() if task.done() else (_NOT_READ,) for name, task in tasks.items()}
 
     async def of_last_run(self, unit: Unit) -> tuple[str, ...]:
         """Return what a unit has written since its last start."""
         start = 0.0
         with suppress(AgentError):
-            start = (await self._manager.read_details(unit.name)).started_at / 1e6 - START_SLACK
+            details = await self._manager.read_details(unit.name)
+            start = details.started_at / 1e6 - START_SLACK
         # The present run may not have failed yet. To systemd, the wait for a restart is a part of the next run.
-        if (unit.restarts and not unit.has_ended) or unit.sub_state.startswith("auto-restart"):
+        if (unit.restarts and not unit.has_ended) or awaits_auto_restart(unit):
             start -= CRASH_LOOP_WINDOW
         return await self._read([unit], start, lambda: math.inf, (0.0,))
 

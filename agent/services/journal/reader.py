@@ -1,4 +1,4 @@
-"""Reads the journal of services: as Server-Sent Events for callers who cannot read it, and for the agent itself."""
+"""Runs journalctl, and parses its entries."""
 
 from __future__ import annotations
 
@@ -10,64 +10,36 @@ from typing import Any
 import msgspec
 
 from agent.base.advice import Command, Message
-from agent.base.errors import DependencyFailed, InvalidValue, Unavailable
+from agent.base.errors import DependencyFailed, Unavailable
 from agent.base.formatting import strip_colours
 from agent.base.json_codec import JSON_ERRORS
 from agent.base.threads import JOURNAL_READER
 from agent.doctor.support_data import redact_secrets
 from agent.log.journal_query import (
     can_read_journal,
-    is_start_time,
     journalctl_environment,
-    select_newest,
     unit_journal_command,
 )
-from agent.web.event_streams import KEEP_ALIVE_COMMENT, KEEP_ALIVE_INTERVAL, MAX_EVENT_BYTES, Chunks, encode_event
+from agent.web.event_streams import MAX_EVENT_BYTES
 
-MAX_READERS = 8
-"""Streams at the same time. Each has a process."""
 _FIELDS = "MESSAGE,PRIORITY,SYSLOG_IDENTIFIER,UNIT,_COMM,_PID,_SYSTEMD_UNIT"
 _TOO_LONG = "[more than 4096 bytes; journalctl on that head shows them]"
-
-
-class JournalStreams:
-    """Runs journalctl for each reader."""
-
-    def __init__(self, *, user_units: bool) -> None:
-        self._user_units = user_units
-        self._slots = asyncio.Semaphore(MAX_READERS)
-
-    async def open(self, units: Sequence[str], lines: str, since: str, *, follow: bool) -> Chunks:
-        """Return a `line` event for each line, then `done`. Raises Unavailable, InvalidValue."""
-        if self._slots.locked():
-            raise Unavailable(f"{MAX_READERS} readers of the journal are open. Close some", code="readers")
-        async with self._slots:
-            await _check_readable(user_units=self._user_units)
-            if since and not await JOURNAL_READER.run(is_start_time, since):
-                raise InvalidValue("since must be a duration or a time, such as 1h, today or 2026-11-24")
-            command = unit_journal_command(units, lines, since, follow=follow, user_units=self._user_units)
-            return self._stream(await JOURNAL_READER.run(select_newest, command))
-
-    async def _stream(self, command: Sequence[str]) -> Chunks:
-        async with self._slots, _run_journalctl(command) as output:
-            while event := await _next_event(output):
-                yield event
-        yield encode_event("done", {})
 
 
 async def read_entries(units: Sequence[str], lines: int, *, user_units: bool) -> list[dict[str, str]]:
     """Return the last entries of units. Raises Unavailable, DependencyFailed."""
     command = unit_journal_command(units, str(lines), follow=False, user_units=user_units)
     entries = []
-    async with _run_journalctl(command) as output:
-        while entry := await _next_entry(output):
+    async with run_journalctl(command) as output:
+        while entry := await next_entry(output):
             entries.append(entry)
-        if not entries:
-            await _check_readable(user_units=user_units)
+        if not entries:  # The unit may have no lines, or the agent no permission.
+            await check_readable(user_units=user_units)
     return entries
 
 
-async def _check_readable(*, user_units: bool) -> None:
+async def check_readable(*, user_units: bool) -> None:
+    """Raise Unavailable if the agent may read no journal."""
     if not await JOURNAL_READER.run(can_read_journal, user_units=user_units):
         raise Unavailable(
             Message(
@@ -78,7 +50,7 @@ async def _check_readable(*, user_units: bool) -> None:
 
 
 @asynccontextmanager
-async def _run_journalctl(command: Sequence[str]) -> AsyncIterator[asyncio.StreamReader]:
+async def run_journalctl(command: Sequence[str]) -> AsyncIterator[asyncio.StreamReader]:
     """Yield the output of journalctl, which the block reads to its end. Raises DependencyFailed."""
     try:
         process = await asyncio.create_subprocess_exec(
@@ -103,20 +75,14 @@ async def _run_journalctl(command: Sequence[str]) -> AsyncIterator[asyncio.Strea
             await process.communicate()
 
 
-async def _next_event(output: asyncio.StreamReader) -> bytes:
-    """The event for the next line, or a comment if none comes for some time. Empty at the end."""
-    try:
-        entry = await _next_entry(output, KEEP_ALIVE_INTERVAL)
-    except TimeoutError:
-        return KEEP_ALIVE_COMMENT
-    return encode_event("line", entry) if entry else b""
-
-
-async def _next_entry(output: asyncio.StreamReader, timeout: float | None = None) -> dict[str, str] | None:
+async def next_entry(output: asyncio.StreamReader, timeout: float | None = None) -> dict[str, str] | None:
+    """Return the next entry, or None at the end. Raises TimeoutError, DependencyFailed."""
     try:
         async with asyncio.timeout(timeout):
             line = await output.readline()
-        return await asyncio.to_thread(parse_entry, line) if line else None
+        if not line:
+            return None
+        return await asyncio.to_thread(parse_entry, line)
     except (ValueError, *JSON_ERRORS) as err:
         raise DependencyFailed("journalctl printed a line that is too long, or is not JSON") from err
 
@@ -133,8 +99,10 @@ def parse_entry(line: bytes) -> dict[str, str]:
 
 def _to_text(value: Any) -> str:
     """A value is text, null if it is long, a list of bytes, or a list of such values (Journal JSON Format)."""
+    if value is None:
+        return _TOO_LONG
     if not isinstance(value, list):
-        return _TOO_LONG if value is None else str(value)
+        return str(value)
     if all(isinstance(item, int) for item in value):
         return bytes(value).decode(errors="replace")
     return "\n".join(map(_to_text, value))

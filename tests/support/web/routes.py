@@ -19,7 +19,6 @@ _MODULES = (
     "cluster.routes",
     "cluster.ca.routes",
     "services.routes",
-    "services.inspection_routes",
     "files.routes",
     "database.routes",
     "tokens.routes",
