@@ -154,6 +154,8 @@ async def test_a_request_at_any_moment_of_a_decision_does_not_end_later_restarts
             await machine.crash(ONE)
             await wait_for(lambda requests=requests: requests and requests[0].done())
             await machine.reaches(ONE, "active")
+            # A restart that still decides would set off the request of the next round too early.
+            await wait_for(lambda: not supervisor.restarter.is_restarting(ONE))
         await machine.crash(ONE)
         await machine.reaches(ONE, "active")
 
