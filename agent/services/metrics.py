@@ -7,11 +7,11 @@ from collections.abc import AsyncIterator
 from prometheus_client.metrics_core import Metric
 
 from agent.base.service_names import short_name
-from agent.services.health_checker import HealthChecker
-from agent.services.restarter import RestartCount
-from agent.services.service_state import HEALTH_CHECK_FAILED
+from agent.services.health.checker import HealthChecker
+from agent.services.restart.restarter import RestartCount
+from agent.services.state.problems import HEALTH_CHECK_FAILED
+from agent.services.state.unit_status import is_enabled, is_up
 from agent.services.supervisor import Supervisor
-from agent.services.unit_status import is_enabled, is_up
 from agent.services.wire import ServiceState
 from agent.web.exposition import counter, gauge
 
@@ -21,17 +21,22 @@ async def service_metrics(supervisor: Supervisor, checker: HealthChecker) -> Asy
     await supervisor.table.wait_until_current()
     restarter = supervisor.restarter
     units = {short_name(unit.name): unit for unit in supervisor.units}
-    names = map(short_name, supervisor.table.units)  # Without systemd, only the state has a series.
     restarts = {name: restarter.restart_counts.get(unit.name, RestartCount()) for name, unit in units.items()}
     checks = {name: checker.state(unit) for name, unit in units.items()}
     states = {name: supervisor.states.assess(unit) for name, unit in units.items()}
     problems = [(name, problem) for name, state in states.items() for problem in state.problems]
     unhealthy = {name for name, problem in problems if problem.cause == HEALTH_CHECK_FAILED}
-    problems += supervisor.states.find_lone_problems().items() if supervisor.problem is None else ()
+    if supervisor.problem is None:
+        problems += supervisor.states.find_trigger_problems().items()
+    # Without systemd, `units` is empty. Then only the state has a series, and it is `unknown`.
+    state_series = {}
+    for name in map(short_name, supervisor.table.units):
+        state = states[name].state if name in states else ServiceState.UNKNOWN
+        state_series[name, str(state)] = 1
     yield gauge(
         "service_state",
         "1 for the state of the service, as `cw-headctl services` shows it. Other states have no series.",
-        {(name, str(states[name].state if name in states else ServiceState.UNKNOWN)): 1 for name in names},
+        state_series,
         "unit",
         "state",
     )
@@ -60,7 +65,7 @@ async def service_metrics(supervisor: Supervisor, checker: HealthChecker) -> Asy
     yield gauge(
         "unit_should_run",
         "1 if the service should be up: it is enabled, not paused, not waiting, and not a finished one-shot.",
-        {name: states[name].should_run and not restarter.pause_reason(unit.name) for name, unit in units.items()},
+        {name: states[name].should_run and not restarter.pauses.reason(unit.name) for name, unit in units.items()},
         "unit",
     )
     yield counter(

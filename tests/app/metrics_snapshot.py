@@ -38,10 +38,10 @@ from agent.images.wire import Share, StoreUsage
 from agent.peers.head_status import ClusterView, HeadState, HeadStatus, QuorumState
 from agent.records.commit_gate import CommitGate
 from agent.records.wire import Backup
-from agent.services.check_state import CheckState
+from agent.services.health.check_state import CheckState
 from agent.services.metrics import service_metrics
-from agent.services.service_facts import ServiceFacts
-from agent.services.service_state import assess
+from agent.services.state.assessment import assess
+from agent.services.state.facts import ServiceFacts
 from agent.services.wire import ActionStatus, ServiceAction
 from agent.systemd.units import Unit
 from agent.tls.certificate_authority import make_ca
@@ -88,9 +88,11 @@ def metric_sources(*, readable=True) -> dict[str, list[MetricSource]]:
         problem=None,
         table=SimpleNamespace(units=[unit.name for unit in units], wait_until_current=partial(asyncio.sleep, 0)),
         states=SimpleNamespace(
-            assess=lambda unit: assess(ServiceFacts(unit, crash_loop=True)), find_lone_problems=dict
+            assess=lambda unit: assess(ServiceFacts(unit, crash_loop=True)), find_trigger_problems=dict
         ),
-        restarter=SimpleNamespace(restart_counts={}, reached_limit=lambda _: False, pause_reason=lambda _: ""),
+        restarter=SimpleNamespace(
+            restart_counts={}, reached_limit=lambda _: False, pauses=SimpleNamespace(reason=lambda _: "")
+        ),
         action_runner=SimpleNamespace(result_counts=dict.fromkeys(product(ServiceAction, ActionStatus), 1)),
     )
     checker = SimpleNamespace(state=lambda _: CheckState(since=0, started_at=0.0))

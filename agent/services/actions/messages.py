@@ -1,0 +1,152 @@
+"""Explains the results of actions: the reason first, then the next command. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from pathlib import Path
+
+from agent.base.advice import Command, Message, Text, command, operands
+from agent.base.errors import AgentError
+from agent.services.state.advice import DAEMON_RELOAD, agent_command, systemctl
+from agent.services.state.failure_cause import describe_cause
+from agent.services.state.unit_status import join_short_names
+from agent.services.wire import ServiceAction
+from agent.systemd.units import Enablement, Unit, UnitDetails, UnitMasked
+
+_MAX_PIDS = 5
+"""The most PIDs that a message lists."""
+_JOB_RESULTS = {
+    "timeout": "it took too long, and systemd stopped waiting",
+    "skipped": "systemd skipped it",
+    "invalid": "the service is not running",
+    "unsupported": "this system does not support it",
+    "collected": "systemd dropped the job, because nothing needed it any more",
+    "once": "systemd starts it only once, and it has run before",
+    "concurrency": "its slice already runs as many units as it may (ConcurrencyHardMax=)",
+}
+"""Job result (JobRemoved in org.freedesktop.systemd1(5)) -> reason."""
+
+
+def describe_job_failure(action: ServiceAction, job_result: str, now: Unit | None, details: UnitDetails) -> Text:
+    """Explain why a job failed."""
+    if job_result == "canceled":
+        state = now.active_state if now is not None else "inactive"
+        return f"another request replaced it; the service is {state} now"
+    if job_result == "dependency":
+        missing = details.missing_requirements
+        advice: Text = ""
+        if missing:
+            advice = Message(". Run: {}", command("systemctl", "status", *operands(*missing)))
+        return Message("{}, which it requires, did not start{}", join_short_names(missing) or "a unit", advice)
+    if job_result == "assert":
+        return f"an assertion failed: {', '.join(details.conditions) or 'systemd does not say which'}"
+    if job_result == "frozen":
+        return _describe_frozen(now)
+    if job_result != "failed":
+        return _JOB_RESULTS.get(job_result, f"the job did not succeed: systemd calls the result {job_result}")
+    if action is ServiceAction.RELOAD and (now is None or not now.is_active):
+        return f"it ended during the reload, with {details.exit_description or 'no error'}"
+    if action is ServiceAction.RELOAD:
+        end = f" ({details.reload_exit})" if details.reload_exit else ""
+        return f"its reload command failed{end}; it continues with its old settings"
+    if now is None or now.result == "success":  # systemd has unloaded it, or has started it again.
+        now = Unit("", result=job_result)
+    return describe_cause(now, details.exit_description)
+
+
+def _describe_frozen(unit: Unit | None) -> Text:
+    """systemd 257 runs no job on a frozen unit."""
+    if unit is None or unit.is_frozen_by_slice:
+        return "it is frozen. Thaw the slice that contains it, with `systemctl thaw`"
+    return Message("it is frozen. Run: {}", systemctl("thaw", unit.name))
+
+
+def describe_unmet_conditions(details: UnitDetails) -> Text:
+    """Explain why systemd did not start a service although the job succeeded."""
+    return f"a condition is not met, so it was not started: {', '.join(details.conditions) or 'see its unit file'}"
+
+
+def describe_lost_process(action: ServiceAction, unit: str) -> Text:
+    """Explain why a service has no process although the job succeeded."""
+    if action is ServiceAction.RESTART:
+        return "its start has left no process"
+    restart = agent_command("restart", unit)
+    return Message("its process has ended, but systemd calls it active and starts nothing. Run: {}", restart)
+
+
+def describe_reactivation(details: UnitDetails) -> Text:
+    """Explain why a service runs although its stop has succeeded."""
+    if names := details.triggered_by:
+        return Message("{} has started it again. Run: {}", ", ".join(names), systemctl("stop", *names))
+    return "it has stopped, and another unit or request has started it again"
+
+
+def describe_stop(unit: str, before: UnitDetails, others: Sequence[str], cause: str, left_pids: Sequence[int]) -> Text:
+    """Describe the effects of a stop. `cause` is empty if the service ended without an error."""
+    effects: list[Text] = [cause] if cause else []
+    if others:
+        effects.append(f"this stopped {join_short_names(others)} too, which depends on it")
+    if left_pids:
+        pids = ", ".join(map(str, left_pids[:_MAX_PIDS]))
+        if len(left_pids) > _MAX_PIDS:
+            pids += ", ..."
+        effects.append(Message("processes of it still run (PID {}). To end them: {}", pids, systemctl("kill", unit)))
+    if before.triggered_by:
+        names = before.triggered_by
+        effects.append(Message("{} will start it again. Run: {}", ", ".join(names), systemctl("stop", *names)))
+    return Message.join("; ", effects)
+
+
+def describe_start(action: ServiceAction, unit: str, before: UnitDetails, others: Sequence[str]) -> Text:
+    """Describe the effects of a start, restart or reload. `others` are the running units that it has reached."""
+    effects: list[Text] = []
+    if before.conflicts and action is not ServiceAction.RELOAD:
+        effects.append(f"this stopped {join_short_names(before.conflicts)}: they conflict")
+    if others:
+        effects.append(f"this {action}s {join_short_names(others)} too, which depends on it")
+    if before.needs_daemon_reload:
+        effects.append(
+            Message(
+                "its unit files changed on disk after systemd loaded them, so it runs with the old settings. Run: {}",
+                DAEMON_RELOAD.then(systemctl("restart", unit)),
+            )
+        )
+    return Message.join("; ", effects)
+
+
+def describe_error(err: AgentError, now: Unit | None) -> Text:
+    """Explain an error of systemd, with the command that unmasks the unit if it is masked."""
+    if now is None or not now.file_state.startswith("masked"):
+        return err.message
+    reason = err.message if err.message.commands else err.reason.rstrip(".")
+    if isinstance(err, UnitMasked):  # The reason already says that it is masked.
+        return Message("{}. Run: {}", reason, _unmask(now))
+    return describe_masked(reason, now)
+
+
+def describe_masked(failure: Text, unit: Unit) -> Message:
+    """Explain a failure by the mask of the unit."""
+    until = " until the next boot" if unit.file_state == "masked-runtime" else ""
+    return Message("{}: it is masked{}. Run: {}", failure, until, _unmask(unit))
+
+
+def describe_masked_links(unit: str, left: Enablement) -> Message:
+    """Explain why `disable` has left the links of a masked unit."""
+    removal = command("rm", *sorted(left.links | left.runtime_links), root=True)
+    return Message(
+        "systemd does not disable a masked unit, so it is enabled again when it is unmasked. Run: {}",
+        removal.then(DAEMON_RELOAD),
+    )
+
+
+def _unmask(unit: Unit) -> Command:
+    return systemctl("unmask", unit.name, is_runtime=unit.file_state == "masked-runtime")
+
+
+def describe_linked_unit(unit: str, path: str) -> Message:
+    """Explain why the agent does not disable a linked unit."""
+    return Message(
+        "its unit file is linked from {}: `disable` would remove the link too, and the service with it. Run: {}",
+        Path(path),
+        systemctl("disable", unit).then(systemctl("link", path)),
+    )

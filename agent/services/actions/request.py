@@ -1,0 +1,111 @@
+"""Parses and checks the body of POST /head/services. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Sequence
+from itertools import groupby
+from typing import Any
+
+from msgspec import Struct
+
+from agent.base.errors import FieldError
+from agent.base.forms import split_list
+from agent.base.service_names import short_name
+from agent.config.system_files import ETCD_UNIT
+from agent.services.state.unit_status import ONE_SHOT, OWN_UNIT
+from agent.services.table.selection import raise_for_errors, select_units
+from agent.services.wire import ServiceAction
+from agent.systemd.units import Unit
+
+_FIELDS = frozenset({"status", "services"})
+_MAX_QUOTED_LENGTH = 80
+_MAX_ACTIONS = 100
+
+
+OWN_ACTIONS = frozenset({ServiceAction.START, ServiceAction.RESTART, ServiceAction.RELOAD})
+"""The actions that are allowed on the agent's own unit. After others, no agent would be there to undo them."""
+
+
+class ActionRequest(Struct, frozen=True):
+    """A valid request: the actions to run one after the other on each unit."""
+
+    actions: tuple[ServiceAction, ...]
+    units: tuple[str, ...]
+    left_out: Mapping[str, str] = {}
+    """The units that a pattern matches and that get no action, each with the reason."""
+
+    @property
+    def includes_agent(self) -> bool:
+        """Return whether the agent's own unit is one of the units."""
+        return OWN_UNIT in self.units
+
+    @property
+    def own_jobs(self) -> tuple[ServiceAction, ...]:
+        """The actions to run on the agent's own unit. A start needs no job: the agent runs."""
+        if not self.includes_agent:
+            return ()
+        return tuple(action for action in self.actions if action is not ServiceAction.START)
+
+
+def parse_request(
+    body: Mapping[str, Any], names: Mapping[str, str], find: Callable[[str], Unit | None] = lambda _: None
+) -> ActionRequest:
+    """Parse a body. Raises InvalidValue with all errors.
+
+    `names` maps all names of units to their primary names. `find` returns the state of a unit.
+    """
+    errors = [
+        FieldError(key[:_MAX_QUOTED_LENGTH], "is unknown. Allowed are status and services")
+        for key in body.keys() - _FIELDS
+    ]
+    actions = _parse_actions(body.get("status"), errors)
+    is_named = select_units(body.get("services"), names, errors)
+    refused = [action for action in actions if action not in OWN_ACTIONS]
+    if refused and is_named.get(OWN_UNIT):
+        refusal = f"{short_name(OWN_UNIT)} allows only start, restart and reload, not {refused[0]}"
+        errors.append(FieldError("status", refusal))
+    raise_for_errors(errors)
+    matched = [find(name) or Unit(name) for name in is_named if not is_named[name]]
+    left_out = {}
+    for unit in matched:
+        if reason := _reason_to_leave_out(unit, actions):
+            left_out[unit.name] = reason
+    selected = tuple(name for name in is_named if name not in left_out)
+    return ActionRequest(tuple(actions), selected, left_out)
+
+
+def _reason_to_leave_out(unit: Unit, actions: Sequence[ServiceAction]) -> str | None:
+    """Why a pattern does not select a unit that it matches."""
+    if unit.name in (OWN_UNIT, ETCD_UNIT):
+        return "a pattern leaves out the agent's own units"
+    jobs = (action for action in actions if action not in (ServiceAction.ENABLE, ServiceAction.DISABLE))
+    first_job = next(jobs, None)  # Only the first job meets the unit in its present state.
+    if first_job is ServiceAction.RELOAD and not unit.is_active:
+        return "it does not run"
+    is_down = unit.active_state in ("inactive", "deactivating", "failed")
+    has_crashed = unit.active_state == "failed" and not unit.stop_requested and unit.type != ONE_SHOT
+    if first_job is ServiceAction.RESTART and is_down and not has_crashed:
+        return "it is stopped"
+    return None
+
+
+def _parse_actions(status: Any, errors: list[FieldError]) -> list[ServiceAction]:
+    if not isinstance(status, str):
+        errors.append(
+            FieldError("status", f"must be text such as {'enable,start'!r}; allowed actions are {_allowed_actions()}")
+        )
+        return []
+    actions: list[ServiceAction] = []
+    words = split_list(status.lower()) or [""]  # An empty status is an invalid action.
+    for word, _ in groupby(words):  # An action right after itself runs once.
+        try:
+            actions.append(ServiceAction(word))
+        except ValueError:
+            errors.append(FieldError("status", f"{word[:_MAX_QUOTED_LENGTH]!r} is not one of {_allowed_actions()}"))
+    if len(actions) > _MAX_ACTIONS:
+        errors.append(FieldError("status", f"has {len(actions)} actions; at most {_MAX_ACTIONS} are allowed"))
+    return actions
+
+
+def _allowed_actions() -> str:
+    return ", ".join(ServiceAction)

@@ -1,0 +1,190 @@
+"""Runs requests for actions. After a restart of the agent, it finishes interrupted requests."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from contextlib import AsyncExitStack, asynccontextmanager
+from functools import partial
+from typing import Any
+from uuid import uuid4
+from weakref import WeakValueDictionary
+
+import structlog
+
+from agent.base.environment import Clock
+from agent.base.errors import AgentError, Unavailable
+from agent.base.jobs import JobMonitor
+from agent.base.service_names import short_name
+from agent.config import LiveConfig
+from agent.services.actions.runner import ActionRunner
+from agent.services.saved_state import InterruptedRequest, SavedStateFile
+from agent.services.wire import ActionResult, ActionStatus, ServiceAction
+from agent.systemd.units import Unit
+
+log = structlog.get_logger()
+
+STOP_TIMEOUT = 5.0
+"""Seconds that a stopping agent waits for running actions."""
+MAX_RESUME_AGE = 3600.0
+"""Seconds after which an interrupted request is dropped."""
+
+
+class RequestRunner:
+    """The owner of the tasks that act on units. For each unit, it runs one request or restart at a time."""
+
+    def __init__(
+        self, runner: ActionRunner, live: LiveConfig, clock: Clock, saved: SavedStateFile, jobs: JobMonitor
+    ) -> None:
+        self._jobs = jobs
+        self._action_runner = runner
+        self._live = live
+        self._clock = clock
+        self._saved = saved
+        self._locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
+        self._restart_tasks: dict[str, asyncio.Task[None]] = {}
+        self._task_group: asyncio.TaskGroup | None = None
+        """Runs the actions. They continue if the client disconnects."""
+        self.stopping = asyncio.Event()
+        """Set when the agent begins to stop."""
+
+    @asynccontextmanager
+    async def running(self) -> AsyncIterator[asyncio.TaskGroup]:
+        """Accept work during the block. Yields the group that runs it."""
+        try:
+            async with asyncio.TaskGroup() as self._task_group:
+                yield self._task_group
+        finally:
+            self._task_group = None
+
+    def run_in_background(self, job: str, work: Callable[[], Awaitable[object]], subject: str = "") -> None:
+        """Run a job in the background. Raises Unavailable while the agent starts or stops."""
+        self._require_task_group().create_task(self._jobs.run_detached(job, work, subject))
+
+    def start_restart(self, unit: str, work: Callable[[], Awaitable[None]]) -> asyncio.Task[None]:
+        """Run a restart by the restart policy. The next request for the unit cancels it."""
+        task = self._require_task_group().create_task(self._jobs.run_detached("restart", work, short_name(unit)))
+        self._restart_tasks[unit] = task
+        task.add_done_callback(lambda _: self._restart_tasks.pop(unit, None))
+        return task
+
+    def _require_task_group(self) -> asyncio.TaskGroup:
+        if self._task_group is None:
+            raise Unavailable("the agent is starting or stopping. Try again in a few seconds")
+        return self._task_group
+
+    def lock(self, unit: str) -> asyncio.Lock:
+        """Return the lock of a unit. It exists only while somebody holds it or waits for it."""
+        return self._locks.setdefault(unit, asyncio.Lock())
+
+    async def run(self, actions: Sequence[ServiceAction], units: Sequence[str]) -> dict[str, list[ActionResult]]:
+        """Run the actions one after the other, on all units in parallel. Raises Unavailable if the agent stops."""
+        results: asyncio.Future[Any] = asyncio.get_running_loop().create_future()
+        # The request has a task of its own, so that it continues if this handler is cancelled.
+        self._require_task_group().create_task(self._run_request(results, actions, units))
+        stopping: asyncio.Future[Any] = asyncio.ensure_future(self.stopping.wait())
+        try:
+            await asyncio.wait([results, stopping], return_when=asyncio.FIRST_COMPLETED)
+            if not results.done():
+                await asyncio.wait([results], timeout=STOP_TIMEOUT)
+            if not results.done() or results.cancelled():
+                raise Unavailable("the agent is stopping. It finishes this request after its restart", code="stopping")
+            done: dict[str, list[ActionResult]] = results.result()
+            return done
+        finally:
+            stopping.cancel()
+            results.cancel()
+
+    async def _run_request(
+        self,
+        results: asyncio.Future[Any],
+        actions: Sequence[ServiceAction],
+        units: Sequence[str],
+    ) -> None:
+        """Run a request and set its results, unless the client has disconnected."""
+        try:
+            done = await self._jobs.run("service action", partial(self._run, uuid4().hex, actions, units))
+        except AgentError as err:
+            if not results.done():
+                results.set_exception(err)
+        else:
+            if not results.done():
+                results.set_result(done)
+        finally:
+            results.cancel()  # If this task is cancelled, the caller must not wait for a result.
+
+    def resume_interrupted(self, find: Callable[[str], Unit | None]) -> None:
+        """Finish the requests that a restart of the agent interrupted."""
+        now = self._clock.now().timestamp()
+        for key, request in list(self._saved.state.sequences.items()):
+            if now - request.began > MAX_RESUME_AGE:
+                log.warning("Interrupted request dropped", unit=request.units, action=request.actions)
+                del self._saved.state.sequences[key]
+                continue
+            actions = [ServiceAction(word) for word in request.actions]
+            are_all_up_since = all(_is_up_since(find(name), request.began) for name in request.units)
+            if actions[0] is ServiceAction.RESTART and are_all_up_since:
+                actions[0] = ServiceAction.START  # systemd finished the restart while the agent did not run
+            log.info("Finishing interrupted request", unit=request.units, action=request.actions)
+            self.run_in_background("interrupted request", partial(self._run, key, actions, request.units))
+
+    async def _run(
+        self, key: str, actions: Sequence[ServiceAction], units: Sequence[str]
+    ) -> dict[str, list[ActionResult]]:
+        """Run a request. Only one that the end of the agent cancels stays in the saved state."""
+        try:
+            return await self._run_actions(key, actions, units)
+        except Exception:
+            await self._forget(key)
+            raise
+
+    async def _run_actions(
+        self, key: str, actions: Sequence[ServiceAction], units: Sequence[str]
+    ) -> dict[str, list[ActionResult]]:
+        timeout = self._live.config.services.timeout
+        done: dict[str, list[ActionResult]] = {name: [] for name in units}
+        for name in units:
+            if (restart := self._restart_tasks.get(name)) is not None:
+                restart.cancel()  # its systemd job continues until this request replaces it
+        async with AsyncExitStack() as stack:
+            for name in sorted(units):  # the fixed order prevents a deadlock between requests
+                await stack.enter_async_context(self.lock(name))
+            for number, action in enumerate(actions):
+                # Save first: the agent may be killed during the action. A unit drops out after an action not done.
+                remaining = [name for name in units if not done[name] or done[name][-1].result is ActionStatus.DONE]
+                await self._save_remaining(key, actions[number:], remaining)
+                async with asyncio.TaskGroup() as group:
+                    tasks = {
+                        name: group.create_task(self._action_runner.run(action, name, timeout, done[name]))
+                        for name in units
+                    }
+                for name, task in tasks.items():
+                    done[name].append(task.result())
+            await self._forget(key)
+        return done
+
+    async def _forget(self, key: str) -> None:
+        if self._saved.state.sequences.pop(key, None) is not None:
+            await self._save()
+
+    async def _save_remaining(self, key: str, actions: Sequence[ServiceAction], units: Sequence[str]) -> None:
+        """Save the remaining actions. A single systemd job needs no saving: it ends without the agent."""
+        is_single_job = len(actions) == 1 and actions[0] not in (ServiceAction.ENABLE, ServiceAction.DISABLE)
+        # An entry that exists must be updated, or a restart of the agent would repeat the finished actions.
+        if not is_single_job or key in self._saved.state.sequences:
+            began = self._clock.now().timestamp()
+            self._saved.state.sequences[key] = InterruptedRequest(list(units), [str(word) for word in actions], began)
+            await self._save()
+
+    async def _save(self) -> None:
+        try:
+            await self._saved.save()
+        except Unavailable as err:
+            log.warning(
+                "Request not saved", reason=err.reason, todo="do not restart the agent until the request has ended"
+            )
+
+
+def _is_up_since(unit: Unit | None, moment: float) -> bool:
+    """Return whether a unit became active after `moment` (seconds since 1970) and has no pending job."""
+    return unit is not None and unit.active_state == "active" and not unit.job_id and unit.since / 1e6 > moment

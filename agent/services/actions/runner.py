@@ -1,0 +1,247 @@
+"""Runs one action on one unit, and judges its result."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from typing import NamedTuple
+
+import structlog
+
+from agent.base.advice import Message, Text
+from agent.base.environment import Clock
+from agent.base.errors import AgentError, Conflict, DependencyFailed, Forbidden, NotFound, TimedOut
+from agent.base.service_names import short_name
+from agent.base.wire import steps_of
+from agent.services.actions import messages
+from agent.services.actions.affected_units import AffectedUnits, PropagationResult, find_affected, wait_for_affected
+from agent.services.actions.enablement import UnitFileActions
+from agent.services.journal.last_lines import LastLines
+from agent.services.permissions import Permissions
+from agent.services.state.failure_cause import describe_cause
+from agent.services.state.unit_status import awaits_auto_restart, has_lost_process, is_up
+from agent.services.wire import ActionResult, ActionStatus, ServiceAction
+from agent.systemd.unit_manager import SystemdUnitManager
+from agent.systemd.units import Enablement, JobType, Unit, UnitDetails
+
+log = structlog.get_logger()
+
+_JOB_TYPES = {
+    ServiceAction.START: JobType.START,
+    ServiceAction.STOP: JobType.STOP,
+    ServiceAction.RESTART: JobType.RESTART,
+    ServiceAction.RELOAD: JobType.RELOAD,
+}
+_STARTS = (ServiceAction.START, ServiceAction.RESTART)
+
+
+class _Verdict(NamedTuple):
+    """The result of an action, before its duration and its journal are added."""
+
+    status: ActionStatus
+    detail: Text
+    affected: tuple[str, ...] = ()
+    culprits: tuple[str, ...] = ()
+    """The other units for which the action has failed, although its own job has succeeded."""
+
+
+class ActionRunner:
+    """The executor of single actions, for requests and for the restart policy. `find` returns the state of a unit."""
+
+    def __init__(
+        self,
+        manager: SystemdUnitManager,
+        find: Callable[[str], Unit | None],
+        clock: Clock,
+        permissions: Permissions,
+        last_lines: LastLines,
+    ) -> None:
+        self._permissions = permissions
+        self._last_lines = last_lines
+        self._manager = manager
+        self._find = find
+        self._clock = clock
+        self._unit_files = UnitFileActions(manager, find, self._details)
+        self.result_counts: Counter[tuple[ServiceAction, ActionStatus]] = Counter()
+
+    async def run(
+        self,
+        action: ServiceAction,
+        unit: str,
+        timeout: float,
+        previous: Sequence[ActionResult] = (),
+        *,
+        replace: bool = True,
+    ) -> ActionResult:
+        """Run an action. Skip it if one of the `previous` actions on this unit was not done.
+
+        Without `replace`, the action fails if systemd has a conflicting job for the unit.
+        """
+        failed = next((result for result in previous if result.result is not ActionStatus.DONE), None)
+        if failed is not None:
+            return ActionResult(action, ActionStatus.SKIPPED, f"because {failed.action} was not done", 0.0)
+        started_at = self._clock.monotonic()
+        before = await self._observe(action, unit)
+        began = self._clock.now().timestamp()  # The journal has wall-clock times.
+        try:
+            verdict = await self._run(action, unit, timeout, replace=replace)
+            has_run = True
+        except AgentError as err:
+            verdict = self._judge_error(err, unit)
+            has_run = isinstance(err, TimedOut)  # systemd continues the job.
+        status = verdict.status
+        detail = verdict.detail
+        took = round(self._clock.monotonic() - started_at, 3)
+        own_status = ActionStatus.DONE if verdict.culprits else status
+        after = await self._observe(action, unit)
+        changed = _has_changed(action, own_status, before, after)
+        journal: tuple[str, ...] = ()
+        # Nobody reads the result of a restart by the agent, which is the only one without `replace`.
+        if has_run and replace and (changed or status is not ActionStatus.DONE):
+            journal = await self._read_journal(action, verdict, unit, began)
+        result = ActionResult(
+            action, status, str(detail) or None, took, changed, journal, steps_of(detail), verdict.affected
+        )
+        self.result_counts[action, status] += 1
+        fields = {"action": str(action), "result": str(status), "detail": result.detail, "took": result.took}
+        if status is ActionStatus.DONE:
+            log.info("Service action", unit=unit, **fields)
+        else:
+            log.warning("Service action", unit=unit, **fields, journal=journal or None)
+        return result
+
+    def _judge_error(self, err: AgentError, unit: str) -> _Verdict:
+        match err:
+            case TimedOut():
+                return _Verdict(ActionStatus.TIMEOUT, err.message)
+            case Conflict() if err.code == "unsupported":
+                return _Verdict(ActionStatus.UNSUPPORTED, err.message)
+            case Conflict():
+                return _Verdict(ActionStatus.FAILED, err.message)
+            case Forbidden():
+                self._permissions.record(unit, is_refused=True)
+                return _Verdict(ActionStatus.FAILED, err.message)
+            case _:
+                return _Verdict(ActionStatus.FAILED, messages.describe_error(err, self._find(unit)))
+
+    async def _read_journal(self, action: ServiceAction, verdict: _Verdict, unit: str, began: float) -> tuple[str, ...]:
+        """If a job has failed, return the lines since `began` of its unit and of the other units at fault."""
+        now = self._find(unit)
+        has_failed = verdict.status in (ActionStatus.FAILED, ActionStatus.TIMEOUT)
+        if action not in _JOB_TYPES or not (has_failed or _has_crashed(now)):
+            return ()
+        others = verdict.culprits or (await self._details(unit)).missing_requirements
+        units = [now or Unit(unit)]
+        for name in others:
+            if other := self._find(name):
+                units.append(other)
+        return await self._last_lines.after_exit(units, began)
+
+    async def _observe(self, action: ServiceAction, unit: str) -> Enablement | int | None:
+        """What an action can change: the links of a unit file, or `since` of a unit that runs. Otherwise None."""
+        if action not in _JOB_TYPES:
+            with suppress(AgentError):
+                return await self._manager.read_enablement(unit)
+            return None
+        known = self._find(unit)
+        if known is None or known.has_ended:
+            return None
+        return known.since
+
+    async def _run(self, action: ServiceAction, unit: str, timeout: float, *, replace: bool) -> _Verdict:
+        if action in _JOB_TYPES:
+            return await self._run_job(action, unit, timeout, replace=replace)
+        status, detail = await self._unit_files.run(action, unit, timeout)
+        return _Verdict(status, detail)
+
+    async def _run_job(self, action: ServiceAction, unit: str, timeout: float, *, replace: bool) -> _Verdict:
+        verb = _JOB_TYPES[action]
+        deadline = self._clock.monotonic() + timeout
+        try:
+            before = await self._manager.read_details(unit)  # The job changes which related units are active.
+        except (DependencyFailed, NotFound):  # The job fails for the same reason, with a better message.
+            before = UnitDetails()
+        if replace:
+            affected = await find_affected(self._manager, verb, unit, before)
+        else:  # After a restart by the agent, the restart policy looks at each of the other services by itself.
+            affected = AffectedUnits(verb)
+        if action in _STARTS:
+            # Reset the start counter: StartLimitBurst= is no limit for requests.
+            with suppress(Forbidden, DependencyFailed):  # as above
+                await self._manager.reset_failed(unit, timeout)
+        job_result = await self._manager.run_job(verb, unit, timeout, replace=replace)
+        self._permissions.record(unit, is_refused=False)
+        propagation = PropagationResult()
+        if job_result == "done" and (affected.names or affected.wanted):
+            time_left = deadline - self._clock.monotonic()
+            propagation = await wait_for_affected(self._manager, affected, time_left, self._find)
+        # The unit itself is judged after that wait, since it may have failed meanwhile.
+        if fault := await self._find_fault(action, unit, job_result):
+            return fault
+        services = tuple(short_name(name) for name in affected.names if self._find(name))
+        if propagation.failure:
+            return _Verdict(ActionStatus.FAILED, propagation.failure, services, propagation.culprits)
+        effects = await self._describe_effects(action, unit, before, list(affected.running))
+        return _Verdict(ActionStatus.DONE, Message.join("; ", filter(None, (effects, propagation.note))), services)
+
+    async def _find_fault(self, action: ServiceAction, unit: str, job_result: str) -> _Verdict | None:
+        """Why the unit is not as the action should leave it. systemd may call the job done nevertheless."""
+        now = self._find(unit)
+        if job_result == "done" and action is not ServiceAction.STOP:
+            has_ended_in_reload = action is ServiceAction.RELOAD and (now is None or now.has_ended)
+            if _has_crashed(now) or has_ended_in_reload:
+                job_result = "failed"
+        if job_result != "done":
+            status = ActionStatus.TIMEOUT if job_result == "timeout" else ActionStatus.FAILED
+            return _Verdict(status, messages.describe_job_failure(action, job_result, now, await self._details(unit)))
+        if now is None:
+            return None
+        if action is ServiceAction.STOP and is_up(now):
+            return _Verdict(ActionStatus.FAILED, messages.describe_reactivation(await self._details(unit)))
+        if action in _STARTS and now.active_state == "inactive" and not now.condition_met:
+            return _Verdict(ActionStatus.SKIPPED, messages.describe_unmet_conditions(await self._details(unit)))
+        if action in _STARTS and has_lost_process(now):
+            return _Verdict(ActionStatus.FAILED, messages.describe_lost_process(action, unit))
+        return None
+
+    async def _describe_effects(self, action: ServiceAction, unit: str, before: UnitDetails, others: list[str]) -> Text:
+        if action is not ServiceAction.STOP:
+            return messages.describe_start(action, unit, before, others)
+        cause = ""
+        if (now := self._find(unit)) is not None and now.active_state == "failed":
+            cause = describe_cause(now, (await self._details(unit)).exit_description)
+        return messages.describe_stop(unit, before, others, cause, await self._list_processes(unit))
+
+    async def _details(self, unit: str) -> UnitDetails:
+        """The details of a unit. Empty if systemd does not answer: they only explain a result."""
+        try:
+            return await self._manager.read_details(unit)
+        except AgentError:
+            return UnitDetails()
+
+    async def _list_processes(self, unit: str) -> list[int]:
+        """The processes of a unit that is stopped. systemd refuses the call if it has unloaded the unit."""
+        known = self._find(unit)
+        if known is None or known.has_ended:
+            with suppress(AgentError):
+                return await self._manager.list_processes(unit)
+        return []
+
+
+def _has_crashed(unit: Unit | None) -> bool:
+    """Return whether a unit has failed, or waits for its restart by systemd."""
+    return unit is not None and (unit.active_state == "failed" or awaits_auto_restart(unit))
+
+
+def _has_changed(action: ServiceAction, status: ActionStatus, before: object, after: object) -> bool:
+    """Return whether an action changed something, from what `_observe` saw before and after it."""
+    if status is ActionStatus.DONE and action in (ServiceAction.RESTART, ServiceAction.RELOAD):
+        return True
+    if status is ActionStatus.DONE and action is ServiceAction.START:
+        return before is None or before != after  # A one-shot has run, although it is down again.
+    if action is ServiceAction.RELOAD:  # It was not done, so only an end or a start of the unit is a change.
+        was_running = before is not None
+        is_running = after is not None
+        return was_running != is_running
+    return before != after

@@ -1,0 +1,204 @@
+"""Runs the configured health checks, each in its own task."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Mapping
+from functools import partial
+
+import structlog
+
+from agent.base.environment import Clock
+from agent.base.errors import AgentError
+from agent.base.jobs import JobMonitor
+from agent.base.loops import retry_delay, run_forever
+from agent.base.service_names import full_name, short_name
+from agent.config import CheckConfig, LiveConfig
+from agent.services.health.check_state import (
+    CheckState,
+    ProbeResult,
+    add_result,
+    initial_state,
+    is_checked,
+    is_outdated,
+)
+from agent.services.state.facts import Health
+from agent.systemd.units import Unit
+
+log = structlog.get_logger()
+
+JOB = "health check"
+READY_INTERVAL = 1.0
+"""Seconds between extra attempts until a service answers for the first time. Their failures do not count."""
+
+
+class HealthChecker:
+    """The scheduler of the health checks, with their results."""
+
+    def __init__(
+        self,
+        live: LiveConfig,
+        connect: Callable[[CheckConfig], Awaitable[ProbeResult]],
+        clock: Clock,
+        jobs: JobMonitor,
+        *,
+        paused: Callable[[str], bool] = lambda _: False,
+        on_failure: Callable[[], None] = lambda: None,
+        on_result: Callable[[str], None] = lambda _: None,
+    ) -> None:
+        """`connect` makes one attempt. `paused` returns whether the restarts of a unit are paused.
+
+        `on_failure` is called after each attempt while a check fails. `on_result` gets the unit after each attempt.
+        """
+        self._on_result = on_result
+        self._on_failure = on_failure
+        self._live = live
+        self._connect = connect
+        self._clock = clock
+        self._jobs = jobs
+        self._is_paused = paused
+        self._states: dict[str, CheckState] = {}
+        self.config_changed = asyncio.Event()
+        """Set this after a reload of the configuration."""
+
+    def state(self, unit: Unit) -> CheckState | None:
+        """The results for a unit since its start. None if the unit is not checked now."""
+        state = self._states.get(self._check_name(unit))
+        if state is None or state.since != unit.since or not self._is_checked(unit):
+            return None
+        return state
+
+    def health(self, unit: Unit) -> Health | None:
+        """What the check of a unit has shown since the unit's start. None if the unit has no check."""
+        name = self._check_name(unit)
+        now = self._clock.monotonic()
+        if (check := self._live.config.checks.get(name)) is None:
+            return None
+        state = self._state_since_start(name, unit)
+        failure = state.last_result if state.failed else None
+        is_old = is_outdated(state, now, check)
+        return Health(
+            name=name,
+            target=check.tcp or check.url,
+            has_passed=state.has_answered and not is_old,
+            is_outdated=is_old,
+            error=failure.error if failure else None,
+            restart_may_help=failure is None or failure.restart_may_help,
+            unresolved=failure.unresolved if failure else None,
+            in_start_period=now < state.started_at + check.start_period,
+            is_paused=self._is_paused(unit.name),
+        )
+
+    def is_conclusive(self, unit: Unit) -> bool:
+        """Return whether the results are conclusive. True for a unit that is not checked now."""
+        state = self.state(unit)
+        if state is None:
+            return not self._is_checked(unit)
+        return state.is_conclusive
+
+    def needs_restart(self, unit: Unit) -> bool:
+        """Return whether the agent restarts the unit because its check fails (`restart = yes`)."""
+        check = self._live.config.checks.get(self._check_name(unit))
+        state = self.state(unit)
+        if check is None or state is None or state.last_result is None:
+            return False
+        return check.restart and state.failed and state.last_result.restart_may_help
+
+    async def try_now(self, unit: Unit) -> ProbeResult | None:
+        """Make one attempt that does not count. None if the unit has no check."""
+        check = self._live.config.checks.get(self._check_name(unit))
+        if check is None:
+            return None
+        return await self._connect(check)
+
+    def _check_name(self, unit: Unit) -> str:
+        """The name of the unit in [check NAME], which may be an alias."""
+        names = [short_name(name) for name in (unit.name, *sorted(unit.aliases))]
+        return next((name for name in names if name in self._live.config.checks), names[0])
+
+    async def run(self, find: Callable[[str], Unit | None]) -> None:
+        """Run the configured checks until cancelled. `find` returns a unit by one of its full names."""
+        running: Mapping[str, CheckConfig] = {}
+        tasks: dict[str, asyncio.Task[object]] = {}
+        async with asyncio.TaskGroup() as group:
+            while True:
+                checks = self._live.config.checks
+                for name in running.keys() | checks.keys():
+                    if running.get(name) == checks.get(name):
+                        continue
+                    if name in tasks:
+                        tasks.pop(name).cancel()
+                        self._states.pop(name, None)
+                    if name in checks:
+                        tasks[name] = group.create_task(run_forever(self._run_check, name, checks[name], find))
+                running = checks
+                await self.config_changed.wait()
+                self.config_changed.clear()
+
+    async def _run_check(self, name: str, check: CheckConfig, find: Callable[[str], Unit | None]) -> None:
+        now = asyncio.get_running_loop().time
+        due = now()
+        errors = 0
+        while True:
+            is_due = now() >= due
+            before = find(full_name(name))
+            # Attempts continue during a pause, to show that a service is ready. Their failures do not count.
+            if before is not None and is_checked(before, paused=False):
+                counts = is_due and not self._is_paused(before.name)
+                if counts or self._is_awaited(name, before, check, is_due=is_due):
+                    attempt = partial(self._attempt, name, before, check, find, counts=counts)
+                    try:
+                        await self._jobs.run(JOB, attempt, name)
+                        errors = 0
+                    except AgentError:  # It says nothing about the service, which neither passes nor is restarted.
+                        errors += 1
+                        self._states.pop(name, None)
+                        self._on_result(before.name)
+                        await asyncio.sleep(retry_delay(check.interval, errors))
+                        due = now()
+                        continue
+            if is_due:
+                due = now() + check.interval
+            await asyncio.sleep(min(READY_INTERVAL, due - now()))
+
+    async def _attempt(
+        self, name: str, before: Unit, check: CheckConfig, find: Callable[[str], Unit | None], *, counts: bool
+    ) -> None:
+        """Make one attempt. A failure is recorded only if it `counts`."""
+        attempt = await self._connect(check)
+        unit = find(full_name(name))
+        # Ignore the result if the service stopped or restarted during the attempt.
+        if unit is None or unit.since != before.since or not is_checked(unit, paused=False):
+            return
+        # A pause may have begun during the attempt.
+        if attempt.error is None or (counts and self._is_checked(unit)):
+            self._record_result(name, unit, attempt, check)
+
+    def _is_awaited(self, name: str, unit: Unit, check: CheckConfig, *, is_due: bool) -> bool:
+        """Return whether to make an extra attempt, which counts only if it succeeds."""
+        state = self._state_since_start(name, unit)
+        has_passed = state.has_answered and not state.failed
+        if self._is_paused(unit.name):
+            return is_due or (not has_passed and self._clock.monotonic() < state.started_at + check.start_period)
+        return not (has_passed or state.failed)
+
+    def _state_since_start(self, name: str, unit: Unit) -> CheckState:
+        state = self._states.get(name)
+        if state is None or state.since != unit.since:
+            return initial_state(unit, self._clock.monotonic(), self._clock.now().timestamp())
+        return state
+
+    def _is_checked(self, unit: Unit) -> bool:
+        return is_checked(unit, paused=self._is_paused(unit.name))
+
+    def _record_result(self, name: str, unit: Unit, attempt: ProbeResult, check: CheckConfig) -> None:
+        old = self._state_since_start(name, unit)
+        new = add_result(old, attempt, self._clock.monotonic(), check)
+        self._states[name] = new
+        if new.failed and not old.failed:
+            log.warning("Health check failed", unit=unit.name, reason=attempt.error, failures=new.failures)
+        elif old.failed and not new.failed:
+            log.info("Health check passed again", unit=unit.name)
+        self._on_result(unit.name)
+        if new.failed:
+            self._on_failure()

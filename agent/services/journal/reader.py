@@ -1,0 +1,108 @@
+"""Runs journalctl, and parses its entries."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator, Sequence
+from contextlib import asynccontextmanager, suppress
+from typing import Any
+
+import msgspec
+
+from agent.base.advice import Command, Message
+from agent.base.errors import DependencyFailed, Unavailable
+from agent.base.formatting import strip_colours
+from agent.base.json_codec import JSON_ERRORS
+from agent.base.threads import JOURNAL_READER
+from agent.doctor.support_data import redact_secrets
+from agent.log.journal_query import (
+    can_read_journal,
+    journalctl_environment,
+    unit_journal_command,
+)
+from agent.web.event_streams import MAX_EVENT_BYTES
+
+_FIELDS = "MESSAGE,PRIORITY,SYSLOG_IDENTIFIER,UNIT,_COMM,_PID,_SYSTEMD_UNIT"
+_TOO_LONG = "[more than 4096 bytes; journalctl on that head shows them]"
+
+
+async def read_entries(units: Sequence[str], lines: int, *, user_units: bool) -> list[dict[str, str]]:
+    """Return the last entries of units. Raises Unavailable, DependencyFailed."""
+    command = unit_journal_command(units, str(lines), follow=False, user_units=user_units)
+    entries = []
+    async with run_journalctl(command) as output:
+        while entry := await next_entry(output):
+            entries.append(entry)
+        if not entries:  # The unit may have no lines, or the agent no permission.
+            await check_readable(user_units=user_units)
+    return entries
+
+
+async def check_readable(*, user_units: bool) -> None:
+    """Raise Unavailable if the agent may read no journal."""
+    if not await JOURNAL_READER.run(can_read_journal, user_units=user_units):
+        raise Unavailable(
+            Message(
+                "there is no journal that the agent may read. Run there as root: {}",
+                Command(("journalctl", "-n", "5"), root=True),
+            )
+        )
+
+
+@asynccontextmanager
+async def run_journalctl(command: Sequence[str]) -> AsyncIterator[asyncio.StreamReader]:
+    """Yield the output of journalctl, which the block reads to its end. Raises DependencyFailed."""
+    try:
+        process = await asyncio.create_subprocess_exec(
+            *command,
+            *("--quiet", "--output=json", f"--output-fields={_FIELDS}"),
+            env=journalctl_environment(),
+            stdout=asyncio.subprocess.PIPE,
+            stderr=asyncio.subprocess.DEVNULL,
+            limit=MAX_EVENT_BYTES // 2,
+        )
+    except OSError as err:
+        raise DependencyFailed(f"cannot run journalctl: {err.strerror}") from err
+    try:
+        assert process.stdout is not None
+        yield process.stdout
+        if status := await process.wait():
+            raise DependencyFailed(f"journalctl ended with status {status}")
+    finally:
+        if process.returncode is None:
+            with suppress(ProcessLookupError):
+                process.kill()
+            await process.communicate()
+
+
+async def next_entry(output: asyncio.StreamReader, timeout: float | None = None) -> dict[str, str] | None:
+    """Return the next entry, or None at the end. Raises TimeoutError, DependencyFailed."""
+    try:
+        async with asyncio.timeout(timeout):
+            line = await output.readline()
+        if not line:
+            return None
+        return await asyncio.to_thread(parse_entry, line)
+    except (ValueError, *JSON_ERRORS) as err:
+        raise DependencyFailed("journalctl printed a line that is too long, or is not JSON") from err
+
+
+def parse_entry(line: bytes) -> dict[str, str]:
+    """The fields of a line of `journalctl --output=json`, as text without colours and secrets.
+
+    Raises ValueError or one of JSON_ERRORS.
+    """
+    entry = {name: _to_text(value) for name, value in msgspec.json.decode(line, type=dict[str, Any]).items()}
+    # Colours go first: one between a key and its value would hide a secret from the search.
+    return {**entry, "MESSAGE": redact_secrets(strip_colours(entry.get("MESSAGE", "")))}
+
+
+def _to_text(value: Any) -> str:
+    """A value is text, null if it is long, a list of bytes, or a list of such values (Journal JSON Format)."""
+    if value is None:
+        return _TOO_LONG
+    if not isinstance(value, list):
+        return str(value)
+    if all(isinstance(item, int) for item in value):
+        return bytes(value).decode(errors="replace")
+    return "\n".join(map(_to_text, value))

@@ -1,0 +1,82 @@
+"""Tests and phrases for the state that systemd reports for a unit. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from agent.base.service_names import short_name
+from agent.systemd.units import ENABLED_STATES, KNOWN_FREEZER_STATES, KNOWN_STATES, Unit
+
+OWN_UNIT = "clusterware-head-agent.service"
+"""The unit of this agent."""
+
+ONE_SHOT = "oneshot"
+"""The type of services that run once and end (systemd.service(5))."""
+
+_DAEMON_TYPES = ("forking", "notify", "notify-reload", "dbus")
+
+
+def join_short_names(units: Iterable[str]) -> str:
+    """The names of units for a sentence."""
+    return ", ".join(map(short_name, units))
+
+
+def is_up(unit: Unit) -> bool:
+    """Return whether a unit is active, or activating with a main process."""
+    return unit.is_active or (unit.active_state == "activating" and unit.main_pid > 0)
+
+
+def status(unit: Unit) -> str:
+    """`up` or `down`."""
+    return "up" if is_up(unit) else "down"
+
+
+def is_starting(unit: Unit) -> bool:
+    """Return whether the start of a unit that is down is queued. Other jobs of such a unit end at once."""
+    return unit.job_id != 0 and unit.has_ended
+
+
+def is_between_runs(unit: Unit) -> bool:
+    """Return whether a unit has ended, or waits for its restart by systemd."""
+    return unit.has_ended or awaits_auto_restart(unit)
+
+
+def awaits_auto_restart(unit: Unit) -> bool:
+    """Return whether a unit waits for its restart by systemd (Restart=)."""
+    return unit.sub_state.startswith("auto-restart")  # It also matches auto-restart-queued.
+
+
+def has_failed_result(unit: Unit) -> bool:
+    """Return whether the present or last run of a unit has failed. ExecCondition= only skips a start."""
+    return unit.result not in ("success", "exec-condition")
+
+
+def is_enabled(unit: Unit) -> bool:
+    """Return whether a unit starts at boot."""
+    return unit.file_state in ENABLED_STATES or unit.is_wanted
+
+
+def has_lost_process(unit: Unit) -> bool:
+    """Return whether systemd calls a unit active although its daemon has ended (RemainAfterExit=, init scripts)."""
+    is_daemon = unit.was_killed or (unit.had_process and unit.type in _DAEMON_TYPES)
+    return unit.sub_state == "exited" and unit.type != ONE_SHOT and is_daemon
+
+
+def describe_unknown_state(unit: Unit) -> str | None:
+    """Describe a state that a later version of systemd has added. None if the state is known."""
+    if unit.active_state not in KNOWN_STATES:
+        return f"systemd calls it {unit.active_state} ({unit.sub_state})"
+    if unit.is_active and unit.freezer_state not in KNOWN_FREEZER_STATES:
+        return f"systemd calls its freezer {unit.freezer_state}"
+    return None
+
+
+def describe_load_fault(unit: Unit) -> str:
+    """Say why systemd cannot load a unit, or a unit that it requires."""
+    if unit.load_state == "loaded" and unit.unloadable:
+        return f"it requires {unit.unloadable.name}, which systemd cannot load ({unit.unloadable.load_state})"
+    if unit.load_state == "masked":
+        return "it is masked"
+    if unit.load_state == "not-found":
+        return "its unit file is gone"
+    return f"systemd cannot load its unit file ({unit.load_state})"

@@ -1,0 +1,112 @@
+"""Collects the facts about each service, and keeps the table of services current."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from dataclasses import replace
+
+from agent.base.advice import Text
+from agent.base.environment import Clock
+from agent.services.permissions import Permissions
+from agent.services.restart.crash_loops import CrashLoopDetector
+from agent.services.restart.restarter import Restarter
+from agent.services.state.assessment import Assessment, assess
+from agent.services.state.facts import Health, ServiceFacts
+from agent.services.state.problems import Problem, assess_trigger
+from agent.services.state.row import to_service
+from agent.services.state.unit_status import OWN_UNIT
+from agent.services.table.change_log import StateChangeLog
+from agent.services.table.events import ServiceEvents
+from agent.services.table.units import UnitTable
+from agent.services.wire import Service
+from agent.systemd.units import Trigger, Unit
+
+
+class StateTracker:
+    """The source of the current state of each service. It combines what systemd and the agent's other parts know."""
+
+    def __init__(
+        self,
+        table: UnitTable,
+        restarter: Restarter,
+        permissions: Permissions,
+        clock: Clock,
+        health: Callable[[Unit], Health | None],
+    ) -> None:
+        self._table = table
+        self._units = table.units
+        self._restarter = restarter
+        self._permissions = permissions
+        self._clock = clock
+        self._health = health
+        self.crash_loops = CrashLoopDetector(clock)
+        self.events = ServiceEvents(self.service, self._log_change)
+        self._change_log = StateChangeLog()
+        self.triggers: Sequence[Trigger] = ()
+        self.start_errors: dict[str, Text] = {}
+        """Unit -> why the agent could not restart it. Removed when the unit is up."""
+
+    def service(self, unit: Unit) -> Service:
+        """Return a unit as the API shows it."""
+        return to_service(self._facts(self._units.get(unit.name, unit)))
+
+    def assess(self, unit: Unit) -> Assessment:
+        """Return the state of a unit."""
+        return assess(self._facts(unit))
+
+    def find_trigger_problems(self) -> dict[str, Problem]:
+        """Return the problems of triggers that have no service in the table, such as a socket with Accept=yes."""
+        problems = {}
+        for trigger in self.triggers:
+            has_service = any(name in self._units for name in trigger.starts)
+            if not has_service and (problem := assess_trigger(trigger)):
+                problems[trigger.name] = problem
+        return problems
+
+    def forget(self, name: str) -> None:
+        """Forget a unit that no longer exists."""
+        self.crash_loops.forget(name)
+        self.start_errors.pop(name, None)
+        self._change_log.forget(name)
+
+    def refresh(self, name: str | None = None) -> None:
+        """Publish the changes of one unit, or of all, that came from time or from the agent and not from systemd."""
+        if name is None:
+            for unit in self._units.values():
+                self.events.update(unit)
+        elif name in self._units:
+            self.events.update(self._units[name])
+
+    def _facts(self, unit: Unit) -> ServiceFacts:
+        restarter = self._restarter
+        decision = restarter.decisions.get(unit.name)
+        no_restart_reason = decision.reason if decision else restarter.dependency_failures.reason(unit.name)
+        return ServiceFacts(
+            unit,
+            triggers=tuple(trigger for trigger in self.triggers if unit.name in trigger.starts),
+            health=self._health(unit),
+            permission=self._permissions.of(unit),
+            no_restart_reason=no_restart_reason,
+            will_restart=restarter.next_restart(unit.name) is not None,
+            reached_limit=restarter.reached_limit(unit.name),
+            # The agent restarts itself, for example after joining a cluster. While it answers, it does not crash.
+            crash_loop=unit.name != OWN_UNIT and self.crash_loops.is_crash_looping(unit),
+            starting_for=self._starting_for(unit),
+            pause_reason=restarter.pauses.reason(unit.name),
+            start_error=self.start_errors.get(unit.name, ""),
+            silence=self._table.silence,
+        )
+
+    def _starting_for(self, unit: Unit) -> float:
+        """Return the seconds since the start of a unit began. 0 unless it is activating."""
+        if unit.active_state == "activating" and unit.since > 0:
+            return self._clock.now().timestamp() - unit.since / 1e6
+        return 0.0
+
+    def _log_change(self, old: Service | None, new: Service) -> None:
+        unit = self._units.get(new.unit, Unit(new.unit))
+        if unit.active_state == "inactive" and self._restarter.is_restarting(unit.name):
+            return  # A restart first resets the failure. Nobody has stopped the unit.
+        if new.starting:  # The queued start would hide how the unit has ended.
+            new = to_service(self._facts(replace(unit, job_id=0)))
+        self._change_log.on_change(unit, old, new)
