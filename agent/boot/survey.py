@@ -12,7 +12,7 @@ from agent.boot.keeper import BootKeeper, read_plans
 from agent.boot.plan import BootCause, BootProblem, Plan
 from agent.boot.wire import SERVED_SETS, ServedSet, ServedSets, SetHeads
 from agent.config import LiveConfig
-from agent.images.change_warnings import script_url
+from agent.images.validation.change_warnings import script_url
 from agent.peers.head_status import ClusterView, HeadState
 from agent.peers.messages import PeerClient
 from agent.records.record_store import RecordStore

@@ -22,7 +22,7 @@ from agent.database.packed_backups import describe_packed
 from agent.database.wire import RestorePlan, RestoreResult
 from agent.files.references.released_names import build_restore_releases, is_like_filename
 from agent.images import compat
-from agent.images.image_uses import ALL_IMAGES, build_mark
+from agent.images.references.use_marks import ALL_IMAGES, build_mark
 from agent.records.backup_directory import BackupDirectory, is_due, select_surplus
 from agent.records.record import OBJECT_KINDS, Record
 from agent.records.record_store import Put, RecordStore

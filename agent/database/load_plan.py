@@ -18,9 +18,9 @@ from agent.base.forms import normalize_uid
 from agent.database.object_changes import compare_objects
 from agent.database.wire import LoadPlan, SavedRecord, SavedRecords
 from agent.files.objects.links import Target, pin_links
-from agent.images.change_warnings import RelatedObjects, warn_about_change
-from agent.images.image_uses import build_change_traces
-from agent.images.rollback_points import build_point
+from agent.images.references.use_marks import build_change_traces
+from agent.images.rollback.points import build_point
+from agent.images.validation.change_warnings import RelatedObjects, warn_about_change
 from agent.records.record import OBJECT_KINDS, Kind, Record
 from agent.records.record_collection import build_put
 from agent.records.record_schema import RecordSchema, summarize_faults

@@ -18,7 +18,7 @@ from agent.database.load_plan import FORMAT, VERSION, Change, Schemas, plan_load
 from agent.database.object_changes import read_objects
 from agent.database.wire import LoadPlan, LoadResult, SavedRecord, SavedRecords
 from agent.files.missing_files import MissingFiles
-from agent.images.change_warnings import new_files, warn_about_file
+from agent.images.validation.change_warnings import new_files, warn_about_file
 from agent.records.cluster_records import CLUSTER_RECORD_UID
 from agent.records.record import OBJECT_KINDS, Kind
 from agent.records.record_store import Put, RecordStore

@@ -11,18 +11,23 @@ from agent.doctor.doctor import DoctorCheck
 from agent.feature import Feature, Periodic, Runtime
 from agent.files.build import Files
 from agent.heads.build import Heads
-from agent.images import content_routes, image_watch, modification_dates, pruned_records, rollback, usage_routes
-from agent.images.dead_uploads import DeadUploads
-from agent.images.file_roles import CHECK, RoleCheck
-from agent.images.former_files import FormerFiles
-from agent.images.image_peers import ask_needed_images, list_other_stores
-from agent.images.image_usage import UsageService
+from agent.images.content import modification_dates
+from agent.images.content import routes as content_routes
+from agent.images.content.dead_uploads import DeadUploads
+from agent.images.content.uploads import Uploads
 from agent.images.metrics import image_metrics
-from agent.images.object_types import object_records
-from agent.images.pruner import Pruner
-from agent.images.registrations import Registrations
-from agent.images.routes import routes
-from agent.images.uploads import Uploads
+from agent.images.objects.routes import routes
+from agent.images.objects.schemas import object_records
+from agent.images.prune import pruned_records
+from agent.images.prune.other_heads import ask_needed_images, list_other_stores
+from agent.images.prune.pruner import Pruner
+from agent.images.rollback import service as rollback
+from agent.images.rollback.former_files import FormerFiles
+from agent.images.usage import routes as usage_routes
+from agent.images.usage import watch as image_watch
+from agent.images.usage.service import UsageService
+from agent.images.validation.file_roles import CHECK, RoleCheck
+from agent.images.validation.registrations import Registrations
 from agent.peers.head_registry import HeadRegistry
 from agent.peers.messages import PeerClient
 from agent.records.record import Kind

@@ -7,8 +7,8 @@ from collections.abc import AsyncIterator
 from msgspec.structs import asdict
 from prometheus_client.metrics_core import Metric
 
-from agent.images.image_usage import UsageService
-from agent.images.image_watch import ImageWatch
+from agent.images.usage.service import UsageService
+from agent.images.usage.watch import ImageWatch
 from agent.images.wire import Share
 from agent.web.exposition import gauge
 

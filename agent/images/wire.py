@@ -208,7 +208,7 @@ MEASURE_STORE = Endpoint("GET", "/head/files/usage", StoreUsage)
 
 
 Fields = dict[str, Any]
-"""The fields of an object. Their schema, which also describes them in OpenAPI, is in `object_types.py`."""
+"""The fields of an object. Their schema, which also describes them in OpenAPI, is in `objects/schemas.py`."""
 
 
 class ObjectEndpoints:

@@ -32,8 +32,8 @@ from agent.files.unused.finder import SearchTotals
 from agent.heads.etcd_member import EtcdMemberStatus
 from agent.heads.metrics import head_metrics
 from agent.heartbeat.metrics import heartbeat_metrics
-from agent.images.image_watch import count_objects
 from agent.images.metrics import image_metrics
+from agent.images.usage.watch import count_objects
 from agent.images.wire import Share, StoreUsage
 from agent.peers.head_status import ClusterView, HeadState, HeadStatus, QuorumState
 from agent.records.commit_gate import CommitGate

@@ -12,8 +12,8 @@ from agent.base.state_file import JsonStateFile
 from agent.copies.copy_inventory import Remembered
 from agent.copies.copy_state import Measurement
 from agent.copies.kept_files import ReplacedState
-from agent.images.modification_dates import ModificationDates
-from agent.images.unused_ages import UnusedAge
+from agent.images.content.modification_dates import ModificationDates
+from agent.images.usage.unused_ages import UnusedAge
 from tests.support.fakes.clock import StillClock
 from tests.support.fakes.memory_state import MemoryState
 from tests.support.machine.disks import DISKS

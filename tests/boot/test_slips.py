@@ -7,10 +7,10 @@ import os
 import pytest
 from msgspec.structs import replace
 
-from agent.images.change_warnings import RelatedObjects, warn_about_change
-from agent.images.file_roles import detect_kind_of
-from agent.images.object_types import BOOTCONFIGS
-from agent.images.rollback_points import read_point
+from agent.images.objects.schemas import BOOTCONFIGS
+from agent.images.rollback.points import read_point
+from agent.images.validation.change_warnings import RelatedObjects, warn_about_change
+from agent.images.validation.file_roles import detect_kind_of
 from agent.records.record import Kind, Record
 from agent.records.record_collection import build_put
 from tests.support.agents.image_site import ImageSite, image_site

@@ -13,7 +13,7 @@ from agent.config import Config, LiveConfig
 from agent.database.backups import BackupManager
 from agent.database.cleaner import DatabaseCleaner
 from agent.database.record_transfer import RecordTransfer
-from agent.images.object_types import BOOTCONFIGS, IMAGES, REPOS
+from agent.images.objects.schemas import BOOTCONFIGS, IMAGES, REPOS
 from agent.records.record import Kind
 from agent.records.record_store import Put, RecordStore
 from agent.tls.cluster_members import Head

@@ -15,7 +15,7 @@ from agent.database.load_plan import FORMAT
 from agent.database.record_transfer import RecordTransfer
 from agent.database.wire import SavedRecord, SavedRecords
 from agent.files.references.released_names import list_releases
-from agent.images.object_types import BOOTCONFIGS, IMAGES, REPOS
+from agent.images.objects.schemas import BOOTCONFIGS, IMAGES, REPOS
 from agent.records.record import Kind
 from agent.records.record_store import ABSENT, Put
 from agent.records.sqlite.store import SqliteStore

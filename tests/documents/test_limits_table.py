@@ -16,8 +16,8 @@ from agent.files.references import readings, scanner, text_reader, walk
 from agent.files.unused.guessed_files import MAX_KEPT_LISTED, MAX_MEASURED
 from agent.heads import routes as heads
 from agent.heads.sole_files import MAX_SOLE_FILES
-from agent.images import object_types
-from agent.images.pruned_records import MAX_PRUNES
+from agent.images.objects import schemas as object_schemas
+from agent.images.prune.pruned_records import MAX_PRUNES
 from agent.log.journald import MAX_VALUE_LENGTH
 from agent.peers.head_record import HEADS
 from agent.peers.messages import MAX_LIST_RESPONSE_BYTES
@@ -71,11 +71,11 @@ LIMITS = {
     "event streams": event_streams.MAX_STREAMS,
     "event streams of one address or user": event_streams.MAX_STREAMS_PER_ORIGIN,
     "all images, boot configurations and repositories together": MAX_OBJECTS_SIZE,
-    "name of an object": object_types.MAX_NAME_LENGTH,
-    "other text of an object, such as `description`, `cmdline` or one URL": object_types.MAX_TEXT_LENGTH,
-    "`urls`, `mirrors` or `keys` of a repository": object_types.MAX_LIST_LENGTH,
-    "`filename` of a file": object_types.MAX_FILENAME_BYTES,
-    "`chksum` or `mtime` of a file": object_types.MAX_FILE_DETAIL_LENGTH,
+    "name of an object": object_schemas.MAX_NAME_LENGTH,
+    "other text of an object, such as `description`, `cmdline` or one URL": object_schemas.MAX_TEXT_LENGTH,
+    "`urls`, `mirrors` or `keys` of a repository": object_schemas.MAX_LIST_LENGTH,
+    "`filename` of a file": object_schemas.MAX_FILENAME_BYTES,
+    "`chksum` or `mtime` of a file": object_schemas.MAX_FILE_DETAIL_LENGTH,
     **{f"`{name}` of a head": head_field(name) for name in ("description", "ssh_public", "ca_pem", "addresses")},
     "file that a health check reads by TFTP": udp_probes.MAX_TFTP_BYTES,
     "heads of a cluster": MAX_HEADS,

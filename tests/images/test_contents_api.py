@@ -24,10 +24,10 @@ from agent.copies.checker import Checker
 from agent.copies.own_copies import OwnCopies
 from agent.copies.upload_names import is_uploaded
 from agent.files.disk import upload_traces
-from agent.images.dead_uploads import DeadUploads
-from agent.images.modification_dates import ModificationDates
-from agent.images.object_types import object_records
-from agent.images.uploads import Uploads
+from agent.images.content.dead_uploads import DeadUploads
+from agent.images.content.modification_dates import ModificationDates
+from agent.images.content.uploads import Uploads
+from agent.images.objects.schemas import object_records
 from agent.records.record import Kind
 from agent.records.sqlite.store import SqliteStore
 from agent.web.transfers import MAX_TRANSFERS

@@ -9,7 +9,7 @@ import pytest
 
 from agent.base.errors import Unavailable
 from agent.files.disk import upload_traces
-from agent.images.dead_uploads import DeadUploads
+from agent.images.content.dead_uploads import DeadUploads
 from tests.support.fakes.memory_store import MemoryStore
 from tests.support.machine.disks import DISKS
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 from types import SimpleNamespace
 
 from agent.copies.metrics import copy_metrics
-from agent.images.image_watch import count_objects
 from agent.images.metrics import image_metrics
+from agent.images.usage.watch import count_objects
 from agent.images.wire import Share, StoreUsage
 from agent.records.record import Kind, Record
 from tests.support.fakes.file_holders import ONE, THREE, TWO, ThreeStores

@@ -8,7 +8,7 @@ from types import SimpleNamespace
 
 from agent.base.state_file import JsonStateFile
 from agent.config import Config, LiveConfig
-from agent.images.image_watch import STATE_FILE, ImageWatch
+from agent.images.usage.watch import STATE_FILE, ImageWatch
 from tests.support.fakes.clock import StillClock
 from tests.support.fakes.cluster_members import members
 from tests.support.fakes.memory_store import MemoryStore

@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from agent.base.errors import NotFound, Unavailable
-from agent.images.pruned_records import MAX_PRUNES, PrunedRecords
+from agent.images.prune.pruned_records import MAX_PRUNES, PrunedRecords
 from agent.records.record import Kind
 from agent.records.record_store import Change, Delete, Put
 from tests.support.agents.image_site import BLOCK, DAY, ImageSite, image_site

@@ -9,9 +9,9 @@ from pathlib import Path
 import pytest
 
 from agent.base.errors import Conflict, NotFound, Unavailable
-from agent.images.image_usage import UsageService
-from agent.images.pruned_records import PrunedRecords
-from agent.images.pruner import Pruner
+from agent.images.prune.pruned_records import PrunedRecords
+from agent.images.prune.pruner import Pruner
+from agent.images.usage.service import UsageService
 from agent.images.wire import PruneResult
 from agent.records.record import Kind
 from tests.support.agents.image_site import ImageSite, image_site

@@ -9,8 +9,8 @@ from typing import Any
 
 import pytest
 
-from agent.images.former_files import FormerFiles
-from agent.images.rollback_points import read_point
+from agent.images.rollback.former_files import FormerFiles
+from agent.images.rollback.points import read_point
 from agent.images.wire import FileReference
 from agent.records.record import Kind
 from tests.support.agents.image_site import BLOCK, ImageSite, image_site

@@ -9,7 +9,7 @@ from pathlib import Path
 from agent.config.values import DiskShare
 from agent.files.disk import upload_traces
 from agent.files.disk.incoming_file import receive_file
-from agent.images.dead_uploads import DeadUploads
+from agent.images.content.dead_uploads import DeadUploads
 from tests.support.fakes.memory_store import MemoryStore
 from tests.support.machine.disks import DISKS
 

@@ -12,9 +12,9 @@ import msgspec
 import pytest
 
 from agent.files.references.released_names import build_change_releases, build_restore_releases, list_releases
-from agent.images.image_uses import ALL_IMAGES, build_mark, mark_uid
-from agent.images.image_watch import STATE_FILE
-from agent.images.unused_ages import Observation, UnusedAge, UnusedAges, advance
+from agent.images.references.use_marks import ALL_IMAGES, build_mark, mark_uid
+from agent.images.usage.unused_ages import Observation, UnusedAge, UnusedAges, advance
+from agent.images.usage.watch import STATE_FILE
 from agent.records.record import Kind, Record
 from agent.records.record_store import Delete, Put
 from agent.tls.cluster_members import Head

@@ -11,8 +11,8 @@ from uuid import UUID
 import pytest
 
 from agent.files.platform.objects import PlatformObject
-from agent.images.image_urls import ImagesByKey, UrlsInFiles
-from agent.images.unused_images import find_unused
+from agent.images.references.urls import ImagesByKey, UrlsInFiles
+from agent.images.usage.unused_rules import find_unused
 from agent.records.record import Kind, Record
 from tests.support.agents.image_site import BLOCK, ImageSite, image_site
 from tests.support.fakes.memory_store import MemoryStore

@@ -45,7 +45,7 @@ from agent.ctl.host.host_findings import parse_units
 from agent.doctor.support_data import redact_secrets
 from agent.files.platform import answers
 from agent.heartbeat import message as heartbeat
-from agent.images.object_types import BOOTCONFIGS, IMAGES, REPOS
+from agent.images.objects.schemas import BOOTCONFIGS, IMAGES, REPOS
 from agent.log.journal_query import range_options
 from agent.peers.head_record import HEADS
 from agent.records.etcd.errors import parse_error

@@ -13,8 +13,8 @@ from aiohttp import web
 from agent.config import load
 from agent.files.references.service import References
 from agent.files.unused.file_service import FileService
-from agent.images.image_watch import ImageWatch
-from agent.images.object_types import object_records
+from agent.images.objects.schemas import object_records
+from agent.images.usage.watch import ImageWatch
 from agent.records.record import Kind
 from agent.records.record_store import RecordStore
 from tests.support.agents.local_head import LocalHead

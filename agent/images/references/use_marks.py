@@ -14,7 +14,7 @@ from typing import Any
 from agent.base.forms import normalize_uid
 from agent.files.objects.links import StoredObject, Target, iter_links
 from agent.files.references.released_names import USE, ReleasedNames, build_change_releases, build_release_put
-from agent.images.image_urls import iter_keys_in_fields
+from agent.images.references.urls import iter_keys_in_fields
 from agent.records.record import Kind, Record
 from agent.records.record_store import Put
 

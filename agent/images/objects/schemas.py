@@ -15,8 +15,8 @@ from agent.base.forms import normalize_uid
 from agent.files.objects.links import LINK_FIELDS, pin_links
 from agent.files.references.released_names import build_change_releases
 from agent.images import compat
-from agent.images.image_uses import build_change_traces
-from agent.images.rollback_points import build_point
+from agent.images.references.use_marks import build_change_traces
+from agent.images.rollback.points import build_point
 from agent.images.wire import FileReference
 from agent.records.record import Kind, Record
 from agent.records.record_collection import RecordCollection, build_put, find_record

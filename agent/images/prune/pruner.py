@@ -23,13 +23,13 @@ from agent.files.objects.filename_fields import iter_filename_fields
 from agent.files.references.search import ReferenceSearch
 from agent.files.references.service import References
 from agent.files.unused.file_service import FileService
-from agent.images.image_peers import AskOtherHeads
-from agent.images.image_urls import UrlsInFiles
-from agent.images.image_usage import UsageService
-from agent.images.image_uses import build_mark, parent_of
-from agent.images.prune_plan import CHANGED, GONE, file_reason, plan_prune, use_reason
-from agent.images.pruned_records import PrunedImage, PrunedRecords
-from agent.images.unused_images import content_of, find_booted_by_file, find_users, key_of
+from agent.images.prune.other_heads import AskOtherHeads
+from agent.images.prune.plan import CHANGED, GONE, file_reason, plan_prune, use_reason
+from agent.images.prune.pruned_records import PrunedImage, PrunedRecords
+from agent.images.references.urls import UrlsInFiles
+from agent.images.references.use_marks import build_mark, parent_of
+from agent.images.usage.service import UsageService
+from agent.images.usage.unused_rules import content_of, find_booted_by_file, find_users, key_of
 from agent.images.wire import ImageUsage, KeptImage, PruneResult, RestoredImage, UndoResult
 from agent.records.maintenance_lock import MaintenanceLock, RenewableLock
 from agent.records.record import Kind, Record

@@ -23,7 +23,7 @@ from agent.copies.wire import CopyState
 from agent.files.disk import upload_traces
 from agent.files.disk.incoming_file import IncomingFile, receive_file
 from agent.files.file_entries import format_timestamp
-from agent.images.dead_uploads import DeadUploads
+from agent.images.content.dead_uploads import DeadUploads
 from agent.records.change_checks import name_conflict
 from agent.records.record import Record
 from agent.records.record_collection import RecordCollection

@@ -19,7 +19,7 @@ from agent.files.file_kinds import COMPRESSED_KINDS, DECLARED_SIZE_BYTES, OTHER_
 from agent.files.objects.links import NOUNS, label
 from agent.files.references.roots import select_booted
 from agent.files.references.service import References
-from agent.images.change_warnings import FILE_FIELDS
+from agent.images.validation.change_warnings import FILE_FIELDS
 from agent.records.record import OBJECT_KINDS, Kind, Record
 from agent.records.record_store import RecordStore
 

@@ -13,10 +13,10 @@ from agent.config import LiveConfig
 from agent.files.file_log import FileEventCause
 from agent.files.objects.links import label
 from agent.files.unused.file_service import FileService
-from agent.images.former_files import FormerFiles
-from agent.images.object_types import check_filename
-from agent.images.rollback_points import FILE_FIELDS, RollbackPoint, compute_digest, list_changed, read_point
-from agent.images.routes import describe_change
+from agent.images.objects.routes import describe_change
+from agent.images.objects.schemas import check_filename
+from agent.images.rollback.former_files import FormerFiles
+from agent.images.rollback.points import FILE_FIELDS, RollbackPoint, compute_digest, list_changed, read_point
 from agent.images.wire import FIND_FILE, ROLL_BACK, FileReference, Rollback
 from agent.records.record import Kind, Record
 from agent.records.record_collection import RecordCollection, find_record

@@ -21,7 +21,7 @@ from agent.files.file_kinds import declared_size
 from agent.files.objects.filename_fields import iter_filename_fields
 from agent.files.objects.links import NOUNS, Link, Target, has_file, iter_links, label, targets_of
 from agent.files.wire import FileReferrer, MissingFile
-from agent.images.image_uses import parent_of
+from agent.images.references.use_marks import parent_of
 from agent.records.record import Kind, Record
 
 _MAX_NAMED = 20

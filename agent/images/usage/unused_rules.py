@@ -10,8 +10,8 @@ from agent.files.objects.links import StoredObject, Target, targets_of
 from agent.files.platform.objects import PlatformObject
 from agent.files.references.roots import select_booted
 from agent.files.references.search import ReferenceSearch
-from agent.images.image_urls import UrlsInFiles, iter_url_uses
-from agent.images.image_uses import iter_image_links
+from agent.images.references.urls import UrlsInFiles, iter_url_uses
+from agent.images.references.use_marks import iter_image_links
 from agent.images.wire import ImageKey, ImageUser, Source
 from agent.records.file_references import iter_texts
 from agent.records.record import Kind

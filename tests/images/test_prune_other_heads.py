@@ -5,7 +5,7 @@ from types import SimpleNamespace
 import pytest
 
 from agent.base.errors import Unavailable
-from agent.images.image_peers import ask_needed_images
+from agent.images.prune.other_heads import ask_needed_images
 from agent.peers.messages import PeerResponse
 from agent.tls.cluster_members import ClusterMembers, Head
 

@@ -18,8 +18,7 @@ from agent.files.unused.disk_space import FileSummary, RemovableFiles
 from agent.files.unused.file_service import FileService
 from agent.files.unused.finder import SearchResult
 from agent.files.wire import UnaskedHead
-from agent.images.image_watch import ImageSnapshot, ImageWatch
-from agent.images.unused_images import (
+from agent.images.usage.unused_rules import (
     UnusedImageFiles,
     content_of,
     find_booted_files,
@@ -28,6 +27,7 @@ from agent.images.unused_images import (
     key_of,
     source_of,
 )
+from agent.images.usage.watch import ImageSnapshot, ImageWatch
 from agent.images.wire import ImageKey, ImageUsage, ImageUser, Share, StoreUsage
 from agent.records.record import Kind, Record
 

@@ -17,17 +17,17 @@ from agent.config import LiveConfig
 from agent.copies.platform_commands import PLATFORM_COMMANDS, help_command
 from agent.files.objects.links import iter_links
 from agent.files.unused.file_service import FileService
-from agent.images.change_warnings import (
+from agent.images.objects.schemas import BOOTCONFIGS, IMAGES, REPOS
+from agent.images.references.use_marks import iter_image_links
+from agent.images.validation.change_warnings import (
     RelatedObjects,
     new_files,
     warn_about_change,
     warn_about_file,
     warn_about_length,
 )
-from agent.images.file_roles import Role, detect_kind_of, iter_roles, read_start
-from agent.images.image_uses import iter_image_links
-from agent.images.object_types import BOOTCONFIGS, IMAGES, REPOS
-from agent.images.registrations import Registrations
+from agent.images.validation.file_roles import Role, detect_kind_of, iter_roles, read_start
+from agent.images.validation.registrations import Registrations
 from agent.images.wire import ObjectEndpoints
 from agent.records.record import Kind, Record
 from agent.records.record_collection import RecordCollection

@@ -19,11 +19,11 @@ from agent.files.disk.stored_file import OpenFile, open_stored_file
 from agent.files.file_entries import format_timestamp
 from agent.files.typed_names import resolve_typed_names
 from agent.files.unused.file_service import FileService
-from agent.images.modification_dates import ModificationDates
-from agent.images.object_types import BOOTCONFIGS, IMAGES, REPOS, check_filename
-from agent.images.registrations import Registrations
-from agent.images.routes import describe_change
-from agent.images.uploads import Uploads, UploadTarget
+from agent.images.content.modification_dates import ModificationDates
+from agent.images.content.uploads import Uploads, UploadTarget
+from agent.images.objects.routes import describe_change
+from agent.images.objects.schemas import BOOTCONFIGS, IMAGES, REPOS, check_filename
+from agent.images.validation.registrations import Registrations
 from agent.images.wire import FIND_IN_STORE, FileInStore, FileReference, ObjectEndpoints
 from agent.records.record import Kind, Record
 from agent.records.record_collection import FieldChanged, RecordCollection

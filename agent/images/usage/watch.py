@@ -21,11 +21,11 @@ from agent.files.references.released_names import USE, ReleasedNames, list_relea
 from agent.files.references.search import ReferenceSearch
 from agent.files.references.service import References
 from agent.files.unused.finder import SearchTotals
-from agent.images.image_urls import ImagesByKey, UrlsInFiles, find_named_in_files
-from agent.images.image_uses import ALL_IMAGES, build_mark, mark_uid
-from agent.images.rollback_points import point_uid
-from agent.images.unused_ages import ImageInStore, Observation, UnusedAges, advance
-from agent.images.unused_images import content_of, find_booted_by_file, find_unused, key_of
+from agent.images.references.urls import ImagesByKey, UrlsInFiles, find_named_in_files
+from agent.images.references.use_marks import ALL_IMAGES, build_mark, mark_uid
+from agent.images.rollback.points import point_uid
+from agent.images.usage.unused_ages import ImageInStore, Observation, UnusedAges, advance
+from agent.images.usage.unused_rules import content_of, find_booted_by_file, find_unused, key_of
 from agent.images.wire import ImageKey
 from agent.records.record import OBJECT_KINDS, Kind
 from agent.records.record_store import Delete, RecordStore, split_into_commits

@@ -5,8 +5,8 @@ from __future__ import annotations
 import asyncio
 
 from agent.config.values import duration
-from agent.images.image_usage import UsageService
-from agent.images.pruner import Pruner
+from agent.images.prune.pruner import Pruner
+from agent.images.usage.service import UsageService
 from agent.images.wire import (
     LIST_NEEDED,
     LIST_UNUSED_IMAGES,

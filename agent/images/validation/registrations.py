@@ -12,7 +12,7 @@ from agent.base.formatting import join_some
 from agent.copies.copy_state import Copy
 from agent.copies.own_copies import OwnCopies
 from agent.copies.upload_names import contradicts_name, is_upload_name, is_uploaded
-from agent.images.change_warnings import FILE_FIELDS
+from agent.images.validation.change_warnings import FILE_FIELDS
 from agent.records.record import Record
 from agent.records.record_schema import Body, RecordSchema, invalid_body
 

@@ -1,0 +1,1 @@
+"""Deletes unused images, and undoes that."""

@@ -1,0 +1,1 @@
+"""Rolls back the last change of a boot configuration."""
