@@ -11,23 +11,28 @@ from agent.doctor.doctor import DoctorCheck
 from agent.feature import Feature, Periodic, Runtime
 from agent.files.build import Files
 from agent.heads.build import Heads
+from agent.images import findings
 from agent.images.content import modification_dates
 from agent.images.content import routes as content_routes
-from agent.images.content.dead_uploads import DeadUploads
-from agent.images.content.uploads import Uploads
+from agent.images.content.dead_uploads import DeadUploadSweeper
+from agent.images.content.uploads import UploadService
 from agent.images.metrics import image_metrics
-from agent.images.objects.routes import routes
-from agent.images.objects.schemas import object_records
+from agent.images.objects import routes as object_routes
+from agent.images.objects.record_collections import object_records
 from agent.images.prune import pruned_records
+from agent.images.prune import routes as prune_routes
 from agent.images.prune.other_heads import ask_needed_images, list_other_stores
 from agent.images.prune.pruner import Pruner
-from agent.images.rollback import service as rollback
-from agent.images.rollback.former_files import FormerFiles
+from agent.images.rollback import routes as rollback_routes
+from agent.images.rollback.former_files import FormerFileFinder
+from agent.images.rollback.service import RollbackService
 from agent.images.usage import routes as usage_routes
+from agent.images.usage import store_routes
 from agent.images.usage import watch as image_watch
 from agent.images.usage.service import UsageService
-from agent.images.validation.file_roles import CHECK, RoleCheck
-from agent.images.validation.registrations import Registrations
+from agent.images.usage.store_usage import StoreUsageMeter
+from agent.images.validation.change_reporter import ChangeReporter
+from agent.images.validation.registrations import RegistrationChecker
 from agent.peers.head_registry import HeadRegistry
 from agent.peers.messages import PeerClient
 from agent.records.record import Kind
@@ -51,29 +56,37 @@ def build_images(
     files: Files,
     copies: Copies,
 ) -> Images:
-    """Build the objects, their uploads and their prunes."""
-    live, clock, state = runtime.live, runtime.clock, runtime.live.config.state.directory
+    """Build the objects with their uploads, usage, prunes and rollbacks."""
+    live = runtime.live
+    clock = runtime.clock
+    disks = runtime.disks
+    state = live.config.state.directory
+    root = live.config.files.root
+
+    def has_other_stores() -> bool:
+        with_store = [member for member in registry.members.heads.values() if not member.witness]
+        return len(with_store) > 1
+
     objects = object_records(store)
-    dead_uploads = DeadUploads(
-        runtime.disks, live.config.files.root, store, files.references.recently_released, registry.self_uid
-    )
-    uploads = Uploads(runtime.disks, store, dead_uploads, copies.own, lambda: registry.is_witness, live)
-    registrations = Registrations(
-        copies.own, lambda: sum(not one.witness for one in registry.members.heads.values()) > 1
-    )
-    dates = modification_dates.ModificationDates(
-        JsonStateFile(runtime.disks, state / modification_dates.STATE_FILE), clock
-    )
-    ages = JsonStateFile(runtime.disks, state / image_watch.STATE_FILE)
+    registrations = RegistrationChecker(copies.own, has_other_stores)
+    role_check = findings.FileRoleCheck(disks, store, files.references, root)
+
+    sweeper = DeadUploadSweeper(disks, root, store, files.references.recently_released, registry.self_uid)
+    uploads = UploadService(disks, store, sweeper, copies.own, lambda: registry.is_witness, live)
+    dates = modification_dates.ModificationDates(JsonStateFile(disks, state / modification_dates.STATE_FILE), clock)
+
+    ages = JsonStateFile(disks, state / image_watch.STATE_FILE)
     watch = image_watch.ImageWatch(
         store, files.references, files.service.totals, ages, lambda: registry.members, live, clock
     )
     usage = UsageService(watch, files.service, files.references, clock)
-    files.service.on_scan(usage.measure_store)
+    meter = StoreUsageMeter(usage, files.service)
+    files.service.on_scan(meter.measure)
+
     pruned = pruned_records.PrunedRecords(state / pruned_records.DIRECTORY)
-    ask = partial(ask_needed_images, peers, lambda: registry.members, heads.peer_status)
+    ask_other_heads = partial(ask_needed_images, peers, lambda: registry.members, heads.peer_status)
     pruner = Pruner(
-        runtime.disks,
+        disks,
         usage,
         objects[Kind.IMAGE],
         store,
@@ -83,23 +96,28 @@ def build_images(
         heads.lock,
         pruned,
         live,
-        ask,
+        ask_other_heads,
     )
-    others = partial(list_other_stores, lambda: registry.members, heads.peer_status)
-    former = FormerFiles(runtime.disks, live.config.files.root, files.service, peers, others)
+
+    list_others = partial(list_other_stores, lambda: registry.members, heads.peer_status)
+    former = FormerFileFinder(disks, root, files.service, peers, list_others)
+    rollbacks = RollbackService(
+        store, objects, files.service, former, ChangeReporter(disks, objects, files.service, live)
+    )
+
     return Images(
         schemas={kind: records.schema for kind, records in objects.items()},
         watch=watch,
         routes=[
-            *routes(runtime.disks, objects, files.service, registrations, live),
-            *content_routes.routes(
-                runtime.disks, objects, uploads, copies.own, registrations, dates, files.service, live
-            ),
-            *usage_routes.routes(usage, pruner),
-            *rollback.routes(rollback.Rollbacks(runtime.disks, store, objects, files.service, former, live), former),
+            *object_routes.routes(disks, objects, files.service, registrations, live),
+            *content_routes.routes(disks, objects, uploads, copies.own, registrations, dates, files.service, live),
+            *usage_routes.routes(usage),
+            *prune_routes.routes(pruner),
+            *store_routes.routes(meter),
+            *rollback_routes.routes(rollbacks, former),
         ],
-        checks=[DoctorCheck(CHECK, RoleCheck(runtime.disks, store, files.references, live.config.files.root).examine)],
-        metrics=[partial(image_metrics, watch, usage)],
+        checks=[DoctorCheck(findings.CHECK, role_check.examine)],
+        metrics=[partial(image_metrics, watch, meter)],
         periodic=[
             Periodic(
                 "unused images",
@@ -110,5 +128,5 @@ def build_images(
                 may_wait=True,
             )
         ],
-        tasks=[partial(dead_uploads.run, runtime.loops)],
+        tasks=[partial(sweeper.run, runtime.loops)],
     )

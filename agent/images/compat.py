@@ -56,6 +56,7 @@ def _find_new_form(records: Iterable[Record]) -> str | None:
 
 async def _find_older_head(store: RecordStore) -> Message | None:
     for record in await store.list_records(Kind.HEAD):
-        if (version := record.body.get("version") or "").startswith(_OLDER_VERSIONS):
+        version = record.body.get("version") or ""
+        if version.startswith(_OLDER_VERSIONS):
             return Message("{} runs {}. Upgrade it first", head(record.uid, "head "), version)
     return None

@@ -7,13 +7,13 @@ from collections.abc import AsyncIterator
 from msgspec.structs import asdict
 from prometheus_client.metrics_core import Metric
 
-from agent.images.usage.service import UsageService
+from agent.images.usage.store_usage import StoreUsageMeter
 from agent.images.usage.watch import ImageWatch
-from agent.images.wire import Share
+from agent.images.wire import Share, StoreUsage
 from agent.web.exposition import gauge
 
 
-async def image_metrics(watch: ImageWatch, usage: UsageService) -> AsyncIterator[Metric]:
+async def image_metrics(watch: ImageWatch, meter: StoreUsageMeter) -> AsyncIterator[Metric]:
     """Yield the last results. A scrape neither scans the store nor asks another head."""
     counts = watch.counts
     yield gauge(
@@ -25,10 +25,21 @@ async def image_metrics(watch: ImageWatch, usage: UsageService) -> AsyncIterator
     yield gauge(
         "images_unused", "Images that nothing boots, freezes or names as its parent.", counts.unused if counts else None
     )
-    shares = asdict(usage.last_usage) if usage.last_usage else {}
     yield gauge(
         "files_disk_bytes",
         "The file store's disk by use, as in `cw-headctl files usage`. The agent measures it every ten minutes.",
-        {use: one.bytes if isinstance(one, Share) else one for use, one in shares.items() if use != "size"},
+        _bytes_by_use(meter.last_usage),
         "use",
     )
+
+
+def _bytes_by_use(usage: StoreUsage | None) -> dict[str, int]:
+    if usage is None:
+        return {}
+    by_use = {}
+    for use, amount in asdict(usage).items():
+        if isinstance(amount, Share):
+            by_use[use] = amount.bytes
+        elif use != "size":  # The size is the sum of the others.
+            by_use[use] = amount
+    return by_use

@@ -216,7 +216,8 @@ class ObjectEndpoints:
 
     def __init__(self, kind: str) -> None:
         many = f"/{kind}s"
-        one = self._one = f"/{kind}/{{uid}}"
+        one = f"/{kind}/{{uid}}"
+        self._one = one
         self.list_all = Endpoint("GET", many, dict[str, Fields], meta=ListMeta)
         self.describe = Endpoint("GET", f"{many}/meta", dict[str, dict[str, Any]])
         self.create = Endpoint("POST", many, str, Fields, ChangeMeta)

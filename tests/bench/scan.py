@@ -27,7 +27,7 @@ from agent.files.disk.local_store import LocalFileStore
 from agent.files.references.record_objects import RecordObjects
 from agent.files.references.service import References
 from agent.files.unused.finder import UnusedFileFinder
-from agent.images.objects.schemas import object_records
+from agent.images.objects.record_collections import object_records
 from agent.records.record import Kind
 from agent.records.record_store import ABSENT, Put
 from agent.records.sqlite.store import SqliteStore

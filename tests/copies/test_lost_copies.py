@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from agent.images.objects.schemas import object_records
+from agent.images.objects.record_collections import object_records
 from agent.records.record import Kind
 from tests.copies.three_heads import StoreHead, three_heads
 from tests.support.heads.head import wait_for

@@ -5,7 +5,7 @@ import pytest
 from agent.base.checksums import Checksum
 from agent.copies.upload_names import is_uploaded, upload_name
 from agent.files.unused_rules import unused_reason
-from agent.images.objects.schemas import check_filename
+from agent.images.validation.file_fields import check_filename
 from agent.records.file_references import extract_names
 
 SUM = Checksum("sha256", "9f86d081" * 8)

@@ -18,6 +18,7 @@ from agent.heads import routes as heads
 from agent.heads.sole_files import MAX_SOLE_FILES
 from agent.images.objects import schemas as object_schemas
 from agent.images.prune.pruned_records import MAX_PRUNES
+from agent.images.validation.file_fields import MAX_FILENAME_BYTES
 from agent.log.journald import MAX_VALUE_LENGTH
 from agent.peers.head_record import HEADS
 from agent.peers.messages import MAX_LIST_RESPONSE_BYTES
@@ -74,7 +75,7 @@ LIMITS = {
     "name of an object": object_schemas.MAX_NAME_LENGTH,
     "other text of an object, such as `description`, `cmdline` or one URL": object_schemas.MAX_TEXT_LENGTH,
     "`urls`, `mirrors` or `keys` of a repository": object_schemas.MAX_LIST_LENGTH,
-    "`filename` of a file": object_schemas.MAX_FILENAME_BYTES,
+    "`filename` of a file": MAX_FILENAME_BYTES,
     "`chksum` or `mtime` of a file": object_schemas.MAX_FILE_DETAIL_LENGTH,
     **{f"`{name}` of a head": head_field(name) for name in ("description", "ssh_public", "ca_pem", "addresses")},
     "file that a health check reads by TFTP": udp_probes.MAX_TFTP_BYTES,

@@ -22,7 +22,7 @@ from agent.files.references.released_names import (
     is_expired,
     list_releases,
 )
-from agent.images.objects.schemas import object_records
+from agent.images.objects.record_collections import object_records
 from agent.records.file_references import find_record_references
 from agent.records.record import Kind, Record
 from agent.records.record_collection import RecordCollection, commit_with_implied

@@ -24,10 +24,10 @@ from agent.copies.checker import Checker
 from agent.copies.own_copies import OwnCopies
 from agent.copies.upload_names import is_uploaded
 from agent.files.disk import upload_traces
-from agent.images.content.dead_uploads import DeadUploads
+from agent.images.content.dead_uploads import DeadUploadSweeper
 from agent.images.content.modification_dates import ModificationDates
-from agent.images.content.uploads import Uploads
-from agent.images.objects.schemas import object_records
+from agent.images.content.uploads import UploadService
+from agent.images.objects.record_collections import object_records
 from agent.records.record import Kind
 from agent.records.sqlite.store import SqliteStore
 from agent.web.transfers import MAX_TRANSFERS
@@ -60,10 +60,10 @@ async def serving(directory, database=None, authorizer=None):
     async with AsyncExitStack() as stack:
         head.stack = stack
         head.store = await stack.enter_async_context(database or SqliteStore.open(DISKS, directory / "agent.db"))
-        head.dead = DeadUploads(DISKS, root, head.store, list_released)
+        head.dead = DeadUploadSweeper(DISKS, root, head.store, list_released)
         checker = Checker(DISKS, root, MemoryState(), SystemClock())
         copies = OwnCopies(DISKS, Catalog(head.store, root), checker, None, None, live)
-        uploads = Uploads(DISKS, head.store, head.dead, copies, lambda: head.is_witness, live)
+        uploads = UploadService(DISKS, head.store, head.dead, copies, lambda: head.is_witness, live)
         dates = ModificationDates(MemoryState(), SystemClock())
         routes = agent_routes(
             dates=dates, objects=object_records(head.store), uploads=uploads, copies=copies, live=live

@@ -9,14 +9,14 @@ import pytest
 
 from agent.base.errors import Unavailable
 from agent.files.disk import upload_traces
-from agent.images.content.dead_uploads import DeadUploads
+from agent.images.content.dead_uploads import DeadUploadSweeper
 from tests.support.fakes.memory_store import MemoryStore
 from tests.support.machine.disks import DISKS
 
 
-def sweeper(root: Path, store: MemoryStore) -> DeadUploads:
+def sweeper(root: Path, store: MemoryStore) -> DeadUploadSweeper:
     (root / "whole").write_text("x")
-    return DeadUploads(DISKS, root, store, lambda: asyncio.sleep(0, result=()))
+    return DeadUploadSweeper(DISKS, root, store, lambda: asyncio.sleep(0, result=()))
 
 
 async def test_in_a_cluster_it_takes_two_sweeps_in_a_row_with_a_quorum(tmp_path: Path) -> None:

@@ -8,7 +8,8 @@ import pytest
 
 from agent.base.errors import InvalidValue
 from agent.database.checker import _check_records
-from agent.images.objects.schemas import BOOTCONFIGS, IMAGES, MAX_LIST_LENGTH, REPOS, object_records
+from agent.images.objects.record_collections import object_records
+from agent.images.objects.schemas import BOOTCONFIGS, IMAGES, MAX_LIST_LENGTH, REPOS
 from agent.peers.head_record import HEADS
 from agent.records.record import Kind
 from agent.records.record_schema import MAX_ERRORS

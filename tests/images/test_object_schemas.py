@@ -9,7 +9,7 @@ import pytest
 from typing_extensions import override
 
 from agent.base.errors import Conflict, InvalidValue, NotFound
-from agent.images.objects.schemas import object_records
+from agent.images.objects.record_collections import object_records
 from agent.records.record import OBJECT_KINDS, Kind
 from agent.records.record_collection import RecordCollection
 from agent.records.record_store import Change, Delete, Put

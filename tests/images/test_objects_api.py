@@ -11,7 +11,7 @@ import aiohttp
 import pytest
 from yarl import URL
 
-from agent.images.objects.schemas import object_records
+from agent.images.objects.record_collections import object_records
 from agent.records.sqlite.store import SqliteStore
 from agent.web.router import RouteAccess
 from tests.support.machine.disks import DISKS

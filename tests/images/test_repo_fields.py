@@ -4,7 +4,7 @@ import pytest
 
 from agent.base.errors import Conflict, InvalidValue
 from agent.doctor.support_data import redact_secrets
-from agent.images.objects.schemas import object_records
+from agent.images.objects.record_collections import object_records
 from agent.records.record import Kind
 from agent.records.record_store import ABSENT, Put
 from tests.support.agents.local_head import LocalHead

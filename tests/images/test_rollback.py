@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from agent.images.rollback.former_files import FormerFiles
+from agent.images.rollback.former_files import FormerFileFinder
 from agent.images.rollback.points import read_point
 from agent.images.wire import FileReference
 from agent.records.record import Kind
@@ -104,7 +104,7 @@ async def test_without_checksums_the_name_and_the_size_identify_the_image(
 
 @pytest.mark.parametrize("has_it", [False, True])
 async def test_another_head_counts_only_if_it_has_the_file(tmp_path: Path, *, has_it: bool) -> None:
-    former = FormerFiles(DISKS, tmp_path, None, MemoryPeers({"other": answers(has_it)}), lambda: ["other"])
+    former = FormerFileFinder(DISKS, tmp_path, None, MemoryPeers({"other": answers(has_it)}), lambda: ["other"])
     assert await former.is_elsewhere(FileReference("vmlinuz")) is has_it
 
 

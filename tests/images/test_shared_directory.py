@@ -9,13 +9,13 @@ from pathlib import Path
 from agent.config.values import DiskShare
 from agent.files.disk import upload_traces
 from agent.files.disk.incoming_file import receive_file
-from agent.images.content.dead_uploads import DeadUploads
+from agent.images.content.dead_uploads import DeadUploadSweeper
 from tests.support.fakes.memory_store import MemoryStore
 from tests.support.machine.disks import DISKS
 
 
 async def sweep(root: Path, head_uid: str) -> None:
-    await DeadUploads(DISKS, root, MemoryStore(), lambda: asyncio.sleep(0, result=()), head_uid).sweep()
+    await DeadUploadSweeper(DISKS, root, MemoryStore(), lambda: asyncio.sleep(0, result=()), head_uid).sweep()
 
 
 async def test_a_head_removes_only_its_own_traces(tmp_path: Path) -> None:

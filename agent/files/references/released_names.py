@@ -34,7 +34,7 @@ from agent.records.record_store import Change, Delete, Put, RecordStore, split_i
 Body = dict[str, Any]
 
 USE = "use"
-"""`why` in a mark (`agent.images.references.use_marks`). Its `name` is the uid or the name by which the image was used."""
+"""`why` in a mark (`agent.images.references.use_marks`). Its `name` is the uid or the name of the used image."""
 _MAX_RECORD_BYTES = 2**18
 """The most bytes of names in one record."""
 _MIN_RENEWAL_INTERVAL = 60.0

@@ -22,8 +22,12 @@ SETTLE_TIME = 30.0
 """Seconds with a quorum after which etcd has made or dropped a change whose outcome was unknown."""
 
 
-class DeadUploads:
-    """`list_released` returns the names that records had a short time ago."""
+class DeadUploadSweeper:
+    """The background job that removes the traces of dead uploads.
+
+    A trace is a part (a file that is still being received) or a mark (beside a complete file that is in no record yet).
+    `list_released` returns the file names that records had a short time ago.
+    """
 
     def __init__(
         self,
@@ -40,7 +44,7 @@ class DeadUploads:
         self._store = store
         self._list_released = list_released
         self._running: set[str] = set()
-        self._doubted: set[str] = set()
+        self._unrecorded: set[str] = set()
         """The marked files that no record named at the last sweep, which had a quorum."""
         self._wake = asyncio.Event()
 
@@ -62,6 +66,7 @@ class DeadUploads:
         await loops.run_unwatched("dead uploads", SETTLE_TIME, self._try_sweep, wake=self._wake)
 
     async def _try_sweep(self) -> Pause:
+        """Sweep. Then wait for `wake` if nothing is left, and otherwise for `SETTLE_TIME`."""
         with suppress(Unavailable):  # The findings about the store and the database say why.
             if await self.sweep():
                 return Pause(None)
@@ -69,19 +74,23 @@ class DeadUploads:
 
     async def sweep(self) -> bool:
         """Remove the traces of dead uploads. Returns False if one must wait. Raises Unavailable."""
-        doubted, self._doubted = self._doubted, set()
+        # A sweep that fails leaves this empty, so the wait for etcd starts again.
+        unrecorded_before = self._unrecorded
+        self._unrecorded = set()
         traces = await self._disks.store.attempt(
             "read the file store", partial(upload_traces.list_traces, self._root, self.owner)
         )
         dead = {trace: upload_traces.marked_file(trace) for trace in traces if trace not in self._running}
-        for trace in (trace for trace, filename in dead.items() if filename is None):
-            await self._remove(trace)
-            log.info("Unfinished upload removed", filename=trace)
+        parts = [trace for trace, filename in dead.items() if filename is None]
+        for part in parts:
+            await self._remove(part)
+            log.info("Unfinished upload removed", filename=part)
         for mark, filename in dead.items():
-            is_decided = self._store.backend == SQLITE or filename in doubted
+            # etcd may still apply a write whose outcome was unknown. So there, a file must be unrecorded in two sweeps.
+            is_decided = self._store.backend == SQLITE or filename in unrecorded_before
             if filename and not await self.settle(filename, mark, is_decided=is_decided):
-                self._doubted.add(filename)
-        return not self._doubted
+                self._unrecorded.add(filename)
+        return not self._unrecorded
 
     async def settle(self, filename: str, mark: str, *, is_decided: bool) -> bool:
         """Remove the mark of a whole file, and the file too if no record got it. Raises Unavailable.

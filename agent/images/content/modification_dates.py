@@ -24,7 +24,7 @@ _Dates = dict[str, tuple[str, Annotated[int, msgspec.Meta(ge=0, le=MAX_TIMESTAMP
 
 
 class ModificationDates:
-    """The dates that this head has told, in seconds since the epoch. It also works if it cannot save them."""
+    """The Last-Modified dates that this head has sent, in seconds since the epoch. It works without its state file."""
 
     def __init__(self, state: PersistentState, clock: Clock) -> None:
         self._state = state
@@ -35,16 +35,22 @@ class ModificationDates:
     async def look_up(self, path: str, etag: str, mtime: float) -> int:
         """Return the date of the file that a path leads to now. After quick changes it is some seconds ahead."""
         async with self._lock:
-            dates, now = await self._load(), int(self._clock.now().timestamp())
-            last = dates.get(path)
-            if last is None or last[0] != etag:
-                dates.pop(path, None)
-                dates[path] = etag, max(0, min(int(mtime), now)) if last is None else max(now, last[1] + 1)
-                if len(dates) > _MAX_PATHS:
-                    del dates[next(iter(dates))]
-                with suppress(Unavailable):
-                    await self._state.write(dates)
-            return dates[path][1]
+            dates = await self._load()
+            now = int(self._clock.now().timestamp())
+            if path in dates:
+                last_etag, last_date = dates[path]
+                if last_etag == etag:
+                    return last_date
+                date = max(now, last_date + 1)
+                del dates[path]  # The new entry goes to the end, so that the first is always the oldest.
+            else:
+                date = max(0, min(int(mtime), now))
+            dates[path] = (etag, date)
+            if len(dates) > _MAX_PATHS:
+                del dates[next(iter(dates))]
+            with suppress(Unavailable):
+                await self._state.write(dates)
+            return date
 
     async def _load(self) -> _Dates:
         if self._dates is None:

@@ -1,4 +1,4 @@
-"""The files of images, boot configurations and repositories: the routes of each, and finding a file in the store."""
+"""The routes that upload, download and describe the files of objects, and the one that finds a file in the store."""
 
 from __future__ import annotations
 
@@ -20,36 +20,38 @@ from agent.files.file_entries import format_timestamp
 from agent.files.typed_names import resolve_typed_names
 from agent.files.unused.file_service import FileService
 from agent.images.content.modification_dates import ModificationDates
-from agent.images.content.uploads import Uploads, UploadTarget
-from agent.images.objects.routes import describe_change
-from agent.images.objects.schemas import BOOTCONFIGS, IMAGES, REPOS, check_filename
-from agent.images.validation.registrations import Registrations
+from agent.images.content.uploads import UploadService, UploadTarget
+from agent.images.objects.schemas import BOOTCONFIGS, IMAGES, REPOS
+from agent.images.validation.change_reporter import ChangeReporter
+from agent.images.validation.file_fields import check_filename
+from agent.images.validation.registrations import RegistrationChecker
 from agent.images.wire import FIND_IN_STORE, FileInStore, FileReference, ObjectEndpoints
 from agent.records.record import Kind, Record
 from agent.records.record_collection import FieldChanged, RecordCollection
-from agent.records.record_schema import Body, RecordSchema, allow_change
+from agent.records.record_schema import Body, Guard, RecordSchema, allow_change
 from agent.web.file_request import FileBody, MultipartBody, read_file_body
 from agent.web.file_response import FILE_TYPE, check_unchanged, send_file
 from agent.web.request_context import RequestContext, Result
 from agent.web.router import Route, RouteAccess
 
-_FILE_FIELDS = (
+_KINDS = (
     (IMAGES, "Images", {"content": "the content"}),
     (BOOTCONFIGS, "BootConfigs", {"kernel": "the kernel", "initramfs": "the initramfs"}),
     (REPOS, "Repos", {"iso": "the ISO"}),
 )
-"""Each kind with the beginning of the names of its permissions, and its fields with their names in a sentence."""
+"""For each kind: its schema, the prefix of its permissions, and its file fields with their names in a summary."""
 
 
 @dataclass(frozen=True, slots=True)
-class _FileField:
+class _FieldHandlers:
     """The handlers for one field with a file."""
 
     disks: Disks
     objects: Mapping[Kind, RecordCollection]
-    uploads: Uploads
+    uploads: UploadService
     copies: OwnCopies
     dates: ModificationDates
+    reporter: ChangeReporter
     live: LiveConfig
     kind: Kind
     field: str
@@ -73,7 +75,8 @@ class _FileField:
     async def upload(self, request: RequestContext) -> Result:
         """Replace the file by the body."""
         self.uploads.check_accepts(self.kind)
-        body, before = read_file_body(request), await self._get_record(request)
+        body = read_file_body(request)
+        before = await self._get_record(request)
         target = await self._read_conditions(request, before)
 
         async def iter_bodies() -> AsyncIterator[tuple[str, FileBody]]:
@@ -94,14 +97,15 @@ class _FileField:
         return await self._describe_change(request, before, after)
 
     async def _describe_change(self, request: RequestContext, before: Record, after: Record) -> Result:
-        meta = await describe_change(self.disks, self.objects, None, self.live, request, before, after)
+        meta = await self.reporter.describe(request, before, after)
         return Result({after.uid: self.objects[self.kind].schema.view(after)}, revision=after.revision, meta=meta)
 
     async def _get_record(self, request: RequestContext) -> Record:
         return await self.objects[self.kind].get(request.path_param("uid"))
 
     def _get_reference(self, record: Record) -> Body:
-        if not (reference := record.body.get(self.field)):
+        reference = record.body.get(self.field)
+        if not reference:
             raise NotFound(f"the {record.kind} {record.name} has no {self.field}", code="no-file")
         return dict(reference)
 
@@ -114,20 +118,26 @@ class _FileField:
                 yield file
 
     async def _look_up_date(self, request: RequestContext, file: OpenFile) -> int:
-        path = f"{self.kind}/{request.path_param('uid')}/{self.field}"  # A name can go over to another object.
+        path = f"{self.kind}/{request.path_param('uid')}/{self.field}"  # A name can pass to another object.
         return await self.dates.look_up(path, file.etag, file.status.st_mtime)
 
     async def _read_conditions(self, request: RequestContext, record: Record) -> UploadTarget:
-        """If-Match can have the ETag of the record or of the file. `If-None-Match: *` requires an empty field."""
+        """Check the preconditions of a change, and return the target that requires them again at the commit.
+
+        If-Match can have the ETag of the record or of the file. `If-None-Match: *` requires an empty field.
+        """
         request.audit_fields["object"] = record.uid
-        http, field = request.http, self.field
-        if_match, if_none_match = (http.headers.get(name, "").strip() for name in ("If-Match", "If-None-Match"))
+        http = request.http
+        field = self.field
+        if_match = http.headers.get("If-Match", "").strip()
+        if_none_match = http.headers.get("If-None-Match", "").strip()
         if if_none_match not in ("", "*"):
             raise InvalidValue("If-None-Match of a change can only be *")
         if if_none_match and record.body.get(field):
             raise PreconditionFailed(f"the {record.kind} has a file as its {field} already")
         has_date = not if_match and http.if_unmodified_since is not None
-        is_about_file = "-" in if_match or (has_date and bool(record.body.get(field)))  # A revision is a number.
+        has_file_etag = "-" in if_match  # The ETag of a record is its revision, a number.
+        is_about_file = has_file_etag or (has_date and bool(record.body.get(field)))
         if is_about_file:
             try:
                 async with self._open(request, record) as file:
@@ -139,53 +149,60 @@ class _FileField:
             if before.get(field) != record.body.get(field):
                 raise FieldChanged(f"the {field} of the {record.kind} has changed during the request")
 
-        guard = require_same_file if is_about_file or has_date or if_none_match else allow_change
+        guard: Guard = allow_change
+        if is_about_file or has_date or if_none_match:
+            guard = require_same_file
         revision = None if is_about_file else request.if_match
         return UploadTarget(self.objects[self.kind], record.uid, revision, guard, {})
 
 
 @dataclass(frozen=True, slots=True)
-class _WholeObject:
+class _MultipartHandlers:
     """The handlers that write an object together with its files. `fields` are those with a file."""
 
-    disks: Disks
     objects: Mapping[Kind, RecordCollection]
-    uploads: Uploads
-    registrations: Registrations | None
-    files: FileService
-    live: LiveConfig
+    uploads: UploadService
+    registrations: RegistrationChecker | None
+    reporter: ChangeReporter
     kind: Kind
     fields: tuple[str, ...]
 
     async def create(self, request: RequestContext) -> Result:
         """Create the object."""
         result = await self._write(request, None)
-        return replace(result, status=201, headers={"Location": f"/api/v1/{self.kind}/{next(iter(result.data))}"})
+        uid = next(iter(result.data))
+        return replace(result, status=201, headers={"Location": f"/api/v1/{self.kind}/{uid}"})
 
     async def change(self, request: RequestContext) -> Result:
         """Change the object."""
-        return await self._write(request, await self.objects[self.kind].get(request.path_param("uid")))
+        record = await self.objects[self.kind].get(request.path_param("uid"))
+        return await self._write(request, record)
 
     async def _write(self, request: RequestContext, record: Record | None) -> Result:
         self.uploads.check_accepts(self.kind)
-        records, body = self.objects[self.kind], MultipartBody(request)
-        uid, revision = (record.uid, request.if_match) if record else (None, None)
+        records = self.objects[self.kind]
+        body = MultipartBody(request)
+        uid = None
+        revision = None
+        if record:
+            uid = record.uid
+            revision = request.if_match
         with request.transfers.admit(local=request.caller.local):
             target = UploadTarget(records, uid, revision, allow_change, await body.read_fields())
-            warnings = (
-                await self.registrations.check(records.schema, record, target.fields) if self.registrations else []
-            )
+            warnings: list[str] = []
+            if self.registrations:
+                warnings = await self.registrations.check(records.schema, record, target.fields)
             before, after, is_changed = await self.uploads.upload(target, body.iter_files(self.fields))
-        filenames = [file["filename"] for field in self.fields if (file := after.body.get(field))]
+        filenames = [after.body[field]["filename"] for field in self.fields if after.body.get(field)]
         request.audit_fields |= {"object": after.uid, "filename": filenames}
-        meta = await describe_change(self.disks, self.objects, self.files, self.live, request, before, after, warnings)
+        meta = await self.reporter.describe(request, before, after, warnings)
         meta = {**(meta or {}), "changed": is_changed}
         return Result({after.uid: records.schema.view(after)}, revision=after.revision, meta=meta)
 
 
 @Route(FIND_IN_STORE, RouteAccess.LOCAL, parameters=("filename",))
 async def find_in_store(
-    request: RequestContext, disks: Disks, uploads: Uploads, live: LiveConfig
+    request: RequestContext, disks: Disks, uploads: UploadService, live: LiveConfig
 ) -> Result[FileInStore | None]:
     """Describe a file that an object can name, by its name in the store or its absolute path.
 
@@ -214,8 +231,10 @@ async def find_in_store(
         raise Unavailable(reason, code=err.code) from err
 
 
-def _routes_of_field(handlers: _FileField, schema: RecordSchema, permission: str, what: str) -> list[Route]:
-    endpoints, field, file = ObjectEndpoints(schema.kind), handlers.field, f"{what} of {schema.noun}"
+def _routes_of_field(handlers: _FieldHandlers, schema: RecordSchema, permission: str, what: str) -> list[Route]:
+    endpoints = ObjectEndpoints(schema.kind)
+    field = handlers.field
+    file = f"{what} of {schema.noun}"
     read = partial(Route, access=RouteAccess.TOKEN, permission=f"{permission}Read")
     write = partial(_make_write_route, schema, permission)
     return [
@@ -228,8 +247,9 @@ def _routes_of_field(handlers: _FileField, schema: RecordSchema, permission: str
     ]
 
 
-def _routes_of_object(handlers: _WholeObject, schema: RecordSchema, permission: str) -> list[Route]:
-    endpoints, what = ObjectEndpoints(schema.kind), f"{schema.noun} and upload its files, all or nothing"
+def _routes_of_object(handlers: _MultipartHandlers, schema: RecordSchema, permission: str) -> list[Route]:
+    endpoints = ObjectEndpoints(schema.kind)
+    what = f"{schema.noun} and upload its files, all or nothing"
     write = partial(_make_write_route, schema, permission, file_parts=handlers.fields)
     return [
         write(endpoints.create_with_files, summary=f"Create {what}", status=201, handler=handlers.create),
@@ -246,19 +266,22 @@ def _make_write_route(schema: RecordSchema, permission: str, endpoint: AnyEndpoi
 def routes(
     disks: Disks,
     objects: Mapping[Kind, RecordCollection],
-    uploads: Uploads,
+    uploads: UploadService,
     copies: OwnCopies,
-    registrations: Registrations | None,
+    registrations: RegistrationChecker | None,
     dates: ModificationDates,
     files: FileService,
     live: LiveConfig,
 ) -> list[Route]:
     """Return the routes of all fields with a file."""
-    found = []
-    for schema, permission, fields in _FILE_FIELDS:
+    # A request for one field names no file that could be missing. A multipart request can also register files.
+    field_reporter = ChangeReporter(disks, objects, None, live)
+    multipart_reporter = ChangeReporter(disks, objects, files, live)
+    bound = []
+    for schema, permission, fields in _KINDS:
         for field, what in fields.items():
-            handlers = _FileField(disks, objects, uploads, copies, dates, live, schema.kind, field)
-            found += _routes_of_field(handlers, schema, permission, what)
-        whole = _WholeObject(disks, objects, uploads, registrations, files, live, schema.kind, tuple(fields))
-        found += _routes_of_object(whole, schema, permission)
-    return [*found, find_in_store.bind(disks, uploads, live)]
+            handlers = _FieldHandlers(disks, objects, uploads, copies, dates, field_reporter, live, schema.kind, field)
+            bound += _routes_of_field(handlers, schema, permission, what)
+        multipart = _MultipartHandlers(objects, uploads, registrations, multipart_reporter, schema.kind, tuple(fields))
+        bound += _routes_of_object(multipart, schema, permission)
+    return [*bound, find_in_store.bind(disks, uploads, live)]

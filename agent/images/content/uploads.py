@@ -6,6 +6,7 @@ import secrets
 from collections.abc import AsyncIterable, AsyncIterator, Callable, Mapping
 from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from dataclasses import dataclass, replace
+from enum import Enum, auto
 from functools import partial
 from typing import NamedTuple
 from uuid import uuid4
@@ -23,7 +24,7 @@ from agent.copies.wire import CopyState
 from agent.files.disk import upload_traces
 from agent.files.disk.incoming_file import IncomingFile, receive_file
 from agent.files.file_entries import format_timestamp
-from agent.images.content.dead_uploads import DeadUploads
+from agent.images.content.dead_uploads import DeadUploadSweeper
 from agent.records.change_checks import name_conflict
 from agent.records.record import Record
 from agent.records.record_collection import RecordCollection
@@ -49,7 +50,7 @@ class UploadTarget:
     fields: Body
 
 
-class Uploaded(NamedTuple):
+class UploadResult(NamedTuple):
     """An object before and after an upload. A repair is a change too."""
 
     before: Record | None
@@ -57,26 +58,37 @@ class Uploaded(NamedTuple):
     is_changed: bool
 
 
-class _Arrival(NamedTuple):
+class _ReceivedFile(NamedTuple):
+    """A complete file that still has its hidden name."""
+
     file: IncomingFile
     checksum: Checksum
 
 
-class Uploads:
-    """The uploads to this head."""
+class _NameReuse(Enum):
+    """Whether an uploaded file keeps the name that its field already has."""
+
+    IMPOSSIBLE = auto()
+    """The content is new, or this head's copy cannot be replaced."""
+    COPY_INTACT = auto()
+    COPY_REPAIRED = auto()
+
+
+class UploadService:
+    """Receives the uploads to this head, and writes each object with its files, all or nothing."""
 
     def __init__(
         self,
         disks: Disks,
         store: RecordStore,
-        dead: DeadUploads,
+        sweeper: DeadUploadSweeper,
         copies: OwnCopies,
         is_witness: Callable[[], bool],
         live: LiveConfig,
     ) -> None:
         self._disks = disks
         self._store = store
-        self._dead = dead
+        self._sweeper = sweeper
         self._copies = copies
         self._is_witness = is_witness
         self._live = live
@@ -91,98 +103,124 @@ class Uploads:
         self.check_holds_files()
         config = self._live.config
         if config.store_from_platform:
-            verb = f"may be, because {config.store_doubt} leaves this open," if config.store_doubt else "is"
+            verb = "is"
+            if config.store_doubt:
+                verb = f"may be, because {config.store_doubt} leaves this open,"
             raise Conflict(
                 f"{config.files.root} {verb} the platform's file store, to which the agent adds no file. "
                 f"Use the platform's command: {PLATFORM_COMMANDS[kind]} --help",
                 code="platform-store",
             )
 
-    async def upload(self, target: UploadTarget, bodies: AsyncIterable[tuple[str, FileBody]]) -> Uploaded:
+    async def upload(self, target: UploadTarget, bodies: AsyncIterable[tuple[str, FileBody]]) -> UploadResult:
         """Store the file of each field, and write the record once. What can be known is checked before each file.
 
         Raises the errors of `RecordCollection.patch` or `create`, of `receive_file` and of the bodies.
         """
-        before, arrivals = await self._check(target), {}
+        before = await self._check(target)
+        received: dict[str, _ReceivedFile] = {}
         async with AsyncExitStack() as stack:
             async for field, body in bodies:
                 if field in target.fields:
                     raise InvalidValue(f"{field} is both a file and one of the fields. Send only one of them")
-                arrivals[field] = await self._receive(stack, body)
+                received[field] = await self._receive(stack, body)
+                # The record may have changed during the transfer.
                 before = await self._check(target)
-            kept, is_repaired = {}, False
-            for field, arrival in list(arrivals.items()):
+            fields = dict(target.fields)
+            new_files: dict[str, _ReceivedFile] = {}
+            is_repaired = False
+            for field, upload in received.items():
                 recorded = before.body.get(field) if before else None
-                if recorded and (was_whole := await self._keep_name(recorded, arrival)) is not None:
-                    kept[field] = {**recorded, "size": arrivals.pop(field).file.size}
-                    is_repaired |= not was_whole
-            after = await self._publish(replace(target, fields=target.fields | kept), before, arrivals)
-            return Uploaded(before, after, is_repaired or before is None or before.body != after.body)
+                if not recorded:
+                    new_files[field] = upload
+                    continue
+                reuse = await self._reuse_name(recorded, upload)
+                if reuse is _NameReuse.IMPOSSIBLE:
+                    new_files[field] = upload
+                else:
+                    fields[field] = {**recorded, "size": upload.file.size}
+                if reuse is _NameReuse.COPY_REPAIRED:
+                    is_repaired = True
+            after = await self._publish(replace(target, fields=fields), before, new_files)
+            is_changed = is_repaired or before is None or before.body != after.body
+            return UploadResult(before, after, is_changed)
 
-    async def _keep_name(self, recorded: Body, arrival: _Arrival) -> bool | None:
-        """Let the recorded content keep its name, which a URL may have. Returns whether the copy was whole before.
-
-        Returns None if the file needs a new name: it is another content, or the copy cannot be replaced.
-        """
+    async def _reuse_name(self, recorded: Body, upload: _ReceivedFile) -> _NameReuse:
+        """Keep the recorded name for the same content, because a URL may have it. Replace a missing or damaged copy."""
         filename = recorded["filename"]
-        if parse_checksum(recorded.get("chksum")) != arrival.checksum:
-            return None
+        if parse_checksum(recorded.get("chksum")) != upload.checksum:
+            return _NameReuse.IMPOSSIBLE
         copy = await self._copies.read(filename, "recorded")
         if copy.is_outside:
-            return None
-        if copy.state is CopyState.INTACT and copy.checksum == arrival.checksum:
-            return True
-        if copy.state not in (CopyState.MISSING, CopyState.DAMAGED) or copy.file.checksum != arrival.checksum:
-            return None
+            return _NameReuse.IMPOSSIBLE
+        if copy.state is CopyState.INTACT and copy.checksum == upload.checksum:
+            return _NameReuse.COPY_INTACT
+        if copy.state not in (CopyState.MISSING, CopyState.DAMAGED) or copy.file.checksum != upload.checksum:
+            return _NameReuse.IMPOSSIBLE
         try:
             await self._copies.move_to_trash(copy)
-            status = await arrival.file.rename(filename)
+            status = await upload.file.rename(filename)
         except Conflict:  # It is a link, or a fetch has just brought it.
-            return True if (await self._copies.read(filename, "changed")).state is CopyState.INTACT else None
-        await self._copies.remember(filename, status, arrival.checksum)
+            copy = await self._copies.read(filename, "changed")
+            if copy.state is CopyState.INTACT:
+                return _NameReuse.COPY_INTACT
+            return _NameReuse.IMPOSSIBLE
+        await self._copies.remember(filename, status, upload.checksum)
         log.info("File repaired by an upload", filename=filename, found=str(copy.state))
-        return False
+        return _NameReuse.COPY_REPAIRED
 
-    async def _receive(self, stack: AsyncExitStack, body: FileBody) -> _Arrival:
-        """Write a file under a hidden name. It is removed with the stack, unless it gets another."""
+    async def _receive(self, stack: AsyncExitStack, body: FileBody) -> _ReceivedFile:
+        """Write a file under a hidden name. It is removed when the stack closes, unless it was renamed."""
         if body.size == 0:
             raise InvalidValue(_EMPTY)
-        files, part = self._live.config.files, upload_traces.part_name(uuid4().hex, self._dead.owner)
-        stack.enter_context(self._dead.protect(part))
-        file = await stack.enter_async_context(receive_file(self._disks, files.root, part, body.size, files.reserve))
+        config = self._live.config.files
+        part = upload_traces.part_name(uuid4().hex, self._sweeper.owner)
+        # Protect the name before the file exists, or a sweep could remove it.
+        stack.enter_context(self._sweeper.protect(part))
+        file = await stack.enter_async_context(receive_file(self._disks, config.root, part, body.size, config.reserve))
         await body.receive(file.write)
         if not file.size:
             raise InvalidValue(_EMPTY)
-        body.check(checksum := await file.finish())
-        return _Arrival(file, checksum)
+        checksum = await file.finish()
+        body.check(checksum)
+        return _ReceivedFile(file, checksum)
 
     async def _check(self, target: UploadTarget) -> Record | None:
-        """Return the record, if it is to exist. Raises what the write would raise now."""
-        records, schema, record = target.records, target.records.schema, None
+        """Return the current record, or None for a new object. Raises what the write would raise now."""
+        records = target.records
+        schema = records.schema
+        record = None
         if target.uid is None:
-            body = await schema.normalize(self._store, {}, schema.read_new(target.fields)[1])
+            _, new_body = schema.read_new(target.fields)
+            body = await schema.normalize(self._store, {}, new_body)
         else:
             record = await records.get_at_revision(target.uid, target.revision)
             body = await schema.normalize(self._store, record.body, schema.read_patch(target.fields, record))
+            # The files are not in the body yet. The placeholder shows the guards that more changes than the fields.
             changed = {**body, "some file": {}}
             schema.guard(record.body, changed)
             target.guard(record.body, changed)
         name = body.get("name")
-        if name and name != (record and record.name) and await self._store.get_by_name(schema.kind, name):
+        old_name = record.name if record else None
+        if name and name != old_name and await self._store.get_by_name(schema.kind, name):
             raise name_conflict(Put(schema.kind, "", body, name))
         if problem := self._store.problem:
-            raise Unavailable(problem, code=None if self._store.has_quorum else "no-quorum")
+            code = None if self._store.has_quorum else "no-quorum"
+            raise Unavailable(problem, code=code)
         return record
 
-    async def _publish(self, target: UploadTarget, before: Record | None, arrivals: Mapping[str, _Arrival]) -> Record:
+    async def _publish(self, target: UploadTarget, before: Record | None, files: Mapping[str, _ReceivedFile]) -> Record:
         """Rename the files and write the record."""
         fields = dict(target.fields)
-        label = fields.get("name") or (before and before.name) or ""
+        old_name = before.name if before else None
+        label = fields.get("name") or old_name or ""
         async with AsyncExitStack() as stack:
-            for field, (file, checksum) in arrivals.items():
+            for field, (file, checksum) in files.items():
                 filename = upload_name(label, field, secrets.token_hex(NONCE_BYTES), checksum)
+                # The mark comes first: after a crash, the sweep finds an unrecorded file only by its mark.
                 await stack.enter_async_context(self._marked(filename))
-                await self._copies.remember(filename, status := await file.rename(filename), checksum)
+                status = await file.rename(filename)
+                await self._copies.remember(filename, status, checksum)
                 mtime = format_timestamp(status.st_mtime_ns)
                 fields[field] = {"filename": filename, "size": file.size, "mtime": mtime, "chksum": str(checksum)}
             if target.uid is None:
@@ -191,10 +229,11 @@ class Uploads:
 
     @asynccontextmanager
     async def _marked(self, filename: str) -> AsyncIterator[None]:
-        """Mark a file that is in no record yet, for the next agent. It is removed if the block is refused."""
-        root, owner = self._live.config.files.root, self._dead.owner
+        """Mark a file that is in no record yet. If the database refuses the write in the block, remove the file."""
+        root = self._live.config.files.root
+        owner = self._sweeper.owner
         mark = upload_traces.mark_name(filename, owner)
-        with self._dead.protect(mark):
+        with self._sweeper.protect(mark):
             await self._disks.store.attempt(
                 "write to the file store", partial(upload_traces.create_mark, root, filename, owner)
             )
@@ -202,8 +241,8 @@ class Uploads:
                 yield
             except AgentError as err:
                 with suppress(Unavailable):  # The sweep tries again.
-                    await self._dead.settle(filename, mark, is_decided=isinstance(err, _REFUSALS))
-                self._dead.wake()
+                    await self._sweeper.settle(filename, mark, is_decided=isinstance(err, _REFUSALS))
+                self._sweeper.wake()
                 raise
             with suppress(Unavailable):  # The next start removes the mark.
                 await self._disks.store.attempt("write to the file store", partial(upload_traces.remove, root, mark))

@@ -2,30 +2,22 @@
 
 from __future__ import annotations
 
-import asyncio
-from collections.abc import Iterator, Mapping
-from datetime import UTC, datetime
-from functools import partial
 from typing import Annotated, Literal
 
 from msgspec import Meta, Struct
 
 from agent.base.errors import Conflict, FieldError
 from agent.base.forms import normalize_uid
-from agent.files.objects.links import LINK_FIELDS, pin_links
-from agent.files.references.released_names import build_change_releases
 from agent.images import compat
-from agent.images.references.use_marks import build_change_traces
-from agent.images.rollback.points import build_point
+from agent.images.validation.file_fields import check_filename
 from agent.images.wire import FileReference
-from agent.records.record import Kind, Record
-from agent.records.record_collection import RecordCollection, build_put, find_record
+from agent.records.record import Kind
+from agent.records.record_collection import find_record
 from agent.records.record_schema import Body, RecordSchema, invalid_body, is_uid
-from agent.records.record_store import Put, RecordStore
+from agent.records.record_store import RecordStore
 
 MAX_NAME_LENGTH = 255
 MAX_TEXT_LENGTH = 65536
-MAX_FILENAME_BYTES = 4095
 MAX_FILE_DETAIL_LENGTH = 1024
 """Characters of a file's `chksum` or `mtime`. A SHA-512 with its prefix has 135."""
 MAX_LIST_LENGTH = 50_000
@@ -80,19 +72,6 @@ class RepoFields(Struct):
     )
 
 
-def check_filename(filename: str) -> None:
-    """Raise ValueError unless the name is a normalized path below the store's root."""
-    if "\0" in filename or len(filename.encode()) > MAX_FILENAME_BYTES:
-        raise ValueError(f"filename must be a path of at most {MAX_FILENAME_BYTES} bytes without NUL")
-    for part in filename.split("/"):
-        if not part:
-            raise ValueError("filename must be relative to the store, without empty parts: a name, or folder/name")
-        if part.startswith("."):
-            raise ValueError("filename must have no part that begins with a dot: such names are reserved")
-        if len(part.encode()) > 255:
-            raise ValueError("filename must have no part longer than 255 bytes")
-
-
 def _check_file(reference: FileReference) -> FileReference:
     check_filename(reference.filename)
     if reference.size is not None and not 0 <= reference.size < 2**63:
@@ -126,14 +105,18 @@ def _check_repo_name(name: str) -> str:
 
 
 def _check_uid(value: str) -> str:
-    if not is_uid(value := normalize_uid(value)):
+    uid = normalize_uid(value)
+    if not is_uid(uid):
         raise ValueError("must be a uid: 32 lower-case letters and digits")
-    return value
+    return uid
 
 
 def _check_not_frozen(before: Body, after: Body | None) -> None:
     """Raise Conflict if the object is frozen and the change does more than unfreeze it."""
-    if before.get("frozen") and after != {**before, "frozen": False} and after != _without_frozen(before):
+    if not before.get("frozen"):
+        return
+    only_unfreezes = after in ({**before, "frozen": False}, _without_frozen(before))
+    if not only_unfreezes:
         raise Conflict('this object is frozen: set "frozen" to false first, in a separate request', code="frozen")
 
 
@@ -180,37 +163,5 @@ REPOS = RecordSchema(
     limits={"iso": _limit_file, **dict.fromkeys(("urls", "mirrors", "keys", "disable"), _limit_list)},
     normalize=compat.check_change,
 )
-_SCHEMAS = (IMAGES, BOOTCONFIGS, REPOS)
+SCHEMAS = (IMAGES, BOOTCONFIGS, REPOS)
 # To add a kind of object, define its fields above, its RecordSchema here, and its routes in `routes.py`.
-
-
-async def _pin_links_to(store: RecordStore, renamed: Record) -> list[Put]:
-    """Return the writes that replace the object's name by its uid in all links, also in those of frozen objects."""
-    uids = {(str(renamed.kind), renamed.name or ""): renamed.uid}
-    records = [(schema, await store.list_records(schema.kind)) for schema in _SCHEMAS if schema.kind in LINK_FIELDS]
-
-    def iter_writes() -> Iterator[Put]:
-        for schema, of_kind in records:
-            for record in of_kind:
-                body = pin_links(record.kind, record.body, uids)
-                if body != record.body and (record.kind, record.uid) != (renamed.kind, renamed.uid):
-                    yield from build_change_releases(record, body, datetime.now(UTC))
-                    yield build_put(schema, record.uid, body, record.revision)
-
-    return await asyncio.to_thread(lambda: list(iter_writes())) if renamed.name else []
-
-
-async def _list_related_writes(store: RecordStore, before: Record, after: Body) -> list[Put]:
-    links = await _pin_links_to(store, before) if after.get("name") != before.name else []
-    key = before.body.get("image")
-    image = await find_record(store, Kind.IMAGE, key) if isinstance(key, str) else None
-    return [*links, *build_point(before, after, image, datetime.now(UTC))]
-
-
-def object_records(store: RecordStore) -> Mapping[Kind, RecordCollection]:
-    """Return the record collection of each kind of object."""
-    related_writes = partial(_list_related_writes, store)
-    return {
-        spec.kind: RecordCollection(store, spec, implied=build_change_traces, related_writes=related_writes)
-        for spec in _SCHEMAS
-    }

@@ -24,14 +24,17 @@ AskOtherHeads = Callable[[], Awaitable[Mapping[str, str]]]
 def list_other_stores(members: Callable[[], ClusterMembers], status: PeerStatus) -> list[str]:
     """Return the uids of the other heads that have a store and may answer."""
     cluster = members()
-    others = (uid for uid, one in cluster.heads.items() if uid != cluster.self_uid and one.url and not one.witness)
-    return [uid for uid in others if not status.is_gone(uid)]
+    with_store = [uid for uid, member in cluster.heads.items() if member.url and not member.witness]
+    return [uid for uid in with_store if uid != cluster.self_uid and not status.is_gone(uid)]
 
 
 async def ask_needed_images(
     peers: PeerClient, members: Callable[[], ClusterMembers], status: PeerStatus
 ) -> dict[str, str]:
-    """`AskOtherHeads`. Raises Unavailable if a head is up and cannot tell. Other heads that fail are left out."""
+    """Return why other heads need images, by the uid of the image.
+
+    Raises Unavailable if a head is up and does not answer. A failure of any other head is ignored.
+    """
 
     async def ask(uid: str) -> dict[str, str]:
         try:
@@ -43,7 +46,7 @@ async def ask_needed_images(
             if response.status == 404:  # An earlier release.
                 return {}
         except (AgentError, msgspec.ValidationError):
-            pass
+            pass  # Handled below, like an error status.
         if status.is_up(uid):
             status_there = ctl("status", on=uid)
             raise Unavailable(Message("{} does not tell which images it needs. Run: {}", head(uid), status_there))

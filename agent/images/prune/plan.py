@@ -23,7 +23,8 @@ def plan_prune(
         wanted = [image for image in images if image.unused_for is not None and image.unused_for >= older_than]
     else:
         wanted = [image for image in images if image.source == "agent" and image.uid in shown]
-    due, kept = [], []
+    due: list[ImageUsage] = []
+    kept: list[KeptImage] = []
     for image in wanted:
         if reason := _keep_reason(image, older_than, shown):
             kept.append(KeptImage(image.uid, image.name, reason, image.source, image.command, image.command_steps))
@@ -31,23 +32,31 @@ def plan_prune(
             due.append(image)
     if shown is None:
         kept += _list_parents(images, due)
-    gone = sorted((shown or {}).keys() - {image.uid for image in wanted})
-    return due, [*kept, *(KeptImage(uid, None, GONE) for uid in gone)]
+    else:
+        gone = shown.keys() - {image.uid for image in wanted}
+        kept += [KeptImage(uid, None, GONE) for uid in sorted(gone)]
+    return due, kept
 
 
 def _list_parents(images: Sequence[ImageUsage], due: Sequence[ImageUsage]) -> list[KeptImage]:
     """Return the images that stay only because they are the parents of those to delete."""
     children = {(image.uid, "parent") for image in due}
-    return [
-        KeptImage(image.uid, image.name, f"{use_reason(image.used_by[0])}, and stays for a later prune", image.source)
-        for image in images
-        if image.used_by and not image.frozen and all((user.uid, user.field) in children for user in image.used_by)
-    ]
+    parents = []
+    for image in images:
+        if not image.used_by or image.frozen:
+            continue
+        if all((user.uid, user.field) in children for user in image.used_by):
+            reason = f"{use_reason(image.used_by[0])}, and stays for a later prune"
+            parents.append(KeptImage(image.uid, image.name, reason, image.source))
+    return parents
 
 
 def _keep_reason(image: ImageUsage, older_than: float, shown: Mapping[str, int] | None) -> str | None:
+    """Return why an image stays, or None if the prune deletes it."""
     if image.unused_for is None:
-        return use_reason(image.used_by[0]) if image.used_by else "is frozen"
+        if image.used_by:
+            return use_reason(image.used_by[0])
+        return "is frozen"
     if image.file_booted_by is not None:
         return file_reason(image.file_booted_by)
     if image.source == "platform":

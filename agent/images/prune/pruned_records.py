@@ -30,7 +30,10 @@ class PrunedImage(Record, frozen=True):
 
 
 class PrunedRecords:
-    """The id of a prune is its number on this head and a random part, so it means nothing on another head."""
+    """The directory that has the deleted records for an undo.
+
+    The id of a prune is its number on this head and a random part, so it means nothing on another head.
+    """
 
     def __init__(self, directory: Path) -> None:
         self._directory = directory
@@ -40,9 +43,10 @@ class PrunedRecords:
         self._directory.mkdir(mode=0o700, exist_ok=True)
         fsync_path(self._directory.parent)
         earlier = self._list()
-        prune = f"{_number(earlier[-1]) + 1 if earlier else 1}-{token_hex(3)}"
+        last_number = _number(earlier[-1]) if earlier else 0
+        prune = f"{last_number + 1}-{token_hex(3)}"
         self.write(prune, records)
-        for old in earlier[: 1 - MAX_PRUNES]:
+        for old in [*earlier, prune][:-MAX_PRUNES]:
             self._path(old).unlink()
         return prune
 
@@ -52,7 +56,8 @@ class PrunedRecords:
 
     def read(self, prune: str) -> list[PrunedImage]:
         """Return the records of a prune. Raises NotFound, and Unavailable if its file is damaged."""
-        if prune not in (known := self._list()):
+        known = self._list()
+        if prune not in known:
             last = f"Its last prune is {known[-1]}" if known else "It has pruned nothing"
             raise NotFound(f"this head has no prune {prune[:40]!r}. {last}. Ask the head that pruned the images")
         try:
@@ -61,6 +66,7 @@ class PrunedRecords:
             raise Unavailable(Message("cannot read {}: {}", self._path(prune), err)) from err
 
     def _list(self) -> list[str]:
+        """Return the ids of the prunes, the oldest first."""
         return sorted((path.stem for path in self._directory.glob("*.json") if _ID.fullmatch(path.stem)), key=_number)
 
     def _path(self, prune: str) -> Path:

@@ -1,4 +1,4 @@
-"""Deletes the records of unused images, and brings them back. Their files go the way of all unused files."""
+"""Deletes the records of unused images, and restores them. Their files are removed like any other unused file."""
 
 from __future__ import annotations
 
@@ -23,13 +23,16 @@ from agent.files.objects.filename_fields import iter_filename_fields
 from agent.files.references.search import ReferenceSearch
 from agent.files.references.service import References
 from agent.files.unused.file_service import FileService
+from agent.files.wire import FileReferrer
 from agent.images.prune.other_heads import AskOtherHeads
 from agent.images.prune.plan import CHANGED, GONE, file_reason, plan_prune, use_reason
 from agent.images.prune.pruned_records import PrunedImage, PrunedRecords
+from agent.images.references.links import parent_of
 from agent.images.references.urls import UrlsInFiles
-from agent.images.references.use_marks import build_mark, parent_of
+from agent.images.references.use_marks import build_mark
+from agent.images.usage.image_files import find_booted_by_file
 from agent.images.usage.service import UsageService
-from agent.images.usage.unused_rules import content_of, find_booted_by_file, find_users, key_of
+from agent.images.usage.unused_rules import content_of, find_users, key_of
 from agent.images.wire import ImageUsage, KeptImage, PruneResult, RestoredImage, UndoResult
 from agent.records.maintenance_lock import MaintenanceLock, RenewableLock
 from agent.records.record import Kind, Record
@@ -46,7 +49,10 @@ _MAX_BATCHES = 4
 
 
 class Pruner:
-    """Every method raises Unavailable if a source of objects cannot be read."""
+    """Runs this head's prunes and their undos, one at a time. A prune also holds the cluster's maintenance lock.
+
+    Every method raises Unavailable if a source of objects cannot be read.
+    """
 
     def __init__(
         self,
@@ -92,21 +98,22 @@ class Pruner:
             self._maintenance_lock.check_quorum("restore images")
             records = await self._disks.state.attempt("read the pruned records", partial(self._pruned.read, prune))
             absent = [record for record in records if await self._store.get(Kind.IMAGE, record.uid) is None]
-            named = [record for record in absent if not (record.name and await self._images.has(record.name))]
-            uses = list(iter_filename_fields(named, self._live.config.files.root))
-            files = await self._files.trash.restore_referenced(
-                {use.filename for use in uses}, cause=FileEventCause.PRUNE_UNDONE
-            )
-            linked = [await self._follow_parent(record) for record in named]
-            restored = [RestoredImage(record.uid, record.name) for record in linked if await self._put_back(record)]
+            restorable = [record for record in absent if not await self._is_name_taken(record)]
+            uses = list(iter_filename_fields(restorable, self._live.config.files.root))
+            filenames = {use.filename for use in uses}
+            # The files come first, so that no restored image names a file that is still in the trash.
+            files = await self._files.trash.restore_referenced(filenames, cause=FileEventCause.PRUNE_UNDONE)
+            linked = [await self._follow_parent(record) for record in restorable]
+            restored: list[RestoredImage] = []
+            for record in linked:
+                if await self._put_back(record):
+                    restored.append(RestoredImage(record.uid, record.name))
             for image in restored:
                 log.info("Pruned image restored", object=image.uid, name=image.name, prune=prune)
-            uids, reason = {image.uid for image in restored}, "has a name that another image has now. Rename that one"
-            kept = [KeptImage(record.uid, record.name, reason) for record in absent if record.uid not in uids]
-            missing = {file.filename for file in await self._files.missing.check(uses)}
-            if uses:
-                missing -= await self._copies.list_outside()
-                missing |= await self._copies.list_damaged() & {use.filename for use in uses}
+            restored_uids = {image.uid for image in restored}
+            reason = "has a name that another image has now. Rename that one"
+            kept = [KeptImage(record.uid, record.name, reason) for record in absent if record.uid not in restored_uids]
+            missing = await self._find_unusable_files(uses)
             return UndoResult(restored, kept, sorted(files), sorted(missing))
 
     async def list_needed(self) -> dict[str, str]:
@@ -116,41 +123,60 @@ class Pruner:
     async def _prune(
         self, older_than: float, shown: Mapping[str, int] | None, lock: RenewableLock | None
     ) -> PruneResult:
-        """Without the lock, only plan."""
-        survey, prune = await self._usage.survey(ask=True), None
-        due, kept = plan_prune(survey.images, older_than, shown)
-        elsewhere = await self._ask_other_heads() if due else {}
-        kept += [KeptImage(image.uid, image.name, elsewhere[image.uid]) for image in due if image.uid in elsewhere]
-        due = [image for image in due if image.uid not in elsewhere]
+        """Plan a prune, and carry it out if `lock` is given."""
+        report = await self._usage.report(ask=True)
+        due, kept = plan_prune(report.images, older_than, shown)
+        if due:
+            needed_elsewhere = await self._ask_other_heads()
+            kept += _list_kept(due, needed_elsewhere)
+            due = [image for image in due if image.uid not in needed_elsewhere]
+        prune = None
         if lock is not None and due:
             prune, reasons = await self._delete_all(due, lock)
-            kept += [KeptImage(image.uid, image.name, reasons[image.uid]) for image in due if image.uid in reasons]
+            kept += _list_kept(due, reasons)
             due = [image for image in due if image.uid not in reasons]
-        younger = sum((image.unused_for or 0.0) < older_than for image in survey.unused)
-        freed, config = await asyncio.to_thread(survey.freed_by, due), self._live.config.files
-        prune = prune if due else None
-        min_age = self._references.min_age
-        return PruneResult(due, freed, kept, older_than, younger, prune, min_age, config.trash_ttl, survey.unasked)
+        if not due:
+            prune = None  # Nothing was deleted, so there is nothing to undo.
+        younger = [image for image in report.unused if (image.unused_for or 0.0) < older_than]
+        freed = await asyncio.to_thread(report.freed_by, due)
+        return PruneResult(
+            images=due,
+            bytes=freed,
+            kept=kept,
+            older_than=older_than,
+            younger=len(younger),
+            prune=prune,
+            min_age=self._references.min_age,
+            trash_ttl=self._live.config.files.trash_ttl,
+            unasked=report.unasked,
+        )
 
     async def _delete_all(self, due: Sequence[ImageUsage], lock: RenewableLock) -> tuple[str, dict[str, str]]:
-        """Return the id of the prune, and why images stay, by uid. The records are saved before any deletion."""
-        records, reasons = [], dict[str, str]()
+        """Delete the planned images. Returns the id of the prune, and why images stay, by uid."""
+        records: list[Record] = []
+        reasons: dict[str, str] = {}
         for image in due:
             record = await self._store.get(Kind.IMAGE, image.uid)
-            if record is not None and record.revision == image.revision:
-                records.append(record)
+            if record is None:
+                reasons[image.uid] = GONE
+            elif record.revision != image.revision:
+                reasons[image.uid] = CHANGED
             else:
-                reasons[image.uid] = CHANGED if record else GONE
+                records.append(record)
+        # Save the records before any deletion, so that a prune can be undone after a crash too.
         saved = [await self._note_parent(record) for record in records]
         prune = await self._disks.state.attempt("save the records for an undo", partial(self._pruned.add, saved))
         deleted: list[Record] = []
+        batch_size = max(_IMAGES_PER_CHECK, ceil(len(records) / _MAX_BATCHES))
         try:
-            for batch in batches(records, max(_IMAGES_PER_CHECK, ceil(len(records) / _MAX_BATCHES))):
-                reasons |= await self._delete(batch, deleted, lock)
+            for batch in batches(records, batch_size):
+                reasons |= await self._delete_batch(batch, deleted, lock)
         except AgentError as err:
             if not deleted and err.code != _PARTLY_PRUNED:
                 raise
-            done = f"At least {len(deleted)} of {len(due)} images are pruned" if deleted else "An image may be pruned"
+            done = "An image may be pruned"
+            if deleted:
+                done = f"At least {len(deleted)} of {len(due)} images are pruned"
             undo = ctl("images", "restore", prune)
             raise type(err)(Message("{}. {}. To undo that: {}", err, done, undo), code=_PARTLY_PRUNED) from err
         finally:
@@ -158,13 +184,15 @@ class Pruner:
                 log.info("Image pruned", object=record.uid, name=record.name, prune=prune)
         if len(deleted) < len(records):
             saved = [image for image in saved if image.uid not in reasons]
-            with suppress(AgentError):  # The undo skips images that exist.
+            with suppress(AgentError):  # The longer list does no harm: the undo skips images that exist.
                 await self._disks.state.attempt(
                     "save the records for an undo", partial(self._pruned.write, prune, saved)
                 )
         return prune, reasons
 
-    async def _delete(self, records: Sequence[Record], deleted: list[Record], lock: RenewableLock) -> dict[str, str]:
+    async def _delete_batch(
+        self, records: Sequence[Record], deleted: list[Record], lock: RenewableLock
+    ) -> dict[str, str]:
         """Delete the images that are still unused, and add them to `deleted`. Returns why the others stay, by uid.
 
         An object can begin to use an image at any moment. If it does so before the second check, the image comes back.
@@ -173,13 +201,16 @@ class Pruner:
         for number, record in enumerate(records, start=1):
             if number % _IMAGES_PER_CHECK == 0:
                 await lock.renew()
-            if record.uid not in reasons:
-                try:
-                    deleted.append(await self._images.delete(record.uid, record.revision))
-                except (PreconditionFailed, NotFound) as err:
-                    reasons[record.uid] = GONE if isinstance(err, NotFound) else CHANGED
-                except AgentError as err:  # The deletion may have been made all the same.
-                    raise type(err)(err.message, code=_PARTLY_PRUNED) from err
+            if record.uid in reasons:
+                continue
+            try:
+                deleted.append(await self._images.delete(record.uid, record.revision))
+            except NotFound:
+                reasons[record.uid] = GONE
+            except PreconditionFailed:
+                reasons[record.uid] = CHANGED
+            except AgentError as err:  # The deletion may have been made all the same.
+                raise type(err)(err.message, code=_PARTLY_PRUNED) from err
         gone = [record for record in records if record.uid not in reasons]
         needed = await self._find_needed(gone, lock)
         for record in gone:
@@ -194,16 +225,34 @@ class Pruner:
         return await self._explain_needs(records)
 
     async def _explain_needs(self, records: Sequence[Record]) -> dict[str, str]:
-        search = await self._references.search([name for record in records for name in content_of(record)])
+        filenames = [filename for record in records for filename in content_of(record)]
+        search = await self._references.search(filenames)
         return await asyncio.to_thread(_need_reasons, records, search)
 
+    async def _is_name_taken(self, record: Record) -> bool:
+        if not record.name:
+            return False
+        return await self._images.has(record.name)
+
+    async def _find_unusable_files(self, uses: Sequence[FileReferrer]) -> set[str]:
+        """Return the files in these fields that this head does not have, or has damaged."""
+        unusable = {file.filename for file in await self._files.missing.check(uses)}
+        if uses:
+            unusable -= await self._copies.list_outside()
+            damaged = await self._copies.list_damaged()
+            unusable |= damaged & {use.filename for use in uses}
+        return unusable
+
     async def _note_parent(self, record: Record) -> PrunedImage:
+        """Return the record to save, with the uid of the image that its `parent` names."""
         parent = await self._store.get_by_name(Kind.IMAGE, parent_of(record))
         return PrunedImage(**asdict(record), parent_uid=parent.uid if parent else None)
 
     async def _follow_parent(self, image: PrunedImage) -> Record:
         """Return the image with the uid of its parent, if that was renamed after the prune."""
-        parent = await self._store.get(Kind.IMAGE, image.parent_uid) if image.parent_uid else None
+        if not image.parent_uid:
+            return image
+        parent = await self._store.get(Kind.IMAGE, image.parent_uid)
         if parent is None or parent.name == parent_of(image):
             return image
         return replace(image, body=image.body | {"parent": parent.uid})
@@ -220,8 +269,19 @@ class Pruner:
         return True
 
 
+def _list_kept(images: Sequence[ImageUsage], reasons: Mapping[str, str]) -> list[KeptImage]:
+    """Return the images for which `reasons` has a reason to stay."""
+    return [KeptImage(image.uid, image.name, reasons[image.uid]) for image in images if image.uid in reasons]
+
+
 def _need_reasons(images: Sequence[Record], search: ReferenceSearch) -> dict[str, str]:
+    """Return why objects need some of these images, by uid."""
+    # The search lacks the images that have just been deleted.
     users = find_users([*search.objects, *images], UrlsInFiles.of(search.graph))
     booted = find_booted_by_file(images, search)
     reasons = {image.uid: file_reason(booted[key_of(image)]) for image in images if key_of(image) in booted}
-    return reasons | {image.uid: use_reason(users[key_of(image)][0]) for image in images if users[key_of(image)]}
+    for image in images:
+        # A use of the image takes precedence over a use of its file.
+        if image_users := users[key_of(image)]:
+            reasons[image.uid] = use_reason(image_users[0])
+    return reasons

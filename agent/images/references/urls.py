@@ -1,4 +1,7 @@
-"""Finds the images whose URL a text has, in any spelling. Pure."""
+"""Finds the images whose URL appears in a field or a text file, in any spelling. Pure.
+
+A key is the part of such a URL that has the uid or the name of the image.
+"""
 
 from __future__ import annotations
 
@@ -18,12 +21,13 @@ from agent.records.file_references import iter_texts
 from agent.records.record import Kind
 
 _MAY_HAVE_URL = re.compile(r"""["'`\\%&{(\[<?]|[^ -~\s]|image/|/content|b(?:ase)?64""")
+"""A cheap filter. A field without a match has no URL of an image, even in an encoded form, and is not scanned."""
 _MIN_UID_PART = 4
-"""Characters. Fewer fit some uids by chance."""
+"""The fewest literal characters with which a pattern can match a uid. Fewer match some uids by chance."""
 
 
 class ImagesByKey:
-    """Looks up images by the part of a URL that has their uid or name."""
+    """An index of the images by uid and by name. It is built at the first lookup."""
 
     def __init__(self, objects: Sequence[StoredObject]) -> None:
         self._objects = objects
@@ -32,60 +36,69 @@ class ImagesByKey:
     def _by_key(self) -> Mapping[str, list[StoredObject]]:
         by_key: dict[str, list[StoredObject]] = {}
         for image in self._objects:
-            for _, key in targets_of(image) if image.kind == Kind.IMAGE else ():
+            if image.kind != Kind.IMAGE:
+                continue
+            for _, key in targets_of(image):
                 by_key.setdefault(fold(key), []).append(image)
         return by_key
 
     def find(self, key: str) -> list[StoredObject]:
         """Return the images that a key may mean. `*` stands for any text."""
         if "*" not in key:
-            return [image for one in {key, normalize_uid(key)} for image in self._by_key.get(fold(one), ())]
+            spellings = {key, normalize_uid(key)}
+            return [image for spelling in spellings for image in self._by_key.get(fold(spelling), ())]
         pattern = PathPatterns([f"/{fold(key)}"])
-        may_be_uid = not 0 < len(key.replace("*", "")) < _MIN_UID_PART
-        return [
-            image
-            for name, images in self._by_key.items()
-            if pattern.find(f"/{name}")
-            for image in images
-            if may_be_uid or name != image.uid
-        ]
+        literal_length = len(key.replace("*", ""))
+        may_be_uid = literal_length == 0 or literal_length >= _MIN_UID_PART
+        found: list[StoredObject] = []
+        for uid_or_name, images in self._by_key.items():
+            if pattern.find(f"/{uid_or_name}"):
+                found += [image for image in images if may_be_uid or uid_or_name != image.uid]
+        return found
 
 
 class UrlsInFiles(NamedTuple):
-    """The keys in the URLs of images that text files have. This outlasts the search that has found them."""
+    """The keys of the image URLs in the store's text files. They stay valid after the search that found them."""
 
     users: Mapping[str, Sequence[FileReferrer]] = {}
     """Each key with the roots that lead to it."""
     released: Set[str] = frozenset()
-    """Those in the text files that were referenced a short time ago."""
+    """The keys in the text files that were referenced a short time ago."""
 
     @classmethod
     def of(cls, graph: Graph) -> UrlsInFiles:
-        """Return those of a graph."""
+        """Collect the keys from the text files of a reference graph."""
         users: dict[str, dict[FileReferrer, None]] = {}
         for text in graph.marks.texts:
-            for key in text.scan.images if text.path else ():
+            if not text.path:
+                continue  # A field of an object, which `iter_keys_in_fields` covers.
+            for key in text.scan.images:
                 users.setdefault(key, {}).update(dict.fromkeys(graph.list_chains(text)))
         former = graph.former_marks.texts.keys() - graph.marks.texts.keys()
         released = {key for text in former for key in text.scan.images}
         return cls({key: list(chains) for key, chains in users.items()}, released)
 
 
-def iter_keys_in_fields(one: StoredObject) -> Iterator[tuple[str, FileReferrer]]:
-    """Yield the key in each URL of an image that an object has, with the field."""
-    for field, text, is_file in iter_texts(one.body):
-        if not is_file and _MAY_HAVE_URL.search(text):
-            yield from ((key, FileReferrer("", one.kind, one.uid, one.name, field)) for key in scan_field(text).images)
+def iter_keys_in_fields(stored_object: StoredObject) -> Iterator[tuple[str, FileReferrer]]:
+    """Yield the key of each image URL in an object, with the field that has it."""
+    for field, text, is_file in iter_texts(stored_object.body):
+        if is_file or not _MAY_HAVE_URL.search(text):
+            continue
+        for key in scan_field(text).images:
+            yield key, FileReferrer("", stored_object.kind, stored_object.uid, stored_object.name, field)
 
 
 def iter_url_uses(objects: Sequence[StoredObject], files: UrlsInFiles) -> Iterator[tuple[StoredObject, FileReferrer]]:
     """Yield each image with each field that has its URL, itself or through text files."""
     users: dict[str, list[FileReferrer]] = {}
-    for key, field in (pair for one in objects for pair in iter_keys_in_fields(one)):
-        users.setdefault(key, []).append(field)
+    for stored_object in objects:
+        for key, field in iter_keys_in_fields(stored_object):
+            users.setdefault(key, []).append(field)
     images = ImagesByKey(objects)
     for key, fields in (*users.items(), *files.users.items()):
-        yield from ((image, field) for image in images.find(key) for field in fields)
+        for image in images.find(key):
+            for field in fields:
+                yield image, field
 
 
 def find_named_in_files(objects: Sequence[StoredObject], files: UrlsInFiles) -> set[str]:

@@ -7,13 +7,13 @@ read it. Each uid or name of an image has at most one mark, which stays as long 
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Iterator
 from datetime import datetime
 from typing import Any
 
 from agent.base.forms import normalize_uid
-from agent.files.objects.links import StoredObject, Target, iter_links
+from agent.files.objects.links import StoredObject
 from agent.files.references.released_names import USE, ReleasedNames, build_change_releases, build_release_put
+from agent.images.references.links import iter_image_links
 from agent.images.references.urls import iter_keys_in_fields
 from agent.records.record import Kind, Record
 from agent.records.record_store import Put
@@ -24,43 +24,35 @@ _MAX_KEY_LENGTH = 255
 """No name of an image is longer or has a slash, but `parent` can be any text."""
 
 
-def parent_of(one: StoredObject) -> str:
-    """Return the `parent` of an image, or an empty string."""
-    parent = one.body.get("parent")
-    return parent.strip() if one.kind == Kind.IMAGE and isinstance(parent, str) else ""
-
-
-def iter_image_links(one: StoredObject) -> Iterator[tuple[str, Target]]:
-    """Yield each field of an object that uses an image, with its target."""
-    keys = [(link.field, link.target[1]) for link in iter_links([one]) if link.target[0] == Kind.IMAGE]
-    if parent := parent_of(one):
-        keys.append(("parent", parent))
-    for field, key in keys:
-        for spelling in dict.fromkeys((key, normalize_uid(key))):
-            yield field, (Kind.IMAGE, spelling)
-
-
 def find_ended_uses(before: Record, after: dict[str, Any] | None) -> set[str]:
     """Return the uids and names of the images whose use may end when an object changes, or is deleted (None)."""
-    changed = Record(before.kind, before.uid, 0, after or {}, (after or {}).get("name"))
+    body = after or {}
+    changed = Record(before.kind, before.uid, 0, body, body.get("name"))
     ended = _used_keys(before) - _used_keys(changed)
     if before.kind == Kind.IMAGE and after is not None:
         is_unfrozen = before.body.get("frozen") and not after.get("frozen")
         is_renamed = before.name != changed.name  # A link by the old name has ended.
-        if is_unfrozen or is_renamed or before.body.get("content") != after.get("content"):
+        has_new_content = before.body.get("content") != after.get("content")
+        if is_unfrozen or is_renamed or has_new_content:
             ended.add(before.uid)
-    return {ALL_IMAGES if "*" in key else key for key in ended if len(key) <= _MAX_KEY_LENGTH and "/" not in key}
+    keys = {key for key in ended if len(key) <= _MAX_KEY_LENGTH and "/" not in key}
+    # A `*` stands for a variable in a URL, which may have named any image.
+    return {ALL_IMAGES if "*" in key else key for key in keys}
 
 
-def _used_keys(one: StoredObject) -> set[str]:
-    in_urls = {key for key, _ in iter_keys_in_fields(one)}
-    return {*in_urls, *map(normalize_uid, in_urls), *(key for _, (_, key) in iter_image_links(one))}
+def _used_keys(stored_object: StoredObject) -> set[str]:
+    """Return the uids and names by which an object uses images, in URLs and in links."""
+    in_urls = {key for key, _ in iter_keys_in_fields(stored_object)}
+    in_links = {key for _, (_, key) in iter_image_links(stored_object)}
+    return {*in_urls, *map(normalize_uid, in_urls), *in_links}
 
 
 def build_change_traces(before: Record, after: dict[str, Any] | None, now: datetime) -> list[Put]:
     """Return the releases of a change, and the marks of the uses of images that it ends."""
     ended = sorted(find_ended_uses(before, after))
-    return [*build_change_releases(before, after, now), *(build_mark(key, now) for key in ended)]
+    releases = build_change_releases(before, after, now)
+    marks = [build_mark(key, now) for key in ended]
+    return [*releases, *marks]
 
 
 def build_mark(key: str, now: datetime) -> Put:

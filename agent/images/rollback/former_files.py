@@ -19,12 +19,16 @@ from agent.images.wire import FIND_FILE, FileReference
 from agent.peers.messages import PeerClient
 
 IN_STORE = ""
+"""The location of a file that is in the store. Any other location is a slot of the trash."""
 _TIMEOUT = 30.0
 """Seconds for another head to read a kernel or an initramfs."""
 
 
-class FormerFiles:
-    """`list_others` returns the uids of the other heads that may answer."""
+class FormerFileFinder:
+    """Locates the files that a rollback needs, and verifies their content.
+
+    `list_others` returns the uids of the other heads that may answer.
+    """
 
     def __init__(
         self, disks: Disks, root: Path, files: FileService, peers: PeerClient, list_others: Callable[[], list[str]]
@@ -43,7 +47,10 @@ class FormerFiles:
     async def find_here(self, file: FileReference) -> str | None:
         """Return `IN_STORE`, the slot of the trash that has this content, or None. Raises Unavailable."""
         if await self.is_name_taken(file):
-            return IN_STORE if await self._matches(file, None) else None
+            # A file from the trash cannot take this name, so the trash is of no use.
+            if await self._matches(file, None):
+                return IN_STORE
+            return None
         for trashed in reversed(await self._files.trash.list_files()):
             if trashed.filename == file.filename and await self._matches(file, trashed.slot):
                 return trashed.slot
@@ -63,10 +70,12 @@ class FormerFiles:
         return any(await asyncio.gather(*map(ask, self._list_others())))
 
     async def _matches(self, file: FileReference, slot: str | None) -> bool:
+        """Return whether the file in this slot of the trash, or without one in the store, has the expected content."""
         checksum = parse_checksum(file.chksum)
-        with suppress(NotFound):  # A file behind a link out of the store is never read.
+        with suppress(NotFound):
             async with open_stored_file(self._disks, self._root, file.filename, slot) as stored:
                 if checksum is None:
                     return stored.size >= (file.size or 1)
                 return await stored.checksum(checksum.algorithm) == checksum
+        # The name is taken, but the file is behind a link out of the store. Such a file is never read, so trust it.
         return slot is None

@@ -1,7 +1,7 @@
-"""What a boot configuration booted before its last change. The commit of that change writes it.
+"""Reads and writes rollback points. The commit that changes a boot configuration also writes its point.
 
-It is a record of `Kind.RELEASE` in the form of a mark without a name, which heads of all versions leave alone. It keeps
-no file.
+A point is a record of `Kind.RELEASE` in the form of a mark without a name, which heads of all versions leave alone. It
+keeps no file.
 """
 
 from __future__ import annotations
@@ -18,12 +18,15 @@ from agent.records.record import Kind, Record
 from agent.records.record_schema import Body
 from agent.records.record_store import Put, RecordStore
 
-FILE_FIELDS = ("kernel", "initramfs")
-BOOT_FIELDS = (*FILE_FIELDS, "image", "cmdline")
+BOOT_FILE_FIELDS = ("kernel", "initramfs")
+BOOT_FIELDS = (*BOOT_FILE_FIELDS, "image", "cmdline")
 
 
 class RollbackPoint(Struct, frozen=True):
-    """`fields` has the former value of each of the `BOOT_FIELDS`, and `content` that of the former image."""
+    """What a boot configuration booted before its last change.
+
+    `fields` has the former value of each of the `BOOT_FIELDS`, and `content` the file of the former image.
+    """
 
     fields: dict[str, Any]
     content: dict[str, Any] | None
@@ -38,12 +41,15 @@ def list_changed(before: Body, after: Body) -> list[str]:
 
 def compute_digest(body: Body) -> str:
     """Return the `successor` for a boot configuration."""
-    return hashlib.sha256(msgspec.json.encode([_identify(body.get(field)) for field in BOOT_FIELDS])).hexdigest()
+    values = [_identify(body.get(field)) for field in BOOT_FIELDS]
+    return hashlib.sha256(msgspec.json.encode(values)).hexdigest()
 
 
 def _identify(value: Any) -> object:
-    """The size and the time of a file only describe it."""
-    return (value.get("filename"), value.get("chksum")) if isinstance(value, dict) else value or None
+    """Return the part of a field's value that decides what a node boots. The size and the time of a file do not."""
+    if isinstance(value, dict):
+        return (value.get("filename"), value.get("chksum"))
+    return value or None
 
 
 def build_point(before: Record, after: Body, image: Record | None, now: datetime) -> list[Put]:
@@ -51,7 +57,8 @@ def build_point(before: Record, after: Body, image: Record | None, now: datetime
     if before.kind is not Kind.BOOTCONFIG or not list_changed(before.body, after):
         return []
     fields = {field: before.body.get(field) for field in BOOT_FIELDS}
-    point = RollbackPoint(fields, image.body.get("content") if image else None, compute_digest(after))
+    content = image.body.get("content") if image else None
+    point = RollbackPoint(fields, content, compute_digest(after))
     mark = ReleasedNames(now, USE, Kind.BOOTCONFIG, before.uid)
     body = msgspec.to_builtins(mark) | {"rollback": msgspec.to_builtins(point)}
     return [Put(Kind.RELEASE, point_uid(before.uid), body)]
@@ -60,7 +67,9 @@ def build_point(before: Record, after: Body, image: Record | None, now: datetime
 async def read_point(store: RecordStore, bootconfig: str) -> RollbackPoint | None:
     """Return the point of the boot configuration with this uid. Raises Unavailable."""
     record = await store.get(Kind.RELEASE, point_uid(bootconfig))
-    return msgspec.convert(record.body.get("rollback"), RollbackPoint | None) if record else None
+    if record is None:
+        return None
+    return msgspec.convert(record.body.get("rollback"), RollbackPoint | None)
 
 
 def point_uid(bootconfig: str) -> str:

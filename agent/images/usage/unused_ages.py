@@ -1,4 +1,4 @@
-"""Counts for how long each image has been unused. In doubt an image is younger. Pure.
+"""Counts for how long each image has been unused. In doubt, an image is younger. Pure.
 
 An age is the sum of the times between two observations. So it does not depend on the date, or on the clock of
 another head.
@@ -71,23 +71,34 @@ def find_traces(
     """Return the signs of a use or of new content for each image. A new sign starts its age again."""
     restores = {release.at.isoformat() for release in releases if release.why == "restore"}
     marks = {release.name: release.at.isoformat() for release in releases if release.why == USE}
+    dropped = _index_dropped_names(releases, has_old_head=has_old_head)
+    traces = {}
+    for key, image in images.items():
+        targets = [target for _, target in targets_of(image)]
+        filenames = content_of(image)
+        # A use of only the file leaves no mark, and neither does a use on an old head. Their releases show them.
+        words = [filename.rpartition("/")[2] for filename in filenames]
+        if has_old_head and dropped:
+            words += (word for target in targets for word in extract_names(target))
+        use_times = {marks[target] for target in (*targets, ALL_IMAGES) if target in marks}
+        for word in words:
+            use_times.update(dropped.get(word, ()))
+        traces[key] = frozenset((*use_times, *restores, *filenames))
+    return traces
+
+
+def _index_dropped_names(releases: Sequence[ReleasedNames], *, has_old_head: bool) -> dict[str, set[str]]:
+    """Return the times at which changes dropped a name from an object, by each path component of the name."""
+    kinds = [Kind.BOOTCONFIG]
+    if has_old_head:
+        kinds.append(Kind.IMAGE)
     dropped: dict[str, set[str]] = {}
-    kinds = (Kind.BOOTCONFIG, Kind.IMAGE) if has_old_head else (Kind.BOOTCONFIG,)
     for release in releases:
         if release.why == "change" and release.kind in kinds:
             for name in release.names:
                 for word in name.split("/"):
                     dropped.setdefault(word, set()).add(release.at.isoformat())
-    traces = {}
-    for key, image in images.items():
-        keys, files = [target for _, target in targets_of(image)], content_of(image)
-        words = [filename.rpartition("/")[2] for filename in files]  # A use of only the file leaves no mark.
-        if has_old_head and dropped:
-            words += (word for target in keys for word in extract_names(target))
-        found = {marks[target] for target in (*keys, ALL_IMAGES) if target in marks}
-        found.update(*(dropped.get(word, ()) for word in words))
-        traces[key] = frozenset((*found, *restores, *files))
-    return traces
+    return dropped
 
 
 def advance(
@@ -105,35 +116,48 @@ def advance(
     `was_watching`: the agent has run, with a quorum, since the last observation. Otherwise it may have missed the
     releases of an old head, which exist for `min_age`.
     """
-    by_wall, by_monotonic = (
-        observation.wall - before.observation.wall,
-        seconds_since(before.observation.monotonic, observation.monotonic),
-    )
+    by_wall = observation.wall - before.observation.wall
+    by_monotonic = seconds_since(before.observation.monotonic, observation.monotonic)
+    # Either clock can jump. Take the shorter time for the age, and the longer time for the gap.
     passed = max(0.0, min(by_wall, by_monotonic))
     gap = 0.0 if was_watching else max(abs(by_wall), by_monotonic)
     has_old_head = observation.has_old_head or before.observation.has_old_head
-    known = (
-        {}
-        if observation.cluster != before.observation.cluster or (has_old_head and gap >= min_age > 0)
-        else before.images
-    )
+    is_other_cluster = observation.cluster != before.observation.cluster
+    may_have_missed_releases = has_old_head and min_age > 0 and gap >= min_age
+    known = before.images
+    if is_other_cluster or may_have_missed_releases:
+        known = {}
+    in_store = in_store or {}
     images = {}
     for key, traces in find_traces(unused, releases, has_old_head=has_old_head).items():
-        is_unknown = source_of(unused[key]) == "platform" and gap >= MAX_PLATFORM_GAP
-        before_age, seen = None if is_unknown else known.get(key), (in_store or {}).get(key, ImageInStore())
-        images[key] = _advance_one(before_age, passed, traces, unused[key], seen)
+        image = unused[key]
+        age = known.get(key)
+        if source_of(image) == "platform" and gap >= MAX_PLATFORM_GAP:
+            age = None
+        images[key] = _advance_age(age, passed, traces, image, in_store.get(key, ImageInStore()))
     return UnusedAges(observation, images)
 
 
-def _advance_one(
+def _advance_age(
     age: UnusedAge | None, passed: float, traces: frozenset[str], image: StoredObject, seen: ImageInStore
 ) -> UnusedAge:
+    """Add `passed` seconds to the age of an image, or restart it after a use or with new content."""
     recorded = zlib.crc32(msgspec.json.encode(image.body.get("content"), order="sorted"))
-    content = frozenset(filter(None, (f"{recorded:x}", seen.file)))
+    content = frozenset({f"{recorded:x}"})
+    if seen.file:
+        content |= {seen.file}
     if age is None:
         return UnusedAge(0.0, traces, content, bool(seen.is_file_booted))
-    is_booted = age.is_file_booted if seen.is_file_booted is None else seen.is_file_booted
-    is_new = age.content is not None and not content <= age.content
-    was_used = seen.was_named or not traces <= age.traces or (age.is_file_booted and not is_booted)
-    seconds = 0.0 if is_new or was_used else age.seconds + passed
-    return UnusedAge(seconds, traces, content if is_new else age.content or content, is_booted)
+    is_booted = seen.is_file_booted
+    if is_booted is None:
+        is_booted = age.is_file_booted
+    # Only a new sign counts. One that disappears, such as an expired release or a missing file, does not.
+    has_new_content = age.content is not None and not content.issubset(age.content)
+    has_new_trace = not traces.issubset(age.traces)
+    is_no_longer_booted = age.is_file_booted and not is_booted
+    seconds = age.seconds + passed
+    if has_new_content or has_new_trace or is_no_longer_booted or seen.was_named:
+        seconds = 0.0
+    if age.content and not has_new_content:
+        content = age.content
+    return UnusedAge(seconds, traces, content, is_booted)

@@ -24,8 +24,9 @@ from agent.files.unused.finder import SearchTotals
 from agent.images.references.urls import ImagesByKey, UrlsInFiles, find_named_in_files
 from agent.images.references.use_marks import ALL_IMAGES, build_mark, mark_uid
 from agent.images.rollback.points import point_uid
+from agent.images.usage.image_files import find_booted_by_file
 from agent.images.usage.unused_ages import ImageInStore, Observation, UnusedAges, advance
-from agent.images.usage.unused_rules import content_of, find_booted_by_file, find_unused, key_of
+from agent.images.usage.unused_rules import content_of, find_unused, key_of
 from agent.images.wire import ImageKey
 from agent.records.record import OBJECT_KINDS, Kind
 from agent.records.record_store import Delete, RecordStore, split_into_commits
@@ -40,7 +41,8 @@ INTERVAL = 600.0
 FIRST_DELAY = 2.0
 """Seconds after the start. By then the first search has usually asked the platform."""
 _PAUSE_FACTOR = 20
-"""An observation of many objects takes time. The pause after it is so many times as long, also if objects change."""
+"""The pause after an observation, as a multiple of its duration. It limits the load when many objects change often."""
+_MAX_PAUSE = INTERVAL / 10
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,12 +67,15 @@ class ObjectCounts:
 
 def count_objects(objects: Sequence[StoredObject], unused: int) -> ObjectCounts:
     """Count the objects. Kinds that only the platform has are left out."""
-    counts = Counter(one.kind for one in objects)
+    counts = Counter(stored_object.kind for stored_object in objects)
     return ObjectCounts({kind.value: counts[kind] for kind in OBJECT_KINDS}, unused)
 
 
 class ImageWatch:
-    """This head's memory of the unused images. `searches` tells whether the platform's last answer is usable."""
+    """The background job that finds the unused images, and keeps their ages in this head's state directory.
+
+    `searches` tells whether the platform's last answer is usable.
+    """
 
     def __init__(
         self,
@@ -94,6 +99,7 @@ class ImageWatch:
         self._named: set[str] = set()
         """The uids of the images that this head's text files used at the last search."""
         self._is_watching = False
+        """The last observation succeeded, and the quorum has lasted since."""
         self._is_saved = True
         self._lock = asyncio.Lock()
         self._next_observation = 0.0
@@ -111,16 +117,21 @@ class ImageWatch:
         async with self._lock:
             if search is not None:
                 self._urls = await asyncio.to_thread(UrlsInFiles.of, search.graph)
-            was_watching, self._is_watching = self._is_watching, False
+            was_watching = self._is_watching
+            self._is_watching = False  # If this observation fails, the next one must see a gap.
             before = await self._load()
             objects = await self._references.objects(cached=cached)
-            unused, members = await asyncio.to_thread(find_unused, objects, self._urls), self._members()
+            unused = await asyncio.to_thread(find_unused, objects, self._urls)
+            members = self._members()
             self.counts = count_objects(objects, len(unused))
-            booted = await asyncio.to_thread(find_booted_by_file, unused.values(), search) if search else None
-            if booted is not None and len(members.heads) > 1:
-                await self._mark_ended_uses(objects, {unused[key].uid for key in booted})
-            releases = await list_releases(self._store, with_marks=True)  # Later, so that it has each use that ended.
-            in_store = await self._look_into_store(unused, booted)
+            booted = None
+            if search:
+                booted = await asyncio.to_thread(find_booted_by_file, unused.values(), search)
+                if len(members.heads) > 1:
+                    await self._mark_ended_uses(objects, {unused[key].uid for key in booted})
+            # Read the marks after the objects, so that they include each use that had ended by then.
+            releases = await list_releases(self._store, with_marks=True)
+            in_store = await self._inspect_store(unused, booted)
             has_old_head = any(map(compat.runs_0_2, members.heads.values()))
             observation = Observation(
                 self._clock.now().timestamp(), self._clock.monotonic(), members.cluster, has_old_head
@@ -136,52 +147,57 @@ class ImageWatch:
                 min_age=min_age,
                 in_store=in_store,
             )
+            # Without a quorum the records may be stale, so the new ages are not kept.
             if self._store.has_quorum:
-                self._ages, self._is_watching = ages, True
+                self._ages = ages
+                self._is_watching = True
                 if ages.images or before.images or not self._is_saved:
                     await self._save(ages)
-                await self._delete_marks(objects, releases)
+                await self._delete_orphaned_marks(objects, releases)
             seconds = {key: age.seconds for key, age in ages.images.items()}
             return ImageSnapshot(objects, unused, seconds, booted or {}, self._urls)
 
     async def _mark_ended_uses(self, objects: Sequence[StoredObject], booted: set[str]) -> None:
-        """Tell the other heads when a text file stops to use an image. They may not have the file."""
+        """Tell the other heads when a text file stops using an image. They may not have the file."""
         named = booted | await asyncio.to_thread(find_named_in_files, objects, self._urls)
-        ended, self._named = self._named - named, self._named | named
-        with suppress(AgentError):  # The next search tries again.
+        ended = self._named - named
+        # Forget the ended uses only when their marks are written. After an error, the next search tries again.
+        self._named |= named
+        with suppress(AgentError):
             for batch in split_into_commits(build_mark(uid, self._clock.now()) for uid in sorted(ended)):
                 await self._store.commit(*batch)
             self._named = named
 
-    async def _look_into_store(
+    async def _inspect_store(
         self, unused: Mapping[ImageKey, StoredObject], booted: Container[ImageKey] | None
     ) -> dict[ImageKey, ImageInStore]:
-        """A hard link or a new mode changes the ctime of a file, so that is no sign of new content."""
+        """Return what this head's store shows of each unused image."""
         contents = await asyncio.to_thread(lambda: {key: content_of(image) for key, image in unused.items()})
         files = await self._references.stat_targets(name for names in contents.values() for name in names)
 
         def describe() -> dict[ImageKey, ImageInStore]:
             images = ImagesByKey(list(unused.values()))
-            named = {key_of(image) for key in self._urls.released for image in images.find(key)}
-            return {
-                key: ImageInStore(
-                    " ".join(f"{one.inode}:{one.size}@{one.mtime}" for one in map(files.get, names) if one) or None,
-                    None if booted is None else key in booted,
-                    key in named,
-                )
-                for key, names in contents.items()
-            }
+            released = {key_of(image) for key in self._urls.released for image in images.find(key)}
+            in_store = {}
+            for key, names in contents.items():
+                # The ctime is left out: a hard link or a new mode changes it too.
+                versions = [f"{file.inode}:{file.size}@{file.mtime}" for file in map(files.get, names) if file]
+                is_file_booted = None if booted is None else key in booted
+                in_store[key] = ImageInStore(" ".join(versions) or None, is_file_booted, was_named=key in released)
+            return in_store
 
         return await asyncio.to_thread(describe)
 
     async def keep_watching(self) -> None:
-        """Observe, for the loop. The checks of the files and of the database report why objects cannot be read."""
+        """Make one periodic observation. The doctor's checks report why objects cannot be read."""
         now = asyncio.get_running_loop().time
         await asyncio.sleep(self._next_observation - now())
         started = now()
+        has_platform_answer = bool(self._searches.succeeded) and self._searches.failure is None
         with suppress(Unavailable):
-            await self.observe(cached=bool(self._searches.succeeded) and self._searches.failure is None)
-        self._next_observation = now() + min((now() - started) * _PAUSE_FACTOR, INTERVAL / 10)
+            await self.observe(cached=has_platform_answer)
+        pause = min((now() - started) * _PAUSE_FACTOR, _MAX_PAUSE)
+        self._next_observation = now() + pause
 
     def _on_change(self, kinds: frozenset[Kind]) -> None:
         if not self._store.has_quorum:
@@ -195,7 +211,8 @@ class ImageWatch:
                 self._ages = msgspec.convert(await self._state_file.read() or {}, UnusedAges)
             except (Unavailable, msgspec.ValidationError) as err:
                 log.warning("Ages of unused images lost: they start again", reason=str(err))
-                self._ages, self._is_saved = UnusedAges(), False
+                self._ages = UnusedAges()
+                self._is_saved = False
         return self._ages
 
     async def _save(self, ages: UnusedAges) -> None:
@@ -209,16 +226,23 @@ class ImageWatch:
         else:
             self._is_saved = True
 
-    async def _delete_marks(self, objects: Sequence[StoredObject], releases: Sequence[ReleasedNames]) -> None:
+    async def _delete_orphaned_marks(self, objects: Sequence[StoredObject], releases: Sequence[ReleasedNames]) -> None:
         """Delete the marks for images that do not exist, and the rollback points of deleted boot configurations."""
         marked = {release.name for release in releases if release.why == USE and release.name} - {ALL_IMAGES}
         if marked:
-            marked -= await asyncio.to_thread(lambda: {key for one in objects for _, key in targets_of(one)})
+            marked -= await asyncio.to_thread(_collect_uids_and_names, objects)
         gone = [mark_uid(key) for key in marked]
         for release in releases:
             if release.why == USE and release.uid and not await self._store.get(Kind.BOOTCONFIG, release.uid):
                 gone.append(point_uid(release.uid))
-        marks = [mark for uid in gone if (mark := await self._store.get(Kind.RELEASE, uid))]
+        deletions = []
+        for uid in gone:
+            if mark := await self._store.get(Kind.RELEASE, uid):
+                deletions.append(Delete(mark.kind, mark.uid, mark.revision))
         with suppress(AgentError):  # Another head has done it, or the next observation does.
-            for batch in split_into_commits(Delete(mark.kind, mark.uid, mark.revision) for mark in marks):
+            for batch in split_into_commits(deletions):
                 await self._store.commit(*batch)
+
+
+def _collect_uids_and_names(objects: Sequence[StoredObject]) -> set[str]:
+    return {key for stored_object in objects for _, key in targets_of(stored_object)}

@@ -1,9 +1,8 @@
-"""The rules for a field that names a file which is already in the store."""
+"""The rules for a registration: a change that gives an object a file which is already in the store."""
 
 from __future__ import annotations
 
 from collections.abc import Callable
-from contextlib import suppress
 
 from agent.base.advice import Message, ctl, operands
 from agent.base.checksums import DEFAULT_ALGORITHM, Checksum, parse_checksum
@@ -12,13 +11,16 @@ from agent.base.formatting import join_some
 from agent.copies.copy_state import Copy
 from agent.copies.own_copies import OwnCopies
 from agent.copies.upload_names import contradicts_name, is_upload_name, is_uploaded
-from agent.images.validation.change_warnings import FILE_FIELDS
+from agent.images.validation.file_fields import FILE_FIELDS
 from agent.records.record import Record
 from agent.records.record_schema import Body, RecordSchema, invalid_body
 
 
-class Registrations:
-    """The name of an uploaded file has its checksum, so only an object that names the file can give it another."""
+class RegistrationChecker:
+    """Compares the checksum of a registered file with its name, with this head's copy and with other objects.
+
+    The name of an uploaded file has its checksum, so only an object that names the file can give it another.
+    """
 
     def __init__(self, copies: OwnCopies, has_other_heads: Callable[[], bool]) -> None:
         self._copies = copies
@@ -31,33 +33,40 @@ class Registrations:
         """
         warnings: list[str] = []
         for field in FILE_FIELDS:
-            old, new = before.body.get(field) if before else None, given.get(field)
-            if field not in schema.fields or not isinstance(new, dict) or not isinstance(new.get("filename"), str):
-                continue
-            filename, checksum = new["filename"], parse_checksum(new.get("chksum"))
-            if old and (old["filename"], parse_checksum(old.get("chksum"))) == (filename, checksum):
-                continue
-            if is_upload_name(filename) and not await self._is_recorded_as_changed(filename, checksum):
-                found, is_damaged = await self._examine(filename, checksum)
-                if not is_damaged:
-                    if checksum and (contradicts_name(filename, checksum) or _differ(checksum, found)):
-                        problem = f"is not that of {filename}, whose name ends with the beginning of its SHA-256"
-                        raise invalid_body(schema.noun, [FieldError(f"{field}.chksum", problem)])
-                    continue
-                is_intended = old and old["filename"] == filename and found and checksum == found
-                if not is_intended:
-                    warnings.append(self._judge_damage(filename, checksum))
-                    continue
-            with suppress(Unavailable):  # The platform may be away.
-                warnings += await self._compare_with_others(filename, checksum, before, field)
+            new = given.get(field)
+            # The body is not validated yet. The schema reports a malformed field.
+            if field in schema.fields and isinstance(new, dict) and isinstance(new.get("filename"), str):
+                warnings += await self._check_field(schema, before, field, new)
         return warnings
+
+    async def _check_field(self, schema: RecordSchema, before: Record | None, field: str, new: Body) -> list[str]:
+        old = before.body.get(field) if before else None
+        filename = new["filename"]
+        checksum = parse_checksum(new.get("chksum"))
+        if old and old["filename"] == filename and parse_checksum(old.get("chksum")) == checksum:
+            return []
+        if is_upload_name(filename) and not await self._is_recorded_as_changed(filename, checksum):
+            found, is_damaged = await self._examine(filename, checksum)
+            if not is_damaged:
+                if checksum and (contradicts_name(filename, checksum) or _differ(checksum, found)):
+                    problem = f"is not that of {filename}, whose name ends with the beginning of its SHA-256"
+                    raise invalid_body(schema.noun, [FieldError(f"{field}.chksum", problem)])
+                return []
+            # The object had this file already, and now records the checksum of its changed content.
+            is_intended = old and old["filename"] == filename and found and checksum == found
+            if not is_intended:
+                return [self._judge_damage(filename, checksum)]
+        try:
+            return await self._compare_with_others(filename, checksum, before, field)
+        except Unavailable:  # The platform may be unreachable.
+            return []
 
     async def _is_recorded_as_changed(self, filename: str, given: Checksum | None) -> bool:
         """Return whether the records overrule the name of an upload, and agree with `given`."""
         recorded = await self._copies.recorded_checksums(filename)
-        if any(is_uploaded(filename, str(one)) or _differ(given, one) for one in recorded):
+        if any(is_uploaded(filename, str(checksum)) or _differ(given, checksum) for checksum in recorded):
             return False
-        return given in recorded or any(contradicts_name(filename, one) for one in recorded)
+        return given in recorded or any(contradicts_name(filename, checksum) for checksum in recorded)
 
     async def _examine(self, filename: str, given: Checksum | None) -> tuple[Checksum | None, bool]:
         """Return the SHA-256 of this head's copy if it is known, and whether the copy is damaged."""
@@ -66,10 +75,14 @@ class Registrations:
         except Unavailable:  # A witness has no store.
             return None, False
         is_confirmed = is_uploaded(filename, str(given))
-        if not (is_confirmed and (_read_sha256(copy) or self._has_other_heads())):
+        # Skip the long read if the request has the checksum in the name, and the copy has been read or can be repaired.
+        can_skip_read = is_confirmed and (_known_sha256(copy) or self._has_other_heads())
+        if not can_skip_read:
             copy = await self._copies.read(filename)
-        found, failure = _read_sha256(copy), copy.reading and copy.reading.failure
-        return found, contradicts_name(filename, found) if found else bool(failure and failure.is_damage)
+        if found := _known_sha256(copy):
+            return found, contradicts_name(filename, found)
+        failure = copy.reading.failure if copy.reading else None
+        return None, bool(failure and failure.is_damage)
 
     def _judge_damage(self, filename: str, given: Checksum | None) -> str:
         """Refuse a damaged copy. With its true checksum it only gets a warning, if another head can repair it."""
@@ -86,24 +99,33 @@ class Registrations:
     async def _compare_with_others(
         self, filename: str, given: Checksum | None, before: Record | None, field: str
     ) -> list[str]:
+        """Return a warning if the file has, or had, another checksum in the records."""
         file = (await self._copies.named_files()).get(filename)
         if file is None or not file.checksums:
             former = await self._copies.last_recorded(filename)
-            if given in former or not (old := max((one for one in former if _differ(given, one)), default=None)):
+            differing = [checksum for checksum in former if _differ(given, checksum)]
+            if given in former or not differing:
                 return []
+            old = max(differing)
             return [f"{filename} has a new checksum. It had {old}, and copies with that one now count as damaged."]
-        if not any(_differ(given, one) for one in file.checksums):
+        if not any(_differ(given, checksum) for checksum in file.checksums):
             return []
-        own = f"{before.kind}/{before.uid}/{field}." if before else None
-        others = sorted({owner for use, owner in file.fields.items() if not (own and use.startswith(own))})
-        text = f"{filename} had another checksum, and is also named by {join_some(others)}. Set it there too."
-        return [text] if others else []
+        own_prefix = f"{before.kind}/{before.uid}/{field}." if before else None
+        others = {owner for use, owner in file.fields.items() if not (own_prefix and use.startswith(own_prefix))}
+        if not others:
+            return []
+        return [f"{filename} had another checksum, and is also named by {join_some(sorted(others))}. Set it there too."]
 
 
-def _read_sha256(copy: Copy) -> Checksum | None:
-    is_current = copy.reading is not None and copy.reading.stamp == copy.stamp
-    return copy.reading.checksums.get(DEFAULT_ALGORITHM) if copy.reading and is_current else None
+def _known_sha256(copy: Copy) -> Checksum | None:
+    """Return the SHA-256 from the last read of a copy, unless the file has changed since."""
+    if copy.reading is None or copy.reading.stamp != copy.stamp:
+        return None
+    return copy.reading.checksums.get(DEFAULT_ALGORITHM)
 
 
-def _differ(one: Checksum | None, other: Checksum | None) -> bool:
-    return one is not None and other is not None and one.algorithm == other.algorithm and one != other
+def _differ(first: Checksum | None, second: Checksum | None) -> bool:
+    """Return whether two checksums prove that the contents differ. Those of different algorithms prove nothing."""
+    if first is None or second is None:
+        return False
+    return first.algorithm == second.algorithm and first != second

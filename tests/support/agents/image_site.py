@@ -13,7 +13,7 @@ from aiohttp import web
 from agent.config import load
 from agent.files.references.service import References
 from agent.files.unused.file_service import FileService
-from agent.images.objects.schemas import object_records
+from agent.images.objects.record_collections import object_records
 from agent.images.usage.watch import ImageWatch
 from agent.records.record import Kind
 from agent.records.record_store import RecordStore

@@ -1,0 +1,62 @@
+"""The record collections of the objects, with the further writes that go into the commit of each change."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Mapping
+from datetime import UTC, datetime
+from functools import partial
+
+from agent.files.objects.links import LINK_FIELDS, pin_links
+from agent.files.references.released_names import build_change_releases
+from agent.images.objects.schemas import SCHEMAS
+from agent.images.references.use_marks import build_change_traces
+from agent.images.rollback.points import build_point
+from agent.records.record import Kind, Record
+from agent.records.record_collection import RecordCollection, build_put, find_record
+from agent.records.record_schema import Body
+from agent.records.record_store import Put, RecordStore
+
+
+def object_records(store: RecordStore) -> Mapping[Kind, RecordCollection]:
+    """Return the record collection of each kind of object."""
+    related_writes = partial(_list_related_writes, store)
+    return {
+        schema.kind: RecordCollection(store, schema, implied=build_change_traces, related_writes=related_writes)
+        for schema in SCHEMAS
+    }
+
+
+async def _list_related_writes(store: RecordStore, before: Record, after: Body) -> list[Put]:
+    """Return the writes that keep links valid after a rename, and the rollback point of a boot configuration."""
+    writes: list[Put] = []
+    if after.get("name") != before.name:
+        writes += await _pin_links_to(store, before)
+    image_key = before.body.get("image")
+    image = None
+    if isinstance(image_key, str):
+        image = await find_record(store, Kind.IMAGE, image_key)
+    writes += build_point(before, after, image, datetime.now(UTC))
+    return writes
+
+
+async def _pin_links_to(store: RecordStore, renamed: Record) -> list[Put]:
+    """Return the writes that replace the object's name by its uid in all links, also in those of frozen objects."""
+    uids = {(str(renamed.kind), renamed.name or ""): renamed.uid}
+    linking = [(schema, await store.list_records(schema.kind)) for schema in SCHEMAS if schema.kind in LINK_FIELDS]
+    if not renamed.name:
+        return []
+
+    def build_writes() -> list[Put]:
+        writes: list[Put] = []
+        for schema, records in linking:
+            for record in records:
+                body = pin_links(record.kind, record.body, uids)
+                # The commit already has a write of the renamed object.
+                is_renamed = (record.kind, record.uid) == (renamed.kind, renamed.uid)
+                if body != record.body and not is_renamed:
+                    writes += build_change_releases(record, body, datetime.now(UTC))
+                    writes.append(build_put(schema, record.uid, body, record.revision))
+        return writes
+
+    return await asyncio.to_thread(build_writes)

@@ -1,0 +1,33 @@
+"""The route of the rollback, and the one with which another head looks for a former file."""
+
+from __future__ import annotations
+
+from agent.base.errors import InvalidValue
+from agent.images.rollback.former_files import FormerFileFinder
+from agent.images.rollback.service import RollbackService
+from agent.images.validation.file_fields import check_filename
+from agent.images.wire import FIND_FILE, ROLL_BACK, Rollback
+from agent.web.request_context import RequestContext, Result
+from agent.web.router import Route, RouteAccess
+
+
+@Route(ROLL_BACK, RouteAccess.TOKEN, "BootConfigsWrite", flags=("dry_run",), has_etag=True)
+async def roll_back(request: RequestContext, rollbacks: RollbackService) -> Result[Rollback]:
+    """Roll back the last change of a boot configuration's kernel, initramfs, image and cmdline."""
+    return await rollbacks.roll_back(request)
+
+
+@Route(FIND_FILE, RouteAccess.OTHER_HEAD, read_only=True)
+async def find_file(request: RequestContext, former: FormerFileFinder) -> Result[bool]:
+    """Tell another head whether this head has a file with this content, in its store or its trash."""
+    file = await request.body_as(FIND_FILE.body)
+    try:
+        check_filename(file.filename)
+    except ValueError as err:
+        raise InvalidValue(str(err)) from err
+    return Result(await former.find_here(file) is not None)
+
+
+def routes(rollbacks: RollbackService, former: FormerFileFinder) -> list[Route]:
+    """Return the routes of the rollback."""
+    return [roll_back.bind(rollbacks), find_file.bind(former)]

@@ -1,0 +1,66 @@
+"""Finds the files that only unused images keep, and the files that nodes boot. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Mapping, Set
+from dataclasses import dataclass
+
+from agent.files.objects.filename_fields import possible_paths
+from agent.files.objects.links import StoredObject
+from agent.files.references.roots import select_booted
+from agent.files.references.search import ReferenceSearch
+from agent.images.usage.unused_rules import content_of, index_images, key_of
+from agent.images.wire import ImageKey
+from agent.records.record import Kind
+
+
+@dataclass(frozen=True, slots=True)
+class UnusedImageFiles:
+    """The files of the store to which unused images refer."""
+
+    keepers: Mapping[str, Set[ImageKey]]
+    """The files that no other object keeps, each with the unused images that do."""
+    by_image: Mapping[ImageKey, Set[str]]
+    """The same by image."""
+
+    def only_kept_by(self, images: Set[ImageKey]) -> set[str]:
+        """Return the files to which nothing refers without these images."""
+        return {filename for key in images for filename in self.by_image[key] if self.keepers[filename] <= images}
+
+
+def find_files(unused: Collection[ImageKey], search: ReferenceSearch) -> UnusedImageFiles:
+    """Find out which files depend on the unused images."""
+    if not unused:
+        return UnusedImageFiles({}, {})
+    images = {key: image for key, image in index_images(search.objects).items() if key in unused}
+    own_roots = {root for image in images.values() for root in search.fields.get(id(image), ())}
+    # What all other objects reach stays, whichever images are deleted.
+    needed = search.graph.mark(root for root in search.graph.roots if root not in own_roots)
+    by_image = {key: set[str]() for key in unused}
+    keepers: dict[str, set[ImageKey]] = {}
+    for key, image in images.items():
+        by_image[key] = {filename for filename in search.mark([image]).list_files() if not needed.find(filename)}
+        for filename in by_image[key]:
+            keepers.setdefault(filename, set()).add(key)
+    return UnusedImageFiles(keepers, by_image)
+
+
+def find_booted_by_file(images: Iterable[StoredObject], search: ReferenceSearch) -> dict[ImageKey, str]:
+    """Return, for each image, a boot configuration that may name its file directly, for example in a URL."""
+    bootconfigs = (stored_object for stored_object in search.objects if stored_object.kind == Kind.BOOTCONFIG)
+    marks = search.mark(bootconfigs, with_free_text=False)
+    booted = {}
+    for image in images:
+        paths = (path for name in content_of(image) for path in possible_paths(name))
+        places = (place for path in paths for place in search.graph.index.follow_links(path))
+        mark = next(filter(None, map(marks.find, places)), None)
+        if mark:
+            root = search.graph.root_of(mark)
+            booted[key_of(image)] = root.name or root.uid
+    return booted
+
+
+def find_booted_files(search: ReferenceSearch) -> set[str]:
+    """Return the files that the boot configurations, and the images and repositories that they name, certainly need."""
+    groups = search.mark(select_booted(search.objects), with_free_text=False).group_files()
+    return {filename for mark, files in groups if mark and mark.cause is None for filename in files}

@@ -1,0 +1,102 @@
+"""Collects the warnings about a committed change, for the `meta` of its response."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from pathlib import Path
+from typing import Any
+
+from agent.base.advice import Message
+from agent.base.disks import Disks
+from agent.base.errors import NotFound, Unavailable
+from agent.config import LiveConfig
+from agent.files.objects.links import iter_links
+from agent.files.unused.file_service import FileService
+from agent.images.references.links import iter_image_links
+from agent.images.validation.change_warnings import (
+    RelatedObjects,
+    new_files,
+    warn_about_change,
+    warn_about_file,
+    warn_about_length,
+)
+from agent.images.validation.file_roles import FileRole, detect_kind_of, iter_roles, read_start
+from agent.records.record import Kind, Record
+from agent.records.record_collection import RecordCollection
+from agent.web.request_context import RequestContext
+
+
+class ChangeReporter:
+    """Reads the objects and the file headers that a change affects, and returns the warnings about it.
+
+    Without `files`, it does not check for missing files.
+    """
+
+    def __init__(
+        self, disks: Disks, objects: Mapping[Kind, RecordCollection], files: FileService | None, live: LiveConfig
+    ) -> None:
+        self._disks = disks
+        self._objects = objects
+        self._files = files
+        self._live = live
+
+    async def describe(
+        self, request: RequestContext, before: Record | None, after: Record | None, earlier_warnings: Sequence[str] = ()
+    ) -> dict[str, Any] | None:
+        """Return the `ChangeMeta` of a committed change, or None if there is no warning.
+
+        `earlier_warnings` are those of the checks before the commit.
+        """
+        warnings = list(earlier_warnings)
+        try:
+            related = await self._read_related(before, after)
+            warnings += await asyncio.to_thread(
+                lambda: warn_about_change(before, after, RelatedObjects(related, self._live.config.boot_url))
+            )
+            root = self._live.config.files.root
+            if after and self._files:
+                named = await asyncio.to_thread(new_files, before, after, root)
+                if named:
+                    missing = await self._files.missing.check(named, for_operator=request.caller.local)
+                    warnings += map(warn_about_file, missing)
+            if after:
+                for role in iter_roles([after]):
+                    if before is None or before.body.get(role.field) != after.body[role.field]:
+                        warnings += await self._check_header(root, role)
+        except Unavailable as err:
+            # The change is committed. An error response would tell the client that it is not.
+            failure = Message("the agent could not check what this change breaks: {}", err)
+            warnings.append(str(failure))
+            if failure.commands:
+                return {"warnings": warnings, "warning_steps": {str(failure): failure.steps}}
+        if not warnings:
+            return None
+        return {"warnings": warnings}
+
+    async def _check_header(self, root: Path, role: FileRole) -> list[str]:
+        """Return warnings if the file is of the wrong kind for its field, or is truncated."""
+        try:
+            start, size = await read_start(self._disks, root, role.filename)
+        except (NotFound, Unavailable):
+            return []  # Such a file has a warning or a finding of its own.
+        warnings: list[str] = []
+        if misfit := role.describe_misfit(detect_kind_of(start)):
+            warnings.append(f"{misfit}. Nodes may not boot. Check that it is the right file.")
+        warnings += warn_about_length(role.filename, start, size)
+        return warnings
+
+    async def _read_related(self, before: Record | None, after: Record | None) -> list[Record]:
+        """Return the objects that a changed one names, and those that may name it."""
+        related: list[Record] = []
+        if after is not None:
+            link_targets = {link.target for link in iter_links([after])}
+            image_targets = {target for _, target in iter_image_links(after)}
+            for kind, key in link_targets | image_targets:
+                with suppress(NotFound):
+                    related.append(await self._objects[Kind(kind)].get(key))
+        if before is not None and before.kind is not Kind.BOOTCONFIG:
+            related += await self._objects[Kind.BOOTCONFIG].list_records()
+        unique = {(record.kind, record.uid): record for record in related}
+        return list(unique.values())
