@@ -21,9 +21,9 @@ from agent.base.threads import Threads
 from agent.boot.directory import BootDirectory, Update
 from agent.boot.plan import BootCause, BootProblem, Plan, plan_sets
 from agent.config import LiveConfig
-from agent.copies.copy_state import OUTSIDE, Copy
-from agent.copies.inventory import Transfers
-from agent.copies.own_copies import OwnCopies
+from agent.copies.holders.inventory import Transfers
+from agent.copies.local.copy_state import OUTSIDE, Copy
+from agent.copies.local.own_copies import OwnCopies
 from agent.copies.wire import CopyState
 from agent.files.objects.links import StoredObject
 from agent.records.record import Kind

@@ -6,24 +6,26 @@ from functools import partial
 from typing import NamedTuple
 
 from agent.base.state_file import JsonStateFile
-from agent.copies import checker, holder_routes, kept_files
-from agent.copies.catalog import Catalog
-from agent.copies.checker import Checker
-from agent.copies.copy_inventory import STATE_FILE, CopyInventory
-from agent.copies.fetcher import Fetcher
-from agent.copies.holder_findings import holder_checks
-from agent.copies.inventory import OwnFiles
+from agent.copies.background.replicator import Replicator
+from agent.copies.background.scrubber import Reader
+from agent.copies.fetch import kept_files
+from agent.copies.fetch.fetcher import Fetcher
+from agent.copies.fetch.kept_files import KeptFiles
+from agent.copies.fetch.partial_files import Parts
+from agent.copies.fetch.sources import Sources
+from agent.copies.fetch.spare_copies import Spares
+from agent.copies.holders import routes as holder_routes
+from agent.copies.holders.findings import holder_checks
+from agent.copies.holders.inventory import OwnFiles
+from agent.copies.holders.surveyor import STATE_FILE, CopyInventory
 from agent.copies.jobs import Jobs
-from agent.copies.kept_files import KeptFiles
+from agent.copies.local import checker
+from agent.copies.local.catalog import Catalog
+from agent.copies.local.checker import Checker
+from agent.copies.local.own_copies import OwnCopies
 from agent.copies.metrics import copy_metrics
-from agent.copies.own_copies import OwnCopies
-from agent.copies.parts import Parts
-from agent.copies.reader import Reader
-from agent.copies.replicator import Replicator
 from agent.copies.routes import routes
 from agent.copies.service import CopyService
-from agent.copies.sources import Sources
-from agent.copies.spares import Spares
 from agent.feature import Feature, Runtime
 from agent.files.build import Files
 from agent.files.file_store import FileStore

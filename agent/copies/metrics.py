@@ -8,10 +8,10 @@ from collections.abc import AsyncIterator
 
 from prometheus_client.metrics_core import Metric
 
-from agent.copies.copy_inventory import CopyInventory
-from agent.copies.fetcher import Fetcher
-from agent.copies.file_view import Doubt, FileView, Holding
-from agent.copies.reader import Reader
+from agent.copies.background.scrubber import Reader
+from agent.copies.fetch.fetcher import Fetcher
+from agent.copies.holders.file_view import Doubt, FileView, Holding
+from agent.copies.holders.surveyor import CopyInventory
 from agent.files.missing_files import MissingFiles
 from agent.web.exposition import counter, gauge
 

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from agent.base.forms import MIN_RATE
 from agent.config.values import duration
+from agent.copies.fetch.spare_copies import Spares
 from agent.copies.jobs import DEFAULT_WAIT, Jobs
-from agent.copies.own_copies import OwnCopies
+from agent.copies.local.own_copies import OwnCopies
 from agent.copies.service import CopyService
-from agent.copies.spares import Spares
 from agent.copies.wire import (
     CANCEL_JOB,
     LIST_SPARES,

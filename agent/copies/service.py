@@ -12,16 +12,16 @@ from agent.base.advice import Message, ctl
 from agent.base.disks import Disks
 from agent.base.errors import AgentError, Conflict, NotFound
 from agent.config import LiveConfig
-from agent.copies.catalog import Catalog, in_order
-from agent.copies.checker import Checker, Reading
-from agent.copies.copy_state import Copy, NamedFile
 from agent.copies.failure import CopyFailed
-from agent.copies.fetcher import Fetcher
+from agent.copies.fetch.fetcher import Fetcher
+from agent.copies.fetch.partial_files import Parts
+from agent.copies.fetch.transfer_gate import ALL, Turns
 from agent.copies.jobs import Job
-from agent.copies.own_copies import OwnCopies
-from agent.copies.parts import Parts
+from agent.copies.local.catalog import Catalog, in_order
+from agent.copies.local.checker import Checker, Reading
+from agent.copies.local.copy_state import Copy, NamedFile
+from agent.copies.local.own_copies import OwnCopies
 from agent.copies.platform_commands import PLATFORM_COMMANDS, help_command
-from agent.copies.turns import ALL, Turns
 from agent.copies.wire import CopyAction, CopyState, FailureCause, FileProgress, Outcome
 from agent.files.file_store import FileStore
 from agent.files.trash.service import TrashService

@@ -14,7 +14,7 @@ from agent.base.disks import Disks
 from agent.base.endpoint import AnyEndpoint
 from agent.base.errors import InvalidValue, NotFound, PreconditionFailed, Unavailable
 from agent.config import LiveConfig
-from agent.copies.own_copies import OwnCopies
+from agent.copies.local.own_copies import OwnCopies
 from agent.files.disk.stored_file import OpenFile, open_stored_file
 from agent.files.file_entries import format_timestamp
 from agent.files.typed_names import resolve_typed_names

@@ -16,7 +16,7 @@ from agent.base.advice import Message, ctl
 from agent.base.disks import Disks
 from agent.base.errors import AgentError, Conflict, NotFound, PreconditionFailed
 from agent.config import LiveConfig
-from agent.copies.copy_inventory import CopyInventory
+from agent.copies.holders.surveyor import CopyInventory
 from agent.files.batches import batches
 from agent.files.file_log import FileEventCause
 from agent.files.objects.filename_fields import iter_filename_fields

@@ -9,8 +9,8 @@ from agent.base.advice import Message, ctl, operands
 from agent.base.checksums import DEFAULT_ALGORITHM, Checksum, parse_checksum
 from agent.base.errors import Conflict, FieldError, Unavailable
 from agent.base.formatting import join_some
-from agent.copies.copy_state import Copy
-from agent.copies.own_copies import OwnCopies
+from agent.copies.local.copy_state import Copy
+from agent.copies.local.own_copies import OwnCopies
 from agent.copies.upload_names import contradicts_name, is_upload_name, is_uploaded
 from agent.images.change_warnings import FILE_FIELDS
 from agent.records.record import Record

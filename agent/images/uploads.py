@@ -16,7 +16,7 @@ from agent.base.checksums import Checksum, parse_checksum
 from agent.base.disks import Disks
 from agent.base.errors import AgentError, Conflict, InvalidValue, NotFound, PreconditionFailed, Unavailable
 from agent.config import LiveConfig
-from agent.copies.own_copies import OwnCopies
+from agent.copies.local.own_copies import OwnCopies
 from agent.copies.platform_commands import PLATFORM_COMMANDS
 from agent.copies.upload_names import NONCE_BYTES, upload_name
 from agent.copies.wire import CopyState

@@ -20,7 +20,7 @@ from agent.boot.keeper import RoundResult
 from agent.boot.metrics import boot_metrics
 from agent.cluster.member.metrics import member_metrics
 from agent.config import Config, LiveConfig
-from agent.copies.file_view import FileView, Holding, Inventory
+from agent.copies.holders.file_view import FileView, Holding, Inventory
 from agent.copies.metrics import copy_metrics
 from agent.copies.wire import HeadAnswer
 from agent.database.metrics import database_metrics

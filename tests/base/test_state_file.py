@@ -9,9 +9,9 @@ import pytest
 
 from agent.base.errors import Unavailable
 from agent.base.state_file import JsonStateFile
-from agent.copies.copy_inventory import Remembered
-from agent.copies.copy_state import Measurement
-from agent.copies.kept_files import ReplacedState
+from agent.copies.fetch.kept_files import ReplacedState
+from agent.copies.holders.surveyor import Remembered
+from agent.copies.local.copy_state import Measurement
 from agent.images.modification_dates import ModificationDates
 from agent.images.unused_ages import UnusedAge
 from tests.support.fakes.clock import StillClock

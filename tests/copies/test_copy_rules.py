@@ -19,20 +19,22 @@ from agent.base.jobs import JobMonitor
 from agent.base.state_file import JsonStateFile
 from agent.config import Config, FilesConfig, LiveConfig
 from agent.config.values import RATE
-from agent.copies import jobs, parts, replicator
-from agent.copies.catalog import Catalog, list_named_files
-from agent.copies.checker import Checker
-from agent.copies.copy_state import NamedFile
-from agent.copies.fetcher import Pacer
+from agent.copies import jobs
+from agent.copies.background import replicator
+from agent.copies.background.replicator import Replicator, Retry
+from agent.copies.background.scrubber import Reader
+from agent.copies.fetch import partial_files
+from agent.copies.fetch.fetcher import Pacer
+from agent.copies.fetch.kept_files import KeptFiles
+from agent.copies.fetch.partial_files import Parts
+from agent.copies.fetch.sources import rank_sources
 from agent.copies.jobs import Job, Jobs
-from agent.copies.kept_files import KeptFiles
-from agent.copies.own_copies import OwnCopies
-from agent.copies.parts import Parts
-from agent.copies.reader import Reader
-from agent.copies.replicator import Replicator, Retry
+from agent.copies.local.catalog import Catalog, list_named_files
+from agent.copies.local.checker import Checker
+from agent.copies.local.copy_state import NamedFile
+from agent.copies.local.own_copies import OwnCopies
 from agent.copies.routes import send_copy
 from agent.copies.service import CopyService
-from agent.copies.sources import rank_sources
 from agent.copies.upload_names import upload_name
 from agent.copies.wire import CopyState, FailureCause, Outcome
 from agent.peers.head_status import HeadState, HeadStatus
@@ -309,7 +311,7 @@ async def test_only_the_part_that_can_be_continued_stays(head):
     assert set(await head.kept.list_released()) == {names["current"]}
 
     current = head.root / names["current"]
-    os.utime(current, (0, current.stat().st_mtime - parts.MAX_IDLE_TIME - 60))
+    os.utime(current, (0, current.stat().st_mtime - partial_files.MAX_IDLE_TIME - 60))
     await head.service.delete_needless_parts()
     assert not current.exists()
 

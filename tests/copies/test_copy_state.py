@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 
 from agent.base.checksums import Checksum
-from agent.copies.catalog import in_order, list_named_files
-from agent.copies.copy_state import RETRY_INTERVAL, Found, Measurement, ReadFailure, Stamp, judge, needs_reading
+from agent.copies.local.catalog import in_order, list_named_files
+from agent.copies.local.copy_state import RETRY_INTERVAL, Found, Measurement, ReadFailure, Stamp, judge, needs_reading
 from agent.copies.upload_names import upload_name
 from agent.records.record import Kind, Record
 

@@ -7,8 +7,8 @@ import pytest
 from agent.base.advice import Message, ctl
 from agent.base.loops import Loops
 from agent.compat.finding_ids import compute_former_id
-from agent.copies.catalog import Catalog
-from agent.copies.holder_findings import HolderFacts, check_holders, holder_checks
+from agent.copies.holders.findings import HolderFacts, check_holders, holder_checks
+from agent.copies.local.catalog import Catalog
 from agent.doctor.doctor import Doctor
 from agent.doctor.finding import Finding, Level
 from agent.doctor.ignored import IgnoredFindings

@@ -12,10 +12,10 @@ from aiohttp import web
 from typing_extensions import override
 
 from agent.base.loops import Loops
-from agent.copies.copy_inventory import MAX_AGE
-from agent.copies.copy_state import Copy, NamedFile
-from agent.copies.file_view import FileView, Holding, Inventory
-from agent.copies.inventory import MAX_FILES, MAX_NAME_BYTES, InventoryAnswer, build_inventory
+from agent.copies.holders.file_view import FileView, Holding, Inventory
+from agent.copies.holders.inventory import MAX_FILES, MAX_NAME_BYTES, InventoryAnswer, build_inventory
+from agent.copies.holders.surveyor import MAX_AGE
+from agent.copies.local.copy_state import Copy, NamedFile
 from agent.copies.wire import CopyState, FileHolders, HeadAnswer
 from agent.heads.sole_files import MAX_SOLE_FILES, SoleFiles
 from agent.peers.head_status import HeadState

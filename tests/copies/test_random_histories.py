@@ -29,7 +29,7 @@ from hypothesis.stateful import (
     run_state_machine_as_test,
 )
 
-from agent.copies.copy_inventory import QUICK_TIMEOUT
+from agent.copies.holders.surveyor import QUICK_TIMEOUT
 from agent.copies.upload_names import is_upload_name, is_uploaded
 from tests.copies.three_heads import StoreHead, three_heads
 

@@ -14,13 +14,13 @@ from agent.base.errors import Conflict
 from agent.base.jobs import JobMonitor
 from agent.config import Config, FilesConfig, LiveConfig
 from agent.config.values import DiskShare
-from agent.copies.catalog import Catalog
-from agent.copies.checker import Checker
-from agent.copies.fetcher import Fetcher
-from agent.copies.own_copies import OwnCopies
-from agent.copies.parts import Parts
+from agent.copies.fetch.fetcher import Fetcher
+from agent.copies.fetch.partial_files import Parts
+from agent.copies.fetch.spare_copies import Spares
+from agent.copies.local.catalog import Catalog
+from agent.copies.local.checker import Checker
+from agent.copies.local.own_copies import OwnCopies
 from agent.copies.service import CopyService
-from agent.copies.spares import Spares
 from agent.copies.upload_names import NONCE_BYTES, upload_name
 from agent.copies.wire import CopyAction, CopyState, FailureCause, Outcome
 from agent.files.disk.local_store import LocalFileStore

@@ -8,7 +8,9 @@ from agent.base import checksums, token_file
 from agent.cluster.join.server import MAX_HEADS
 from agent.cluster.member.settings import QUOTA_BYTES
 from agent.config import Config
-from agent.copies import fetcher, inventory, jobs, parts
+from agent.copies import jobs
+from agent.copies.fetch import fetcher, partial_files
+from agent.copies.holders import inventory
 from agent.database.cleaner import MAX_FINDINGS
 from agent.files.platform import answers as platform_answers
 from agent.files.platform import client as platform_client
@@ -61,7 +63,7 @@ LIMITS = {
     "concurrent uploads and downloads: on the Unix socket, and over TLS": transfers.MAX_TRANSFERS,
     "grace period for them at shutdown": transfers.STOP_GRACE,
     "timeout of a transfer between heads": (fetcher.STALL_TIMEOUT, fetcher.STALL_BYTES),
-    "age of a stalled partial transfer": parts.MAX_IDLE_TIME,
+    "age of a stalled partial transfer": partial_files.MAX_IDLE_TIME,
     "concurrent sync and verify jobs": jobs.MAX_RUNNING_JOBS,
     "results of finished jobs": jobs.MAX_ENDED_JOBS,
     "timeout for draining a refused body": (connections.LINGERING_TIME, connections.LINGERING_TIMEOUT),

@@ -19,9 +19,9 @@ from agent.base.clock import SystemClock
 from agent.base.errors import DependencyFailed, Unauthorized, Unavailable
 from agent.base.state_file import JsonStateFile
 from agent.config import Config, LiveConfig
-from agent.copies.catalog import Catalog
-from agent.copies.checker import Checker
-from agent.copies.own_copies import OwnCopies
+from agent.copies.local.catalog import Catalog
+from agent.copies.local.checker import Checker
+from agent.copies.local.own_copies import OwnCopies
 from agent.copies.upload_names import is_uploaded
 from agent.files.disk import upload_traces
 from agent.images.dead_uploads import DeadUploads

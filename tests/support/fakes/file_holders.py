@@ -10,10 +10,10 @@ import msgspec
 from agent.base.advice import Text
 from agent.base.checksums import Checksum
 from agent.base.errors import Unavailable
-from agent.copies.catalog import list_named_files
-from agent.copies.copy_inventory import CopyInventory
-from agent.copies.copy_state import Copy, Found, Measurement, NamedFile, ReadFailure, Stamp, judge
-from agent.copies.inventory import OwnFiles
+from agent.copies.holders.inventory import OwnFiles
+from agent.copies.holders.surveyor import CopyInventory
+from agent.copies.local.catalog import list_named_files
+from agent.copies.local.copy_state import Copy, Found, Measurement, NamedFile, ReadFailure, Stamp, judge
 from agent.files.objects.filename_fields import possible_paths
 from agent.peers.head_status import ClusterView, HeadState, HeadStatus, QuorumState
 from agent.peers.messages import PeerResponse

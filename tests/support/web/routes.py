@@ -32,7 +32,7 @@ _MODULES = (
     "images.usage_routes",
     "images.rollback",
     "images.content_routes",
-    "copies.holder_routes",
+    "copies.holders.routes",
     "copies.routes",
     "boot.routes",
     "cluster.member.peer_routes",

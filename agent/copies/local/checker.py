@@ -22,7 +22,7 @@ from agent.base.errors import AgentError, NotFound, Unavailable
 from agent.base.persistent_state import PersistentState
 from agent.base.threads import Threads
 from agent.base.wire import steps_of
-from agent.copies.copy_state import (
+from agent.copies.local.copy_state import (
     Copy,
     Found,
     Measurement,

@@ -13,9 +13,9 @@ from agent.base.checksums import Checksum, parse_checksum
 from agent.base.disks import Disks
 from agent.base.errors import Conflict
 from agent.config import LiveConfig
-from agent.copies.catalog import Catalog, list_named_files
-from agent.copies.checker import Checker, Reading
-from agent.copies.copy_state import Copy, NamedFile, Stamp
+from agent.copies.local.catalog import Catalog, list_named_files
+from agent.copies.local.checker import Checker, Reading
+from agent.copies.local.copy_state import Copy, NamedFile, Stamp
 from agent.copies.wire import CopyState
 from agent.files.disk.stored_file import OpenFile, open_stored_file
 from agent.files.file_log import FileEventCause, caused_by

@@ -13,7 +13,7 @@ from agent.base.checksums import Checksum, parse_checksum
 from agent.base.endpoint import Endpoint
 from agent.base.errors import AgentError, NotFound, Unavailable
 from agent.copies import compat
-from agent.copies.spares import MAX_SPARES
+from agent.copies.fetch.spare_copies import MAX_SPARES
 from agent.copies.wire import LIST_SPARES, READ_CONTENT, SHOW_JOB, VERIFY, CopyState, JobStatus, SpareCopy
 from agent.peers.client import HttpPeerClient
 from agent.peers.head_status import ClusterView, HeadState, HeadStatus

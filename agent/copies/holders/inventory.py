@@ -13,8 +13,8 @@ from msgspec import Struct
 from agent.base.advice import Text
 from agent.base.endpoint import Endpoint
 from agent.base.wire import steps_of
-from agent.copies.copy_state import Copy, NamedFile
-from agent.copies.file_view import Doubt, Holding, Inventory
+from agent.copies.holders.file_view import Doubt, Holding, Inventory
+from agent.copies.local.copy_state import Copy, NamedFile
 from agent.copies.wire import CopyState, FailureCause
 
 MAX_FILES = 100_000

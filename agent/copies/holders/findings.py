@@ -13,9 +13,9 @@ from agent.base.environment import Clock
 from agent.base.errors import Unavailable
 from agent.base.formatting import format_duration, join_some
 from agent.copies import compat
-from agent.copies.catalog import Catalog
-from agent.copies.copy_inventory import CopyInventory
-from agent.copies.file_view import Doubt, FileView, Inventory
+from agent.copies.holders.file_view import Doubt, FileView, Inventory
+from agent.copies.holders.surveyor import CopyInventory
+from agent.copies.local.catalog import Catalog
 from agent.copies.wire import FileHolders
 from agent.doctor.doctor import DoctorCheck, DoctorCheckResult
 from agent.doctor.finding import THIS_HEAD, Finding, failed, ok, reword, warning

@@ -12,14 +12,14 @@ from agent.base.advice import Text
 from agent.base.errors import Conflict, Unavailable
 from agent.base.jobs import JobFailed
 from agent.base.loops import Loops, Pause
-from agent.copies.catalog import Catalog, in_order
-from agent.copies.checker import Checker
-from agent.copies.copy_state import NamedFile
-from agent.copies.fetcher import Fetcher
-from agent.copies.kept_files import KeptFiles
-from agent.copies.reader import LOOK_INTERVAL
+from agent.copies.background.scrubber import LOOK_INTERVAL
+from agent.copies.fetch.fetcher import Fetcher
+from agent.copies.fetch.kept_files import KeptFiles
+from agent.copies.fetch.sources import Sources
+from agent.copies.local.catalog import Catalog, in_order
+from agent.copies.local.checker import Checker
+from agent.copies.local.copy_state import NamedFile
 from agent.copies.service import CopyService, log_failure
-from agent.copies.sources import Sources
 from agent.copies.wire import CopyState, FailureCause
 from agent.records.record import OBJECT_KINDS, Kind
 

@@ -12,10 +12,10 @@ from agent.base.advice import Message, Text, ctl
 from agent.base.environment import Clock
 from agent.base.persistent_state import PersistentState
 from agent.config import LiveConfig
-from agent.copies.catalog import Catalog
-from agent.copies.checker import Checker
-from agent.copies.copy_state import NamedFile
-from agent.copies.parts import Parts
+from agent.copies.fetch.partial_files import Parts
+from agent.copies.local.catalog import Catalog
+from agent.copies.local.checker import Checker
+from agent.copies.local.copy_state import NamedFile
 from agent.copies.wire import CopyState
 from agent.files.objects.links import StoredObject
 from agent.files.references.remembered_names import RememberedNames, release_names

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import asyncio
 
-from agent.copies.copy_inventory import CopyInventory
-from agent.copies.inventory import READ_INVENTORY, InventoryAnswer, OwnFiles
+from agent.copies.holders.inventory import READ_INVENTORY, InventoryAnswer, OwnFiles
+from agent.copies.holders.surveyor import CopyInventory
 from agent.copies.wire import LIST_HOLDERS, LIST_MISSING, FileHolders, HoldersMeta
 from agent.files.missing_files import MissingFiles
 from agent.files.wire import MissingFile, MissingMeta

@@ -13,7 +13,7 @@ from pathlib import Path
 from agent.base.checksums import Checksum
 from agent.base.disks import Disks
 from agent.base.threads import Threads
-from agent.copies.copy_state import NamedFile
+from agent.copies.local.copy_state import NamedFile
 from agent.files import file_log
 
 MAX_IDLE_TIME = 7 * 86400.0

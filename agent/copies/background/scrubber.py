@@ -11,12 +11,12 @@ from agent.base.environment import Clock
 from agent.base.errors import Unavailable
 from agent.base.loops import Loops, Pause
 from agent.config import LiveConfig
-from agent.copies.catalog import Catalog, in_order
-from agent.copies.checker import Checker
-from agent.copies.copy_state import Copy, needs_reading
-from agent.copies.fetcher import Pacer
-from agent.copies.kept_files import KeptFiles
-from agent.copies.own_copies import OwnCopies
+from agent.copies.fetch.fetcher import Pacer
+from agent.copies.fetch.kept_files import KeptFiles
+from agent.copies.local.catalog import Catalog, in_order
+from agent.copies.local.checker import Checker
+from agent.copies.local.copy_state import Copy, needs_reading
+from agent.copies.local.own_copies import OwnCopies
 from agent.copies.wire import CopyState
 from agent.records.record import OBJECT_KINDS, Kind
 

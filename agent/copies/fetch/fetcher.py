@@ -18,12 +18,12 @@ from agent.base.checksums import Checksum
 from agent.base.disks import Disks
 from agent.base.errors import Conflict, NoSpace, Unavailable
 from agent.config import LiveConfig
-from agent.copies.catalog import Catalog
-from agent.copies.copy_state import NamedFile
 from agent.copies.failure import CopyFailed
-from agent.copies.parts import Parts
-from agent.copies.sources import Sources
-from agent.copies.spares import Spares
+from agent.copies.fetch.partial_files import Parts
+from agent.copies.fetch.sources import Sources
+from agent.copies.fetch.spare_copies import Spares
+from agent.copies.local.catalog import Catalog
+from agent.copies.local.copy_state import NamedFile
 from agent.copies.wire import CopyStep, FailureCause, FileProgress
 from agent.files.disk.incoming_file import IncomingFile, receive_file
 

@@ -10,9 +10,9 @@ from pathlib import Path
 
 from agent.base.disks import Disks
 from agent.base.errors import NotFound, Unavailable
-from agent.copies.catalog import Catalog
-from agent.copies.checker import Checker
-from agent.copies.copy_state import NamedFile
+from agent.copies.local.catalog import Catalog
+from agent.copies.local.checker import Checker
+from agent.copies.local.copy_state import NamedFile
 from agent.copies.upload_names import DIGITS, digits_in_name, is_uploaded
 from agent.copies.wire import SpareCopy
 from agent.files.disk.stored_file import OpenFile, open_stored_file

@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 from agent.base.checksums import Checksum, parse_checksum
 from agent.base.loops import Pause
-from agent.copies.copy_state import NamedFile
+from agent.copies.local.copy_state import NamedFile
 from agent.copies.upload_names import is_uploaded
 from agent.files.objects.filename_fields import iter_filename_fields
 from agent.files.objects.links import StoredObject, iter_links, label, targets_of

@@ -18,8 +18,8 @@ from agent.base.loops import Loops, Pause
 from agent.base.persistent_state import MAX_TIMESTAMP, PersistentState
 from agent.config import LiveConfig
 from agent.copies import compat
-from agent.copies.file_view import FileView, Holding, Inventory
-from agent.copies.inventory import MAX_INVENTORY_BYTES, READ_INVENTORY, OwnFiles
+from agent.copies.holders.file_view import FileView, Holding, Inventory
+from agent.copies.holders.inventory import MAX_INVENTORY_BYTES, READ_INVENTORY, OwnFiles
 from agent.copies.wire import HeadAnswer
 from agent.heads.sole_files import SoleFiles
 from agent.peers.head_status import ClusterView, HeadState

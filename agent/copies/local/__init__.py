@@ -1,0 +1,1 @@
+"""This head's copies: what the records expect of each file, and whether the file in the store matches."""
