@@ -36,7 +36,7 @@ from agent.compat.finding_ids import compute_former_id
 from agent.compat.heartbeats import accept_old_head, connect_to_old_head
 from agent.compat.state_import import import_old_state
 from agent.config import LiveConfig
-from agent.copies.build import Copies, build_copies, build_copy_records
+from agent.copies.build import Copies, build_copies, build_copy_tracking
 from agent.database.build import build_maintenance
 from agent.doctor import routes as doctor_routes
 from agent.doctor.build import build_doctor
@@ -130,9 +130,9 @@ async def build_agent(
     upgrade = await build_upgrade(runtime, database, registry)
     tokens = build_tokens(runtime, store, registry, ssh_key_path, upgrade.records.unlisted_tokens_end)
     file_store = build_file_store(runtime)
-    copy_records = build_copy_records(runtime, store, file_store)
+    copy_tracking = build_copy_tracking(runtime, store, file_store)
     boot_disk = build_boot_disk(runtime)
-    other_sources: tuple[ObjectSource, ...] = (upgrade.records, copy_records.kept, *filter(None, [boot_disk]))
+    other_sources: tuple[ObjectSource, ...] = (upgrade.records, copy_tracking.kept, *filter(None, [boot_disk]))
     files = build_files(
         runtime,
         store,
@@ -141,16 +141,16 @@ async def build_agent(
         heads,
         file_store,
         other_sources,
-        copy_records.spares.select_needed,
+        copy_tracking.spares.select_needed,
         runtime.units.clock_is_synchronized,
     )
-    copies = build_copies(runtime, store, registry, peers, heads, files, copy_records)
+    copies = build_copies(runtime, store, registry, peers, heads, files, copy_tracking)
     boot = build_boot(runtime, store, registry, peers, heads, copies, boot_disk)
     images = build_images(runtime, store, registry, peers, heads, files, copies)
     maintenance = build_maintenance(runtime, store, registry, heads.lock, files.service, images.schemas)
     cluster = build_cluster(
         runtime, database, registry, certificate, heads, maintenance.backups, maintenance.state_disk,
-        copies.inventory.sole_files,
+        copies.surveyor.sole_files,
     )  # fmt: skip
 
     dependencies = list_dependencies(runtime, services, database, registry, certificate, files.service)

@@ -36,7 +36,7 @@ def build_boot(
     live, clock, keeper = runtime.live, runtime.clock, None
     if disk:
         runtime.stack.callback(disk.close)
-        faults = partial(find_faults, copies.own, copies.transfers)
+        faults = partial(find_faults, copies.own, copies.replicator)
         keeper = BootKeeper(disk, store, faults, lambda: registry.is_witness, live, clock)
         store.on_change(keeper.on_change)
         copies.own.on_change(keeper.wake)

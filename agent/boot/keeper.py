@@ -21,7 +21,7 @@ from agent.base.threads import Threads
 from agent.boot.directory import BootDirectory, Update
 from agent.boot.plan import BootCause, BootProblem, Plan, plan_sets
 from agent.config import LiveConfig
-from agent.copies.holders.inventory import Transfers
+from agent.copies.background.replicator import Replicator
 from agent.copies.local.copy_state import OUTSIDE, Copy
 from agent.copies.local.own_copies import OwnCopies
 from agent.copies.wire import CopyState
@@ -100,10 +100,10 @@ class RoundResult(Struct, frozen=True):
         return not (self.error or self.update.foreign or self.update.overlaps_store)
 
 
-async def find_faults(own: OwnCopies, transfers: Transfers, filenames: Set[str]) -> dict[str, BootProblem]:
+async def find_faults(own: OwnCopies, replicator: Replicator, filenames: Set[str]) -> dict[str, BootProblem]:
     """Return those of the files that are not known to be whole on this head. Raises Unavailable."""
-    copies = [copy for copy in (await own.look(filenames)).values() if copy.is_outside or not copy.is_whole]
-    arriving = await transfers.arriving() if copies else set()
+    copies = [copy for copy in (await own.inspect(filenames)).values() if copy.is_outside or not copy.is_whole]
+    arriving = await replicator.list_arriving() if copies else set()
 
     def describe(copy: Copy) -> BootProblem:
         if copy.is_outside:  # A set would publish it.

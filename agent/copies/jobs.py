@@ -23,7 +23,7 @@ ProgressOf = Callable[[str], FileProgress | None]
 """Returns the work on a file, or the work that it waits for."""
 
 
-class Job:
+class CopyJob:
     """Calls `work` for each file. It returns None for a file that no object names any more."""
 
     def __init__(self, filenames: Sequence[str], work: Callable[[str], Awaitable[Outcome | None]]) -> None:
@@ -85,14 +85,14 @@ class Job:
         )
 
 
-class Jobs:
+class CopyJobs:
     """The running jobs, and the last that have ended."""
 
     def __init__(self, progress: ProgressOf, monitor: JobMonitor) -> None:
         self._progress = progress
         self._monitor = monitor
-        self._jobs: dict[str, Job] = {}
-        self._new: asyncio.Queue[Job] = asyncio.Queue()
+        self._jobs: dict[str, CopyJob] = {}
+        self._new: asyncio.Queue[CopyJob] = asyncio.Queue()
 
     async def run(self) -> None:
         """Run the jobs. Never returns."""
@@ -100,7 +100,7 @@ class Jobs:
             while True:
                 group.create_task((await self._new.get()).run(self._monitor))
 
-    async def start(self, job: Job) -> JobStatus:
+    async def start(self, job: CopyJob) -> JobStatus:
         """Start a job, and return what `status` does. Raises Conflict (`busy`)."""
         ended = [one.id for one in self._jobs.values() if one.ended.is_set()]
         if len(self._jobs) - len(ended) >= MAX_RUNNING_JOBS:
@@ -127,7 +127,7 @@ class Jobs:
         self._find(job_id).cancel()
         return await self.status(job_id)
 
-    def _find(self, job_id: str) -> Job:
+    def _find(self, job_id: str) -> CopyJob:
         if job_id not in self._jobs:
             raise NotFound("this job is not known: the agent may have restarted. Run the command again")
         return self._jobs[job_id]

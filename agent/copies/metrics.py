@@ -8,16 +8,16 @@ from collections.abc import AsyncIterator
 
 from prometheus_client.metrics_core import Metric
 
-from agent.copies.background.scrubber import Reader
+from agent.copies.background.scrubber import Scrubber
 from agent.copies.fetch.fetcher import Fetcher
 from agent.copies.holders.file_view import Doubt, FileView, Holding
-from agent.copies.holders.surveyor import CopyInventory
+from agent.copies.holders.surveyor import HolderSurveyor
 from agent.files.missing_files import MissingFiles
 from agent.web.exposition import counter, gauge
 
 
 async def copy_metrics(
-    fetcher: Fetcher, reader: Reader, inventory: CopyInventory, missing: MissingFiles
+    fetcher: Fetcher, scrubber: Scrubber, inventory: HolderSurveyor, missing: MissingFiles
 ) -> AsyncIterator[Metric]:
     """Yield the last results. A scrape neither looks into the store nor asks another head."""
     yield counter(
@@ -32,10 +32,10 @@ async def copy_metrics(
     yield gauge(
         "files_oldest_check_age_seconds",
         "Time since the oldest reading of a copy that is intact. See files.verify_every.",
-        reader.oldest_check_age,
+        scrubber.oldest_check_age,
     )
     yield gauge(
-        "files_verify_interval_seconds", "The setting files.verify_every. 0 if it is off.", reader.verify_interval
+        "files_verify_interval_seconds", "The setting files.verify_every. 0 if it is off.", scrubber.verify_interval
     )
     absent = missing.on_this_head
     yield gauge(

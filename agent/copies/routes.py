@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from agent.base.forms import MIN_RATE
 from agent.config.values import duration
-from agent.copies.fetch.spare_copies import Spares
-from agent.copies.jobs import DEFAULT_WAIT, Jobs
+from agent.copies.fetch.spare_copies import SpareFinder
+from agent.copies.jobs import DEFAULT_WAIT, CopyJobs
 from agent.copies.local.own_copies import OwnCopies
 from agent.copies.service import CopyService
 from agent.copies.wire import (
@@ -32,7 +32,7 @@ WAIT = duration(0, 20)
     media_types=(FILE_TYPE,),
     has_transient_refusals=True,
 )
-async def send_copy(request: RequestContext, copies: CopyService, own: OwnCopies, spares: Spares) -> Result:
+async def send_copy(request: RequestContext, copies: CopyService, own: OwnCopies, spares: SpareFinder) -> Result:
     """Send a file that an object names, or a `spare` copy of it, to another head. Supports Range."""
     filename = request.query_param("filename")
     if spare_id := request.query_param("spare"):
@@ -44,14 +44,14 @@ async def send_copy(request: RequestContext, copies: CopyService, own: OwnCopies
 
 
 @Route(LIST_SPARES, RouteAccess.OTHER_HEAD, parameters=("filename",), has_transient_refusals=True)
-async def list_spares(request: RequestContext, copies: CopyService, spares: Spares) -> Result[list[SpareCopy]]:
+async def list_spares(request: RequestContext, copies: CopyService, spares: SpareFinder) -> Result[list[SpareCopy]]:
     """Tell another head which files, also in the trash, may have the bytes of a file that an object names."""
     copies.check_has_store()
     return Result(await spares.list_copies(request.query_param("filename")))
 
 
 @Route(VERIFY, RouteAccess.KNOWN_HEAD, body_optional=True, status=202)
-async def start_verify(request: RequestContext, copies: CopyService, jobs: Jobs) -> Result[JobStatus]:
+async def start_verify(request: RequestContext, copies: CopyService, jobs: CopyJobs) -> Result[JobStatus]:
     """Start a job that verifies the checksums of this head's files."""
     body = await request.body_as(VERIFY.body, optional=True)
     job = await copies.verify_job(body.filenames, body.read)
@@ -59,7 +59,7 @@ async def start_verify(request: RequestContext, copies: CopyService, jobs: Jobs)
 
 
 @Route(SYNC, RouteAccess.KNOWN_HEAD, flags=("dry_run",), body_optional=True, status=202)
-async def start_sync(request: RequestContext, copies: CopyService, jobs: Jobs) -> Result[JobStatus]:
+async def start_sync(request: RequestContext, copies: CopyService, jobs: CopyJobs) -> Result[JobStatus]:
     """Start a job that fetches missing files from other heads, and repairs the named ones."""
     body = await request.body_as(SYNC.body, optional=True)
     if body.rate and body.rate < MIN_RATE:
@@ -71,19 +71,19 @@ async def start_sync(request: RequestContext, copies: CopyService, jobs: Jobs) -
 
 
 @Route(SHOW_JOB, RouteAccess.KNOWN_HEAD, parameters=("wait",))
-async def show_job(request: RequestContext, jobs: Jobs) -> Result[JobStatus]:
+async def show_job(request: RequestContext, jobs: CopyJobs) -> Result[JobStatus]:
     """Poll a sync or a verification for its progress or result. `wait` is the long-poll timeout in seconds."""
     wait = parse_duration("wait", request.query_param("wait") or DEFAULT_WAIT, WAIT)
     return Result(await jobs.status(request.path_param("job"), wait))
 
 
 @Route(CANCEL_JOB, RouteAccess.KNOWN_HEAD)
-async def cancel_job(request: RequestContext, jobs: Jobs) -> Result[JobStatus]:
+async def cancel_job(request: RequestContext, jobs: CopyJobs) -> Result[JobStatus]:
     """Cancel a sync or a verification. A later sync resumes its transfer."""
     return Result(await jobs.cancel(request.path_param("job")))
 
 
-def routes(copies: CopyService, jobs: Jobs, own: OwnCopies, spares: Spares) -> list[Route]:
+def routes(copies: CopyService, jobs: CopyJobs, own: OwnCopies, spares: SpareFinder) -> list[Route]:
     """Return the routes about this head's copies."""
     return [
         send_copy.bind(copies, own, spares),

@@ -14,11 +14,11 @@ from agent.base.errors import AgentError, Conflict, NotFound
 from agent.config import LiveConfig
 from agent.copies.failure import CopyFailed
 from agent.copies.fetch.fetcher import Fetcher
-from agent.copies.fetch.partial_files import Parts
-from agent.copies.fetch.transfer_gate import ALL, Turns
-from agent.copies.jobs import Job
-from agent.copies.local.catalog import Catalog, in_order
-from agent.copies.local.checker import Checker, Reading
+from agent.copies.fetch.partial_files import PartialFiles
+from agent.copies.fetch.transfer_gate import ALL, TransferGate
+from agent.copies.jobs import CopyJob
+from agent.copies.local.catalog import FileCatalog, filenames_by_priority
+from agent.copies.local.checker import CopyChecker, ReadMode
 from agent.copies.local.copy_state import Copy, NamedFile
 from agent.copies.local.own_copies import OwnCopies
 from agent.copies.platform_commands import PLATFORM_COMMANDS, help_command
@@ -36,10 +36,10 @@ class CopyService:
     def __init__(
         self,
         disks: Disks,
-        catalog: Catalog,
-        checker: Checker,
+        catalog: FileCatalog,
+        checker: CopyChecker,
         fetcher: Fetcher,
-        parts: Parts,
+        parts: PartialFiles,
         store: FileStore,
         trash: TrashService,
         own: OwnCopies,
@@ -56,7 +56,7 @@ class CopyService:
         self._own = own
         self._is_witness = is_witness
         self._live = live
-        self.turns = Turns(catalog.priority)
+        self.gate = TransferGate(catalog.priority)
         self._rates: dict[str, int] = {}
         """The limits that a sync has set for the files that it waits for."""
         self.failures: dict[str, Outcome] = {}
@@ -101,16 +101,16 @@ class CopyService:
         running = [one for one in (self._checker.progress, *self._fetcher.running.values()) if one is not None]
         return min(running, key=lambda one: one.filename != filename, default=None)
 
-    async def verify_job(self, filenames: Sequence[str], reading: Reading) -> Job:
+    async def verify_job(self, filenames: Sequence[str], reading: ReadMode) -> CopyJob:
         """Return a job that checks these files, or all. Raises Conflict and NotFound."""
         self.check_has_store()
         files = await self._own.named_files(cached=False)
         selected = _select(files, await self._as_named(files, filenames))
-        return Job(selected, lambda filename: self._check(files[filename], reading))
+        return CopyJob(selected, lambda filename: self._check(files[filename], reading))
 
     async def sync_job(
         self, filenames: Sequence[str], repairs: Sequence[str], rate: int | None, *, dry_run: bool
-    ) -> Job:
+    ) -> CopyJob:
         """Return a job that fetches these files, or all, and replaces those of `repairs` that are damaged.
 
         `rate` is bytes a second. Raises Conflict and NotFound.
@@ -120,29 +120,29 @@ class CopyService:
         selected = _select(files, await self._as_named(files, filenames))
         repairable = set(await self._as_named(files, repairs))
         if dry_run:
-            return Job(selected, lambda filename: self._check(files[filename], "changed"))
+            return CopyJob(selected, lambda filename: self._check(files[filename], "changed"))
 
         async def work(filename: str) -> Outcome | None:
             if rate is not None:
                 self._rates[filename] = rate  # It also applies to a transfer that is running.
             try:
-                outcome = await self.bring(filename, may_repair=filename in repairable)
+                outcome = await self.sync_file(filename, may_repair=filename in repairable)
             finally:
                 self._rates.pop(filename, None)
             if outcome is not None and outcome is self.failures.get(filename):
                 log_failure(outcome)
             return outcome
 
-        return Job(selected, work)
+        return CopyJob(selected, work)
 
-    async def bring(self, filename: str, *, may_repair: bool = False) -> Outcome | None:
+    async def sync_file(self, filename: str, *, may_repair: bool = False) -> Outcome | None:
         """Fetch a file if it is missing. Returns None if no record names it."""
         if (file := (await self._catalog.files()).get(filename)) is None:
             return None
         copy = await self._checker.check(file, "changed")
         if not _needs_transfer(copy, may_repair=may_repair):
             return copy.outcome
-        async with self.turns.take(filename):
+        async with self.gate.admit(filename):
             try:
                 outcome = await self._bring(file, may_repair=may_repair)
             except CopyFailed as err:
@@ -156,13 +156,13 @@ class CopyService:
             return replace(outcome, action=CopyAction.FETCHED)  # By the transfer that this call waited for.
         return outcome
 
-    async def delete_needless_parts(self) -> None:
+    async def delete_stale_partial_files(self) -> None:
         """Delete the parts that no fetch will continue. It does nothing during a transfer."""
-        if not self.turns.is_free(ALL):
+        if not self.gate.is_free(ALL):
             return
-        async with self.turns.take(ALL):
+        async with self.gate.admit(ALL):
             files = await self._parts.files_with_parts((await self._catalog.files()).values())
-            copies = await self._checker.look(files)
+            copies = await self._checker.inspect(files)
             await self._parts.sweep(
                 [file for file in files if copies[file.filename].state in (CopyState.MISSING, CopyState.DAMAGED)]
             )
@@ -172,7 +172,7 @@ class CopyService:
         plain = await resolve_typed_names(self._disks, typed, self._live.config.files.root)
         return [name if name in files else other for name, other in zip(typed, plain, strict=True)]
 
-    async def _check(self, file: NamedFile, reading: Reading) -> Outcome:
+    async def _check(self, file: NamedFile, reading: ReadMode) -> Outcome:
         return (await self._checker.check(file, reading)).outcome
 
     async def _bring(self, file: NamedFile, *, may_repair: bool) -> Outcome:
@@ -233,4 +233,4 @@ def _select(files: Mapping[str, NamedFile], filenames: Sequence[str]) -> list[st
             "no object names {}. To list the files of all objects: {}", unknown[0][:300], ctl("files", "references")
         )
         raise NotFound(reason, code="no-file")
-    return in_order([files[name] for name in set(filenames)] or files.values())
+    return filenames_by_priority([files[name] for name in set(filenames)] or files.values())

@@ -74,7 +74,7 @@ def build_images(
         store,
         files.references,
         files.service,
-        copies.inventory,
+        copies.surveyor,
         heads.lock,
         pruned,
         live,

@@ -16,7 +16,7 @@ from agent.base.advice import Message, ctl
 from agent.base.disks import Disks
 from agent.base.errors import AgentError, Conflict, NotFound, PreconditionFailed
 from agent.config import LiveConfig
-from agent.copies.holders.surveyor import CopyInventory
+from agent.copies.holders.surveyor import HolderSurveyor
 from agent.files.batches import batches
 from agent.files.file_log import FileEventCause
 from agent.files.objects.filename_fields import iter_filename_fields
@@ -56,7 +56,7 @@ class Pruner:
         store: RecordStore,
         references: References,
         files: FileService,
-        copies: CopyInventory,
+        copies: HolderSurveyor,
         lock: MaintenanceLock,
         pruned: PrunedRecords,
         live: LiveConfig,

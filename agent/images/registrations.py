@@ -62,7 +62,7 @@ class Registrations:
     async def _examine(self, filename: str, given: Checksum | None) -> tuple[Checksum | None, bool]:
         """Return the SHA-256 of this head's copy if it is known, and whether the copy is damaged."""
         try:
-            copy = (await self._copies.look([filename]))[filename]
+            copy = (await self._copies.inspect([filename]))[filename]
         except Unavailable:  # A witness has no store.
             return None, False
         is_confirmed = is_uploaded(filename, str(given))

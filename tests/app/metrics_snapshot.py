@@ -102,7 +102,7 @@ def metric_sources(*, readable=True) -> dict[str, list[MetricSource]]:
     watch = SimpleNamespace(counts=count_objects((), 0))
     usage = SimpleNamespace(last_usage=StoreUsage(*[Share(1, 100)] * 5, other=100, free=400, size=1000))
     inventories = dict.fromkeys(UIDS, Inventory({"a": Holding.PRESENT}))
-    copy_inventory = SimpleNamespace(
+    surveyor = SimpleNamespace(
         last=FileView(UIDS[0], ["a"], dict.fromkeys(UIDS, HeadAnswer("", answered=True)), inventories)
     )
     reader = SimpleNamespace(oldest_check_age=100.0, verify_interval=2592000.0)
@@ -131,7 +131,7 @@ def metric_sources(*, readable=True) -> dict[str, list[MetricSource]]:
         "Files": [partial(file_metrics, files, LiveConfig(Config()), clock)],
         "Images": [
             partial(image_metrics, watch, usage),
-            partial(copy_metrics, fetcher, reader, copy_inventory, SimpleNamespace(on_this_head=("a",), is_known=True)),
+            partial(copy_metrics, fetcher, reader, surveyor, SimpleNamespace(on_this_head=("a",), is_known=True)),
             partial(boot_metrics, keeper, clock),
         ],
         "Database": [

@@ -10,8 +10,8 @@ import pytest
 from agent.base.errors import Unavailable
 from agent.base.state_file import JsonStateFile
 from agent.copies.fetch.kept_files import ReplacedState
-from agent.copies.holders.surveyor import Remembered
-from agent.copies.local.copy_state import Measurement
+from agent.copies.holders.surveyor import SavedInventory
+from agent.copies.local.copy_state import CopyReading
 from agent.images.modification_dates import ModificationDates
 from agent.images.unused_ages import UnusedAge
 from tests.support.fakes.clock import StillClock
@@ -36,12 +36,12 @@ async def test_text_that_is_not_utf8_is_saved_escaped(tmp_path):
 @pytest.mark.parametrize(
     ("shape", "valid", "absurd"),
     [
-        (Remembered, {"digest": "", "inventory": {}, "as_of": "2026-01-01T00:00:00Z"}, {"as_of": as_of})
+        (SavedInventory, {"digest": "", "inventory": {}, "as_of": "2026-01-01T00:00:00Z"}, {"as_of": as_of})
         for as_of in ("2026-01-01T00:00:00", "0001-01-01T00:00:00+01:00", "9999-12-31T23:59:59-01:00")
     ]
     + [
-        (Measurement, {"stamp": [1, 1, 1, 1], "checksum": None}, {"at": 1e300}),
-        (Measurement, {"stamp": [1, 1, 1, 1], "checksum": None}, {"stamp": [1, 1, 1, 10**400]}),
+        (CopyReading, {"stamp": [1, 1, 1, 1], "checksum": None}, {"at": 1e300}),
+        (CopyReading, {"stamp": [1, 1, 1, 1], "checksum": None}, {"stamp": [1, 1, 1, 10**400]}),
         (ReplacedState, {"history": {"field": ["a"]}}, {"history": {"field": []}}),
         (UnusedAge, {"seconds": 1, "traces": []}, {"seconds": 1e300}),
     ],

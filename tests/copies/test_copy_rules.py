@@ -21,16 +21,16 @@ from agent.config import Config, FilesConfig, LiveConfig
 from agent.config.values import RATE
 from agent.copies import jobs
 from agent.copies.background import replicator
-from agent.copies.background.replicator import Replicator, Retry
-from agent.copies.background.scrubber import Reader
+from agent.copies.background.replicator import Replicator, RetryState
+from agent.copies.background.scrubber import Scrubber
 from agent.copies.fetch import partial_files
 from agent.copies.fetch.fetcher import Pacer
 from agent.copies.fetch.kept_files import KeptFiles
-from agent.copies.fetch.partial_files import Parts
+from agent.copies.fetch.partial_files import PartialFiles
 from agent.copies.fetch.sources import rank_sources
-from agent.copies.jobs import Job, Jobs
-from agent.copies.local.catalog import Catalog, list_named_files
-from agent.copies.local.checker import Checker
+from agent.copies.jobs import CopyJob, CopyJobs
+from agent.copies.local.catalog import FileCatalog, list_named_files
+from agent.copies.local.checker import CopyChecker
 from agent.copies.local.copy_state import NamedFile
 from agent.copies.local.own_copies import OwnCopies
 from agent.copies.routes import send_copy
@@ -64,21 +64,21 @@ class OneHead:
 
     def start(self, *, is_witness: bool = False, **config: object) -> None:
         live = LiveConfig(Config(files=FilesConfig(root=self.root), **config))
-        self.catalog, self.parts = Catalog(self.store, self.root), Parts(DISKS, self.root, "a" * 32)
-        self.checker = Checker(DISKS, self.root, JsonStateFile(DISKS, self._state / "checksums.json"), self.clock)
+        self.catalog, self.parts = FileCatalog(self.store, self.root), PartialFiles(DISKS, self.root, "a" * 32)
+        self.checker = CopyChecker(DISKS, self.root, JsonStateFile(DISKS, self._state / "checksums.json"), self.clock)
         state = JsonStateFile(DISKS, self._state / "replaced.json")
         self.kept = KeptFiles(self.catalog, self.checker, self.parts, state, live, self.clock)
         self.own = OwnCopies(DISKS, self.catalog, self.checker, None, None, live)
-        self.reader = Reader(self.own, self.catalog, self.checker, self.kept, live, self.clock)
+        self.scrubber = Scrubber(self.own, self.catalog, self.checker, self.kept, live, self.clock)
         self.service = CopyService(
             DISKS, self.catalog, self.checker, None, self.parts, None, None, self.own, lambda: is_witness, live
         )
 
     async def state(self, name: str) -> CopyState:
-        return (await self.own.look([name]))[name].state
+        return (await self.own.inspect([name]))[name].state
 
     async def damaged(self) -> set[str]:
-        return {name for name, copy in (await self.own.look()).items() if copy.state is CopyState.DAMAGED}
+        return {name for name, copy in (await self.own.inspect()).items() if copy.state is CopyState.DAMAGED}
 
     async def record(self, name: str, content: bytes | None) -> NamedFile:
         reference = {"filename": name, "chksum": content and str(checksum(content))}
@@ -141,7 +141,7 @@ def test_rates_that_are_refused(text):
 
 
 def test_retries_slow_down_and_the_first_are_quiet():
-    retries = [Retry()]
+    retries = [RetryState()]
     for _ in range(2000):
         retries.append(retries[-1].after_failure(FailureCause.NO_SOURCE, 0.0))
     assert [(one.due, one.logged) for one in retries[1:4]] == [(1, None), (2, None), (4, FailureCause.NO_SOURCE)]
@@ -180,7 +180,7 @@ async def test_a_copy_that_another_file_has_replaced_is_read_again(head):
     assert await head.state("f") is CopyState.INTACT
     (head.root / "other").rename(head.root / "f")
     assert await head.state("f") is CopyState.UNREAD
-    await head.reader.read_new()
+    await head.scrubber.verify_new()
     assert await head.state("f") is CopyState.DAMAGED
 
 
@@ -192,28 +192,28 @@ async def test_a_copy_is_read_again_when_its_reading_is_old(head):
         head.clock.move(days * 86400)
         await head.checker.save()
         head.start(**config)
-        await head.reader.read_new()
-        assert head.reader.oldest_check_age >= 29 * 86400
-        await head.reader.verify_due()
+        await head.scrubber.verify_new()
+        assert head.scrubber.oldest_check_age >= 29 * 86400
+        await head.scrubber.verify_due()
         assert await head.state("f") == state
 
 
 async def test_an_upload_is_a_reading_also_before_its_record(head):
     (head.root / "f").write_bytes(b"good")
     await head.own.remember("f", (head.root / "f").stat(), checksum(b"good"))
-    await head.reader.read_new()
+    await head.scrubber.verify_new()
     await head.record("f", b"good")
     assert await head.state("f") is CopyState.INTACT
 
 
 async def test_a_change_of_a_state_is_announced_once(head):
     await head.record("f", b"good")
-    await head.own.look()
+    await head.own.inspect()
     calls = []
     head.own.on_change(lambda: calls.append(1))
     (head.root / "f").write_bytes(b"good")
     for _ in range(2):
-        await head.reader.read_new()
+        await head.scrubber.verify_new()
     assert len(calls) == 2  # Unread, and intact.
 
 
@@ -239,7 +239,7 @@ async def test_a_damaged_copy_is_not_sent(head):
 async def test_a_read_error_in_a_download_ends_an_earlier_success(head):
     (head.root / "f").write_bytes(b"good")
     await head.record("f", b"good")
-    await head.reader.read_new()
+    await head.scrubber.verify_new()
     async with head.own.open({"filename": "f"}) as file:
         file.failure = Unavailable("cannot read f")
         file.failure.__cause__ = OSError(errno.EIO, "Input/output error")
@@ -259,7 +259,7 @@ async def test_a_record_may_go_while_its_file_is_checked(head):
 
 async def test_a_head_that_was_off_keeps_the_replaced_file_until_the_last_successor_is_verified(head):
     await head.record("first", b"1")
-    await head.kept.awaited()
+    await head.kept.update()
     await head.record("second", b"2")
     head.clock.move(100 * MIN_AGE)
     head.start()
@@ -270,11 +270,11 @@ async def test_a_head_that_was_off_keeps_the_replaced_file_until_the_last_succes
     third = await head.record("third", b"3")
     (head.root / "third").write_bytes(b"?")
     await head.checker.check(third, "changed")
-    assert await head.kept.awaited() == [third]
+    assert await head.kept.update() == [third]
     (head.root / "third").unlink()
     (head.root / "third").write_bytes(b"3")
     await head.checker.check(third, "recorded")
-    assert await head.kept.awaited() == []
+    assert await head.kept.update() == []
     assert "min_age" in (await head.kept.list_released())["first"]
     head.clock.move(MIN_AGE)
     assert await head.kept.list_released() == {}
@@ -283,14 +283,14 @@ async def test_a_head_that_was_off_keeps_the_replaced_file_until_the_last_succes
 @pytest.mark.parametrize("then", ["deleted", "put back", "without a checksum"])
 async def test_nothing_is_held_for_a_successor_that_cannot_come(head, then):
     await head.record("first", b"1")
-    await head.kept.awaited()
+    await head.kept.update()
     await head.record("second", b"2")
-    await head.kept.awaited()
+    await head.kept.update()
     if then == "deleted":
         await head.store.commit(Delete(Kind.IMAGE, "1" * 32))
     else:
         await head.record(*(("first", b"1") if then == "put back" else ("bare", None)))
-    await head.kept.awaited()
+    await head.kept.update()
     head.clock.move(MIN_AGE)
     assert "first" not in await head.kept.list_released()
 
@@ -301,18 +301,18 @@ async def test_only_the_part_that_can_be_continued_stays(head):
         "current": head.parts.add("f", checksum(b"new")),
         "former content": head.parts.add("f", checksum(b"old")),
         "no record": head.parts.add("g", checksum(b"new")),
-        "another head": Parts(DISKS, head.root, "b" * 32).add("g", checksum(b"new")),
+        "another head": PartialFiles(DISKS, head.root, "b" * 32).add("g", checksum(b"new")),
     }
     for name in names.values():
         (head.root / name).write_bytes(b"n")
     head.start()
-    await head.service.delete_needless_parts()
+    await head.service.delete_stale_partial_files()
     assert {why for why, name in names.items() if (head.root / name).exists()} == {"current", "another head"}
     assert set(await head.kept.list_released()) == {names["current"]}
 
     current = head.root / names["current"]
     os.utime(current, (0, current.stat().st_mtime - partial_files.MAX_IDLE_TIME - 60))
-    await head.service.delete_needless_parts()
+    await head.service.delete_stale_partial_files()
     assert not current.exists()
 
 
@@ -325,7 +325,9 @@ async def test_heads_that_add_no_file(head, kind, code):
 
     async def fetched_by_itself():
         fetcher = type("Idle", (), {"running": {}})
-        return await Replicator(head.service, head.catalog, head.checker, fetcher, head.kept, None, None).arriving()
+        return await Replicator(
+            head.service, head.catalog, head.checker, fetcher, head.kept, None, None
+        ).list_arriving()
 
     assert await fetched_by_itself() == {name}
     head.start(**kind)
@@ -352,14 +354,14 @@ async def test_a_job_that_ends_early_never_looks_complete():
             await asyncio.Event().wait()
         return Outcome(filename, CopyState.INTACT, action="fetched")
 
-    runner = Jobs(lambda _: None, JobMonitor())
+    runner = CopyJobs(lambda _: None, JobMonitor())
     task = asyncio.create_task(runner.run())
-    failed = await runner.status((await runner.start(Job(["a", "fails", "b"], work))).id, 30)
+    failed = await runner.status((await runner.start(CopyJob(["a", "fails", "b"], work))).id, 30)
     assert (failed.reason, failed.changed, failed.done) == ("the store is away", True, 1)
 
-    hanging = await asyncio.gather(*(runner.start(Job(["hangs"], work)) for _ in range(jobs.MAX_RUNNING_JOBS)))
+    hanging = await asyncio.gather(*(runner.start(CopyJob(["hangs"], work)) for _ in range(jobs.MAX_RUNNING_JOBS)))
     with pytest.raises(Conflict):
-        await runner.start(Job([], work))
+        await runner.start(CopyJob([], work))
     await runner.cancel(hanging[0].id)
     assert (await runner.status(hanging[0].id, 30)).reason == "it was cancelled"
     task.cancel()
@@ -373,10 +375,10 @@ async def test_a_job_with_a_bug_ends_and_says_so():
     async def work(filename):
         raise KeyError(filename)
 
-    runner = Jobs(lambda _: None, JobMonitor())
+    runner = CopyJobs(lambda _: None, JobMonitor())
     task = asyncio.create_task(runner.run())
     for _ in range(2):
-        status = await runner.status((await runner.start(Job(["a"], work))).id, 30)
+        status = await runner.status((await runner.start(CopyJob(["a"], work))).id, 30)
         assert (status.running, status.done, "internal error" in status.reason) == (False, 0, True)
     task.cancel()
 
@@ -411,9 +413,9 @@ async def test_the_history_is_not_read_while_it_is_updated(head, tmp_path):
     state = JsonStateFile(DISKS, tmp_path / "history.json")
     kept = KeptFiles(SimpleNamespace(files=files), head.checker, head.parts, state, LiveConfig(Config()), head.clock)
     async with asyncio.TaskGroup() as group:
-        group.create_task(kept.awaited())
+        group.create_task(kept.update())
         await entered.get()
-        group.create_task(kept.awaited())
+        group.create_task(kept.update())
         await asyncio.sleep(0)
         overlapping = entered.qsize()
         proceed.set()

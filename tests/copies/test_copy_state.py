@@ -7,14 +7,22 @@ from pathlib import Path
 import pytest
 
 from agent.base.checksums import Checksum
-from agent.copies.local.catalog import in_order, list_named_files
-from agent.copies.local.copy_state import RETRY_INTERVAL, Found, Measurement, ReadFailure, Stamp, judge, needs_reading
+from agent.copies.local.catalog import filenames_by_priority, list_named_files
+from agent.copies.local.copy_state import (
+    RETRY_INTERVAL,
+    CopyReading,
+    FileStamp,
+    FoundFile,
+    ReadFailure,
+    judge_copy,
+    needs_reading,
+)
 from agent.copies.upload_names import upload_name
 from agent.records.record import Kind, Record
 
 GOOD, BAD, THIRD = (Checksum("sha256", digit * 64) for digit in "abc")
 WEAK, OTHER_WEAK = (Checksum("sha1", digit * 40) for digit in "ab")
-NOW = Stamp(1, 10, 5, 5)
+NOW = FileStamp(1, 10, 5, 5)
 BEFORE_CHMOD, BEFORE_WRITE = NOW._replace(ctime=4), NOW._replace(mtime=4, ctime=4)
 BAD_BLOCK, DENIED = ReadFailure("Input/output error", is_damage=True), ReadFailure("Permission denied")
 
@@ -32,44 +40,44 @@ def named(*recorded: Checksum | int | None, name: str = "f"):
     ("recorded", "last", "state", "cause", "must_read"),
     [
         ([GOOD], None, "unread", None, True),
-        ([GOOD], Measurement(NOW, GOOD), "intact", None, False),
-        ([GOOD], Measurement(BEFORE_CHMOD, GOOD), "unread", None, True),
-        ([GOOD], Measurement(BEFORE_WRITE, GOOD), "unread", None, True),
-        ([GOOD], Measurement(NOW, WEAK), "unread", None, True),
-        ([GOOD], Measurement(NOW, BAD), "damaged", None, False),
-        ([GOOD], Measurement(BEFORE_CHMOD, BAD), "damaged", None, True),
-        ([GOOD], Measurement(BEFORE_WRITE, BAD), "unread", None, True),
-        ([GOOD], Measurement(NOW, None, failure=BAD_BLOCK), "damaged", None, False),
-        ([GOOD], Measurement(BEFORE_CHMOD, None, failure=BAD_BLOCK), "damaged", None, True),
-        ([GOOD], Measurement(NOW, None, failure=DENIED), "unknown", "store", False),
-        ([GOOD], Measurement(BEFORE_CHMOD, None, failure=DENIED), "unread", None, True),
+        ([GOOD], CopyReading(NOW, GOOD), "intact", None, False),
+        ([GOOD], CopyReading(BEFORE_CHMOD, GOOD), "unread", None, True),
+        ([GOOD], CopyReading(BEFORE_WRITE, GOOD), "unread", None, True),
+        ([GOOD], CopyReading(NOW, WEAK), "unread", None, True),
+        ([GOOD], CopyReading(NOW, BAD), "damaged", None, False),
+        ([GOOD], CopyReading(BEFORE_CHMOD, BAD), "damaged", None, True),
+        ([GOOD], CopyReading(BEFORE_WRITE, BAD), "unread", None, True),
+        ([GOOD], CopyReading(NOW, None, failure=BAD_BLOCK), "damaged", None, False),
+        ([GOOD], CopyReading(BEFORE_CHMOD, None, failure=BAD_BLOCK), "damaged", None, True),
+        ([GOOD], CopyReading(NOW, None, failure=DENIED), "unknown", "store", False),
+        ([GOOD], CopyReading(BEFORE_CHMOD, None, failure=DENIED), "unread", None, True),
         ([GOOD, 11], None, "damaged", None, True),
-        ([GOOD, 11], Measurement(NOW, GOOD), "intact", None, False),
+        ([GOOD, 11], CopyReading(NOW, GOOD), "intact", None, False),
         ([None], None, "unchecked", None, False),
         ([10, 11], None, "damaged", "no-checksum", False),
-        ([None], Measurement(NOW, None, failure=BAD_BLOCK), "damaged", "no-checksum", False),
-        ([GOOD, None], Measurement(NOW, BAD), "damaged", None, False),
+        ([None], CopyReading(NOW, None, failure=BAD_BLOCK), "damaged", "no-checksum", False),
+        ([GOOD, None], CopyReading(NOW, BAD), "damaged", None, False),
         ([GOOD, BAD], None, "unread", None, True),
-        ([GOOD, BAD], Measurement(NOW, BAD), "unknown", "ambiguous", False),
-        ([GOOD, BAD], Measurement(NOW, THIRD), "damaged", "ambiguous", False),
-        ([WEAK, BAD], Measurement(NOW, OTHER_WEAK), "damaged", None, True),
-        ([WEAK, BAD], Measurement(NOW, BAD, (OTHER_WEAK,)), "unknown", "ambiguous", False),
-        ([WEAK, GOOD], Measurement(NOW, GOOD, (WEAK,)), "intact", None, False),
+        ([GOOD, BAD], CopyReading(NOW, BAD), "unknown", "ambiguous", False),
+        ([GOOD, BAD], CopyReading(NOW, THIRD), "damaged", "ambiguous", False),
+        ([WEAK, BAD], CopyReading(NOW, OTHER_WEAK), "damaged", None, True),
+        ([WEAK, BAD], CopyReading(NOW, BAD, (OTHER_WEAK,)), "unknown", "ambiguous", False),
+        ([WEAK, GOOD], CopyReading(NOW, GOOD, (WEAK,)), "intact", None, False),
     ],
 )
 def test_the_state(recorded, last, state, cause, must_read):
-    copy = judge(named(*recorded), Found("f", NOW), last)
+    copy = judge_copy(named(*recorded), FoundFile("f", NOW), last)
     assert (copy.state, copy.cause, needs_reading(copy, 0)) == (state, cause, must_read)
 
 
 def test_the_name_of_an_upload_decides_between_records():
     file = named(GOOD, BAD, name=upload_name("a", "kernel", "0" * 8, GOOD))
-    states = [judge(file, Found("f", NOW), Measurement(NOW, found)).state for found in (GOOD, BAD)]
+    states = [judge_copy(file, FoundFile("f", NOW), CopyReading(NOW, found)).state for found in (GOOD, BAD)]
     assert (states, file.checksum, file.is_disputed) == (["intact", "damaged"], GOOD, True)
 
 
 def test_a_failed_reading_is_repeated_later():
-    copy = judge(named(GOOD), Found("f", NOW), Measurement(NOW, None, at=1.0, failure=BAD_BLOCK))
+    copy = judge_copy(named(GOOD), FoundFile("f", NOW), CopyReading(NOW, None, at=1.0, failure=BAD_BLOCK))
     assert needs_reading(copy, 1.0 + RETRY_INTERVAL)
 
 
@@ -79,4 +87,4 @@ def test_what_nodes_boot_comes_first():
         Record(Kind.IMAGE, "2" * 32, 1, {"content": {"filename": "booted", "size": 2}}),
         Record(Kind.BOOTCONFIG, "3" * 32, 1, {"image": "2" * 32, "kernel": {"filename": "kernel", "size": 3}}),
     ]
-    assert in_order(list_named_files(records, Path("/store")).values()) == ["kernel", "booted", "spare"]
+    assert filenames_by_priority(list_named_files(records, Path("/store")).values()) == ["kernel", "booted", "spare"]

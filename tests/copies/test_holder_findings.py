@@ -8,7 +8,7 @@ from agent.base.advice import Message, ctl
 from agent.base.loops import Loops
 from agent.compat.finding_ids import compute_former_id
 from agent.copies.holders.findings import HolderFacts, check_holders, holder_checks
-from agent.copies.local.catalog import Catalog
+from agent.copies.local.catalog import FileCatalog
 from agent.doctor.doctor import Doctor
 from agent.doctor.finding import Finding, Level
 from agent.doctor.ignored import IgnoredFindings
@@ -35,9 +35,9 @@ async def doctor(heads: ThreeStores, uid: str, chksum: str | None = CHECKSUM) ->
     records, setup = MemoryStore(), heads.files[uid]
     for name in heads.named:
         await records.commit(Put(Kind.IMAGE, name, {"content": {"filename": name, "chksum": chksum}}, name))
-    catalog = Catalog(records, setup.live.config.files.root)
+    catalog = FileCatalog(records, setup.live.config.files.root)
     checks = holder_checks(
-        heads.copy_inventory[uid], setup.service.missing, catalog, lambda: heads.records[uid].witness, heads.clock
+        heads.surveyor[uid], setup.service.missing, catalog, lambda: heads.records[uid].witness, heads.clock
     )
     about = {"uid": uid, "description": "", "version": ""}
     return Doctor(
@@ -100,7 +100,7 @@ async def test_a_file_that_no_head_has_is_one_finding_even_if_it_is_awaited(head
 async def test_a_head_that_is_down_is_never_said_to_lack_a_file(heads: ThreeStores) -> None:
     heads.add("a", THREE)
     heads.add("b", ONE, TWO)
-    await heads.copy_inventory[ONE].survey()
+    await heads.surveyor[ONE].survey()
     heads.states[THREE] = HeadState.DOWN
     heads.clock.move(7200)
     (finding,) = await status(heads, ONE)
@@ -115,12 +115,12 @@ async def test_a_head_that_is_down_is_never_said_to_lack_a_file(heads: ThreeStor
 async def test_a_file_is_not_lost_while_its_holder_is_silent(heads: ThreeStores, *, was_asked_before: bool) -> None:
     heads.add("a", THREE)
     if was_asked_before:
-        await heads.copy_inventory[ONE].survey()
+        await heads.surveyor[ONE].survey()
     heads.states[THREE] = HeadState.SUSPECT
     (finding,) = [one for one in await status(heads, ONE) if one.subject != TWO]
     assert (finding.level, finding.cause) == (Level.WARNING, "head-lacks-files")
     assert finding.todo.startswith("when all heads answer, look again: `cw-headctl status`")
-    view = heads.copy_inventory[ONE].last
+    view = heads.surveyor[ONE].last
     assert (view.is_lost("a"), view.is_elsewhere("a")) == (False, False)
 
 
@@ -238,7 +238,7 @@ async def test_an_unread_copy_is_no_finding_and_a_source_but_does_not_count(head
     for uid in (TWO, THREE):
         heads.copies[uid].unread.add("kernel")
     assert await status(heads, ONE) == await status(heads, TWO) == []
-    assert (await heads.copy_inventory[TWO].sole_files([ONE]))[ONE].files == ["kernel"]
+    assert (await heads.surveyor[TWO].sole_files([ONE]))[ONE].files == ["kernel"]
     heads.add("a", TWO, THREE)
     for uid in (TWO, THREE):
         heads.copies[uid].unread.add("a")
@@ -247,7 +247,7 @@ async def test_an_unread_copy_is_no_finding_and_a_source_but_does_not_count(head
 
 
 async def test_records_that_disagree_are_a_finding(heads: ThreeStores) -> None:
-    facts = HolderFacts(await heads.copy_inventory[ONE].survey(), heads.clock.now(), disputed=["kernel"])
+    facts = HolderFacts(await heads.surveyor[ONE].survey(), heads.clock.now(), disputed=["kernel"])
     finding = check_holders(facts)[-1]
     assert (finding.level, finding.cause, finding.items) == (Level.FAILED, "records-disagree", ("kernel",))
 
@@ -257,4 +257,4 @@ async def test_a_copy_that_cannot_be_read_is_a_warning_on_all_heads(heads: Three
     (there,), (elsewhere,) = await status(heads, TWO), await status(heads, ONE)
     assert (there.detail, there.command) == ("it cannot read its copy of kernel", "cw-headctl files verify")
     assert elsewhere.command == f"cw-headctl --head {TWO} files verify"
-    assert heads.copy_inventory[ONE].last.of("kernel").present == (ONE, THREE)
+    assert heads.surveyor[ONE].last.of("kernel").present == (ONE, THREE)

@@ -36,10 +36,8 @@ def heads() -> ThreeStores:
 async def test_each_head_has_lacks_or_has_damaged_a_file(heads: ThreeStores) -> None:
     heads.add("a", ONE)
     heads.stores[THREE].put("a", b"")
-    for copy_inventory in heads.copy_inventory.values():
-        assert list(await copy_inventory.survey()) == [
-            FileHolders("a", present=(ONE,), missing=(TWO,), damaged=(THREE,))
-        ]
+    for surveyor in heads.surveyor.values():
+        assert list(await surveyor.survey()) == [FileHolders("a", present=(ONE,), missing=(TWO,), damaged=(THREE,))]
 
 
 @pytest.mark.parametrize(
@@ -60,10 +58,10 @@ async def test_each_head_has_lacks_or_has_damaged_a_file(heads: ThreeStores) -> 
 async def test_a_head_that_cannot_be_asked_neither_has_nor_lacks(heads: ThreeStores, trouble, reason: str) -> None:
     heads.add("had", TWO)
     heads.add("lacked", ONE, THREE)
-    before = await heads.copy_inventory[ONE].survey()
+    before = await heads.surveyor[ONE].survey()
     heads.clock.move(60)
     trouble(heads)
-    view = await heads.copy_inventory[ONE].survey()
+    view = await heads.surveyor[ONE].survey()
     assert list(view) == [
         FileHolders("had", missing=(ONE, THREE), unknown=(TWO,), last_had=(TWO,)),
         FileHolders("lacked", present=(ONE, THREE), unknown=(TWO,)),
@@ -74,24 +72,22 @@ async def test_a_head_that_cannot_be_asked_neither_has_nor_lacks(heads: ThreeSto
 async def test_a_head_that_does_not_know_an_object_yet_does_not_lack_its_file(heads: ThreeStores) -> None:
     heads.add("new", ONE, THREE)
     heads.files[TWO].references.filenames = set()
-    assert (await heads.copy_inventory[ONE].survey()).of("new") == FileHolders("new", (ONE, THREE), unknown=(TWO,))
+    assert (await heads.surveyor[ONE].survey()).of("new") == FileHolders("new", (ONE, THREE), unknown=(TWO,))
 
 
 async def test_a_head_that_cannot_read_its_objects_still_knows_the_others(heads: ThreeStores) -> None:
     heads.add("a", TWO)
     heads.files[ONE].references.away = "the database is away"
-    assert list(await heads.copy_inventory[ONE].survey()) == [
-        FileHolders("a", (TWO,), missing=(THREE,), unknown=(ONE,))
-    ]
+    assert list(await heads.surveyor[ONE].survey()) == [FileHolders("a", (TWO,), missing=(THREE,), unknown=(ONE,))]
 
 
 async def test_a_witness_lacks_nothing_and_sees_the_others(heads: ThreeStores) -> None:
     heads.add("a", ONE)
     heads.change(THREE, witness=True)
     for uid in (ONE, THREE):
-        assert list(await heads.copy_inventory[uid].survey()) == [FileHolders("a", (ONE,), missing=(TWO,))]
+        assert list(await heads.surveyor[uid].survey()) == [FileHolders("a", (ONE,), missing=(TWO,))]
     assert THREE not in {asked.uid for asked in heads.peers.asked}
-    assert await heads.copy_inventory[ONE].sole_files([THREE]) == {THREE: SoleFiles()}
+    assert await heads.surveyor[ONE].sole_files([THREE]) == {THREE: SoleFiles()}
 
 
 async def test_an_inventory_is_sent_again_only_after_a_change(heads: ThreeStores) -> None:
@@ -99,9 +95,9 @@ async def test_an_inventory_is_sent_again_only_after_a_change(heads: ThreeStores
     first = await heads.own[TWO].answer("")
     assert (await heads.own[TWO].answer(first.digest)).inventory is None
     for _ in range(2):
-        assert TWO in (await heads.copy_inventory[ONE].survey()).of("a").missing
+        assert TWO in (await heads.surveyor[ONE].survey()).of("a").missing
     heads.add("a", TWO)
-    assert (await heads.copy_inventory[ONE].survey()).of("a").present == (TWO,)
+    assert (await heads.surveyor[ONE].survey()).of("a").present == (TWO,)
 
 
 @pytest.mark.parametrize(("count", "length"), [(MAX_FILES + 1, 6), (3000, 4000)])
@@ -119,8 +115,8 @@ async def test_the_files_of_a_down_head_are_known_after_a_restart(heads: ThreeSt
     heads.add("sole", THREE)
     heads.add("shared", TWO, THREE)
     heads.add("lost")
-    saving = asyncio.create_task(heads.copy_inventory[ONE].run_saving(Loops(DISKS)))
-    then = (await heads.copy_inventory[ONE].survey()).heads[THREE].as_of
+    saving = asyncio.create_task(heads.surveyor[ONE].run_saving(Loops(DISKS)))
+    then = (await heads.surveyor[ONE].survey()).heads[THREE].as_of
     await wait_for(lambda: heads.disks[ONE].content)
     saving.cancel()
     heads.clock.move(3600)
@@ -135,18 +131,18 @@ async def test_a_damaged_memory_is_no_knowledge(heads: ThreeStores) -> None:
     heads.add("a", THREE)
     heads.disks[ONE].content = {THREE: 7}
     heads.states[THREE] = HeadState.DOWN
-    assert await heads.copy_inventory[ONE].sole_files([THREE]) == {THREE: SoleFiles([], 0, ["a"], 1, answered=False)}
+    assert await heads.surveyor[ONE].sole_files([THREE]) == {THREE: SoleFiles([], 0, ["a"], 1, answered=False)}
 
 
 async def test_only_a_whole_copy_on_a_head_that_stays_and_answers_counts(heads: ThreeStores) -> None:
     heads.add("both", TWO, THREE)
     heads.add("damaged elsewhere", TWO)
     heads.stores[ONE].put("damaged elsewhere", b"")
-    copy_inventory = heads.copy_inventory[ONE]
-    assert (await copy_inventory.sole_files([TWO]))[TWO].files == ["damaged elsewhere"]
-    assert (await copy_inventory.sole_files([TWO, THREE]))[THREE].files == ["both"]
+    surveyor = heads.surveyor[ONE]
+    assert (await surveyor.sole_files([TWO]))[TWO].files == ["damaged elsewhere"]
+    assert (await surveyor.sole_files([TWO, THREE]))[THREE].files == ["both"]
     heads.states[THREE] = HeadState.DOWN
-    sole = (await copy_inventory.sole_files([TWO]))[TWO]
+    sole = (await surveyor.sole_files([TWO]))[TWO]
     assert (sole.files, sole.unasked) == (["both", "damaged elsewhere"], [THREE])
 
 
@@ -160,7 +156,7 @@ def test_the_list_of_sole_files_is_bounded() -> None:
 async def test_the_route_lists_the_holders_and_the_heads(heads: ThreeStores, tmp_path: Path) -> None:
     heads.add("a", ONE)
     heads.states[THREE] = HeadState.DOWN
-    routes = agent_routes(copy_inventory=heads.copy_inventory[ONE])
+    routes = agent_routes(surveyor=heads.surveyor[ONE])
     async with served(tmp_path / "s", routes), client(tmp_path / "s") as http, http.get("/images/holders") as response:
         answer = await response.json()
     lists = {"present": [ONE], "fetching": [], "missing": [TWO], "damaged": [], "unknown": [THREE], "last_had": []}
@@ -173,17 +169,17 @@ async def test_a_head_of_0_3_can_read_an_inventory_with_doubts(heads: ThreeStore
     heads.add("a", ONE, TWO)
     heads.copies[TWO].unread.add("a")
     assert (await heads.own[TWO].answer("")).inventory.files == {"a": "present"}
-    assert (await heads.copy_inventory[ONE].survey()).of("a") == FileHolders(
+    assert (await heads.surveyor[ONE].survey()).of("a") == FileHolders(
         "a", (ONE,), missing=(THREE,), unknown=(TWO,), unread=(TWO,)
     )
 
 
 async def test_an_old_survey_counts_no_longer(heads: ThreeStores) -> None:
     heads.add("a", TWO)
-    await heads.copy_inventory[ONE].survey()
-    assert heads.copy_inventory[ONE].last.is_elsewhere("a")
+    await heads.surveyor[ONE].survey()
+    assert heads.surveyor[ONE].last.is_elsewhere("a")
     heads.clock.move(MAX_AGE + 1)
-    assert not heads.copy_inventory[ONE].last.is_elsewhere("a")
+    assert not heads.surveyor[ONE].last.is_elsewhere("a")
 
 
 async def test_inventories_are_exchanged_with_0_3(heads: ThreeStores) -> None:
@@ -199,7 +195,7 @@ async def test_inventories_are_exchanged_with_0_3(heads: ThreeStores) -> None:
     assert old.files == {"unread": "present", "unreadable": "present", "differing": "damaged"}
 
     heads.peers.heads[TWO] = answers({"digest": "1", "inventory": msgspec.to_builtins(old)})
-    assert (await heads.copy_inventory[THREE].survey()).of("unread").present == (TWO,)
+    assert (await heads.surveyor[THREE].survey()).of("unread").present == (TWO,)
 
 
 class FromTheNetwork(AllowAll):
@@ -217,7 +213,7 @@ async def test_only_an_operator_learns_that_a_file_outside_a_store_is_gone(
     heads.add("a", ONE)
     inventory = Inventory({"a": Holding.MISSING}, outside=frozenset("a"))
     heads.peers.heads[TWO] = answers(msgspec.to_builtins(InventoryAnswer("digest", inventory)))
-    routes = agent_routes(copy_inventory=heads.copy_inventory[ONE])
+    routes = agent_routes(surveyor=heads.surveyor[ONE])
     async with served(tmp_path / "s", routes, authorizer=authorizer), client(tmp_path / "s") as http:
         (file,) = (await (await http.get("/images/holders")).json())["data"]
     assert TWO in file[state]

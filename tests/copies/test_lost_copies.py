@@ -119,7 +119,7 @@ def test_a_file_behind_a_link_is_neither_missing_nor_a_failure(
     assert not (two.root / "isos/rocky.iso").exists()
 
     def as_token() -> object:
-        return one.run(one.copies.inventory.survey()).without_outside().of("isos/rocky.iso")
+        return one.run(one.copies.surveyor.survey()).without_outside().of("isos/rocky.iso")
 
     before = as_token()
     (tmp_path / "isos/rocky.iso").unlink()

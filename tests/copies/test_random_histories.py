@@ -270,7 +270,7 @@ class History(RuleBasedStateMachine):
                 continue
             self.accidents += 1
             head, old, before = self.heads[number], path.read_bytes(), path.stat()
-            copy = head.run(head.copies.own.look([path.name]))[path.name]
+            copy = head.run(head.copies.own.inspect([path.name]))[path.name]
             new = b"\0%07d" % self.accidents + old[8:]
             path.write_bytes({"cut": new[: len(new) // 2 + 4], "append": new + b"more"}.get(how, new))
             if how == "keep the time":
@@ -292,9 +292,9 @@ class History(RuleBasedStateMachine):
             self.known = {key: sums for key, sums in self.known.items() if self.has(*key)}
             return
         for head in self.heads:
-            whole = {name for name, copy in head.run(head.copies.own.look()).items() if copy.is_whole}
+            whole = {name for name, copy in head.run(head.copies.own.inspect()).items() if copy.is_whole}
             assert {one for one in self.needed if one[0] in whole} <= self.apparent(stored(head)), "a bad copy counts"
-            head.run(head.copies.reader.read_new())
+            head.run(head.copies.scrubber.verify_new())
             for name, _ in self.needed:
                 self.known[head.uid, name] = {chksum for other, chksum in self.needed if other == name}
         self.known = {key: sums for key, sums in self.known.items() if self.has(*key)}

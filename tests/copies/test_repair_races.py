@@ -15,10 +15,10 @@ from agent.base.jobs import JobMonitor
 from agent.config import Config, FilesConfig, LiveConfig
 from agent.config.values import DiskShare
 from agent.copies.fetch.fetcher import Fetcher
-from agent.copies.fetch.partial_files import Parts
-from agent.copies.fetch.spare_copies import Spares
-from agent.copies.local.catalog import Catalog
-from agent.copies.local.checker import Checker
+from agent.copies.fetch.partial_files import PartialFiles
+from agent.copies.fetch.spare_copies import SpareFinder
+from agent.copies.local.catalog import FileCatalog
+from agent.copies.local.checker import CopyChecker
 from agent.copies.local.own_copies import OwnCopies
 from agent.copies.service import CopyService
 from agent.copies.upload_names import NONCE_BYTES, upload_name
@@ -43,7 +43,7 @@ def checksum(content: bytes) -> Checksum:
 
 
 class OtherHead:
-    """`Sources` with one head. `meanwhile` runs after it has sent the whole file for the first time."""
+    """`PeerSources` with one head. `meanwhile` runs after it has sent the whole file for the first time."""
 
     def __init__(self) -> None:
         self.content = GOOD
@@ -76,10 +76,10 @@ class Head:
         self.other = OtherHead()
         self.is_witness = False
         live = LiveConfig(Config(files=FilesConfig(root=root, reserve=DiskShare())))
-        catalog = Catalog(self.records, root)
-        parts = Parts(DISKS, root, "a" * 32)
-        checker = Checker(DISKS, root, MemoryState(), StillClock())
-        self.spares = Spares(DISKS, catalog, checker, store, root)
+        catalog = FileCatalog(self.records, root)
+        parts = PartialFiles(DISKS, root, "a" * 32)
+        checker = CopyChecker(DISKS, root, MemoryState(), StillClock())
+        self.spares = SpareFinder(DISKS, catalog, checker, store, root)
         fetcher = Fetcher(DISKS, self.other, self.spares, catalog, parts, live)
         trash = FilesSetup(store).service.trash
         self.own = OwnCopies(DISKS, catalog, checker, store, None, live)
@@ -92,7 +92,7 @@ class Head:
         await self.records.commit(Put(Kind.IMAGE, IMAGE, {"name": "compute", "content": reference}, "compute"))
 
     async def repair(self) -> Outcome:
-        outcome = await self.service.bring(NAME, may_repair=True)
+        outcome = await self.service.sync_file(NAME, may_repair=True)
         assert outcome is not None
         return outcome
 
@@ -186,8 +186,8 @@ async def test_other_content_than_the_recorded_one_replaces_nothing(
 
 
 async def test_the_deletion_of_parts_does_not_wait_for_a_transfer(head: Head) -> None:
-    async with head.service.turns.take(NAME):
-        deletion = asyncio.create_task(head.service.delete_needless_parts())
+    async with head.service.gate.admit(NAME):
+        deletion = asyncio.create_task(head.service.delete_stale_partial_files())
         await asyncio.sleep(0)
         has_waited = not deletion.done()
     await deletion

@@ -77,8 +77,8 @@ class StoreHead:
     def work(self) -> None:
         """Do what the agent does without a command."""
         self.run(self.agent.files.service.trash.maintain())
-        self.run(self.copies.reader.read_new())
-        self.run(self.copies.transfers.fetch_missing())
+        self.run(self.copies.scrubber.verify_new())
+        self.run(self.copies.replicator.fetch_missing())
 
     @asynccontextmanager
     async def _agent(self) -> AsyncIterator[None]:
@@ -87,7 +87,7 @@ class StoreHead:
             agent.doctor._checks = agent.copies.checks  # The others would wait for loops that do not run.
             async with self.head.serving([*agent.services.tasks, agent.copies.jobs.run]):
                 yield
-            await self.copies.reader._checker.save()
+            await self.copies.scrubber._checker.save()
 
 
 @contextmanager

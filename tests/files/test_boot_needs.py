@@ -12,7 +12,7 @@ import pytest
 from agent.base.clock import SystemClock
 from agent.base.formatting import join_some
 from agent.copies.local.catalog import list_named_files
-from agent.copies.local.checker import Checker
+from agent.copies.local.checker import CopyChecker
 from agent.files.references.boot_needs import BootNeeds
 from agent.records.record import Kind, Record
 from agent.records.record_schema import json_roundtrip
@@ -143,6 +143,6 @@ async def test_the_checks_agree_on_the_file_of_a_field(site: ImageSite, filename
     missing = await site.files.missing.check(await site.files.missing.list_uses([image]))
     assert [use.found for use in missing] == {"there": [], "missing": [None], "empty": [0]}[state]
 
-    checker = Checker(DISKS, site.store, MemoryState(), SystemClock())
-    copies = await checker.look(list_named_files([image], site.store).values())
+    checker = CopyChecker(DISKS, site.store, MemoryState(), SystemClock())
+    copies = await checker.inspect(list_named_files([image], site.store).values())
     assert (copies[filename].found is None) == (state == "missing")

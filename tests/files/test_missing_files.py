@@ -55,8 +55,8 @@ async def test_a_file_on_another_head_is_not_missing_everywhere() -> None:
     heads.copies[TWO].differing.add("nowhere")
     missing = heads.files[ONE].service.missing
     await missing.refresh()
-    await heads.copy_inventory[ONE].refresh()
-    lost = set(filter(heads.copy_inventory[ONE].last.is_lost, missing.on_this_head))
+    await heads.surveyor[ONE].refresh()
+    lost = set(filter(heads.surveyor[ONE].last.is_lost, missing.on_this_head))
     assert (missing.referenced_count, missing.on_this_head, lost) == (
         3,
         {"here only", "nowhere"},

@@ -32,7 +32,7 @@ async def heads() -> ThreeStores:
     heads.add("everywhere", ONE, TWO, THREE)
     for uid in (ONE, TWO, THREE):
         heads.add(f"on {uid[:5]}", uid)
-    await heads.copy_inventory[ONE].survey()
+    await heads.surveyor[ONE].survey()
     return heads
 
 
@@ -49,7 +49,7 @@ async def http(heads: ThreeStores, tmp_path: Path) -> AsyncIterator[aiohttp.Clie
     await registry.publish_own_head(heads.records[ONE])
     await store.commit(*(Put(Kind.HEAD, uid, msgspec.to_builtins(heads.records[uid])) for uid in (TWO, THREE)))
     await registry.load()
-    live, find = heads.files[ONE].live, heads.copy_inventory[ONE].sole_files
+    live, find = heads.files[ONE].live, heads.surveyor[ONE].sole_files
     service = HeadService(store, registry, heads.clock, view, live)
     routes = agent_routes(
         heads=service, find_sole_files=find, members=lambda: registry.members, membership=SimpleNamespace(leave=leave)
@@ -100,7 +100,7 @@ async def test_objects_that_cannot_be_read_are_not_taken_for_no_files(
     http: aiohttp.ClientSession, heads: ThreeStores
 ) -> None:
     heads.named.clear()
-    await heads.copy_inventory[ONE].survey()
+    await heads.surveyor[ONE].survey()
     heads.files[ONE].references.away = "the platform does not answer"
     assert (await ask(http, "DELETE", f"/head/{TWO}"))["meta"]["sole_files"][TWO]["is_complete"] is False
 

@@ -19,8 +19,8 @@ from agent.base.clock import SystemClock
 from agent.base.errors import DependencyFailed, Unauthorized, Unavailable
 from agent.base.state_file import JsonStateFile
 from agent.config import Config, LiveConfig
-from agent.copies.local.catalog import Catalog
-from agent.copies.local.checker import Checker
+from agent.copies.local.catalog import FileCatalog
+from agent.copies.local.checker import CopyChecker
 from agent.copies.local.own_copies import OwnCopies
 from agent.copies.upload_names import is_uploaded
 from agent.files.disk import upload_traces
@@ -61,8 +61,8 @@ async def serving(directory, database=None, authorizer=None):
         head.stack = stack
         head.store = await stack.enter_async_context(database or SqliteStore.open(DISKS, directory / "agent.db"))
         head.dead = DeadUploads(DISKS, root, head.store, list_released)
-        checker = Checker(DISKS, root, MemoryState(), SystemClock())
-        copies = OwnCopies(DISKS, Catalog(head.store, root), checker, None, None, live)
+        checker = CopyChecker(DISKS, root, MemoryState(), SystemClock())
+        copies = OwnCopies(DISKS, FileCatalog(head.store, root), checker, None, None, live)
         uploads = Uploads(DISKS, head.store, head.dead, copies, lambda: head.is_witness, live)
         dates = ModificationDates(MemoryState(), SystemClock())
         routes = agent_routes(

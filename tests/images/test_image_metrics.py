@@ -13,14 +13,14 @@ from tests.support.fakes.file_holders import ONE, THREE, TWO, ThreeStores
 
 
 async def scrape(heads: ThreeStores, uid: str, counts=None, usage=None) -> dict[str, float]:
-    await heads.copy_inventory[uid].survey()
+    await heads.surveyor[uid].survey()
     fetcher, reader = (
         SimpleNamespace(running={}, results={}, received_bytes=0),
         SimpleNamespace(oldest_check_age=None, verify_interval=None),
     )
     sources = (
         image_metrics(SimpleNamespace(counts=counts), SimpleNamespace(last_usage=usage)),
-        copy_metrics(fetcher, reader, heads.copy_inventory[uid], heads.files[uid].service.missing),
+        copy_metrics(fetcher, reader, heads.surveyor[uid], heads.files[uid].service.missing),
     )
     return {
         " ".join((sample.name.removeprefix("clusterware_head_"), *sample.labels.values())): sample.value

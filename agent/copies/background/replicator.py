@@ -15,9 +15,9 @@ from agent.base.loops import Loops, Pause
 from agent.copies.background.scrubber import LOOK_INTERVAL
 from agent.copies.fetch.fetcher import Fetcher
 from agent.copies.fetch.kept_files import KeptFiles
-from agent.copies.fetch.sources import Sources
-from agent.copies.local.catalog import Catalog, in_order
-from agent.copies.local.checker import Checker
+from agent.copies.fetch.sources import PeerSources
+from agent.copies.local.catalog import FileCatalog, filenames_by_priority
+from agent.copies.local.checker import CopyChecker
 from agent.copies.local.copy_state import NamedFile
 from agent.copies.service import CopyService, log_failure
 from agent.copies.wire import CopyState, FailureCause
@@ -30,17 +30,17 @@ QUIET_FAILURES = 2
 _TICK = 1.0
 
 
-class Retry(NamedTuple):
+class RetryState(NamedTuple):
     """The failures in a row of one file, the monotonic time of its next attempt, and the cause in the journal."""
 
     failures: int = 0
     due: float = 0.0
     logged: FailureCause | None = None
 
-    def after_failure(self, cause: FailureCause | None, now: float) -> Retry:
+    def after_failure(self, cause: FailureCause | None, now: float) -> RetryState:
         """Return the state after one more failure."""
         delay = min(MAX_RETRY_DELAY, FIRST_RETRY_DELAY * 2 ** min(self.failures, 20))
-        return Retry(self.failures + 1, now + delay, cause if self.failures >= QUIET_FAILURES else None)
+        return RetryState(self.failures + 1, now + delay, cause if self.failures >= QUIET_FAILURES else None)
 
 
 class Replicator:
@@ -49,11 +49,11 @@ class Replicator:
     def __init__(
         self,
         service: CopyService,
-        catalog: Catalog,
-        checker: Checker,
+        catalog: FileCatalog,
+        checker: CopyChecker,
         fetcher: Fetcher,
         kept: KeptFiles,
-        sources: Sources,
+        sources: PeerSources,
         loops: Loops,
     ) -> None:
         self._service = service
@@ -66,7 +66,7 @@ class Replicator:
         self._must_look = asyncio.Event()
         self._next_look = 0.0
         self._heard: set[str] = set()
-        self._retries: dict[str, Retry] = {}
+        self._retries: dict[str, RetryState] = {}
         self._plan: list[str] | None = None
         self._taken: set[str] = set()
         """The files that are being fetched, or wait for their turn."""
@@ -76,13 +76,13 @@ class Replicator:
         if not kinds.isdisjoint(OBJECT_KINDS):
             self._look_now()
 
-    async def arriving(self) -> set[str]:
+    async def list_arriving(self) -> set[str]:
         """Return the files that are being fetched, and those that would be without a command if they were missing."""
         running = {name for name, progress in self._fetcher.running.items() if progress.source}
         failing = {name for name, retry in self._retries.items() if retry.failures > QUIET_FAILURES}
         return running | {file.filename for file in await self._uploaded() if file.filename not in failing}
 
-    def failure(self, filename: str) -> Text | None:
+    def last_failure(self, filename: str) -> Text | None:
         """Return why the last fetch of a file failed, or None."""
         failed = self._service.failures.get(filename)
         return failed.explanation if failed else None
@@ -114,17 +114,17 @@ class Replicator:
 
     def _may_start(self, filename: str) -> bool:
         is_urgent = all(self._catalog.priority(filename) < self._catalog.priority(other) for other in self._taken)
-        return is_urgent and self._retries.get(filename, Retry()).due <= time.monotonic()
+        return is_urgent and self._retries.get(filename, RetryState()).due <= time.monotonic()
 
     async def _find_missing(self) -> list[str]:
-        await self._service.delete_needless_parts()
+        await self._service.delete_stale_partial_files()
         files, failures = await self._catalog.files(), self._service.failures
         uploaded = await self._uploaded()
-        copies = await self._checker.look([*uploaded, *(files[name] for name in failures if name in files)])
+        copies = await self._checker.inspect([*uploaded, *(files[name] for name in failures if name in files)])
         states = {name: copy.state for name, copy in copies.items()}
         for name in [name for name in failures if states.get(name) not in (CopyState.MISSING, CopyState.DAMAGED)]:
             del failures[name]
-        missing = in_order([file for file in uploaded if states[file.filename] is CopyState.MISSING])
+        missing = filenames_by_priority([file for file in uploaded if states[file.filename] is CopyState.MISSING])
         self._retries = {name: self._retries[name] for name in missing if name in self._retries}
         return missing
 
@@ -138,16 +138,16 @@ class Replicator:
                 try:
                     await self._loops.jobs.run("transfer", partial(self._fetch, name), name)
                 except JobFailed:  # The other files need not wait for this one.
-                    self._retries[name] = self._retries.get(name, Retry()).after_failure(None, time.monotonic())
+                    self._retries[name] = self._retries.get(name, RetryState()).after_failure(None, time.monotonic())
                 finally:
                     self._taken.discard(name)
             self._look_now()
 
     async def _fetch(self, name: str) -> None:
         with suppress(Unavailable):
-            await self._kept.awaited()  # The reader may be busy with a file, and not know this one yet.
-        outcome = await self._service.bring(name)
-        retry = self._retries.pop(name, Retry())
+            await self._kept.update()  # The scrubber may be busy with a file, and not know this one yet.
+        outcome = await self._service.sync_file(name)
+        retry = self._retries.pop(name, RetryState())
         if outcome is not None and name in self._service.failures:
             self._retries[name] = retry.after_failure(outcome.cause, time.monotonic())
             if self._retries[name].logged != retry.logged:

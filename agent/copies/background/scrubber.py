@@ -13,8 +13,8 @@ from agent.base.loops import Loops, Pause
 from agent.config import LiveConfig
 from agent.copies.fetch.fetcher import Pacer
 from agent.copies.fetch.kept_files import KeptFiles
-from agent.copies.local.catalog import Catalog, in_order
-from agent.copies.local.checker import Checker
+from agent.copies.local.catalog import FileCatalog, filenames_by_priority
+from agent.copies.local.checker import CopyChecker
 from agent.copies.local.copy_state import Copy, needs_reading
 from agent.copies.local.own_copies import OwnCopies
 from agent.copies.wire import CopyState
@@ -29,11 +29,17 @@ _ROUND_TIME = 10.0
 _QUICK_BYTES, _QUICK_TIMEOUT = 32 * 2**20, 0.4
 
 
-class Reader:
+class Scrubber:
     """Two loops, so that a new file does not wait for the slow reading of an old one."""
 
     def __init__(
-        self, own: OwnCopies, catalog: Catalog, checker: Checker, kept: KeptFiles, live: LiveConfig, clock: Clock
+        self,
+        own: OwnCopies,
+        catalog: FileCatalog,
+        checker: CopyChecker,
+        kept: KeptFiles,
+        live: LiveConfig,
+        clock: Clock,
     ) -> None:
         self._own = own
         self._catalog = catalog
@@ -61,33 +67,33 @@ class Reader:
         if not kinds.isdisjoint(OBJECT_KINDS):
             self._must_look.set()
 
-    async def look(self) -> dict[str, Copy]:
+    async def inspect(self) -> dict[str, Copy]:
         """Return all copies for a report. If the unread ones are small, it waits a moment for their reading."""
-        copies = await self._own.look()
+        copies = await self._own.inspect()
         unread = self._select_unread(copies.values())
         if sum(copy.stamp.size for copy in unread if copy.stamp) <= _QUICK_BYTES:
             with suppress(TimeoutError):
                 async with asyncio.timeout(_QUICK_TIMEOUT):
                     for copy in unread:
                         await self._checker.check(copy.file, "changed")
-            copies |= await self._checker.look([copy.file for copy in unread])
+            copies |= await self._checker.inspect([copy.file for copy in unread])
         return copies
 
     async def run_first_readings(self, loops: Loops) -> None:
         """Never returns."""
-        await loops.run_unwatched("checksums", LOOK_INTERVAL, self.read_new, wake=self._must_look)
+        await loops.run_unwatched("checksums", LOOK_INTERVAL, self.verify_new, wake=self._must_look)
 
     async def run_verifications(self, loops: Loops) -> None:
         """Never returns."""
         await loops.run_unwatched("verifications", LOOK_INTERVAL, self.verify_due)
 
-    async def read_new(self) -> Pause:
+    async def verify_new(self) -> Pause:
         """Read the copies whose present version was not read, first those that nodes boot."""
         with suppress(Unavailable):  # The database and the store have findings of their own.
-            await self._kept.awaited()
+            await self._kept.update()
         with suppress(Unavailable):
             await self._read_unread()
-            await self._kept.awaited()
+            await self._kept.update()
         await self._checker.save()
         return self._catalog.pause(LOOK_INTERVAL)
 
@@ -95,7 +101,7 @@ class Reader:
         """Read the copies again whose last reading is older than `files.verify_every`, the oldest first."""
         with suppress(Unavailable):
             for copy in sorted(filter(self._is_due, self._intact), key=_read_at):
-                for now in filter(self._is_due, (await self._own.look([copy.filename])).values()):
+                for now in filter(self._is_due, (await self._own.inspect([copy.filename])).values()):
                     await self._verify(now)
                     self._must_look.set()
         return Pause(LOOK_INTERVAL)
@@ -104,7 +110,7 @@ class Reader:
         copies = await self._look_at_all()
         await self._checker.follow_records({name: copy.file for name, copy in copies.items()})
         end = time.monotonic() + _ROUND_TIME
-        for name in (names := in_order([copy.file for copy in self._select_unread(copies.values())])):
+        for name in (names := filenames_by_priority([copy.file for copy in self._select_unread(copies.values())])):
             await self._checker.check(copies[name].file, "changed")
             if time.monotonic() > end:
                 break
@@ -112,7 +118,7 @@ class Reader:
             await self._look_at_all()
 
     async def _look_at_all(self) -> dict[str, Copy]:
-        copies = await self._own.look()
+        copies = await self._own.inspect()
         self._intact = [copy for copy in copies.values() if copy.state is CopyState.INTACT]
         return copies
 

@@ -19,10 +19,10 @@ from agent.base.disks import Disks
 from agent.base.errors import Conflict, NoSpace, Unavailable
 from agent.config import LiveConfig
 from agent.copies.failure import CopyFailed
-from agent.copies.fetch.partial_files import Parts
-from agent.copies.fetch.sources import Sources
-from agent.copies.fetch.spare_copies import Spares
-from agent.copies.local.catalog import Catalog
+from agent.copies.fetch.partial_files import PartialFiles
+from agent.copies.fetch.sources import PeerSources
+from agent.copies.fetch.spare_copies import SpareFinder
+from agent.copies.local.catalog import FileCatalog
 from agent.copies.local.copy_state import NamedFile
 from agent.copies.wire import CopyStep, FailureCause, FileProgress
 from agent.files.disk.incoming_file import IncomingFile, receive_file
@@ -77,7 +77,13 @@ class Fetcher:
     """Runs the transfers that its caller admits. Only the most urgent one receives, and the others pause."""
 
     def __init__(
-        self, disks: Disks, sources: Sources, spares: Spares, catalog: Catalog, parts: Parts, live: LiveConfig
+        self,
+        disks: Disks,
+        sources: PeerSources,
+        spares: SpareFinder,
+        catalog: FileCatalog,
+        parts: PartialFiles,
+        live: LiveConfig,
     ) -> None:
         self._disks = disks
         self._sources = sources

@@ -12,9 +12,9 @@ from agent.base.advice import Message, Text, ctl
 from agent.base.environment import Clock
 from agent.base.persistent_state import PersistentState
 from agent.config import LiveConfig
-from agent.copies.fetch.partial_files import Parts
-from agent.copies.local.catalog import Catalog
-from agent.copies.local.checker import Checker
+from agent.copies.fetch.partial_files import PartialFiles
+from agent.copies.local.catalog import FileCatalog
+from agent.copies.local.checker import CopyChecker
 from agent.copies.local.copy_state import NamedFile
 from agent.copies.wire import CopyState
 from agent.files.objects.links import StoredObject
@@ -64,7 +64,13 @@ class KeptFiles:
     """
 
     def __init__(
-        self, catalog: Catalog, checker: Checker, parts: Parts, state: PersistentState, live: LiveConfig, clock: Clock
+        self,
+        catalog: FileCatalog,
+        checker: CopyChecker,
+        parts: PartialFiles,
+        state: PersistentState,
+        live: LiveConfig,
+        clock: Clock,
     ) -> None:
         self._catalog = catalog
         self._checker = checker
@@ -98,7 +104,7 @@ class KeptFiles:
                 )
         return reasons
 
-    async def awaited(self) -> list[NamedFile]:
+    async def update(self) -> list[NamedFile]:
         """Follow the records. Returns the files whose verification would release others."""
         state, files = await self._update()
         return _successors(state.history, files)
@@ -111,7 +117,7 @@ class KeptFiles:
                 history = await asyncio.to_thread(extend_history, history, files)
             waiting = _replaced(history)
             if waiting:
-                copies = await self._checker.look(_successors(history, files))
+                copies = await self._checker.inspect(_successors(history, files))
                 history = settle_history(history, {name for name in copies if copies[name].state is CopyState.INTACT})
             now, min_age = self._clock.monotonic(), self._live.config.files.min_age
             new = ReplacedState(history, release_names(old.released, waiting, _replaced(history), now, min_age))

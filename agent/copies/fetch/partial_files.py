@@ -26,7 +26,7 @@ def _short_hash(text: str) -> str:
     return hashlib.sha256(text.encode(errors="surrogateescape")).hexdigest()[:16]
 
 
-class Parts:
+class PartialFiles:
     """The parts in the store's root. Methods raise Unavailable.
 
     A name is made of this head's uid, the filename and the checksum. So a fetch never continues another content, and

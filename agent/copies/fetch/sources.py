@@ -46,7 +46,7 @@ def rank_sources(members: ClusterMembers, states: Mapping[str, HeadStatus]) -> t
     return [uid for *_, uid in sorted(ranked)], skipped
 
 
-class Sources:
+class PeerSources:
     """Asks other heads for files. Methods raise Unavailable."""
 
     def __init__(

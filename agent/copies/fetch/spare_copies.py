@@ -10,8 +10,8 @@ from pathlib import Path
 
 from agent.base.disks import Disks
 from agent.base.errors import NotFound, Unavailable
-from agent.copies.local.catalog import Catalog
-from agent.copies.local.checker import Checker
+from agent.copies.local.catalog import FileCatalog
+from agent.copies.local.checker import CopyChecker
 from agent.copies.local.copy_state import NamedFile
 from agent.copies.upload_names import DIGITS, digits_in_name, is_uploaded
 from agent.copies.wire import SpareCopy
@@ -22,10 +22,10 @@ MAX_SPARES = 8
 """The most spare copies of a file that a head offers."""
 
 
-class Spares:
+class SpareFinder:
     """Nothing here is read: whoever takes a spare copy checks it. Methods raise Unavailable."""
 
-    def __init__(self, disks: Disks, catalog: Catalog, checker: Checker, store: FileStore, root: Path) -> None:
+    def __init__(self, disks: Disks, catalog: FileCatalog, checker: CopyChecker, store: FileStore, root: Path) -> None:
         self._disks = disks
         self._catalog = catalog
         self._checker = checker
@@ -47,7 +47,7 @@ class Spares:
             return (names & {file.filename}).union(*twins)
 
         files = (await self._catalog.files()).values()
-        copies = await self._checker.look(await asyncio.to_thread(lambda: list(filter(spares_of, files))))
+        copies = await self._checker.inspect(await asyncio.to_thread(lambda: list(filter(spares_of, files))))
         return {name for copy in copies.values() if not copy.is_whole for name in spares_of(copy.file)}
 
     @asynccontextmanager

@@ -10,7 +10,7 @@ ALL = ""
 """In place of a filename: a turn during which no transfer runs."""
 
 
-class Turns:
+class TransferGate:
     """A transfer starts only if it is more urgent than all that run. `priority` is that of `NamedFile`."""
 
     def __init__(self, priority: Callable[[str], int]) -> None:
@@ -25,7 +25,7 @@ class Turns:
         return all(self._priority(filename) < self._priority(other) for other in self._running)
 
     @asynccontextmanager
-    async def take(self, filename: str) -> AsyncIterator[None]:
+    async def admit(self, filename: str) -> AsyncIterator[None]:
         """Wait for the turn of a file."""
         while not self.is_free(filename):
             await self._ended.wait()

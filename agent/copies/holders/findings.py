@@ -14,8 +14,8 @@ from agent.base.errors import Unavailable
 from agent.base.formatting import format_duration, join_some
 from agent.copies import compat
 from agent.copies.holders.file_view import Doubt, FileView, Inventory
-from agent.copies.holders.surveyor import CopyInventory
-from agent.copies.local.catalog import Catalog
+from agent.copies.holders.surveyor import HolderSurveyor
+from agent.copies.local.catalog import FileCatalog
 from agent.copies.wire import FileHolders
 from agent.doctor.doctor import DoctorCheck, DoctorCheckResult
 from agent.doctor.finding import THIS_HEAD, Finding, failed, ok, reword, warning
@@ -49,19 +49,19 @@ class HolderFacts:
 
 
 def holder_checks(
-    copy_inventory: CopyInventory, missing: MissingFiles, catalog: Catalog, is_witness: Callable[[], bool], clock: Clock
+    surveyor: HolderSurveyor, missing: MissingFiles, catalog: FileCatalog, is_witness: Callable[[], bool], clock: Clock
 ) -> list[DoctorCheck]:
     """Return the doctor's check of the files that objects name."""
-    return [DoctorCheck(STORE, partial(_examine, copy_inventory, missing, catalog, is_witness, clock))]
+    return [DoctorCheck(STORE, partial(_examine, surveyor, missing, catalog, is_witness, clock))]
 
 
 async def _examine(
-    copy_inventory: CopyInventory, missing: MissingFiles, catalog: Catalog, is_witness: Callable[[], bool], clock: Clock
+    surveyor: HolderSurveyor, missing: MissingFiles, catalog: FileCatalog, is_witness: Callable[[], bool], clock: Clock
 ) -> DoctorCheckResult:
     try:
         has_store = not is_witness()  # No node boots from a witness.
         recheck = missing.recheck() if has_store else asyncio.sleep(0, result=True)
-        view, named, is_rechecked = await asyncio.gather(copy_inventory.survey(), catalog.files(), recheck)
+        view, named, is_rechecked = await asyncio.gather(surveyor.survey(), catalog.files(), recheck)
     except Unavailable:
         return DoctorCheckResult([], is_complete=False)  # The database has a finding of its own.
     own_files = {name for name in named if not name.endswith("/")}

@@ -35,16 +35,16 @@ class InventoryAnswer(Struct, frozen=True):
 class Transfers(Protocol):
     """What is known about the transfers to this head."""
 
-    async def arriving(self) -> set[str]:
+    async def list_arriving(self) -> set[str]:
         """Return the files that are being fetched, or would be without a command if they were missing."""
         ...
 
-    def failure(self, filename: str) -> Text | None:
+    def last_failure(self, filename: str) -> Text | None:
         """Return why the last fetch of a file failed, or None."""
         ...
 
 
-class OwnFiles:
+class OwnInventory:
     """Looks into this head's store. Methods raise Unavailable if the objects or the store cannot be read."""
 
     def __init__(
@@ -59,9 +59,9 @@ class OwnFiles:
 
     async def take_inventory(self) -> Inventory:
         """Return the state of the files that objects name."""
-        arriving = await self._transfers.arriving()  # Before the look, because a transfer may end meanwhile.
+        arriving = await self._transfers.list_arriving()  # Before the look, because a transfer may end meanwhile.
         copies = await self._look()
-        failures = {name: why for name in copies if (why := self._transfers.failure(name))}
+        failures = {name: why for name in copies if (why := self._transfers.last_failure(name))}
         return await asyncio.to_thread(build_inventory, copies, arriving, failures)
 
     async def answer(self, known_digest: str) -> InventoryAnswer:

@@ -19,7 +19,7 @@ from agent.base.persistent_state import MAX_TIMESTAMP, PersistentState
 from agent.config import LiveConfig
 from agent.copies import compat
 from agent.copies.holders.file_view import FileView, Holding, Inventory
-from agent.copies.holders.inventory import MAX_INVENTORY_BYTES, READ_INVENTORY, OwnFiles
+from agent.copies.holders.inventory import MAX_INVENTORY_BYTES, READ_INVENTORY, OwnInventory
 from agent.copies.wire import HeadAnswer
 from agent.heads.sole_files import SoleFiles
 from agent.peers.head_status import ClusterView, HeadState
@@ -41,7 +41,7 @@ MAX_AGE = 5 * INTERVAL
 _OwnAnswer = tuple[set[str] | None, Inventory | None, str | None]
 
 
-class Remembered(Struct, frozen=True):
+class SavedInventory(Struct, frozen=True):
     """The last answer of a head."""
 
     digest: str
@@ -53,12 +53,12 @@ class Remembered(Struct, frozen=True):
             raise ValueError("as_of is out of range")
 
 
-class CopyInventory:
+class HolderSurveyor:
     """The cluster's view of the files."""
 
     def __init__(
         self,
-        own: OwnFiles,
+        own: OwnInventory,
         members: Callable[[], ClusterMembers],
         head_states: Callable[[], ClusterView],
         peers: PeerClient,
@@ -73,8 +73,8 @@ class CopyInventory:
         self._state = state
         self._live = live
         self._clock = clock
-        self._remembered: dict[str, Remembered] = {}
-        self._saved: dict[str, Remembered] | None = None
+        self._remembered: dict[str, SavedInventory] = {}
+        self._saved: dict[str, SavedInventory] | None = None
         self._must_survey = asyncio.Event()
         self._must_save = asyncio.Event()
         self._last, self._surveyed_at = FileView(""), 0.0
@@ -181,9 +181,9 @@ class CopyInventory:
     async def _load(self) -> None:
         if self._saved is not None:
             return
-        saved: dict[str, Remembered] = {}
+        saved: dict[str, SavedInventory] = {}
         with suppress(Unavailable, msgspec.ValidationError):  # Then nothing is known of a head until it answers.
-            saved = msgspec.convert(await self._state.read() or {}, dict[str, Remembered])
+            saved = msgspec.convert(await self._state.read() or {}, dict[str, SavedInventory])
         self._saved, self._remembered = saved, saved | self._remembered
 
     def _is_worth_saving(self, reasons: Mapping[str, str | None]) -> bool:
@@ -224,6 +224,6 @@ class CopyInventory:
             answer = await asyncio.to_thread(READ_INVENTORY.decode, response.data)
             inventory = last.inventory if last and last.digest == answer.digest else answer.inventory
             if inventory is not None:
-                self._remembered[uid] = Remembered(answer.digest[:64], inventory, self._clock.now())
+                self._remembered[uid] = SavedInventory(answer.digest[:64], inventory, self._clock.now())
                 return None
         return "its answer is not valid"

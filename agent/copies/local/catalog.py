@@ -20,7 +20,7 @@ from agent.records.record_store import RecordStore
 _MIN_REST, _MAX_REST = 0.2, 10.0
 
 
-class _Use(NamedTuple):
+class _NamingField(NamedTuple):
     field: str
     owner: str
     size: int | None
@@ -31,18 +31,18 @@ class _Use(NamedTuple):
 def list_named_files(objects: Sequence[StoredObject], root: Path) -> dict[str, NamedFile]:
     """Return the files that the objects name, by filename."""
     booted = {link.target for link in iter_links(objects)}
-    uses: dict[str, list[_Use]] = {}
+    uses: dict[str, list[_NamingField]] = {}
     for record in objects:
         priority = 0 if record.kind == Kind.BOOTCONFIG else 2 if booted.isdisjoint(targets_of(record)) else 1
         for use in iter_filename_fields([record], root):
             beside = record.body.get(use.field.removesuffix(".filename"))
             checksum = parse_checksum(beside.get("chksum")) if isinstance(beside, dict) else None
             field, owner = f"{use.kind}/{use.uid}/{use.field}", f"{use.kind} {label(record)}"
-            uses.setdefault(use.filename, []).append(_Use(field, owner, use.size, checksum, priority))
+            uses.setdefault(use.filename, []).append(_NamingField(field, owner, use.size, checksum, priority))
     return {filename: _combine(filename, found) for filename, found in uses.items()}
 
 
-def _combine(filename: str, uses: Sequence[_Use]) -> NamedFile:
+def _combine(filename: str, uses: Sequence[_NamingField]) -> NamedFile:
     checksums = frozenset(use.checksum for use in uses if use.checksum)
     confirmed = {one for one in checksums if is_uploaded(filename, str(one))}
     candidates = confirmed or checksums
@@ -58,13 +58,13 @@ def _combine(filename: str, uses: Sequence[_Use]) -> NamedFile:
     )
 
 
-def in_order(files: Iterable[NamedFile]) -> list[str]:
+def filenames_by_priority(files: Iterable[NamedFile]) -> list[str]:
     """Return the filenames: first what nodes boot, and among equals the smallest file."""
     ordered = sorted(files, key=lambda one: (one.priority, one.size is None, one.size or 0, one.filename))
     return [file.filename for file in ordered]
 
 
-class Catalog:
+class FileCatalog:
     """The files that the agent's own records name. They are listed again only after a change."""
 
     def __init__(self, store: RecordStore, root: Path) -> None:

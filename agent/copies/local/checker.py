@@ -24,12 +24,12 @@ from agent.base.threads import Threads
 from agent.base.wire import steps_of
 from agent.copies.local.copy_state import (
     Copy,
-    Found,
-    Measurement,
+    CopyReading,
+    FileStamp,
+    FoundFile,
     NamedFile,
     ReadFailure,
-    Stamp,
-    judge,
+    judge_copy,
     judge_outside,
     needs_reading,
 )
@@ -43,7 +43,7 @@ log = structlog.get_logger()
 
 STATE_FILE = "checksums.json"
 
-Reading = Literal["none", "changed", "recorded", "all"]
+ReadMode = Literal["none", "changed", "recorded", "all"]
 """Which files a check reads: none; those that have changed since they were read; all with a recorded checksum; all."""
 
 _DAMAGE_MEMORY = 90 * 86400.0
@@ -52,7 +52,7 @@ _DAMAGE_ERRORS = (errno.EIO, errno.EBADMSG, errno.EUCLEAN, errno.ENODATA, errno.
 """What Linux reports for a bad sector, and for a block or a structure with a wrong checksum."""
 
 
-class Checker:
+class CopyChecker:
     """Looks at copies, and reads one at a time. Methods raise Unavailable if the store cannot be opened."""
 
     def __init__(self, disks: Disks, root: Path, state: PersistentState, clock: Clock) -> None:
@@ -61,11 +61,11 @@ class Checker:
         self._thread = Threads("copies")
         self._state = state
         self._clock = clock
-        self._measured: dict[str, Measurement] | None = None
+        self._measured: dict[str, CopyReading] | None = None
         self._is_saved = True
         self._reading = asyncio.Lock()
         self._saving = asyncio.Lock()
-        self._seen: dict[str, tuple[CopyState, Found | None]] = {}
+        self._seen: dict[str, tuple[CopyState, FoundFile | None]] = {}
         self._callbacks: list[Callable[[], object]] = []
         self.progress: FileProgress | None = None
 
@@ -73,7 +73,7 @@ class Checker:
         """Call `callback` when a copy turns out to have another state, or to be another file, than before."""
         self._callbacks.append(callback)
 
-    async def look(self, files: Collection[NamedFile]) -> dict[str, Copy]:
+    async def inspect(self, files: Collection[NamedFile]) -> dict[str, Copy]:
         """Return the copies by filename, without reading any."""
         measured = await self._load()
 
@@ -89,9 +89,9 @@ class Checker:
 
     async def look_at_open(self, file: NamedFile, status: os.stat_result) -> Copy:
         """Return the state of an open file by what `file` expects."""
-        return judge(file, Found(file.filename, Stamp.of(status)), (await self._load()).get(file.filename))
+        return judge_copy(file, FoundFile(file.filename, FileStamp.of(status)), (await self._load()).get(file.filename))
 
-    async def check(self, file: NamedFile, reading: Reading) -> Copy:
+    async def check(self, file: NamedFile, reading: ReadMode) -> Copy:
         """Return a copy, after reading it if `reading` says so. Only `changed` accepts bytes from the page cache."""
         if not self._must_read(copy := await self._look_at(file), reading):
             return copy
@@ -121,7 +121,7 @@ class Checker:
         stamp, failure, is_complete = copy.stamp, None, True
         try:
             async with open_stored_file(self._disks, self._root, copy.found.path) as stored:
-                stamp = Stamp.of(stored.status)
+                stamp = FileStamp.of(stored.status)
                 async with aclosing(stored.feed(hashers, from_disk=from_disk)) as sizes:
                     async for size in sizes:
                         if not (is_complete := await go_on(size)):
@@ -139,21 +139,21 @@ class Checker:
         if failure:
             return await self.remember_failure(copy.file, stamp, failure, now.found)
         first, *others = (hasher.checksum for hasher in hashers)
-        return await self._keep(copy.file, Measurement(stamp, first, tuple(others), self._now()), now.found)
+        return await self._keep(copy.file, CopyReading(stamp, first, tuple(others), self._now()), now.found)
 
     async def remember(self, file: NamedFile, status: os.stat_result, checksum: Checksum) -> Copy:
         """Count the writing of a file as a reading."""
-        return await self._keep(file, Measurement(Stamp.of(status), checksum, at=self._now()))
+        return await self._keep(file, CopyReading(FileStamp.of(status), checksum, at=self._now()))
 
     async def remember_failure(
-        self, file: NamedFile, stamp: Stamp, error: AgentError, found: Found | None = None
+        self, file: NamedFile, stamp: FileStamp, error: AgentError, found: FoundFile | None = None
     ) -> Copy:
         """Let a failed read end what an earlier one has shown to be good. Known damage stays."""
         is_damage = isinstance(error.__cause__, OSError) and error.__cause__.errno in _DAMAGE_ERRORS
-        known = judge(file, Found(file.filename, stamp), (await self._load()).get(file.filename))
+        known = judge_copy(file, FoundFile(file.filename, stamp), (await self._load()).get(file.filename))
         is_damage |= known.state is CopyState.DAMAGED and known.reading is not None
         failure = ReadFailure(error.reason, steps_of(error.message), is_damage)
-        return await self._keep(file, Measurement(stamp, None, at=self._now(), failure=failure), found)
+        return await self._keep(file, CopyReading(stamp, None, at=self._now(), failure=failure), found)
 
     async def is_current(self, copy: Copy) -> bool:
         """Return whether an object still names the file, and nothing has read it since."""
@@ -177,7 +177,7 @@ class Checker:
                     others[name] = last
             elif named[name].checksums and named[name].checksums != last.recorded:
                 measured[name], self._is_saved = replace(last, recorded=named[name].checksums), False
-        for name, copy in (await self.look([NamedFile(filename=name) for name in others])).items():
+        for name, copy in (await self.inspect([NamedFile(filename=name) for name in others])).items():
             if copy.found is None and measured.get(name) is others[name]:
                 del measured[name]
                 self._is_saved = False
@@ -194,19 +194,19 @@ class Checker:
                     self._is_saved = False
 
     async def _look_at(self, file: NamedFile) -> Copy:
-        return (await self.look([file]))[file.filename]
+        return (await self.inspect([file]))[file.filename]
 
-    def _must_read(self, copy: Copy, reading: Reading) -> bool:
+    def _must_read(self, copy: Copy, reading: ReadMode) -> bool:
         if reading == "changed":
             return bool(copy.file.checksums) and needs_reading(copy, self._now())
         return copy.stamp is not None and (reading == "all" or (reading == "recorded" and _is_checkable(copy)))
 
-    async def _keep(self, file: NamedFile, new: Measurement, found: Found | None = None) -> Copy:
-        measured, found = await self._load(), found or Found(file.filename, new.stamp)
-        before = judge(file, found, old := measured.get(file.filename))
+    async def _keep(self, file: NamedFile, new: CopyReading, found: FoundFile | None = None) -> Copy:
+        measured, found = await self._load(), found or FoundFile(file.filename, new.stamp)
+        before = judge_copy(file, found, old := measured.get(file.filename))
         new = replace(new, recorded=file.checksums or (old.recorded if old else frozenset()))
         measured[file.filename], self._is_saved = new, False
-        copy = judge(file, found, new)
+        copy = judge_copy(file, found, new)
         if new.contradicts(file) and not (old and old.checksum == new.checksum):
             log.warning(
                 "File differs from its checksum",
@@ -230,11 +230,11 @@ class Checker:
     def _now(self) -> float:
         return self._clock.now().timestamp()
 
-    async def _load(self) -> dict[str, Measurement]:
+    async def _load(self) -> dict[str, CopyReading]:
         if self._measured is None:
-            saved: dict[str, Measurement] = {}
+            saved: dict[str, CopyReading] = {}
             with suppress(Unavailable, msgspec.ValidationError):  # Then each file is read again.
-                saved = msgspec.convert(await self._state.read() or {}, dict[str, Measurement])
+                saved = msgspec.convert(await self._state.read() or {}, dict[str, CopyReading])
             self._measured = saved if self._measured is None else self._measured
         return self._measured
 
@@ -244,22 +244,22 @@ def _is_checkable(copy: Copy) -> bool:
     return bool(copy.file.checksums or (copy.reading and copy.reading.failure))
 
 
-def _examine(store: StoreRoot, store_name: str, file: NamedFile, last: Measurement | None) -> Copy:
+def _examine(store: StoreRoot, store_name: str, file: NamedFile, last: CopyReading | None) -> Copy:
     """A file inside the store comes first. Of one outside, only its existence is used."""
     paths = possible_paths(file.filename)
     outside = set(filter(store.leads_outside, paths))
     inside = {path: found for path in paths if path not in outside and (found := _find(store, path))}
     if named := match_filename(file.filename, inside, store_name):
-        return judge(file, inside[named], last)
+        return judge_copy(file, inside[named], last)
     if outside:
         named = match_filename(file.filename, {path for path in outside if _find(store, path)}, store_name)
-        return judge_outside(file, Found(named, None) if named else None)
-    return judge(file, None, last)
+        return judge_outside(file, FoundFile(named, None) if named else None)
+    return judge_copy(file, None, last)
 
 
-def _find(store: StoreRoot, path: str) -> Found | None:
+def _find(store: StoreRoot, path: str) -> FoundFile | None:
     try:
         status = os.stat(check_path(path), dir_fd=store.fd)
     except OSError as err:
-        return None if err.errno in (*REMOVED_ERRORS, errno.ENAMETOOLONG) else Found(path, None)
-    return Found(path, Stamp.of(status) if stat.S_ISREG(status.st_mode) else None)
+        return None if err.errno in (*REMOVED_ERRORS, errno.ENAMETOOLONG) else FoundFile(path, None)
+    return FoundFile(path, FileStamp.of(status) if stat.S_ISREG(status.st_mode) else None)

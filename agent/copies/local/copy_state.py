@@ -55,7 +55,7 @@ class NamedFile(Struct, frozen=True, kw_only=True):
         return frozenset([self.checksum]) if self.is_uploaded and self.checksum else self.checksums
 
 
-class Stamp(NamedTuple):
+class FileStamp(NamedTuple):
     """Changes with a file. Times are nanoseconds."""
 
     inode: int
@@ -64,16 +64,16 @@ class Stamp(NamedTuple):
     ctime: Annotated[int, Meta(ge=-(2**63), le=2**63 - 1)]
 
     @classmethod
-    def of(cls, status: os.stat_result) -> Stamp:
+    def of(cls, status: os.stat_result) -> FileStamp:
         """Return the stamp of a file's status."""
         return cls(status.st_ino, status.st_size, status.st_mtime_ns, status.st_ctime_ns)
 
 
-class Found(NamedTuple):
+class FoundFile(NamedTuple):
     """What a filename leads to. `stamp` is None for anything but a regular file."""
 
     path: str
-    stamp: Stamp | None
+    stamp: FileStamp | None
 
 
 class ReadFailure(Struct, frozen=True):
@@ -84,10 +84,10 @@ class ReadFailure(Struct, frozen=True):
     is_damage: bool = False
 
 
-class Measurement(Struct, frozen=True):
+class CopyReading(Struct, frozen=True):
     """The last reading of a file, which had this stamp. `at` is seconds since the epoch."""
 
-    stamp: Stamp
+    stamp: FileStamp
     checksum: Checksum | None
     others: tuple[Checksum, ...] = ()
     """Its checksums by further algorithms."""
@@ -121,8 +121,8 @@ class Copy(Struct, frozen=True):
 
     file: NamedFile
     state: CopyState
-    found: Found | None = None
-    reading: Measurement | None = None
+    found: FoundFile | None = None
+    reading: CopyReading | None = None
     cause: FailureCause | None = None
     """What keeps it from being checked, fetched or repaired."""
     reason: Text | None = None
@@ -135,7 +135,7 @@ class Copy(Struct, frozen=True):
         return self.file.filename
 
     @property
-    def stamp(self) -> Stamp | None:
+    def stamp(self) -> FileStamp | None:
         """The stamp, if it is a regular file."""
         return self.found.stamp if self.found else None
 
@@ -157,7 +157,7 @@ class Copy(Struct, frozen=True):
         return outcome if self.reason is None else outcome.blocked_by(self.cause, self.reason)
 
 
-def judge(file: NamedFile, found: Found | None, last: Measurement | None) -> Copy:
+def judge_copy(file: NamedFile, found: FoundFile | None, last: CopyReading | None) -> Copy:
     """Return the state of a copy. `last` is the last reading of a file with this name."""
     if found is None:
         copy = Copy(file, CopyState.MISSING)
@@ -176,14 +176,14 @@ def judge(file: NamedFile, found: Found | None, last: Measurement | None) -> Cop
     return copy
 
 
-def judge_outside(file: NamedFile, found: Found | None) -> Copy:
+def judge_outside(file: NamedFile, found: FoundFile | None) -> Copy:
     """Return the state of a copy behind a link that leads out of the store. Nodes may get it, but nothing reads it."""
     if found is None:
-        return replace(judge(file, None, None), is_outside=True)
+        return replace(judge_copy(file, None, None), is_outside=True)
     return Copy(file, CopyState.UNCHECKED, found, reason=f"it {OUTSIDE}", is_outside=True)
 
 
-def _judge_file(copy: Copy, stamp: Stamp) -> Copy:
+def _judge_file(copy: Copy, stamp: FileStamp) -> Copy:
     """Bad evidence lasts until the content changes. Good evidence ends with any change, which may hide a write."""
     file, last = copy.file, copy.reading
     is_current = last is not None and last.stamp == stamp

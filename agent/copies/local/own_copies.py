@@ -1,4 +1,4 @@
-"""This head's copies, as other features see them. Each state is that of `copy_state.judge`."""
+"""This head's copies, as other features see them. Each state is that of `copy_state.judge_copy`."""
 
 from __future__ import annotations
 
@@ -13,9 +13,9 @@ from agent.base.checksums import Checksum, parse_checksum
 from agent.base.disks import Disks
 from agent.base.errors import Conflict
 from agent.config import LiveConfig
-from agent.copies.local.catalog import Catalog, list_named_files
-from agent.copies.local.checker import Checker, Reading
-from agent.copies.local.copy_state import Copy, NamedFile, Stamp
+from agent.copies.local.catalog import FileCatalog, list_named_files
+from agent.copies.local.checker import CopyChecker, ReadMode
+from agent.copies.local.copy_state import Copy, FileStamp, NamedFile
 from agent.copies.wire import CopyState
 from agent.files.disk.stored_file import OpenFile, open_stored_file
 from agent.files.file_log import FileEventCause, caused_by
@@ -29,8 +29,8 @@ class OwnCopies:
     def __init__(
         self,
         disks: Disks,
-        catalog: Catalog,
-        checker: Checker,
+        catalog: FileCatalog,
+        checker: CopyChecker,
         store: FileStore,
         references: References,
         live: LiveConfig,
@@ -53,13 +53,13 @@ class OwnCopies:
             return await self._catalog.files()
         return await asyncio.to_thread(list_named_files, await self._references.objects(cached=cached), files.root)
 
-    async def look(self, filenames: Collection[str] | None = None) -> dict[str, Copy]:
+    async def inspect(self, filenames: Collection[str] | None = None) -> dict[str, Copy]:
         """Return these copies, or those of all files that objects name. It reads none."""
         files = await self.named_files()
         names = files if filenames is None else filenames
-        return await self._checker.look([files.get(name) or NamedFile(filename=name) for name in names])
+        return await self._checker.inspect([files.get(name) or NamedFile(filename=name) for name in names])
 
-    async def read(self, filename: str, reading: Reading = "all") -> Copy:
+    async def read(self, filename: str, reading: ReadMode = "all") -> Copy:
         """Read a file from the disk now. The result has its SHA-256 as `checksum`, unless it could not be read."""
         return await self._checker.check(await self._describe(filename), reading)
 
@@ -80,7 +80,7 @@ class OwnCopies:
         for now in await self._store.stat_files([copy.filename]):
             if not now.is_regular:
                 raise Conflict("it is a link, and a repair replaces only regular files")
-            if Stamp(now.inode, now.size, now.mtime, now.ctime) != copy.stamp:
+            if FileStamp(now.inode, now.size, now.mtime, now.ctime) != copy.stamp:
                 raise Conflict("it has changed since it was checked", code="changed")
             await self._store.prepare_removal()
             with caused_by(FileEventCause.REPAIR):
@@ -109,7 +109,7 @@ class OwnCopies:
                 yield stored
             finally:
                 if stored.failure:
-                    await self._checker.remember_failure(file, Stamp.of(stored.status), stored.failure)
+                    await self._checker.remember_failure(file, FileStamp.of(stored.status), stored.failure)
 
     async def _describe(self, filename: str) -> NamedFile:
         """A download of the agent's own object does not wait for the platform."""

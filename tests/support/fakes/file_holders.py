@@ -10,10 +10,10 @@ import msgspec
 from agent.base.advice import Text
 from agent.base.checksums import Checksum
 from agent.base.errors import Unavailable
-from agent.copies.holders.inventory import OwnFiles
-from agent.copies.holders.surveyor import CopyInventory
+from agent.copies.holders.inventory import OwnInventory
+from agent.copies.holders.surveyor import HolderSurveyor
 from agent.copies.local.catalog import list_named_files
-from agent.copies.local.copy_state import Copy, Found, Measurement, NamedFile, ReadFailure, Stamp, judge
+from agent.copies.local.copy_state import Copy, CopyReading, FileStamp, FoundFile, NamedFile, ReadFailure, judge_copy
 from agent.files.objects.filename_fields import possible_paths
 from agent.peers.head_status import ClusterView, HeadState, HeadStatus, QuorumState
 from agent.peers.messages import PeerResponse
@@ -30,7 +30,7 @@ ONE, TWO, THREE = UIDS = tuple(f"head{number}".ljust(32, "0") for number in (1, 
 
 @dataclass
 class KnownCopies:
-    """`Transfers`, and the readings of a head, from sets. Only the files of the last three have a recorded checksum."""
+    """A head's `Replicator` and readings, from sets. Only the files of the last three have a recorded checksum."""
 
     setup: FilesSetup
     coming: set[str] = field(default_factory=set)
@@ -40,12 +40,12 @@ class KnownCopies:
     unreadable: set[str] = field(default_factory=set)
     is_slow: bool = False
 
-    async def arriving(self) -> set[str]:
+    async def list_arriving(self) -> set[str]:
         if self.is_slow:
             raise TimeoutError
         return self.coming
 
-    def failure(self, filename: str) -> Text | None:
+    def last_failure(self, filename: str) -> Text | None:
         return self.failures.get(filename)
 
     async def list_named(self) -> dict[str, NamedFile]:
@@ -57,13 +57,13 @@ class KnownCopies:
     async def _judge(self, file: NamedFile) -> Copy:
         name, recorded = file.filename, Checksum("sha256", "0" * 64)
         statuses = await self.setup.store.stat_paths(possible_paths(name))
-        stamp = next((Stamp(1, status.size, 0, 0) for status in statuses.values()), None)
+        stamp = next((FileStamp(1, status.size, 0, 0) for status in statuses.values()), None)
         if name in self.differing | self.unread | self.unreadable:
             file = msgspec.structs.replace(file, checksum=recorded, checksums=frozenset([recorded]))
-        last = Measurement(stamp, Checksum("sha256", "1" * 64)) if name in self.differing else None
+        last = CopyReading(stamp, Checksum("sha256", "1" * 64)) if name in self.differing else None
         if name in self.unreadable:
-            last = Measurement(stamp, None, failure=ReadFailure("Permission denied"))
-        return judge(file, stamp and Found(name, stamp), last)
+            last = CopyReading(stamp, None, failure=ReadFailure("Permission denied"))
+        return judge_copy(file, stamp and FoundFile(name, stamp), last)
 
 
 @dataclass
@@ -79,14 +79,14 @@ class ThreeStores:
         self.stores = {uid: MemoryFiles() for uid in UIDS}
         self.files = {uid: FilesSetup(self.stores[uid], SetReferences(self.named)) for uid in UIDS}
         self.copies = {uid: KnownCopies(self.files[uid]) for uid in UIDS}
-        self.own = {uid: OwnFiles(one.list_named, one.look, one) for uid, one in self.copies.items()}
+        self.own = {uid: OwnInventory(one.list_named, one.look, one) for uid, one in self.copies.items()}
         self.disks = {uid: MemoryState() for uid in UIDS}
         self.peers = MemoryPeers(dict.fromkeys(UIDS, self._respond))
-        self.copy_inventory = {uid: self.start(uid) for uid in UIDS}
+        self.surveyor = {uid: self.start(uid) for uid in UIDS}
 
-    def start(self, uid: str) -> CopyInventory:
+    def start(self, uid: str) -> HolderSurveyor:
         """Return the holders of a head whose agent has just started."""
-        return CopyInventory(
+        return HolderSurveyor(
             self.own[uid],
             lambda: ClusterMembers(CLUSTER, uid, self.records, {}, 1),
             lambda: ClusterView(QuorumState.MAJORITY, "agreed", {u: HeadStatus(s) for u, s in self.states.items()}),
