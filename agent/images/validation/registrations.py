@@ -8,8 +8,8 @@ from agent.base.advice import Message, ctl, operands
 from agent.base.checksums import DEFAULT_ALGORITHM, Checksum, parse_checksum
 from agent.base.errors import Conflict, FieldError, Unavailable
 from agent.base.formatting import join_some
-from agent.copies.copy_state import Copy
-from agent.copies.own_copies import OwnCopies
+from agent.copies.local.copy_state import Copy
+from agent.copies.local.own_copies import OwnCopies
 from agent.copies.upload_names import contradicts_name, is_upload_name, is_uploaded
 from agent.images.validation.file_fields import FILE_FIELDS
 from agent.records.record import Record
@@ -71,7 +71,7 @@ class RegistrationChecker:
     async def _examine(self, filename: str, given: Checksum | None) -> tuple[Checksum | None, bool]:
         """Return the SHA-256 of this head's copy if it is known, and whether the copy is damaged."""
         try:
-            copy = (await self._copies.look([filename]))[filename]
+            copy = (await self._copies.inspect([filename]))[filename]
         except Unavailable:  # A witness has no store.
             return None, False
         is_confirmed = is_uploaded(filename, str(given))

@@ -34,7 +34,7 @@ _MODULES = (
     "images.usage.store_routes",
     "images.rollback.routes",
     "images.content.routes",
-    "copies.holder_routes",
+    "copies.holders.routes",
     "copies.routes",
     "boot.routes",
     "cluster.member.peer_routes",

@@ -13,7 +13,7 @@ from pathlib import Path
 from agent.base.checksums import Checksum
 from agent.base.disks import Disks
 from agent.base.threads import Threads
-from agent.copies.copy_state import NamedFile
+from agent.copies.local.copy_state import NamedFile
 from agent.files import file_log
 
 MAX_IDLE_TIME = 7 * 86400.0
@@ -26,7 +26,7 @@ def _short_hash(text: str) -> str:
     return hashlib.sha256(text.encode(errors="surrogateescape")).hexdigest()[:16]
 
 
-class Parts:
+class PartialFiles:
     """The parts in the store's root. Methods raise Unavailable.
 
     A name is made of this head's uid, the filename and the checksum. So a fetch never continues another content, and
