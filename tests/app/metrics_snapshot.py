@@ -20,7 +20,7 @@ from agent.boot.keeper import RoundResult
 from agent.boot.metrics import boot_metrics
 from agent.cluster.member.metrics import member_metrics
 from agent.config import Config, LiveConfig
-from agent.copies.file_view import FileView, Holding, Inventory
+from agent.copies.holders.file_view import FileView, Holding, Inventory
 from agent.copies.metrics import copy_metrics
 from agent.copies.wire import HeadAnswer
 from agent.database.metrics import database_metrics
@@ -32,8 +32,8 @@ from agent.files.unused.finder import SearchTotals
 from agent.heads.etcd_member import EtcdMemberStatus
 from agent.heads.metrics import head_metrics
 from agent.heartbeat.metrics import heartbeat_metrics
-from agent.images.image_watch import count_objects
 from agent.images.metrics import image_metrics
+from agent.images.usage.watch import count_objects
 from agent.images.wire import Share, StoreUsage
 from agent.peers.head_status import ClusterView, HeadState, HeadStatus, QuorumState
 from agent.records.commit_gate import CommitGate
@@ -104,7 +104,7 @@ def metric_sources(*, readable=True) -> dict[str, list[MetricSource]]:
     watch = SimpleNamespace(counts=count_objects((), 0))
     usage = SimpleNamespace(last_usage=StoreUsage(*[Share(1, 100)] * 5, other=100, free=400, size=1000))
     inventories = dict.fromkeys(UIDS, Inventory({"a": Holding.PRESENT}))
-    copy_inventory = SimpleNamespace(
+    surveyor = SimpleNamespace(
         last=FileView(UIDS[0], ["a"], dict.fromkeys(UIDS, HeadAnswer("", answered=True)), inventories)
     )
     reader = SimpleNamespace(oldest_check_age=100.0, verify_interval=2592000.0)
@@ -133,7 +133,7 @@ def metric_sources(*, readable=True) -> dict[str, list[MetricSource]]:
         "Files": [partial(file_metrics, files, LiveConfig(Config()), clock)],
         "Images": [
             partial(image_metrics, watch, usage),
-            partial(copy_metrics, fetcher, reader, copy_inventory, SimpleNamespace(on_this_head=("a",), is_known=True)),
+            partial(copy_metrics, fetcher, reader, surveyor, SimpleNamespace(on_this_head=("a",), is_known=True)),
             partial(boot_metrics, keeper, clock),
         ],
         "Database": [

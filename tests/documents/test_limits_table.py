@@ -8,7 +8,9 @@ from agent.base import checksums, token_file
 from agent.cluster.join.server import MAX_HEADS
 from agent.cluster.member.settings import QUOTA_BYTES
 from agent.config import Config
-from agent.copies import fetcher, inventory, jobs, parts
+from agent.copies import jobs
+from agent.copies.fetch import fetcher, partial_files
+from agent.copies.holders import inventory
 from agent.database.cleaner import MAX_FINDINGS
 from agent.files.platform import answers as platform_answers
 from agent.files.platform import client as platform_client
@@ -16,8 +18,9 @@ from agent.files.references import readings, scanner, text_reader, walk
 from agent.files.unused.guessed_files import MAX_KEPT_LISTED, MAX_MEASURED
 from agent.heads import routes as heads
 from agent.heads.sole_files import MAX_SOLE_FILES
-from agent.images import object_types
-from agent.images.pruned_records import MAX_PRUNES
+from agent.images.objects import schemas as object_schemas
+from agent.images.prune.pruned_records import MAX_PRUNES
+from agent.images.validation.file_fields import MAX_FILENAME_BYTES
 from agent.log.journald import MAX_VALUE_LENGTH
 from agent.peers.head_record import HEADS
 from agent.peers.messages import MAX_LIST_RESPONSE_BYTES
@@ -64,7 +67,7 @@ LIMITS = {
     "concurrent uploads and downloads: on the Unix socket, and over TLS": transfers.MAX_TRANSFERS,
     "grace period for them at shutdown": transfers.STOP_GRACE,
     "timeout of a transfer between heads": (fetcher.STALL_TIMEOUT, fetcher.STALL_BYTES),
-    "age of a stalled partial transfer": parts.MAX_IDLE_TIME,
+    "age of a stalled partial transfer": partial_files.MAX_IDLE_TIME,
     "concurrent sync and verify jobs": jobs.MAX_RUNNING_JOBS,
     "results of finished jobs": jobs.MAX_ENDED_JOBS,
     "timeout for draining a refused body": (connections.LINGERING_TIME, connections.LINGERING_TIMEOUT),
@@ -74,11 +77,11 @@ LIMITS = {
     "event streams": event_streams.MAX_STREAMS,
     "event streams of one address or user": event_streams.MAX_STREAMS_PER_ORIGIN,
     "all images, boot configurations and repositories together": MAX_OBJECTS_SIZE,
-    "name of an object": object_types.MAX_NAME_LENGTH,
-    "other text of an object, such as `description`, `cmdline` or one URL": object_types.MAX_TEXT_LENGTH,
-    "`urls`, `mirrors` or `keys` of a repository": object_types.MAX_LIST_LENGTH,
-    "`filename` of a file": object_types.MAX_FILENAME_BYTES,
-    "`chksum` or `mtime` of a file": object_types.MAX_FILE_DETAIL_LENGTH,
+    "name of an object": object_schemas.MAX_NAME_LENGTH,
+    "other text of an object, such as `description`, `cmdline` or one URL": object_schemas.MAX_TEXT_LENGTH,
+    "`urls`, `mirrors` or `keys` of a repository": object_schemas.MAX_LIST_LENGTH,
+    "`filename` of a file": MAX_FILENAME_BYTES,
+    "`chksum` or `mtime` of a file": object_schemas.MAX_FILE_DETAIL_LENGTH,
     **{f"`{name}` of a head": head_field(name) for name in ("description", "ssh_public", "ca_pem", "addresses")},
     "file that a health check reads by TFTP": udp_probes.MAX_TFTP_BYTES,
     "heads of a cluster": MAX_HEADS,

@@ -9,9 +9,9 @@ from pathlib import Path
 import pytest
 
 from agent.base.errors import Conflict, NotFound, Unavailable
-from agent.images.image_usage import UsageService
-from agent.images.pruned_records import PrunedRecords
-from agent.images.pruner import Pruner
+from agent.images.prune.pruned_records import PrunedRecords
+from agent.images.prune.pruner import Pruner
+from agent.images.usage.service import UsageService
 from agent.images.wire import PruneResult
 from agent.records.record import Kind
 from tests.support.agents.image_site import ImageSite, image_site
@@ -47,7 +47,7 @@ def make_pruner(
         site.records,
         site.references,
         site.files,
-        site.agent.copies.inventory,
+        site.agent.copies.surveyor,
         make_lock(site.records),
         PrunedRecords(site.state / "pruned"),
         site.live,

@@ -1,0 +1,123 @@
+"""The other heads as sources of files."""
+
+from __future__ import annotations
+
+import random
+from collections.abc import AsyncGenerator, Callable, Mapping
+from contextlib import suppress
+from typing import Any
+
+import msgspec
+
+from agent.base.checksums import Checksum, parse_checksum
+from agent.base.endpoint import Endpoint
+from agent.base.errors import AgentError, NotFound, Unavailable
+from agent.copies import compat
+from agent.copies.fetch.spare_copies import MAX_SPARES
+from agent.copies.wire import LIST_SPARES, READ_CONTENT, SHOW_JOB, VERIFY, CopyState, JobStatus, SpareCopy
+from agent.peers.client import HttpPeerClient
+from agent.peers.head_status import ClusterView, HeadState, HeadStatus
+from agent.peers.messages import PeerResponse
+from agent.tls.cluster_members import ClusterMembers
+
+_BUFFER_BYTES = 2**20
+_MAX_IDLE_POLLS = 60
+"""Answers in a row without progress, after which a head that reads its copy has stalled."""
+_SILENT_STATES = (HeadState.SUSPECT, HeadState.UNKNOWN)
+_REFUSALS = {CopyState.MISSING: "it does not have the file", CopyState.DAMAGED: "its copy is damaged"}
+
+
+def rank_sources(members: ClusterMembers, states: Mapping[str, HeadStatus]) -> tuple[list[str], dict[str, str]]:
+    """Return the heads to ask for a file, the best first, and why each of the others is not asked.
+
+    Among equals the order is random, so that the heads do not all ask the same one.
+    """
+    ranked, skipped = [], {}
+    for uid, head in members.heads.items():
+        if uid == members.self_uid or head.witness or not head.url:
+            continue
+        state = states[uid].state if uid in states else HeadState.UNKNOWN
+        if state is HeadState.DOWN:
+            skipped[uid] = "it is down"
+        elif compat.runs_0_2(head):
+            skipped[uid] = compat.SENDS_NO_FILES
+        else:
+            ranked.append((state in _SILENT_STATES, random.random(), uid))
+    return [uid for *_, uid in sorted(ranked)], skipped
+
+
+class PeerSources:
+    """Asks other heads for files. Methods raise Unavailable."""
+
+    def __init__(
+        self, peers: HttpPeerClient, members: Callable[[], ClusterMembers], view: Callable[[], ClusterView]
+    ) -> None:
+        self._peers = peers
+        self._members = members
+        self._view = view
+
+    def rank(self) -> tuple[list[str], dict[str, str]]:
+        """Return what `rank_sources` does now."""
+        return rank_sources(self._members(), self._view().statuses)
+
+    def heard(self) -> set[str]:
+        """Return the sources whose heartbeats arrive."""
+        states = self._view().statuses
+        return {uid for uid in self.rank()[0] if uid in states and states[uid].state not in _SILENT_STATES}
+
+    async def list_spares(self, uid: str, filename: str) -> list[SpareCopy]:
+        """Return a head's spare copies of a file. One that does not answer has none."""
+        with suppress(AgentError, msgspec.ValidationError):
+            if (head := self._members().heads.get(uid)) and compat.offers_spares(head):
+                response = await self._peers.request(uid, "GET", LIST_SPARES.query(filename=filename).path)
+                return LIST_SPARES.decode(response.data)[:MAX_SPARES]
+        return []
+
+    async def read(self, uid: str, filename: str, spare_id: str | None, offset: int) -> AsyncGenerator[bytes, None]:
+        """Yield the bytes of a head's copy, or of its spare one, from `offset` on."""
+        path = READ_CONTENT.query(filename=filename, spare=spare_id or None).path
+        headers = {"Range": f"bytes={offset}-"} if offset else {}
+        try:
+            async with self._peers.stream(uid, path, headers, buffer=_BUFFER_BYTES) as answer:
+                if isinstance(answer, PeerResponse):
+                    raise _refusal(answer)
+                async for chunk in answer:
+                    yield chunk
+        except NotFound as err:
+            raise Unavailable(err.reason) from err
+
+    async def measure(self, uid: str, filename: str) -> tuple[Checksum, int]:
+        """Let a head read its copy. Returns the checksum and the size. A head with a damaged copy learns of it so."""
+        job = await self._ask_job(uid, VERIFY, {"filenames": [filename], "read": "all"})
+        idle = 0
+        while job.running:
+            before, job = job.progress, await self._ask_job(uid, SHOW_JOB.at(job.id))
+            idle = idle + 1 if job.progress == before else 0
+            if idle == _MAX_IDLE_POLLS:
+                raise Unavailable("it has stalled while it read its copy")
+        for copy in job.files:
+            if copy.state in _REFUSALS:
+                raise Unavailable(_REFUSALS[copy.state])
+            if copy.state is CopyState.UNCHECKED and copy.size is None:
+                raise Unavailable(
+                    "its copy is outside its store, or no regular file, such as a directory. Copy it with rsync"
+                )
+            if (checksum := parse_checksum(copy.chksum)) and copy.size is not None and 0 <= copy.size < 2**63:
+                return checksum, copy.size
+        raise Unavailable("it cannot read its copy, or that is not a regular file in its store")
+
+    async def _ask_job(self, uid: str, endpoint: Endpoint[JobStatus, Any], body: object = None) -> JobStatus:
+        try:
+            response = await self._peers.request(uid, endpoint.method, endpoint.path, body)
+        except NotFound as err:
+            raise Unavailable(err.reason) from err
+        if response.status >= 400:
+            raise _refusal(response)
+        try:
+            return endpoint.decode(response.data)
+        except msgspec.ValidationError as err:
+            raise Unavailable(f"its answer has an unknown form: {err}") from err
+
+
+def _refusal(response: PeerResponse) -> Unavailable:
+    return Unavailable(compat.SENDS_NO_FILES if response.code == "no-such-path" else response.reason)

@@ -1,0 +1,56 @@
+"""Asks the other heads which images they need. A text file that has an image's URL may be in only one store."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Mapping
+
+import msgspec
+
+from agent.base.advice import Message, ctl, head
+from agent.base.errors import AgentError, Unavailable
+from agent.heads.peer_status import PeerStatus
+from agent.images.wire import LIST_NEEDED
+from agent.peers.messages import MAX_LIST_RESPONSE_BYTES, PeerClient
+from agent.tls.cluster_members import ClusterMembers
+
+_TIMEOUT = 30.0
+"""Seconds for a scan of the other head's store. The lock of the prune lasts twice as long."""
+
+AskOtherHeads = Callable[[], Awaitable[Mapping[str, str]]]
+"""Returns why other heads need images, by the uid of the image."""
+
+
+def list_other_stores(members: Callable[[], ClusterMembers], status: PeerStatus) -> list[str]:
+    """Return the uids of the other heads that have a store and may answer."""
+    cluster = members()
+    with_store = [uid for uid, member in cluster.heads.items() if member.url and not member.witness]
+    return [uid for uid in with_store if uid != cluster.self_uid and not status.is_gone(uid)]
+
+
+async def ask_needed_images(
+    peers: PeerClient, members: Callable[[], ClusterMembers], status: PeerStatus
+) -> dict[str, str]:
+    """Return why other heads need images, by the uid of the image.
+
+    Raises Unavailable if a head is up and does not answer. A failure of any other head is ignored.
+    """
+
+    async def ask(uid: str) -> dict[str, str]:
+        try:
+            response = await peers.request(
+                uid, LIST_NEEDED.method, LIST_NEEDED.path, timeout=_TIMEOUT, largest=MAX_LIST_RESPONSE_BYTES
+            )
+            if response.status == 200:
+                return LIST_NEEDED.decode(response.data)
+            if response.status == 404:  # An earlier release.
+                return {}
+        except (AgentError, msgspec.ValidationError):
+            pass  # Handled below, like an error status.
+        if status.is_up(uid):
+            status_there = ctl("status", on=uid)
+            raise Unavailable(Message("{} does not tell which images it needs. Run: {}", head(uid), status_there))
+        return {}
+
+    answers = await asyncio.gather(*map(ask, list_other_stores(members, status)))
+    return {uid: f"{reason} on another head" for answer in answers for uid, reason in answer.items()}

@@ -1,0 +1,81 @@
+"""Finds a file that no object names any more: in the store, in the trash, or on another head."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from contextlib import suppress
+from pathlib import Path
+
+import msgspec
+
+from agent.base.checksums import parse_checksum
+from agent.base.disks import Disks
+from agent.base.errors import AgentError, NotFound
+from agent.files.disk.stored_file import open_stored_file
+from agent.files.unused.file_service import FileService
+from agent.files.wire import FileReferrer
+from agent.images.wire import FIND_FILE, FileReference
+from agent.peers.messages import PeerClient
+
+IN_STORE = ""
+"""The location of a file that is in the store. Any other location is a slot of the trash."""
+_TIMEOUT = 30.0
+"""Seconds for another head to read a kernel or an initramfs."""
+
+
+class FormerFileFinder:
+    """Locates the files that a rollback needs, and verifies their content.
+
+    `list_others` returns the uids of the other heads that may answer.
+    """
+
+    def __init__(
+        self, disks: Disks, root: Path, files: FileService, peers: PeerClient, list_others: Callable[[], list[str]]
+    ) -> None:
+        self._disks = disks
+        self._root = root
+        self._files = files
+        self._peers = peers
+        self._list_others = list_others
+
+    async def is_name_taken(self, file: FileReference) -> bool:
+        """Return whether this head's store has any file with that name."""
+        missing = await self._files.missing.check([FileReferrer(file.filename, "", "", None, "")], for_operator=True)
+        return not missing or missing[0].found is not None
+
+    async def find_here(self, file: FileReference) -> str | None:
+        """Return `IN_STORE`, the slot of the trash that has this content, or None. Raises Unavailable."""
+        if await self.is_name_taken(file):
+            # A file from the trash cannot take this name, so the trash is of no use.
+            if await self._matches(file, None):
+                return IN_STORE
+            return None
+        for trashed in reversed(await self._files.trash.list_files()):
+            if trashed.filename == file.filename and await self._matches(file, trashed.slot):
+                return trashed.slot
+        return None
+
+    async def is_elsewhere(self, file: FileReference) -> bool:
+        """Return whether another head has it. That head takes it from its trash as soon as an object names it."""
+
+        async def ask(uid: str) -> bool:
+            with suppress(AgentError):
+                response = await self._peers.request(
+                    uid, FIND_FILE.method, FIND_FILE.path, msgspec.to_builtins(file), timeout=_TIMEOUT
+                )
+                return response.status == 200 and response.data is True
+            return False
+
+        return any(await asyncio.gather(*map(ask, self._list_others())))
+
+    async def _matches(self, file: FileReference, slot: str | None) -> bool:
+        """Return whether the file in this slot of the trash, or without one in the store, has the expected content."""
+        checksum = parse_checksum(file.chksum)
+        with suppress(NotFound):
+            async with open_stored_file(self._disks, self._root, file.filename, slot) as stored:
+                if checksum is None:
+                    return stored.size >= (file.size or 1)
+                return await stored.checksum(checksum.algorithm) == checksum
+        # The name is taken, but the file is behind a link out of the store. Such a file is never read, so trust it.
+        return slot is None

@@ -1,0 +1,34 @@
+"""The routes that list the images with their usage."""
+
+from __future__ import annotations
+
+import asyncio
+
+from agent.images.usage.service import UsageService
+from agent.images.wire import (
+    LIST_UNUSED_IMAGES,
+    LIST_USAGE,
+    ImageUsage,
+)
+from agent.web.request_context import RequestContext, Result
+from agent.web.router import Route, RouteAccess
+
+
+@Route(LIST_USAGE, RouteAccess.TOKEN, "ImagesRead")
+async def list_usage(request: RequestContext, usage: UsageService) -> Result[list[ImageUsage]]:
+    """List all images, also those of the platform, with the objects that use them."""
+    report = await usage.report()
+    return Result(list(report.images))
+
+
+@Route(LIST_UNUSED_IMAGES, RouteAccess.TOKEN, "ImagesRead")
+async def list_unused_images(request: RequestContext, usage: UsageService) -> Result[list[ImageUsage]]:
+    """List the unused images, also those of the platform, with the space that each would free."""
+    report = await usage.report()
+    freed = await asyncio.to_thread(report.freed_by, report.unused)
+    return Result(report.unused, meta={"images": len(report.unused), "bytes": freed})
+
+
+def routes(usage: UsageService) -> list[Route]:
+    """Return the routes."""
+    return [list_usage.bind(usage), list_unused_images.bind(usage)]

@@ -1,0 +1,122 @@
+"""Reports what uses each image, and what the deletion of an unused one would free."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass
+from datetime import datetime, timedelta
+
+from agent.base.environment import Clock
+from agent.base.formatting import rfc3339
+from agent.base.wire import steps_of
+from agent.copies.platform_commands import delete_image_command
+from agent.files.objects.links import StoredObject
+from agent.files.references.search import ReferenceSearch
+from agent.files.references.service import References
+from agent.files.unused.disk_space import FileSummary, RemovableFiles
+from agent.files.unused.file_service import FileService
+from agent.files.wire import UnaskedHead
+from agent.images.usage.image_files import UnusedImageFiles, find_files
+from agent.images.usage.unused_rules import content_of, find_users, key_of, source_of
+from agent.images.usage.watch import ImageSnapshot, ImageWatch
+from agent.images.wire import ImageKey, ImageUsage, ImageUser
+from agent.records.record import Kind, Record
+
+
+@dataclass(frozen=True, slots=True)
+class ImageUsageReport:
+    """The usage of all images at one moment, sorted by name."""
+
+    images: Sequence[ImageUsage]
+    files: UnusedImageFiles
+    removable: RemovableFiles
+    unasked: list[UnaskedHead]
+
+    @property
+    def unused(self) -> list[ImageUsage]:
+        """The unused images."""
+        return [image for image in self.images if image.unused_for is not None]
+
+    def freed_by(self, images: Iterable[ImageUsage]) -> int:
+        """Return the bytes that the disk gets back without all of these unused images."""
+        return self.removable.freed_by(self.files.only_kept_by({image.key for image in images}))
+
+
+class UsageService:
+    """Combines the ages of the images with a search of the store.
+
+    Its methods raise Unavailable if they cannot know which files are needed.
+    """
+
+    def __init__(self, watch: ImageWatch, files: FileService, references: References, clock: Clock) -> None:
+        self._watch = watch
+        self._files = files
+        self._references = references
+        self._clock = clock
+
+    async def report(self, *, ask: bool = False) -> ImageUsageReport:
+        """Scan the store, and describe all images. With `ask`, query the other heads for their text files first."""
+        search = await self._references.search(ask=ask)
+        snapshot, files, removable = await self.find_unused(search)
+        users = await asyncio.to_thread(find_users, snapshot.objects, snapshot.urls)
+        contents = await asyncio.to_thread(_list_image_files, snapshot.objects)
+        found = await self._files.space.describe(contents)
+        images = await asyncio.to_thread(_describe_images, snapshot, users, files, removable, found, self._clock.now())
+        return ImageUsageReport(images, files, removable, list(search.unasked))
+
+    async def find_unused(self, search: ReferenceSearch) -> tuple[ImageSnapshot, UnusedImageFiles, RemovableFiles]:
+        """Return the unused images after a search, the files that only they keep, and the space of those files."""
+        snapshot = await self._watch.observe(cached=True, search=search)  # The search has just asked the platform.
+        files = await asyncio.to_thread(find_files, snapshot.unused, search)
+        return snapshot, files, await self._files.space.find_removable(files.keepers)
+
+
+def _list_image_files(objects: Sequence[StoredObject]) -> list[str]:
+    return [filename for image in objects if image.kind == Kind.IMAGE for filename in content_of(image)]
+
+
+def _describe_images(
+    snapshot: ImageSnapshot,
+    users: Mapping[ImageKey, list[ImageUser]],
+    files: UnusedImageFiles,
+    removable: RemovableFiles,
+    found: Mapping[str, FileSummary],
+    now: datetime,
+) -> list[ImageUsage]:
+    def describe(image: StoredObject) -> ImageUsage:
+        key = key_of(image)
+        source = source_of(image)
+        filename = next(iter(content_of(image)), None)
+        file = found.get(filename or "", FileSummary())
+        unused_for = None
+        unused_since = None
+        frees = None
+        deletion = None
+        seconds = snapshot.seconds.get(key)
+        if seconds is not None:
+            unused_for = round(seconds, 3)
+            unused_since = rfc3339(now - timedelta(seconds=seconds))
+            frees = removable.freed_by(files.only_kept_by({key}))
+            if source == "platform":
+                deletion = delete_image_command(image.uid)
+        return ImageUsage(
+            uid=image.uid,
+            name=image.name,
+            source=source,
+            revision=image.revision if isinstance(image, Record) else None,
+            filename=filename,
+            size=file.size,
+            modified=file.modified,
+            frozen=bool(image.body.get("frozen")),
+            used_by=users[key],
+            unused_for=unused_for,
+            unused_since=unused_since,
+            frees=frees,
+            file_booted_by=snapshot.booted_by.get(key),
+            command=str(deletion) if deletion else None,
+            command_steps=steps_of(deletion),
+        )
+
+    images = [describe(image) for image in snapshot.objects if image.kind == Kind.IMAGE]
+    return sorted(images, key=lambda image: (image.name or image.uid, image.key))

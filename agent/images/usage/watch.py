@@ -1,0 +1,248 @@
+"""Watches which images are unused, and remembers for how long."""
+
+from __future__ import annotations
+
+import asyncio
+from collections import Counter
+from collections.abc import Callable, Container, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+
+import msgspec
+import structlog
+
+from agent.base.environment import Clock
+from agent.base.errors import AgentError, Unavailable
+from agent.base.persistent_state import PersistentState
+from agent.config import LiveConfig
+from agent.copies import compat
+from agent.files.objects.links import StoredObject, targets_of
+from agent.files.references.released_names import USE, ReleasedNames, list_releases
+from agent.files.references.search import ReferenceSearch
+from agent.files.references.service import References
+from agent.files.unused.finder import SearchTotals
+from agent.images.references.urls import ImagesByKey, UrlsInFiles, find_named_in_files
+from agent.images.references.use_marks import ALL_IMAGES, build_mark, mark_uid
+from agent.images.rollback.points import point_uid
+from agent.images.usage.image_files import find_booted_by_file
+from agent.images.usage.unused_ages import ImageInStore, Observation, UnusedAges, advance
+from agent.images.usage.unused_rules import content_of, find_unused, key_of
+from agent.images.wire import ImageKey
+from agent.records.record import OBJECT_KINDS, Kind
+from agent.records.record_store import Delete, RecordStore, split_into_commits
+from agent.tls.cluster_members import ClusterMembers
+
+log = structlog.get_logger()
+
+STATE_FILE = "unused-images.json"
+"""The file in the state directory that has the `UnusedAges`."""
+INTERVAL = 600.0
+"""Seconds between two observations if no object changes. A crash of the machine takes at most this from each age."""
+FIRST_DELAY = 2.0
+"""Seconds after the start. By then the first search has usually asked the platform."""
+_PAUSE_FACTOR = 20
+"""The pause after an observation, as a multiple of its duration. It limits the load when many objects change often."""
+_MAX_PAUSE = INTERVAL / 10
+
+
+@dataclass(frozen=True, slots=True)
+class ImageSnapshot:
+    """The objects of all sources at one moment, the unused images, and the seconds for which each has been unused."""
+
+    objects: Sequence[StoredObject]
+    unused: Mapping[ImageKey, StoredObject]
+    seconds: Mapping[ImageKey, float]
+    booted_by: Mapping[ImageKey, str]
+    """After a search, for an unused image whose file a boot configuration names: the name of that one."""
+    urls: UrlsInFiles
+
+
+@dataclass(frozen=True, slots=True)
+class ObjectCounts:
+    """The number of objects of each kind, and of the unused images."""
+
+    by_kind: Mapping[str, int]
+    unused: int
+
+
+def count_objects(objects: Sequence[StoredObject], unused: int) -> ObjectCounts:
+    """Count the objects. Kinds that only the platform has are left out."""
+    counts = Counter(stored_object.kind for stored_object in objects)
+    return ObjectCounts({kind.value: counts[kind] for kind in OBJECT_KINDS}, unused)
+
+
+class ImageWatch:
+    """The background job that finds the unused images, and keeps their ages in this head's state directory.
+
+    `searches` tells whether the platform's last answer is usable.
+    """
+
+    def __init__(
+        self,
+        store: RecordStore,
+        references: References,
+        searches: SearchTotals,
+        state_file: PersistentState,
+        members: Callable[[], ClusterMembers],
+        live: LiveConfig,
+        clock: Clock,
+    ) -> None:
+        self._store = store
+        self._references = references
+        self._searches = searches
+        self._state_file = state_file
+        self._members = members
+        self._live = live
+        self._clock = clock
+        self._ages: UnusedAges | None = None
+        self._urls = UrlsInFiles()
+        self._named: set[str] = set()
+        """The uids of the images that this head's text files used at the last search."""
+        self._is_watching = False
+        """The last observation succeeded, and the quorum has lasted since."""
+        self._is_saved = True
+        self._lock = asyncio.Lock()
+        self._next_observation = 0.0
+        self.counts: ObjectCounts | None = None
+        """The result of the last observation, for the metrics."""
+        self.changed = asyncio.Event()
+        """Set when `keep_watching` has work."""
+        store.on_change(self._on_change)
+
+    async def observe(self, *, cached: bool = False, search: ReferenceSearch | None = None) -> ImageSnapshot:
+        """Find the unused images now. With `cached`, the platform is not asked. Raises Unavailable.
+
+        Without a `search`, the text files count as they were at the last one.
+        """
+        async with self._lock:
+            if search is not None:
+                self._urls = await asyncio.to_thread(UrlsInFiles.of, search.graph)
+            was_watching = self._is_watching
+            self._is_watching = False  # If this observation fails, the next one must see a gap.
+            before = await self._load()
+            objects = await self._references.objects(cached=cached)
+            unused = await asyncio.to_thread(find_unused, objects, self._urls)
+            members = self._members()
+            self.counts = count_objects(objects, len(unused))
+            booted = None
+            if search:
+                booted = await asyncio.to_thread(find_booted_by_file, unused.values(), search)
+                if len(members.heads) > 1:
+                    await self._mark_ended_uses(objects, {unused[key].uid for key in booted})
+            # Read the marks after the objects, so that they include each use that had ended by then.
+            releases = await list_releases(self._store, with_marks=True)
+            in_store = await self._inspect_store(unused, booted)
+            has_old_head = any(map(compat.runs_0_2, members.heads.values()))
+            observation = Observation(
+                self._clock.now().timestamp(), self._clock.monotonic(), members.cluster, has_old_head
+            )
+            min_age = self._live.config.files.min_age
+            ages = await asyncio.to_thread(
+                advance,
+                before,
+                unused,
+                releases,
+                observation,
+                was_watching=was_watching,
+                min_age=min_age,
+                in_store=in_store,
+            )
+            # Without a quorum the records may be stale, so the new ages are not kept.
+            if self._store.has_quorum:
+                self._ages = ages
+                self._is_watching = True
+                if ages.images or before.images or not self._is_saved:
+                    await self._save(ages)
+                await self._delete_orphaned_marks(objects, releases)
+            seconds = {key: age.seconds for key, age in ages.images.items()}
+            return ImageSnapshot(objects, unused, seconds, booted or {}, self._urls)
+
+    async def _mark_ended_uses(self, objects: Sequence[StoredObject], booted: set[str]) -> None:
+        """Tell the other heads when a text file stops using an image. They may not have the file."""
+        named = booted | await asyncio.to_thread(find_named_in_files, objects, self._urls)
+        ended = self._named - named
+        # Forget the ended uses only when their marks are written. After an error, the next search tries again.
+        self._named |= named
+        with suppress(AgentError):
+            for batch in split_into_commits(build_mark(uid, self._clock.now()) for uid in sorted(ended)):
+                await self._store.commit(*batch)
+            self._named = named
+
+    async def _inspect_store(
+        self, unused: Mapping[ImageKey, StoredObject], booted: Container[ImageKey] | None
+    ) -> dict[ImageKey, ImageInStore]:
+        """Return what this head's store shows of each unused image."""
+        contents = await asyncio.to_thread(lambda: {key: content_of(image) for key, image in unused.items()})
+        files = await self._references.stat_targets(name for names in contents.values() for name in names)
+
+        def describe() -> dict[ImageKey, ImageInStore]:
+            images = ImagesByKey(list(unused.values()))
+            released = {key_of(image) for key in self._urls.released for image in images.find(key)}
+            in_store = {}
+            for key, names in contents.items():
+                # The ctime is left out: a hard link or a new mode changes it too.
+                versions = [f"{file.inode}:{file.size}@{file.mtime}" for file in map(files.get, names) if file]
+                is_file_booted = None if booted is None else key in booted
+                in_store[key] = ImageInStore(" ".join(versions) or None, is_file_booted, was_named=key in released)
+            return in_store
+
+        return await asyncio.to_thread(describe)
+
+    async def keep_watching(self) -> None:
+        """Make one periodic observation. The doctor's checks report why objects cannot be read."""
+        now = asyncio.get_running_loop().time
+        await asyncio.sleep(self._next_observation - now())
+        started = now()
+        has_platform_answer = bool(self._searches.succeeded) and self._searches.failure is None
+        with suppress(Unavailable):
+            await self.observe(cached=has_platform_answer)
+        pause = min((now() - started) * _PAUSE_FACTOR, _MAX_PAUSE)
+        self._next_observation = now() + pause
+
+    def _on_change(self, kinds: frozenset[Kind]) -> None:
+        if not self._store.has_quorum:
+            self._is_watching = False
+        if not kinds.isdisjoint(OBJECT_KINDS):
+            self.changed.set()
+
+    async def _load(self) -> UnusedAges:
+        if self._ages is None:
+            try:
+                self._ages = msgspec.convert(await self._state_file.read() or {}, UnusedAges)
+            except (Unavailable, msgspec.ValidationError) as err:
+                log.warning("Ages of unused images lost: they start again", reason=str(err))
+                self._ages = UnusedAges()
+                self._is_saved = False
+        return self._ages
+
+    async def _save(self, ages: UnusedAges) -> None:
+        """Save the ages. An older file does no harm, because the marks show each use since."""
+        try:
+            await self._state_file.write(msgspec.to_builtins(ages))
+        except Unavailable as err:
+            if self._is_saved:
+                log.warning("Ages of unused images not saved", reason=err.reason)
+            self._is_saved = False
+        else:
+            self._is_saved = True
+
+    async def _delete_orphaned_marks(self, objects: Sequence[StoredObject], releases: Sequence[ReleasedNames]) -> None:
+        """Delete the marks for images that do not exist, and the rollback points of deleted boot configurations."""
+        marked = {release.name for release in releases if release.why == USE and release.name} - {ALL_IMAGES}
+        if marked:
+            marked -= await asyncio.to_thread(_collect_uids_and_names, objects)
+        gone = [mark_uid(key) for key in marked]
+        for release in releases:
+            if release.why == USE and release.uid and not await self._store.get(Kind.BOOTCONFIG, release.uid):
+                gone.append(point_uid(release.uid))
+        deletions = []
+        for uid in gone:
+            if mark := await self._store.get(Kind.RELEASE, uid):
+                deletions.append(Delete(mark.kind, mark.uid, mark.revision))
+        with suppress(AgentError):  # Another head has done it, or the next observation does.
+            for batch in split_into_commits(deletions):
+                await self._store.commit(*batch)
+
+
+def _collect_uids_and_names(objects: Sequence[StoredObject]) -> set[str]:
+    return {key for stored_object in objects for _, key in targets_of(stored_object)}

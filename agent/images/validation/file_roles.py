@@ -1,0 +1,79 @@
+"""Finds files whose content plainly does not fit their field, such as an initramfs that was given as the kernel."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Iterable, Iterator
+from pathlib import Path
+from typing import NamedTuple
+
+from agent.base.disks import Disks
+from agent.files.disk.stored_file import open_stored_file
+from agent.files.file_kinds import COMPRESSED_KINDS, DECLARED_SIZE_BYTES, OTHER_KIND, detect_kind
+from agent.files.objects.links import NOUNS, label
+from agent.images.validation.file_fields import FILE_FIELDS
+from agent.records.record import Kind, Record
+
+_WEB_PAGE = "web page"
+_WEB_PAGE_START = re.compile(
+    rb"""(?:\xef\xbb\xbf)?\s*(?:
+        <(?:!doctype\s|!--|\?xml\s|(?:html|head|body|title|meta|script|h1|error)[\s>])
+        | \{[^\0]{0,200}?"(?:errors?|message|detail)"\s*:  # the JSON of an API or a registry
+        | HTTP/[\d.]+\ \d{3}  # saved with its headers
+        | (?:[45]\d\d:?\ )?(?:(?:page\ |file\ )?not\ found|forbidden|unauthorized|bad\ gateway|service\ unavailable)
+    )""",
+    re.IGNORECASE | re.VERBOSE,
+)
+"""What a download without `curl --fail` saves in place of the file."""
+_FITS: dict[str, Callable[[str], bool]] = {
+    "kernel": lambda kind: kind == "kernel",
+    "initramfs": lambda kind: kind in ("cpio", *COMPRESSED_KINDS),
+    "content": lambda kind: kind != "kernel",
+    "iso": lambda kind: kind not in ("kernel", "cpio", "squashfs", "qcow2"),
+}
+"""For each field, whether a known kind of file fits it."""
+_NOUNS = {**NOUNS, Kind.BOOTCONFIG: "boot configuration"}
+_DESCRIPTIONS = {"kernel": "a kernel", _WEB_PAGE: "a web page, probably the error page of a failed download"}
+
+
+class FileRole(NamedTuple):
+    """A field of an object, and the file that it names."""
+
+    record: Record
+    field: str
+    filename: str
+
+    def describe_misfit(self, kind: str) -> str | None:
+        """Return a sentence if a file of this kind does not fit. An unknown kind may be anything."""
+        if kind == OTHER_KIND:
+            return None
+        if kind != _WEB_PAGE and _FITS[self.field](kind):
+            return None
+        noun = _NOUNS[self.record.kind]
+        content = _DESCRIPTIONS.get(kind, f"a file of the kind {kind}")
+        return f"the {self.field} of {noun} {label(self.record)} is {content}: {self.filename}"
+
+
+def iter_roles(records: Iterable[Record]) -> Iterator[FileRole]:
+    """Yield the fields that have a file."""
+    for record in records:
+        for field in FILE_FIELDS:
+            file = record.body.get(field)
+            if isinstance(file, dict) and file.get("filename"):
+                yield FileRole(record, field, file["filename"])
+
+
+async def read_start(disks: Disks, root: Path, filename: str) -> tuple[bytes, int]:
+    """Return enough of a file to know its kind, and its size. Raises NotFound and Unavailable."""
+    async with open_stored_file(disks, root, filename) as file:
+        length = min(file.size, DECLARED_SIZE_BYTES)
+        blocks = [block async for block in file.blocks(0, length)]
+        return b"".join(blocks), file.size
+
+
+def detect_kind_of(start: bytes) -> str:
+    """Return the kind of a file from its first bytes."""
+    kind = detect_kind(lambda offset, length: start[offset : offset + length])
+    if kind == OTHER_KIND and _WEB_PAGE_START.match(start):
+        return _WEB_PAGE
+    return kind
