@@ -171,7 +171,7 @@ def raise_for_failures(results: list[ServiceResult]) -> None:
         (service.name, done.action, done.result)
         for service in results
         for done in service.actions
-        if done.result not in (ActionStatus.DONE, ActionStatus.SKIPPED)
+        if done.result.is_failure
     ]
     if not failed:
         return

@@ -178,7 +178,7 @@ class Supervisor:
         if others:
             results = await self._request_runner.run(request.actions, others)
         if request.includes_agent:
-            succeeded = all(result.result is ActionStatus.DONE for result in chain.from_iterable(results.values()))
+            succeeded = not any(result.result.is_failure for result in chain.from_iterable(results.values()))
             results[OWN_UNIT] = [
                 own_unit.predict_result(action, others_succeeded=succeeded) for action in request.actions
             ]

@@ -99,6 +99,11 @@ class ActionStatus(OpenEnum):
     SKIPPED = "skipped"
     UNSUPPORTED = "unsupported"
 
+    @property
+    def is_failure(self) -> bool:
+        """True if it makes the whole request fail."""
+        return self not in (ActionStatus.DONE, ActionStatus.SKIPPED)
+
 
 class ActionResult(Struct, frozen=True):
     """The result of one action on one unit. `took` is in seconds."""

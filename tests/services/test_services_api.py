@@ -355,6 +355,13 @@ async def test_a_wrong_configuration_prevents_a_restart_of_the_agent(setting: Se
     assert (await setting.act("start", "httpd"))[0] == 200
 
 
+async def test_the_agent_says_that_it_restarts_after_a_service_that_a_condition_skips(setting: Setting) -> None:
+    setting.systemd.unmet_conditions = {"httpd.service"}
+    status, body = await setting.act("restart", "httpd", AGENT)
+    assert (status, results(body)) == (200, {"httpd": [("restart", "skipped")], AGENT: [("restart", "done")]})
+    await setting.shows(AGENT, status="up")
+
+
 async def test_the_agent_does_not_restart_after_a_failed_action(setting: Setting) -> None:
     setting.systemd.denied = {("RestartUnit", "httpd.service")}
     status, body = await setting.act("restart", "httpd", AGENT)

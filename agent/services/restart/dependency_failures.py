@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
+from agent.base.errors import TimedOut, Unavailable
 from agent.services.saved_state import SavedStateFile
 from agent.services.state.unit_status import ONE_SHOT, is_enabled
 from agent.systemd.unit_manager import SystemdUnitManager
@@ -63,8 +64,7 @@ class DependencyFailures:
 
     async def find_startable(self, units: Mapping[str, Unit]) -> list[str]:
         """The waiting units whose requirements are all up now. Raises Unavailable."""
-        await self._find_never_run(units)
-        await self._find_bound(units)
+        await self._find_waiting(units)
         startable = []
         waiting = self._saved.state.waiting
         for name, since in list(waiting.items()):
@@ -79,13 +79,25 @@ class DependencyFailures:
                 startable.append(name)
         return startable
 
-    async def _find_never_run(self, units: Mapping[str, Unit]) -> None:
+    async def _find_waiting(self, units: Mapping[str, Unit]) -> None:
+        """Examine the candidates. If systemd does not answer, they stay for the next search."""
+        never_run = self._never_run
+        ended = self._ended_units
+        self._never_run = set()
+        self._ended_units = set()
+        try:
+            await self._find_never_run(never_run, units)
+            await self._find_bound(ended, units)
+        except (Unavailable, TimedOut):
+            self._never_run |= never_run
+            self._ended_units |= ended
+            raise
+
+    async def _find_never_run(self, names: set[str], units: Mapping[str, Unit]) -> None:
         """Find units that systemd never tried to start because a required service failed.
 
         Only at a boot is it certain that a start was asked for. Later, the requirement must still be down.
         """
-        names = self._never_run
-        self._never_run = set()
         for name in names & units.keys():
             details = await self._manager.read_details(name)
             if details.start_attempted or not _is_down_and_enabled(units[name]):
@@ -98,10 +110,8 @@ class DependencyFailures:
         required = [await self._manager.read_details(name) for name in details.requires if name.endswith(_SERVICE)]
         return any(requirement.inactive_enter_time for requirement in required)
 
-    async def _find_bound(self, units: Mapping[str, Unit]) -> None:
+    async def _find_bound(self, names: set[str], units: Mapping[str, Unit]) -> None:
         """Find units that systemd stopped because the unit that they are bound to (BindsTo=) failed."""
-        names = self._ended_units
-        self._ended_units = set()
         for name in names:
             ended = await self._manager.read_details(name)
             for other in ended.bound_by:

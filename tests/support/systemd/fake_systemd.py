@@ -43,6 +43,7 @@ class FakeSystemd:
         self._numbers = itertools.count(1)
         self._pids = itertools.count(1000)
         self._later: set[asyncio.Task[None]] = set()
+        self.unmet_conditions: set[str] = set()
         self.denied: set[tuple[str, str]] = set()
         """Pairs of method and unit that polkit refuses."""
         self.deaf = False
@@ -368,6 +369,10 @@ class FakeSystemd:
 
     async def _start(self, unit: FakeUnit) -> str:
         if unit.active_state == "active":
+            return "done"
+        unit.skipped_at = now() if unit.name in self.unmet_conditions else 0
+        if unit.skipped_at:
+            self._changed(unit)
             return "done"
         if unit.starts >= 3 and unit.spec.behaviour is Behaviour.CRASHING:
             unit.enter("failed", "failed")

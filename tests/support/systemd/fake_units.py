@@ -47,6 +47,8 @@ class FakeUnit:
     since: dict[str, int] = field(default_factory=dict)
     main_start: int = 0
     main_exit: int = 0
+    skipped_at: int = 0
+    """When a condition prevented its start."""
 
     @property
     def path(self) -> str:
@@ -96,9 +98,9 @@ class FakeUnit:
             "ExecMainCode": Variant("i", 2 if self.result == "signal" else 1 if self.main_exit else 0),
             "ExecMainStatus": Variant("i", 9 if self.result == "signal" else 0),
             "Type": Variant("s", "simple"),
-            "ConditionTimestamp": Variant("t", self.since.get("InactiveExit", 0)),
-            "ConditionResult": Variant("b", True),  # noqa: FBT003  a value, no switch
-            "RefuseManualStart": Variant("b", False),  # noqa: FBT003
+            "ConditionTimestamp": Variant("t", self.skipped_at or self.since.get("InactiveExit", 0)),
+            "ConditionResult": Variant("b", not self.skipped_at),
+            "RefuseManualStart": Variant("b", False),  # noqa: FBT003  a value, no switch
             "RefuseManualStop": Variant("b", False),  # noqa: FBT003
             "RuntimeMaxUSec": Variant("t", 2**64 - 1),
             "ExecMainStartTimestampMonotonic": Variant("t", self.main_start),
@@ -110,7 +112,7 @@ class FakeUnit:
         times = [f"{name}Timestamp" for name in _TIMES]
         return [
             (SERVICE, ["MainPID", "NRestarts", "Result", "ExecMainCode", "ExecMainStatus"]),
-            (UNIT, ["ActiveState", "SubState", "Job", *times]),
+            (UNIT, ["ActiveState", "SubState", "ConditionResult", "ConditionTimestamp", "Job", *times]),
         ]
 
 
