@@ -24,7 +24,10 @@ ProgressOf = Callable[[str], FileProgress | None]
 
 
 class CopyJob:
-    """Calls `work` for each file. It returns None for a file that no object names any more."""
+    """One run of a sync or a verification.
+
+    It calls `work` for each file in turn. `work` returns None for a file that no object names any more.
+    """
 
     def __init__(self, filenames: Sequence[str], work: Callable[[str], Awaitable[Outcome | None]]) -> None:
         self.id = uuid4().hex
@@ -34,7 +37,9 @@ class CopyJob:
         self._done = 0
         self._outcomes: list[Outcome] = []
         self._reason: Text | None = None
+        """Why the job ended early."""
         self._scope: asyncio.Timeout | None = None
+        """A timeout without a deadline, used as a cancel scope: `cancel` lets it expire."""
 
     async def run(self, monitor: JobMonitor) -> None:
         """Do the work, unless the job is cancelled."""
@@ -56,7 +61,7 @@ class CopyJob:
                         self._outcomes.append(outcome)
                     self._done += 1
         except TimeoutError:
-            if self._reason is None:
+            if self._reason is None:  # Then it comes from the work, and not from `cancel`.
                 raise
         finally:
             self._scope = None  # It cannot be rescheduled after its end.
@@ -70,23 +75,25 @@ class CopyJob:
 
     def status(self, progress: ProgressOf) -> JobStatus:
         """Return the status."""
-        running = not self.ended.is_set()
-        current = self._filenames[self._done : self._done + 1]
+        is_running = not self.ended.is_set()
+        current = None
+        if is_running and self._done < len(self._filenames):
+            current = progress(self._filenames[self._done])
         return JobStatus(
-            self.id,
-            running,
-            self._done,
-            len(self._filenames),
-            progress(current[0]) if running and current else None,
-            () if running else self._outcomes,
-            any(outcome.action for outcome in self._outcomes),
-            None if self._reason is None else str(self._reason),
-            steps_of(self._reason),
+            id=self.id,
+            running=is_running,
+            done=self._done,
+            total=len(self._filenames),
+            progress=current,
+            files=() if is_running else self._outcomes,
+            changed=any(outcome.action for outcome in self._outcomes),
+            reason=None if self._reason is None else str(self._reason),
+            reason_steps=steps_of(self._reason),
         )
 
 
 class CopyJobs:
-    """The running jobs, and the last that have ended."""
+    """The table of the running jobs, and of the last that have ended."""
 
     def __init__(self, progress: ProgressOf, monitor: JobMonitor) -> None:
         self._progress = progress
@@ -98,18 +105,19 @@ class CopyJobs:
         """Run the jobs. Never returns."""
         async with asyncio.TaskGroup() as group:
             while True:
-                group.create_task((await self._new.get()).run(self._monitor))
+                job = await self._new.get()
+                group.create_task(job.run(self._monitor))
 
     async def start(self, job: CopyJob) -> JobStatus:
-        """Start a job, and return what `status` does. Raises Conflict (`busy`)."""
-        ended = [one.id for one in self._jobs.values() if one.ended.is_set()]
+        """Start a job, and return its status after a short wait. Raises Conflict (`busy`)."""
+        ended = [other.id for other in self._jobs.values() if other.ended.is_set()]
         if len(self._jobs) - len(ended) >= MAX_RUNNING_JOBS:
             reason = (
                 f"{MAX_RUNNING_JOBS} runs of `files sync` and `files verify` are still active. Wait for one to finish"
             )
             raise Conflict(reason, code="busy")
-        for old in ended[:-MAX_ENDED_JOBS]:
-            del self._jobs[old]
+        for job_id in ended[:-MAX_ENDED_JOBS]:
+            del self._jobs[job_id]
         self._jobs[job.id] = job
         self._new.put_nowait(job)
         return await self.status(job.id)
@@ -123,7 +131,7 @@ class CopyJobs:
         return job.status(self._progress)
 
     async def cancel(self, job_id: str) -> JobStatus:
-        """End a job early, and return what `status` does. Raises NotFound."""
+        """End a job early, and return its status after a short wait. Raises NotFound."""
         self._find(job_id).cancel()
         return await self.status(job_id)
 

@@ -17,7 +17,7 @@ from agent.web.exposition import counter, gauge
 
 
 async def copy_metrics(
-    fetcher: Fetcher, scrubber: Scrubber, inventory: HolderSurveyor, missing: MissingFiles
+    fetcher: Fetcher, scrubber: Scrubber, surveyor: HolderSurveyor, missing: MissingFiles
 ) -> AsyncIterator[Metric]:
     """Yield the last results. A scrape neither looks into the store nor asks another head."""
     yield counter(
@@ -27,7 +27,7 @@ async def copy_metrics(
     yield gauge(
         "files_fetch_remaining_bytes",
         "Bytes that the running transfer still needs. 0 without one.",
-        sum(one.total - one.done for one in fetcher.running.values() if one.total),
+        sum(progress.total - progress.done for progress in fetcher.running.values() if progress.total),
     )
     yield gauge(
         "files_oldest_check_age_seconds",
@@ -38,38 +38,51 @@ async def copy_metrics(
         "files_verify_interval_seconds", "The setting files.verify_every. 0 if it is off.", scrubber.verify_interval
     )
     absent = missing.on_this_head
+    missing_counts = {}
+    if missing.is_known:
+        missing_counts = {"here": len(absent), "everywhere": sum(map(surveyor.last.is_lost, absent))}
     yield gauge(
         "files_missing",
         "Referenced files that do not exist. `here`: on this head. `everywhere`: each other head lacks it or is down.",
-        {"here": len(absent), "everywhere": sum(map(inventory.last.is_lost, absent))} if missing.is_known else {},
+        missing_counts,
         "state",
     )
-    copies = await asyncio.to_thread(_count_copies, inventory.last)
+    counts = await asyncio.to_thread(_count_copies, surveyor.last)
+    # Without a result, these gauges have no sample. A 0 would claim that all is well.
+    by_state = None
+    obtainable = None
+    sole = None
+    if counts is not None:
+        by_state = {state.value: counts[state] for state in (*Holding, *Doubt)}
+        obtainable = counts["obtainable"]
+        sole = counts["sole"]
     yield gauge(
         "files_copies",
         "Files that objects name, by the state of this head's copy: `present`, `fetching`, `missing`, `damaged`, "
         "`unread`, `unreadable` or `disputed`.",
-        None if copies is None else {state.value: copies[state] for state in (*Holding, *Doubt)},
+        by_state,
         "state",
     )
     yield gauge(
         "files_obtainable",
         "Files that this head lacks and is not fetching, and that another head has.",
-        None if copies is None else copies["obtainable"],
+        obtainable,
     )
     yield gauge(
         "files_sole",
         "Files that this head has, and that no other head which answered has. 0 on a single head.",
-        None if copies is None else copies["sole"],
+        sole,
     )
 
 
 def _count_copies(view: FileView) -> Counter[str] | None:
-    """Return None on a witness, and if this head could not look into its store."""
-    me = view.self_uid
-    if me not in view.heads or not view.heads[me].answered:
+    """Count this head's copies. Returns None on a witness, and if this head could not look into its store."""
+    uid = view.self_uid
+    if uid not in view.heads or not view.heads[uid].answered:
         return None
-    counts = Counter[str]({**view.inventories[me].files, **view.inventories[me].doubts}.values())
-    counts["obtainable"] = sum(me in file.missing and bool(file.sources) for file in view)
-    counts["sole"] = view.sole_files(me).total
+    inventory = view.inventories[uid]
+    states: dict[str, str] = {**inventory.files, **inventory.doubts}  # A doubt replaces `present`.
+    counts = Counter(states.values())
+    counts["obtainable"] = sum(1 for file in view if uid in file.missing and file.sources)
+    counts["sole"] = view.sole_files(uid).total
     return counts

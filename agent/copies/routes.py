@@ -37,9 +37,11 @@ async def send_copy(request: RequestContext, copies: CopyService, own: OwnCopies
     filename = request.query_param("filename")
     if spare_id := request.query_param("spare"):
         copies.check_has_store()
+        opening = spares.open(filename, spare_id)
     else:
         await copies.check_may_send(filename)
-    async with spares.open(filename, spare_id) if spare_id else own.open({"filename": filename}) as file:
+        opening = own.open({"filename": filename})
+    async with opening as file:
         return await send_file(request, file, int(file.status.st_ctime))  # Unlike the mtime, it never goes back.
 
 

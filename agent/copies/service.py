@@ -12,14 +12,14 @@ from agent.base.advice import Message, ctl
 from agent.base.disks import Disks
 from agent.base.errors import AgentError, Conflict, NotFound
 from agent.config import LiveConfig
-from agent.copies.failure import CopyFailed
-from agent.copies.fetch.fetcher import Fetcher
+from agent.copies.fetch.fetcher import CopyFailed, Fetcher
 from agent.copies.fetch.partial_files import PartialFiles
-from agent.copies.fetch.transfer_gate import ALL, TransferGate
+from agent.copies.fetch.transfer_gate import EXCLUSIVE, TransferGate
 from agent.copies.jobs import CopyJob
-from agent.copies.local.catalog import FileCatalog, filenames_by_priority
+from agent.copies.local.catalog import FileCatalog
 from agent.copies.local.checker import CopyChecker, ReadMode
-from agent.copies.local.copy_state import Copy, NamedFile
+from agent.copies.local.copy_state import Copy
+from agent.copies.local.named_files import NamedFile, filenames_by_priority
 from agent.copies.local.own_copies import OwnCopies
 from agent.copies.platform_commands import PLATFORM_COMMANDS, help_command
 from agent.copies.wire import CopyAction, CopyState, FailureCause, FileProgress, Outcome
@@ -31,7 +31,10 @@ log = structlog.get_logger()
 
 
 class CopyService:
-    """This head's copies. Methods raise Unavailable if the records or the store cannot be read."""
+    """The operations behind `files sync`, `files verify` and the automatic fetches.
+
+    Methods raise Unavailable if the records or the store cannot be read.
+    """
 
     def __init__(
         self,
@@ -39,7 +42,7 @@ class CopyService:
         catalog: FileCatalog,
         checker: CopyChecker,
         fetcher: Fetcher,
-        parts: PartialFiles,
+        partial_files: PartialFiles,
         store: FileStore,
         trash: TrashService,
         own: OwnCopies,
@@ -50,7 +53,7 @@ class CopyService:
         self._catalog = catalog
         self._checker = checker
         self._fetcher = fetcher
-        self._parts = parts
+        self._partial_files = partial_files
         self._store = store
         self._trash = trash
         self._own = own
@@ -98,15 +101,20 @@ class CopyService:
 
     def progress(self, filename: str) -> FileProgress | None:
         """Return the work on this file, or else the work that it may wait for."""
-        running = [one for one in (self._checker.progress, *self._fetcher.running.values()) if one is not None]
-        return min(running, key=lambda one: one.filename != filename, default=None)
+        running = list(self._fetcher.running.values())
+        if self._checker.progress is not None:
+            running.insert(0, self._checker.progress)
+        for progress in running:
+            if progress.filename == filename:
+                return progress
+        return running[0] if running else None
 
-    async def verify_job(self, filenames: Sequence[str], reading: ReadMode) -> CopyJob:
+    async def verify_job(self, filenames: Sequence[str], mode: ReadMode) -> CopyJob:
         """Return a job that checks these files, or all. Raises Conflict and NotFound."""
         self.check_has_store()
         files = await self._own.named_files(cached=False)
-        selected = _select(files, await self._as_named(files, filenames))
-        return CopyJob(selected, lambda filename: self._check(files[filename], reading))
+        selected = _select(files, await self._resolve_names(files, filenames))
+        return CopyJob(selected, lambda filename: self._check(files[filename], mode))
 
     async def sync_job(
         self, filenames: Sequence[str], repairs: Sequence[str], rate: int | None, *, dry_run: bool
@@ -117,8 +125,8 @@ class CopyService:
         """
         self.check_may_add()
         files = await self._catalog.files()
-        selected = _select(files, await self._as_named(files, filenames))
-        repairable = set(await self._as_named(files, repairs))
+        selected = _select(files, await self._resolve_names(files, filenames))
+        repairable = set(await self._resolve_names(files, repairs))
         if dry_run:
             return CopyJob(selected, lambda filename: self._check(files[filename], "changed"))
 
@@ -136,51 +144,57 @@ class CopyService:
         return CopyJob(selected, work)
 
     async def sync_file(self, filename: str, *, may_repair: bool = False) -> Outcome | None:
-        """Fetch a file if it is missing. Returns None if no record names it."""
-        if (file := (await self._catalog.files()).get(filename)) is None:
+        """Fetch a file if it is missing, or if it is damaged and `may_repair`. Returns None if no record names it."""
+        file = (await self._catalog.files()).get(filename)
+        if file is None:
             return None
         copy = await self._checker.check(file, "changed")
         if not _needs_transfer(copy, may_repair=may_repair):
             return copy.outcome
         async with self.gate.admit(filename):
             try:
-                outcome = await self._bring(file, may_repair=may_repair)
+                outcome = await self._restore_or_fetch(file, may_repair=may_repair)
             except CopyFailed as err:
-                now = await self._checker.check(file, "changed")  # A head that shares the directory may have won.
-                if _needs_transfer(now, may_repair=True):
-                    self.failures[filename] = now.outcome.blocked_by(err.cause, err.message)
+                # A head that shares the directory may have fetched the file meanwhile.
+                current = await self._checker.check(file, "changed")
+                if _needs_transfer(current, may_repair=True):
+                    self.failures[filename] = current.outcome.blocked_by(err.cause, err.message)
                     return self.failures[filename]
-                outcome = now.outcome
+                outcome = current.outcome
         self.failures.pop(filename, None)
         if copy.state is CopyState.MISSING and outcome.state is CopyState.INTACT and not outcome.action:
             return replace(outcome, action=CopyAction.FETCHED)  # By the transfer that this call waited for.
         return outcome
 
     async def delete_stale_partial_files(self) -> None:
-        """Delete the parts that no fetch will continue. It does nothing during a transfer."""
-        if not self.gate.is_free(ALL):
+        """Delete the partial files that no fetch will resume. It does nothing during a transfer."""
+        if not self.gate.is_free(EXCLUSIVE):
             return
-        async with self.gate.admit(ALL):
-            files = await self._parts.files_with_parts((await self._catalog.files()).values())
-            copies = await self._checker.inspect(files)
-            await self._parts.sweep(
-                [file for file in files if copies[file.filename].state in (CopyState.MISSING, CopyState.DAMAGED)]
-            )
+        async with self.gate.admit(EXCLUSIVE):
+            files = await self._catalog.files()
+            started = await self._partial_files.filter_started(files.values())
+            copies = await self._checker.inspect(started)
+            needed = [file for file in started if copies[file.filename].state in (CopyState.MISSING, CopyState.DAMAGED)]
+            await self._partial_files.sweep(needed)
 
-    async def _as_named(self, files: Mapping[str, NamedFile], typed: Sequence[str]) -> list[str]:
+    async def _resolve_names(self, files: Mapping[str, NamedFile], typed: Sequence[str]) -> list[str]:
         """Return the names as objects have them. People also type `./`, or the path of the store."""
-        plain = await resolve_typed_names(self._disks, typed, self._live.config.files.root)
-        return [name if name in files else other for name, other in zip(typed, plain, strict=True)]
+        resolved = await resolve_typed_names(self._disks, typed, self._live.config.files.root)
+        return [name if name in files else relative for name, relative in zip(typed, resolved, strict=True)]
 
-    async def _check(self, file: NamedFile, reading: ReadMode) -> Outcome:
-        return (await self._checker.check(file, reading)).outcome
+    async def _check(self, file: NamedFile, mode: ReadMode) -> Outcome:
+        return (await self._checker.check(file, mode)).outcome
 
-    async def _bring(self, file: NamedFile, *, may_repair: bool) -> Outcome:
-        name, action = file.filename, None
-        copy = await self._checker.check(file, "changed")
+    async def _restore_or_fetch(self, file: NamedFile, *, may_repair: bool) -> Outcome:
+        """Get a file from this head's trash, or else from another head. The caller has passed the gate."""
+        name = file.filename
+        action = None
+        copy = await self._checker.check(file, "changed")  # It may have arrived during the wait at the gate.
         if copy.state is CopyState.MISSING and await self._trash.restore_referenced([name]):
+            copy = await self._checker.check(file, "changed")
+            action = CopyAction.RESTORED
             # If it differs, it goes back to the trash: nobody has put it into the store on purpose.
-            copy, action, may_repair = await self._checker.check(file, "changed"), CopyAction.RESTORED, True
+            may_repair = True
         if copy.state is CopyState.MISSING and (entries := await self._store.stat_files([name])):
             copy = await self._checker.check(file, "changed")  # It may have arrived just now.
             if copy.state is CopyState.MISSING and not entries[0].is_regular:
@@ -191,10 +205,13 @@ class CopyService:
         return await self._fetch(copy)
 
     async def _fetch(self, copy: Copy) -> Outcome:
-        file, name = copy.file, copy.filename
-        fetched = await self._fetcher.fetch(
-            file, lambda: self._rates.get(name, self._live.config.files.fetch_rate), partial(self._displace, copy)
-        )
+        file = copy.file
+        name = copy.filename
+
+        def current_rate() -> int:
+            return self._rates.get(name, self._live.config.files.fetch_rate)
+
+        fetched = await self._fetcher.fetch(file, current_rate, partial(self._make_way, copy))
         await self._checker.remember(file, fetched.status, fetched.checksum)
         if copy.state is CopyState.DAMAGED:
             action = CopyAction.REPAIRED
@@ -205,16 +222,15 @@ class CopyService:
             log.info("File fetched", filename=name, bytes=fetched.status.st_size, head_uid=fetched.source)
         return replace(await self._check(file, "changed"), action=action, source=fetched.source)
 
-    async def _displace(self, copy: Copy) -> None:
-        """Move a damaged copy to the trash, if it is still the one that was read."""
+    async def _make_way(self, copy: Copy) -> None:
+        """Move a damaged copy to the trash just before its replacement, if it is still the one that was read."""
         try:
-            self.check_may_add()
+            self.check_may_add()  # Again, because the configuration may have changed during the transfer.
             if copy.state is CopyState.DAMAGED:
                 await self._own.move_to_trash(copy)
         except AgentError as err:
-            raise CopyFailed(
-                FailureCause.CHANGED if err.code == "changed" else FailureCause.STORE, err.message
-            ) from err
+            cause = FailureCause.CHANGED if err.code == "changed" else FailureCause.STORE
+            raise CopyFailed(cause, err.message) from err
 
 
 def log_failure(outcome: Outcome) -> None:
@@ -223,14 +239,20 @@ def log_failure(outcome: Outcome) -> None:
 
 
 def _needs_transfer(copy: Copy, *, may_repair: bool) -> bool:
-    """A copy with a `cause` cannot be fetched, for example because its checksum is not known."""
-    return copy.cause is None and (copy.state is CopyState.MISSING or (may_repair and copy.state is CopyState.DAMAGED))
+    if copy.cause is not None:  # It cannot be fetched, for example because its checksum is not known.
+        return False
+    if copy.state is CopyState.DAMAGED:
+        return may_repair
+    return copy.state is CopyState.MISSING
 
 
 def _select(files: Mapping[str, NamedFile], filenames: Sequence[str]) -> list[str]:
+    """Return these filenames by priority, or all if there is none. Raises NotFound."""
     if unknown := [name for name in filenames if name not in files]:
         reason = Message(
             "no object names {}. To list the files of all objects: {}", unknown[0][:300], ctl("files", "references")
         )
         raise NotFound(reason, code="no-file")
-    return filenames_by_priority([files[name] for name in set(filenames)] or files.values())
+    if not filenames:
+        return filenames_by_priority(files.values())
+    return filenames_by_priority(files[name] for name in set(filenames))

@@ -30,12 +30,15 @@ def is_uploaded(filename: object, chksum: object) -> bool:
     """Return whether these fields of a record are those of a file that was uploaded through an agent."""
     name = _NAME.fullmatch(filename) if isinstance(filename, str) else None
     checksum = parse_checksum(chksum)
-    return bool(name and checksum and checksum.algorithm == DEFAULT_ALGORITHM and checksum.digits.startswith(name[1]))
+    if name is None or checksum is None:
+        return False
+    return checksum.algorithm == DEFAULT_ALGORITHM and checksum.digits.startswith(name[1])
 
 
 def digits_in_name(filename: str) -> str | None:
     """Return the first `DIGITS` of the checksum that an upload had. None for any other name."""
-    return name[1] if (name := _NAME.fullmatch(filename)) else None
+    name = _NAME.fullmatch(filename)
+    return name[1] if name else None
 
 
 def is_upload_name(filename: str) -> bool:

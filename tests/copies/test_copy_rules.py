@@ -24,14 +24,14 @@ from agent.copies.background import replicator
 from agent.copies.background.replicator import Replicator, RetryState
 from agent.copies.background.scrubber import Scrubber
 from agent.copies.fetch import partial_files
-from agent.copies.fetch.fetcher import Pacer
 from agent.copies.fetch.kept_files import KeptFiles
+from agent.copies.fetch.pacer import Pacer
 from agent.copies.fetch.partial_files import PartialFiles
 from agent.copies.fetch.sources import rank_sources
 from agent.copies.jobs import CopyJob, CopyJobs
-from agent.copies.local.catalog import FileCatalog, list_named_files
+from agent.copies.local.catalog import FileCatalog
 from agent.copies.local.checker import CopyChecker
-from agent.copies.local.copy_state import NamedFile
+from agent.copies.local.named_files import NamedFile, list_named_files
 from agent.copies.local.own_copies import OwnCopies
 from agent.copies.routes import send_copy
 from agent.copies.service import CopyService

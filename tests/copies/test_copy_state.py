@@ -7,7 +7,6 @@ from pathlib import Path
 import pytest
 
 from agent.base.checksums import Checksum
-from agent.copies.local.catalog import filenames_by_priority, list_named_files
 from agent.copies.local.copy_state import (
     RETRY_INTERVAL,
     CopyReading,
@@ -17,6 +16,7 @@ from agent.copies.local.copy_state import (
     judge_copy,
     needs_reading,
 )
+from agent.copies.local.named_files import filenames_by_priority, list_named_files
 from agent.copies.upload_names import upload_name
 from agent.records.record import Kind, Record
 

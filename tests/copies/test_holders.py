@@ -15,7 +15,8 @@ from agent.base.loops import Loops
 from agent.copies.holders.file_view import FileView, Holding, Inventory
 from agent.copies.holders.inventory import MAX_FILES, MAX_NAME_BYTES, InventoryAnswer, build_inventory
 from agent.copies.holders.surveyor import MAX_AGE
-from agent.copies.local.copy_state import Copy, NamedFile
+from agent.copies.local.copy_state import Copy
+from agent.copies.local.named_files import NamedFile
 from agent.copies.wire import CopyState, FileHolders, HeadAnswer
 from agent.heads.sole_files import MAX_SOLE_FILES, SoleFiles
 from agent.peers.head_status import HeadState

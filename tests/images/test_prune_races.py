@@ -47,7 +47,7 @@ def make_pruner(
         site.records,
         site.references,
         site.files,
-        site.agent.copies.holders.inventory,
+        site.agent.copies.surveyor,
         make_lock(site.records),
         PrunedRecords(site.state / "pruned"),
         site.live,

@@ -1,4 +1,4 @@
-"""Reads this head's copies without a command: each new version at once, and all of them again from time to time."""
+"""Verifies this head's copies: each new version at once, and all of them again every `files.verify_every`."""
 
 from __future__ import annotations
 
@@ -11,26 +11,32 @@ from agent.base.environment import Clock
 from agent.base.errors import Unavailable
 from agent.base.loops import Loops, Pause
 from agent.config import LiveConfig
-from agent.copies.fetch.fetcher import Pacer
 from agent.copies.fetch.kept_files import KeptFiles
-from agent.copies.local.catalog import FileCatalog, filenames_by_priority
+from agent.copies.fetch.pacer import Pacer
+from agent.copies.local.catalog import FileCatalog
 from agent.copies.local.checker import CopyChecker
 from agent.copies.local.copy_state import Copy, needs_reading
+from agent.copies.local.named_files import filenames_by_priority
 from agent.copies.local.own_copies import OwnCopies
 from agent.copies.wire import CopyState
 from agent.records.record import OBJECT_KINDS, Kind
 
-LOOK_INTERVAL = 30.0
-"""Seconds between two looks into the store. No signal says that somebody has written or deleted a file."""
+SCAN_INTERVAL = 30.0
+"""Seconds between two scans of the store. No signal says that somebody has written or deleted a file."""
 VERIFY_RATE = 32 * 2**20
 """Bytes a second at which copies are read again."""
 _ROUND_TIME = 10.0
 """Seconds of reading after which the results are saved, and the order is decided again."""
-_QUICK_BYTES, _QUICK_TIMEOUT = 32 * 2**20, 0.4
+_QUICK_BYTES = 32 * 2**20
+_QUICK_TIMEOUT = 0.4
+"""A report waits this many seconds for unread copies, if they have at most `_QUICK_BYTES` together."""
 
 
 class Scrubber:
-    """Two loops, so that a new file does not wait for the slow reading of an old one."""
+    """The background verification of checksums.
+
+    It has two loops, so that a new file does not wait for the rate-limited read of an old one.
+    """
 
     def __init__(
         self,
@@ -47,15 +53,18 @@ class Scrubber:
         self._kept = kept
         self._live = live
         self._clock = clock
-        self._must_look = asyncio.Event()
+        self._must_scan = asyncio.Event()
         self._intact: list[Copy] = []
-        checker.on_change(self._must_look.set)
+        """The copies that were intact at the last scan."""
+        checker.on_change(self._must_scan.set)
 
     @property
     def oldest_check_age(self) -> float | None:
-        """The seconds since the intact copy that has waited longest was read, as of the last look."""
+        """The age in seconds of the oldest reading of a copy that was intact at the last scan."""
         oldest = min(map(_read_at, self._intact), default=None)
-        return None if oldest is None else max(0.0, self._now() - oldest)
+        if oldest is None:
+            return None
+        return max(0.0, self._now() - oldest)
 
     @property
     def verify_interval(self) -> float:
@@ -63,9 +72,9 @@ class Scrubber:
         return self._live.config.verify_interval
 
     def on_change(self, kinds: frozenset[Kind]) -> None:
-        """Look at once when objects change."""
+        """Scan at once when objects change."""
         if not kinds.isdisjoint(OBJECT_KINDS):
-            self._must_look.set()
+            self._must_scan.set()
 
     async def inspect(self) -> dict[str, Copy]:
         """Return all copies for a report. If the unread ones are small, it waits a moment for their reading."""
@@ -80,12 +89,12 @@ class Scrubber:
         return copies
 
     async def run_first_readings(self, loops: Loops) -> None:
-        """Never returns."""
-        await loops.run_unwatched("checksums", LOOK_INTERVAL, self.verify_new, wake=self._must_look)
+        """Run `verify_new` periodically, and after each change. Never returns."""
+        await loops.run_unwatched("checksums", SCAN_INTERVAL, self.verify_new, wake=self._must_scan)
 
     async def run_verifications(self, loops: Loops) -> None:
-        """Never returns."""
-        await loops.run_unwatched("verifications", LOOK_INTERVAL, self.verify_due)
+        """Run `verify_due` periodically. Never returns."""
+        await loops.run_unwatched("verifications", SCAN_INTERVAL, self.verify_due)
 
     async def verify_new(self) -> Pause:
         """Read the copies whose present version was not read, first those that nodes boot."""
@@ -93,31 +102,34 @@ class Scrubber:
             await self._kept.update()
         with suppress(Unavailable):
             await self._read_unread()
-            await self._kept.update()
+            await self._kept.update()  # A file that is verified now releases those that it has replaced.
         await self._checker.save()
-        return self._catalog.pause(LOOK_INTERVAL)
+        return self._catalog.pause(SCAN_INTERVAL)
 
     async def verify_due(self) -> Pause:
         """Read the copies again whose last reading is older than `files.verify_every`, the oldest first."""
         with suppress(Unavailable):
             for copy in sorted(filter(self._is_due, self._intact), key=_read_at):
-                for now in filter(self._is_due, (await self._own.inspect([copy.filename])).values()):
-                    await self._verify(now)
-                    self._must_look.set()
-        return Pause(LOOK_INTERVAL)
+                # The earlier reads can take hours, so this copy may have changed or been read since the scan.
+                current = (await self._own.inspect([copy.filename]))[copy.filename]
+                if self._is_due(current):
+                    await self._verify(current)
+                    self._must_scan.set()
+        return Pause(SCAN_INTERVAL)
 
     async def _read_unread(self) -> None:
-        copies = await self._look_at_all()
+        copies = await self._scan()
         await self._checker.follow_records({name: copy.file for name, copy in copies.items()})
-        end = time.monotonic() + _ROUND_TIME
-        for name in (names := filenames_by_priority([copy.file for copy in self._select_unread(copies.values())])):
+        deadline = time.monotonic() + _ROUND_TIME
+        unread = filenames_by_priority([copy.file for copy in self._select_unread(copies.values())])
+        for name in unread:
             await self._checker.check(copies[name].file, "changed")
-            if time.monotonic() > end:
+            if time.monotonic() > deadline:
                 break
-        if names:
-            await self._look_at_all()
+        if unread:
+            await self._scan()
 
-    async def _look_at_all(self) -> dict[str, Copy]:
+    async def _scan(self) -> dict[str, Copy]:
         copies = await self._own.inspect()
         self._intact = [copy for copy in copies.values() if copy.state is CopyState.INTACT]
         return copies
@@ -125,20 +137,19 @@ class Scrubber:
     async def _verify(self, copy: Copy) -> None:
         pacer = Pacer()
 
-        async def go_on(size: int) -> bool:
-            """An open file cannot go to the trash, so the reading ends with a newer one, or with the record."""
+        async def throttle(size: int) -> bool:
             await asyncio.sleep(pacer.delay(size, VERIFY_RATE, time.monotonic()))
+            # An open file cannot go to the trash, so abort if the record is gone or a newer reading exists.
             return await self._checker.is_current(copy)
 
-        await self._checker.read(copy, copy.file.algorithms, go_on, from_disk=True)
+        await self._checker.read(copy, copy.file.algorithms, throttle, from_disk=True)
 
     def _select_unread(self, copies: Iterable[Copy]) -> list[Copy]:
         now = self._now()
         return [copy for copy in copies if copy.file.checksums and needs_reading(copy, now)]
 
     def _is_due(self, copy: Copy) -> bool:
-        """A reading from the future is due too: the clock was wrong."""
-        age = abs(self._now() - _read_at(copy))
+        age = abs(self._now() - _read_at(copy))  # A reading from the future is due too: the clock was wrong.
         return copy.state is CopyState.INTACT and 0 < self.verify_interval <= age
 
     def _now(self) -> float:

@@ -1,4 +1,4 @@
-"""The files of unfinished fetches. Each stays while its fetch may continue, and no longer."""
+"""The files of unfinished fetches. Each is kept only while its fetch can resume."""
 
 from __future__ import annotations
 
@@ -13,11 +13,11 @@ from pathlib import Path
 from agent.base.checksums import Checksum
 from agent.base.disks import Disks
 from agent.base.threads import Threads
-from agent.copies.local.copy_state import NamedFile
+from agent.copies.local.named_files import NamedFile
 from agent.files import file_log
 
 MAX_IDLE_TIME = 7 * 86400.0
-"""Seconds after which a part that has not grown is deleted."""
+"""Seconds after which a partial file that has not grown is deleted."""
 
 _SUFFIX = ".part"
 
@@ -27,10 +27,10 @@ def _short_hash(text: str) -> str:
 
 
 class PartialFiles:
-    """The parts in the store's root. Methods raise Unavailable.
+    """The index of this head's partial files, which are in the store's root. Methods raise Unavailable.
 
-    A name is made of this head's uid, the filename and the checksum. So a fetch never continues another content, and
-    heads that share a directory leave each other's parts alone.
+    A name is made of this head's uid, the filename and the checksum. So a fetch never resumes another content, and
+    heads that share a directory leave each other's partial files alone.
     """
 
     def __init__(self, disks: Disks, root: Path, head_uid: str) -> None:
@@ -42,36 +42,36 @@ class PartialFiles:
         self._is_listed = False
 
     def add(self, filename: str, checksum: Checksum) -> str:
-        """Return the name of the part for this content, and keep track of it."""
-        self._names.add(name := self._name(filename, checksum))
+        """Return the name of the partial file for this content, and keep track of it."""
+        name = self._name(filename, checksum)
+        self._names.add(name)
         return name
 
     async def names(self) -> set[str]:
-        """Return the names of the parts. Some may not exist."""
+        """Return the names of the partial files. Some may not exist."""
         if not self._is_listed:
             self._names |= await self._run(self._list)
             self._is_listed = True
         return set(self._names)
 
-    async def files_with_parts(self, files: Iterable[NamedFile]) -> list[NamedFile]:
-        """Return those of the files that have a part."""
-        if not (stems := {name.rpartition("-")[0] for name in await self.names()}):
+    async def filter_started(self, files: Iterable[NamedFile]) -> list[NamedFile]:
+        """Return those of the files that have a partial file."""
+        stems = {name.rpartition("-")[0] for name in await self.names()}
+        if not stems:
             return []
         return await asyncio.to_thread(lambda: [file for file in files if self._stem(file.filename) in stems])
 
     async def sweep(self, needed: Collection[NamedFile]) -> None:
-        """Delete the parts of all other files and contents, and the idle ones. No fetch may run meanwhile."""
-        prefixes = tuple(
-            self._name(file.filename, file.checksum) if file.checksum else self._stem(file.filename) for file in needed
-        )
+        """Delete the partial files of all other files and contents, and the idle ones. No fetch may run meanwhile."""
+        needed_prefixes = tuple(map(self._resumable_prefix, needed))
 
         @file_log.caused_by(file_log.FileEventCause.ABANDONED_FETCH)
-        def work(names: set[str]) -> set[str]:
+        def delete_stale(names: set[str]) -> set[str]:
             kept = set()
             for name in names:
                 with suppress(FileNotFoundError):
                     path = self._root / name
-                    if name.startswith(prefixes) and time.time() - path.lstat().st_mtime < MAX_IDLE_TIME:
+                    if name.startswith(needed_prefixes) and time.time() - path.lstat().st_mtime < MAX_IDLE_TIME:
                         kept.add(name)
                     else:
                         with suppress(OSError):  # Then it is a leftover, which `cw-headctl files unused` lists.
@@ -80,10 +80,16 @@ class PartialFiles:
             return kept
 
         if names := await self.names():
-            self._names = await self._run(lambda: work(names))
+            self._names = await self._run(lambda: delete_stale(names))
 
     async def _run(self, work: Callable[[], set[str]]) -> set[str]:
         return await self._disks.store.attempt(f"use the file store {self._root}", work, threads=self._thread)
+
+    def _resumable_prefix(self, file: NamedFile) -> str:
+        """Return how the names begin that a fetch of this file can resume. Without a checksum, any content may do."""
+        if file.checksum:
+            return self._name(file.filename, file.checksum)
+        return self._stem(file.filename)
 
     def _stem(self, filename: str) -> str:
         return self._prefix + _short_hash(filename)
@@ -93,4 +99,5 @@ class PartialFiles:
 
     def _list(self) -> set[str]:
         with os.scandir(self._root) as entries:
-            return {one.name for one in entries if one.name.startswith(self._prefix) and one.name.endswith(_SUFFIX)}
+            names = (entry.name for entry in entries)
+            return {name for name in names if name.startswith(self._prefix) and name.endswith(_SUFFIX)}

@@ -22,7 +22,7 @@ from agent.tls.cluster_members import ClusterMembers
 
 _BUFFER_BYTES = 2**20
 _MAX_IDLE_POLLS = 60
-"""Answers in a row without progress, after which a head that reads its copy has stalled."""
+"""A head that reads its copy has stalled after this many polls in a row without progress."""
 _SILENT_STATES = (HeadState.SUSPECT, HeadState.UNKNOWN)
 _REFUSALS = {CopyState.MISSING: "it does not have the file", CopyState.DAMAGED: "its copy is damaged"}
 
@@ -32,7 +32,8 @@ def rank_sources(members: ClusterMembers, states: Mapping[str, HeadStatus]) -> t
 
     Among equals the order is random, so that the heads do not all ask the same one.
     """
-    ranked, skipped = [], {}
+    candidates = []
+    skipped = {}
     for uid, head in members.heads.items():
         if uid == members.self_uid or head.witness or not head.url:
             continue
@@ -42,12 +43,14 @@ def rank_sources(members: ClusterMembers, states: Mapping[str, HeadStatus]) -> t
         elif compat.runs_0_2(head):
             skipped[uid] = compat.SENDS_NO_FILES
         else:
-            ranked.append((state in _SILENT_STATES, random.random(), uid))
-    return [uid for *_, uid in sorted(ranked)], skipped
+            is_silent = state in _SILENT_STATES  # Such a head sorts last.
+            candidates.append((is_silent, random.random(), uid))
+    ranked = [uid for _, _, uid in sorted(candidates)]
+    return ranked, skipped
 
 
 class PeerSources:
-    """Asks other heads for files. Methods raise Unavailable."""
+    """The client for the copies of other heads. Methods raise Unavailable."""
 
     def __init__(
         self, peers: HttpPeerClient, members: Callable[[], ClusterMembers], view: Callable[[], ClusterView]
@@ -57,18 +60,20 @@ class PeerSources:
         self._view = view
 
     def rank(self) -> tuple[list[str], dict[str, str]]:
-        """Return what `rank_sources` does now."""
+        """Return `rank_sources` for the present members and their states."""
         return rank_sources(self._members(), self._view().statuses)
 
-    def heard(self) -> set[str]:
+    def list_reachable(self) -> set[str]:
         """Return the sources whose heartbeats arrive."""
         states = self._view().statuses
-        return {uid for uid in self.rank()[0] if uid in states and states[uid].state not in _SILENT_STATES}
+        ranked, _ = self.rank()
+        return {uid for uid in ranked if uid in states and states[uid].state not in _SILENT_STATES}
 
     async def list_spares(self, uid: str, filename: str) -> list[SpareCopy]:
         """Return a head's spare copies of a file. One that does not answer has none."""
         with suppress(AgentError, msgspec.ValidationError):
-            if (head := self._members().heads.get(uid)) and compat.offers_spares(head):
+            head = self._members().heads.get(uid)
+            if head and compat.offers_spares(head):
                 response = await self._peers.request(uid, "GET", LIST_SPARES.query(filename=filename).path)
                 return LIST_SPARES.decode(response.data)[:MAX_SPARES]
         return []
@@ -87,13 +92,17 @@ class PeerSources:
             raise Unavailable(err.reason) from err
 
     async def measure(self, uid: str, filename: str) -> tuple[Checksum, int]:
-        """Let a head read its copy. Returns the checksum and the size. A head with a damaged copy learns of it so."""
+        """Have a head hash its copy, and return the checksum and the size. This also tells that head of any damage."""
         job = await self._ask_job(uid, VERIFY, {"filenames": [filename], "read": "all"})
-        idle = 0
+        idle_polls = 0
         while job.running:
-            before, job = job.progress, await self._ask_job(uid, SHOW_JOB.at(job.id))
-            idle = idle + 1 if job.progress == before else 0
-            if idle == _MAX_IDLE_POLLS:
+            last_progress = job.progress
+            job = await self._ask_job(uid, SHOW_JOB.at(job.id))
+            if job.progress == last_progress:
+                idle_polls += 1
+            else:
+                idle_polls = 0
+            if idle_polls == _MAX_IDLE_POLLS:
                 raise Unavailable("it has stalled while it read its copy")
         for copy in job.files:
             if copy.state in _REFUSALS:
@@ -102,7 +111,8 @@ class PeerSources:
                 raise Unavailable(
                     "its copy is outside its store, or no regular file, such as a directory. Copy it with rsync"
                 )
-            if (checksum := parse_checksum(copy.chksum)) and copy.size is not None and 0 <= copy.size < 2**63:
+            checksum = parse_checksum(copy.chksum)
+            if checksum and copy.size is not None and 0 <= copy.size < 2**63:
                 return checksum, copy.size
         raise Unavailable("it cannot read its copy, or that is not a regular file in its store")
 
@@ -120,4 +130,6 @@ class PeerSources:
 
 
 def _refusal(response: PeerResponse) -> Unavailable:
-    return Unavailable(compat.SENDS_NO_FILES if response.code == "no-such-path" else response.reason)
+    if response.code == "no-such-path":
+        return Unavailable(compat.SENDS_NO_FILES)
+    return Unavailable(response.reason)

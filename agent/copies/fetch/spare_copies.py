@@ -7,12 +7,13 @@ from collections import defaultdict
 from collections.abc import AsyncGenerator, AsyncIterator, Collection
 from contextlib import aclosing, asynccontextmanager, suppress
 from pathlib import Path
+from typing import NamedTuple
 
 from agent.base.disks import Disks
 from agent.base.errors import NotFound, Unavailable
 from agent.copies.local.catalog import FileCatalog
 from agent.copies.local.checker import CopyChecker
-from agent.copies.local.copy_state import NamedFile
+from agent.copies.local.named_files import NamedFile
 from agent.copies.upload_names import DIGITS, digits_in_name, is_uploaded
 from agent.copies.wire import SpareCopy
 from agent.files.disk.stored_file import OpenFile, open_stored_file
@@ -22,8 +23,18 @@ MAX_SPARES = 8
 """The most spare copies of a file that a head offers."""
 
 
+class _SpareLocation(NamedTuple):
+    """Where a spare copy is. `trash_slot` is None for a file in the store."""
+
+    filename: str
+    trash_slot: str | None
+
+
 class SpareFinder:
-    """Nothing here is read: whoever takes a spare copy checks it. Methods raise Unavailable."""
+    """Finds local files that may have the same content as a named file. The caller verifies them.
+
+    Methods raise Unavailable.
+    """
 
     def __init__(self, disks: Disks, catalog: FileCatalog, checker: CopyChecker, store: FileStore, root: Path) -> None:
         self._disks = disks
@@ -38,25 +49,30 @@ class SpareFinder:
 
     async def select_needed(self, filenames: Collection[str]) -> set[str]:
         """Return those of these names in the trash that may have the bytes of a file without a whole copy here."""
-        names, by_digits = set(filenames), defaultdict[str | None, set[str]](set)
+        names = set(filenames)
+        by_digits: defaultdict[str | None, set[str]] = defaultdict(set)
         for name in names:
             by_digits[digits_in_name(name)].add(name)
 
         def spares_of(file: NamedFile) -> set[str]:
-            twins = (by_digits.get(one.digits[:DIGITS], ()) for one in file.checksums)
-            return (names & {file.filename}).union(*twins)
+            """Return the file's own name, and the uploads whose name has one of its checksums."""
+            spares = names & {file.filename}
+            for checksum in file.checksums:
+                spares.update(by_digits.get(checksum.digits[:DIGITS], ()))
+            return spares
 
         files = (await self._catalog.files()).values()
-        copies = await self._checker.inspect(await asyncio.to_thread(lambda: list(filter(spares_of, files))))
+        files_with_spares = await asyncio.to_thread(lambda: list(filter(spares_of, files)))
+        copies = await self._checker.inspect(files_with_spares)
         return {name for copy in copies.values() if not copy.is_whole for name in spares_of(copy.file)}
 
     @asynccontextmanager
     async def open(self, filename: str, spare_id: str) -> AsyncIterator[OpenFile]:
         """Open a spare copy. Raises NotFound."""
-        places = {spare.id: place for spare, place in (await self._find(filename)).items()}
-        if spare_id not in places:
+        locations = {spare.id: location for spare, location in (await self._find(filename)).items()}
+        if spare_id not in locations:
             raise NotFound("it no longer has this spare copy", code="no-file")
-        async with open_stored_file(self._disks, self._root, *places[spare_id]) as stored:
+        async with open_stored_file(self._disks, self._root, *locations[spare_id]) as stored:
             yield stored
 
     async def read(self, filename: str, spare_id: str, offset: int) -> AsyncGenerator[bytes, None]:
@@ -68,22 +84,22 @@ class SpareFinder:
         except NotFound as err:
             raise Unavailable(err.message) from err
 
-    async def _find(self, filename: str) -> dict[SpareCopy, tuple[str, str | None]]:
-        """Return the spare copies, each with its filename, and its slot if it is in the trash."""
+    async def _find(self, filename: str) -> dict[SpareCopy, _SpareLocation]:
+        """Return the spare copies with their locations: first those in the store, then those in the trash."""
         file = (await self._catalog.files()).get(filename)
         if file is None or file.checksum is None:
             return {}
-        twins = await self._checker.list_files_with(file.checksum)
-        places: list[tuple[str, str | None]] = [(name, None) for name in twins if name != filename]
-        for one in reversed(await self._store.list_trash()):
-            if one.filename == filename or is_uploaded(one.filename, str(file.checksum)):
-                places.append((one.filename, one.slot))
+        duplicates = await self._checker.list_files_with(file.checksum)
+        locations = [_SpareLocation(name, None) for name in duplicates if name != filename]
+        for trashed in reversed(await self._store.list_trash()):
+            if trashed.filename == filename or is_uploaded(trashed.filename, str(file.checksum)):
+                locations.append(_SpareLocation(trashed.filename, trashed.slot))
         spares = {}
-        for place in places:
+        for location in locations:
             with suppress(NotFound, Unavailable):
-                async with open_stored_file(self._disks, self._root, *place) as stored:
+                async with open_stored_file(self._disks, self._root, *location) as stored:
                     if not file.sizes or stored.size in file.sizes:
-                        spares[SpareCopy(stored.etag.strip('"'), stored.size)] = place
+                        spares[SpareCopy(stored.etag.strip('"'), stored.size)] = location
             if len(spares) == MAX_SPARES:
                 break
         return spares

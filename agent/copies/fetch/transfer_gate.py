@@ -6,12 +6,15 @@ import asyncio
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 
-ALL = ""
-"""In place of a filename: a turn during which no transfer runs."""
+EXCLUSIVE = ""
+"""In place of a filename: work during which no transfer may run."""
 
 
 class TransferGate:
-    """A transfer starts only if it is more urgent than all that run. `priority` is that of `NamedFile`."""
+    """A lock with priorities: it admits a transfer only if that is more urgent than all running ones.
+
+    So two transfers of one file never overlap. `priority` returns the `NamedFile.priority` of a filename.
+    """
 
     def __init__(self, priority: Callable[[str], int]) -> None:
         self._priority = priority
@@ -19,14 +22,14 @@ class TransferGate:
         self._ended = asyncio.Event()
 
     def is_free(self, filename: str) -> bool:
-        """Return whether `take` would not wait."""
-        if filename == ALL or ALL in self._running:
+        """Return whether `admit` would not wait."""
+        if filename == EXCLUSIVE or EXCLUSIVE in self._running:
             return not self._running
         return all(self._priority(filename) < self._priority(other) for other in self._running)
 
     @asynccontextmanager
     async def admit(self, filename: str) -> AsyncIterator[None]:
-        """Wait for the turn of a file."""
+        """Wait until the transfer of a file may start, and count it as running until the block ends."""
         while not self.is_free(filename):
             await self._ended.wait()
         self._running.add(filename)
@@ -34,5 +37,6 @@ class TransferGate:
             yield
         finally:
             self._running.remove(filename)
+            # Wake the present waiters, which check again. Later ones wait for the next end.
             self._ended.set()
             self._ended.clear()

@@ -72,28 +72,21 @@ class FileView:
     def of(self, filename: str) -> FileHolders:
         """Return the holders of a file. A head that did not answer is unknown, whatever it said before."""
         uids: dict[str, tuple[str, ...]] = {}
-        for uid, head in self.heads.items():
-            holding = self._last_said(uid, filename)
-            if head.answered and (doubt := self.doubt(uid, filename)):
-                groups = ["unknown", "unread"] if doubt is Doubt.UNREAD else ["unknown"]
-            elif head.answered and holding is not None:
-                groups = [holding.value]
-            elif filename in self.lacking_on_0_2.get(uid, ()):
-                groups = ["missing"]
-            else:
-                groups = ["unknown", "last_had"] if holding is Holding.PRESENT else ["unknown"]
-            for group in groups:
+        for uid in self.heads:
+            for group in self._list_groups(uid, filename):
                 uids[group] = (*uids.get(group, ()), uid)
         return FileHolders(filename, **uids)
 
     def doubt(self, uid: str, filename: str) -> Doubt | None:
         """Return why a head's copy did not count at its last answer."""
-        return self.inventories[uid].doubts.get(filename) if uid in self.inventories else None
+        if uid not in self.inventories:
+            return None
+        return self.inventories[uid].doubts.get(filename)
 
     def is_elsewhere(self, filename: str) -> bool:
         """Return whether another head that answered can supply a file."""
-        on_0_2 = any(filename not in lacking for lacking in self.lacking_on_0_2.values())
-        return on_0_2 or any(uid != self.self_uid for uid in self.of(filename).sources)
+        is_on_0_2 = any(filename not in lacking for lacking in self.lacking_on_0_2.values())
+        return is_on_0_2 or any(uid != self.self_uid for uid in self.of(filename).sources)
 
     def is_lost(self, filename: str) -> bool:
         """Return whether there is evidence that no other head can supply a file. Without a survey there is none."""
@@ -103,7 +96,7 @@ class FileView:
         """Return the other heads that may have a file: they are not down, and have not said that they lack it."""
 
         def is_decided(uid: str) -> bool:
-            holding = self._last_said(uid, filename)
+            holding = self._last_holding(uid, filename)
             if self.heads[uid].answered:
                 return holding is not None
             return holding in (Holding.MISSING, Holding.DAMAGED) or uid in self.lacking_on_0_2 or uid in self.down
@@ -130,12 +123,14 @@ class FileView:
         staying = [other for other in self.heads if other != uid and other not in also_going]
         if uid not in self.heads or len(self.heads) == 1:
             return SoleFiles()
-        files, possible = [], []
+        files = []
+        possible = []
         for file in self:
-            outside = {one for one, inventory in self.inventories.items() if file.filename in inventory.outside}
-            if uid in outside or not (set(file.present) - outside).isdisjoint(staying):
+            outside = {holder for holder, inventory in self.inventories.items() if file.filename in inventory.outside}
+            holders = set(file.present) - outside
+            if uid in outside or not holders.isdisjoint(staying):
                 continue
-            holding = self._last_said(uid, file.filename)
+            holding = self._last_holding(uid, file.filename)
             if holding is Holding.PRESENT:
                 files.append(file.filename)
             elif uid in file.unknown and holding in (None, Holding.FETCHING):
@@ -153,6 +148,23 @@ class FileView:
             is_complete=self.is_complete,
         )
 
-    def _last_said(self, uid: str, filename: str) -> Holding | None:
+    def _list_groups(self, uid: str, filename: str) -> list[str]:
+        """Return the fields of `FileHolders` that list a head."""
+        holding = self._last_holding(uid, filename)
+        if self.heads[uid].answered:
+            doubt = self.doubt(uid, filename)
+            if doubt is Doubt.UNREAD:
+                return ["unknown", "unread"]
+            if doubt:
+                return ["unknown"]
+            if holding is not None:
+                return [holding.value]
+        if filename in self.lacking_on_0_2.get(uid, ()):
+            return ["missing"]
+        if holding is Holding.PRESENT:
+            return ["unknown", "last_had"]
+        return ["unknown"]
+
+    def _last_holding(self, uid: str, filename: str) -> Holding | None:
         inventory = self.inventories.get(uid)
         return inventory.files.get(filename) if inventory is not None else None

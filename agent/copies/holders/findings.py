@@ -28,12 +28,13 @@ from agent.files.findings import (
 )
 from agent.files.missing_files import MissingFiles
 
+# The recorded names of releases have `*` for these two checks. tests/releases would take plain constants for a rename.
 _MISSING, _DAMAGED = "missing files", "damaged files"
 
 
 @dataclass(frozen=True, slots=True)
 class HolderFacts:
-    """The cluster's view, and this head's own last look into its store, which a witness does not have."""
+    """The input of `check_holders`: the survey of all heads, and this head's last scan of its store, if it has one."""
 
     view: FileView
     now: datetime
@@ -65,8 +66,13 @@ async def _examine(
     except Unavailable:
         return DoctorCheckResult([], is_complete=False)  # The database has a finding of its own.
     own_files = {name for name in named if not name.endswith("/")}
-    facts = HolderFacts(view, clock.now(), own_files, {name for name in own_files if named[name].checksum})
-    facts = replace(facts, disputed=[name for name, file in named.items() if file.is_disputed])
+    facts = HolderFacts(
+        view,
+        clock.now(),
+        own_objects=own_files,
+        with_checksum={name for name in own_files if named[name].checksum},
+        disputed=[name for name, file in named.items() if file.is_disputed],
+    )
     objects = []
     if has_store:
         facts = replace(
@@ -75,11 +81,12 @@ async def _examine(
             missing=missing.on_this_head,
             incomplete=missing.incomplete,
         )
-        objects = check_missing_objects([(one.name, one.kind, one.target) for one in missing.objects])
+        objects = check_missing_objects([(link.name, link.kind, link.target) for link in missing.objects])
     findings = await asyncio.to_thread(check_holders, facts)
     is_complete = is_rechecked and view.is_complete and all(answer.answered for answer in view.heads.values())
     unknown_reason = None
-    if facts.missing and (own := view.heads.get(view.self_uid)) and not own.answered:
+    own = view.heads.get(view.self_uid)
+    if facts.missing and own and not own.answered:
         unknown_reason = f"whether this head is fetching the files that it lacks ({own.reason})"
     return DoctorCheckResult([*findings, *objects], is_complete=is_complete, unknown_reason=unknown_reason)
 
@@ -89,30 +96,33 @@ def check_holders(facts: HolderFacts) -> list[Finding]:
     view = facts.view
     files = [file for file in view if file.missing or file.damaged]
     findings = []
-    if view.self_uid in view.heads:
-        findings += [*_check_missing_here(facts), *_check_damaged_here(facts, files)]
+    has_store = view.self_uid in view.heads
+    if has_store:
+        findings += _check_missing_here(facts)
+        findings += _check_damaged_here(facts, files)
     for uid in view.heads:
         if uid != view.self_uid:
             # What every head lacks is one finding, and this head has made it, unless it is a witness.
-            lacked = [
-                file for file in files if uid in file.missing and (file.sources or view.self_uid not in view.heads)
-            ]
+            lacked = [file for file in files if uid in file.missing and (file.sources or not has_store)]
             findings += _check_lacking(facts, uid, lacked)
             findings += _check_damaged(facts, uid, [file for file in files if uid in file.damaged])
     return [*findings, *_check_doubts(facts)]
 
 
 def _check_doubts(facts: HolderFacts) -> list[Finding]:
-    """A copy that only waits for its reading is no finding."""
-    view, findings, disputed = facts.view, [], set(facts.disputed)
+    """Report unreadable copies, and records that contradict each other. A copy that is merely unread is no finding."""
+    view = facts.view
+    findings = []
+    disputed = set(facts.disputed)
     for uid, inventory in view.inventories.items():
-        doubts = inventory.doubts if view.heads[uid].answered else {}
-        disputed |= {name for name in doubts if doubts[name] is Doubt.DISPUTED}
-        if names := sorted(name for name in doubts if doubts[name] is Doubt.UNREADABLE):
-            is_here = uid == view.self_uid
-            detail = f"{'it' if is_here else view.heads[uid].name} cannot read its copy of {join_some(names)}"
-            verify = ctl(*(() if is_here else ("--head", uid)), "files", "verify")
-            todo, subject = Message("to see why, run `{}`", verify), THIS_HEAD if is_here else uid
+        if not view.heads[uid].answered:
+            continue
+        disputed |= {name for name, doubt in inventory.doubts.items() if doubt is Doubt.DISPUTED}
+        if names := sorted(name for name, doubt in inventory.doubts.items() if doubt is Doubt.UNREADABLE):
+            subject = _subject(view, uid)
+            detail = f"{_name_head(view, uid)} cannot read its copy of {join_some(names)}"
+            verify = _ctl_on(view, uid, "files", "verify")
+            todo = Message("to see why, run `{}`", verify)
             findings.append(
                 warning("unreadable files", subject, detail, todo, cause="file-unreadable", command=verify, items=names)
             )
@@ -124,40 +134,48 @@ def _check_doubts(facts: HolderFacts) -> list[Finding]:
 
 
 def _check_missing_here(facts: HolderFacts) -> list[Finding]:
-    view, me = facts.view, facts.view.self_uid
-    # The view can be newer, and then a transfer may have ended.
-    absent = [file for file in map(view.of, sorted(facts.missing)) if me not in (*file.sources, *file.damaged)]
-    absent = [file for file in absent if not view.doubt(me, file.filename)]
+    """Report the files that this head lacks: those that another head can supply, and those that are lost."""
+    view = facts.view
+    self_uid = view.self_uid
+    # The survey can be newer than this head's scan, and then a transfer may have ended.
+    absent = [
+        file
+        for file in map(view.of, sorted(facts.missing))
+        if self_uid not in (*file.sources, *file.damaged) and not view.doubt(self_uid, file.filename)
+    ]
     # A transfer is no problem while a head, even one that is down, may have the file.
-    unawaited = [file for file in absent if me not in file.fetching or not file.unknown]
+    unawaited = [file for file in absent if self_uid not in file.fetching or not file.unknown]
     nowhere = [file for file in unawaited if view.is_lost(file.filename)]
-    elsewhere = [file for file in unawaited if me in file.missing and not view.is_lost(file.filename)]
+    elsewhere = [file for file in unawaited if self_uid in file.missing and not view.is_lost(file.filename)]
     missing = sorted([*nowhere, *elsewhere], key=lambda file: file.filename)
     if not missing:
-        if fetching := [file.filename for file in absent if me in file.fetching]:
+        if fetching := [file.filename for file in absent if self_uid in file.fetching]:
             return [ok(_MISSING, STORE, f"this head is fetching {join_some(fetching)}")]
-        return [check_missing_files(facts.referenced, (), ())] if view.heads[me].answered and not absent else []
+        if view.heads[self_uid].answered and not absent:
+            return [check_missing_files(facts.referenced, (), ())]
+        return []  # Without evidence there is no good finding either.
     lost = [file.filename for file in nowhere]
-    alone = check_missing_files(facts.referenced, [file.filename for file in missing], lost)
-    if alone.cause == "store-empty":
-        return [_check_empty_store(facts, alone, missing)]
-    findings = _check_lacking(facts, me, elsewhere)
+    standalone = check_missing_files(facts.referenced, [file.filename for file in missing], lost)
+    if standalone.cause == "store-empty":
+        return [_check_empty_store(facts, standalone, missing)]
+    findings = _check_lacking(facts, self_uid, elsewhere)
     if nowhere and (unasked := _describe_unasked(facts, nowhere)):
         detail = f"this head lacks {join_some(lost)}, and no head that answered has a copy; {unasked}"
         todo = Message("start the heads that are down; the objects: {}", ctl("files", "missing"))
-        findings.append(reword(alone, detail=detail, todo=todo))
+        findings.append(reword(standalone, detail=detail, todo=todo))
     elif nowhere:
-        findings.append(alone)
+        findings.append(standalone)
     return findings
 
 
-def _check_empty_store(facts: HolderFacts, alone: Finding, files: Sequence[FileHolders]) -> Finding:
-    """`alone` is the finding for a head without others. Its store is either new or not mounted."""
+def _check_empty_store(facts: HolderFacts, standalone: Finding, files: Sequence[FileHolders]) -> Finding:
+    """Report a store that is new or not mounted. `standalone` is the finding for a head without others."""
     available = [file for file in files if file.sources]
-    detail = f"objects refer to {len(files)} files, and none of them is there"
     if not available:
-        unasked = _describe_unasked(facts, files)
-        return reword(alone, detail=Message("{} {}", alone.description, unasked)) if unasked else alone
+        if unasked := _describe_unasked(facts, files):
+            return reword(standalone, detail=Message("{} {}", standalone.description, unasked))
+        return standalone
+    detail = f"objects refer to {len(files)} files, and none of them is there"
     share = "them" if len(available) == len(files) else f"{len(available)} of them"
     detail += f"; {_name_sources(facts.view, available)} can supply {share}"
     failure = _describe_failure(facts.view, facts.view.self_uid, files)
@@ -165,47 +183,50 @@ def _check_empty_store(facts: HolderFacts, alone: Finding, files: Sequence[FileH
     todo = Message(
         "if the store has a file system of its own, check that it is mounted: `{}`; {}", command("findmnt"), todo
     )
-    return reword(replace(alone, command=str(sync) if sync else None), detail=Message.of(detail, failure), todo=todo)
+    return reword(_with_command(standalone, sync), detail=Message.of(detail, failure), todo=todo)
 
 
 def _check_lacking(facts: HolderFacts, uid: str, files: Sequence[FileHolders]) -> list[Finding]:
+    """Report that the head `uid` lacks these files."""
     if not files:
         return []
-    view, is_here = facts.view, uid == facts.view.self_uid
-    detail = f"{'it' if is_here else view.heads[uid].name} lacks {_count(files)}: {_list_with_sources(view, files)}"
+    view = facts.view
+    detail = f"{_name_head(view, uid)} lacks {_count(files)}: {_list_with_sources(view, files)}"
     if unasked := _describe_unasked(facts, [file for file in files if not file.sources]):
         detail += f"; {unasked}"
     text = Message.of(detail, _describe_failure(view, uid, files))
     todo, sync = _advise(facts, uid, files, facts.own_objects)
-    subject, action = (THIS_HEAD, RESCAN_MISSING) if is_here else (uid, None)
+    subject = _subject(view, uid)
+    action = RESCAN_MISSING if uid == view.self_uid else None
     items = [file.filename for file in files]
     return [warning(_MISSING, subject, text, todo, action, cause="head-lacks-files", command=sync, items=items)]
 
 
 def _check_damaged_here(facts: HolderFacts, files: Sequence[FileHolders]) -> list[Finding]:
-    me, incomplete = facts.view.self_uid, facts.incomplete or {}
+    """Report this head's truncated files, and those that differ from their checksum."""
+    view = facts.view
+    self_uid = view.self_uid
+    incomplete = facts.incomplete or {}
     findings = check_incomplete_files(incomplete)
-    if available := [file for file in map(facts.view.of, incomplete) if file.sources and me not in file.sources]:
-        todo, sync = _advise(facts, me, available, facts.with_checksum)
-        detail = Message(
-            "{}; {} can supply a whole copy", findings[0].description, _name_sources(facts.view, available)
-        )
-        findings = [reword(replace(findings[0], command=str(sync) if sync else None), detail=detail, todo=todo)]
-    differing = [file for file in files if me in file.damaged and file.filename not in incomplete]
-    return [*findings, *_check_damaged(facts, me, differing)]
+    if available := [file for file in map(view.of, incomplete) if file.sources and self_uid not in file.sources]:
+        todo, sync = _advise(facts, self_uid, available, facts.with_checksum)
+        detail = Message("{}; {} can supply a whole copy", findings[0].description, _name_sources(view, available))
+        findings = [reword(_with_command(findings[0], sync), detail=detail, todo=todo)]
+    differing = [file for file in files if self_uid in file.damaged and file.filename not in incomplete]
+    return [*findings, *_check_damaged(facts, self_uid, differing)]
 
 
 def _check_damaged(facts: HolderFacts, uid: str, files: Sequence[FileHolders]) -> list[Finding]:
-    """A damaged copy fails the head that has it, because its nodes get that copy."""
+    """Report that the head `uid` has damaged copies of these files."""
     if not files:
         return []
-    view, is_here = facts.view, uid == facts.view.self_uid
-    name = "it" if is_here else view.heads[uid].name
-    detail = f"{name} has a damaged copy of {_count(files)}: {_list_with_sources(view, files)}"
+    view = facts.view
+    detail = f"{_name_head(view, uid)} has a damaged copy of {_count(files)}: {_list_with_sources(view, files)}"
     todo, sync = _advise(facts, uid, files, facts.with_checksum)
-    finding, subject = (failed, THIS_HEAD) if is_here else (warning, uid)
+    # A damaged copy fails the head that has it, because its nodes get that copy.
+    make_finding = failed if uid == view.self_uid else warning
     items = [file.filename for file in files]
-    return [finding(_DAMAGED, subject, detail, todo, cause="file-damaged", command=sync, items=items)]
+    return [make_finding(_DAMAGED, _subject(view, uid), detail, todo, cause="file-damaged", command=sync, items=items)]
 
 
 def _advise(
@@ -213,33 +234,57 @@ def _advise(
 ) -> tuple[Message, Command | None]:
     """Return how the head `uid` gets these files, and the command if there is one that works."""
     view = facts.view
-    there = () if uid == view.self_uid else ("--head", uid)
     available = [file for file in files if file.sources]
     if not available:
-        todo = Message(
-            "copy them into the store, or upload them again; the objects: {}", ctl(*there, "files", "references")
-        )
-        if view.can_sync and any(file.filename in facts.with_checksum for file in files):
-            todo = Message("search the trash of all heads: `{}`. Otherwise {}", ctl(*there, "files", "sync"), todo)
-        if any(view.list_undecided(file.filename) for file in files):
-            todo = Message("when all heads answer, look again: `{}`. If none has a copy: {}", ctl("status"), todo)
-        return todo, None
+        return _advise_without_source(facts, uid, files), None
     # By uid, because an operator may copy this text, and anyone with HeadsWrite chooses the names.
-    sources = Message.join(" or ", map(head, sorted({source for file in available for source in file.sources})))
+    source_uids = sorted({source for file in available for source in file.sources})
+    sources = Message.join(" or ", map(head, source_uids))
     if not view.can_sync:
-        return Message(
+        todo = Message(
             "the agent adds no file to the platform's store: copy them from {}, or upload them again with the "
             "platform's cw-imgctl or cw-bootctl",
             sources,
-        ), None
+        )
+        return todo, None
     if uid in view.lacking_on_0_2:
         return compat.advise_upgrade(sources), None
     if not any(file.filename in syncable and view.is_sendable(file) for file in available):
-        return Message(
-            "copy them from {} into the store; the objects: {}", sources, ctl(*there, "files", "missing")
-        ), None
-    sync = ctl(*there, "files", "sync")
+        list_missing = _ctl_on(view, uid, "files", "missing")
+        return Message("copy them from {} into the store; the objects: {}", sources, list_missing), None
+    sync = _ctl_on(view, uid, "files", "sync")
     return Message("run `{}`", sync), sync
+
+
+def _advise_without_source(facts: HolderFacts, uid: str, files: Sequence[FileHolders]) -> Message:
+    """Return the advice for files that no head has offered. It is built from the last resort backwards."""
+    view = facts.view
+    references = _ctl_on(view, uid, "files", "references")
+    todo = Message("copy them into the store, or upload them again; the objects: {}", references)
+    if view.can_sync and any(file.filename in facts.with_checksum for file in files):
+        todo = Message("search the trash of all heads: `{}`. Otherwise {}", _ctl_on(view, uid, "files", "sync"), todo)
+    if any(view.list_undecided(file.filename) for file in files):
+        todo = Message("when all heads answer, look again: `{}`. If none has a copy: {}", ctl("status"), todo)
+    return todo
+
+
+def _ctl_on(view: FileView, uid: str, *words: str) -> Command:
+    """Return a command of cw-headctl that acts on the head `uid`."""
+    if uid == view.self_uid:
+        return ctl(*words)
+    return ctl("--head", uid, *words)
+
+
+def _with_command(finding: Finding, fix: Command | None) -> Finding:
+    return replace(finding, command=str(fix) if fix else None)
+
+
+def _subject(view: FileView, uid: str) -> str:
+    return THIS_HEAD if uid == view.self_uid else uid
+
+
+def _name_head(view: FileView, uid: str) -> str:
+    return "it" if uid == view.self_uid else view.heads[uid].name
 
 
 def _count(files: Sequence[FileHolders]) -> str:
@@ -260,29 +305,34 @@ def _list_with_sources(view: FileView, files: Sequence[FileHolders]) -> str:
 
 
 def _describe_failure(view: FileView, uid: str, files: Sequence[FileHolders]) -> Text:
+    """Return a clause about the first of these files whose fetch has failed on the head `uid`, or nothing."""
     inventory = view.inventories.get(uid, Inventory())
     filename = next((file.filename for file in files if inventory.failures.get(file.filename)), None)
     if filename is None:
         return ""
     reason = Message.from_steps(inventory.failure_steps.get(filename, ()), inventory.failures[filename])
     if reason.commands and uid != view.self_uid:
-        reason = reason.map_commands(lambda one: replace(one, on=one.on or uid))
+        reason = reason.map_commands(lambda advised: replace(advised, on=advised.on or uid))
         reason = Message("{} (run that on {})", reason, view.heads[uid].name)
     return Message("; the last fetch failed: {}", reason)
 
 
 def _describe_unasked(facts: HolderFacts, files: Sequence[FileHolders]) -> str:
     """Say which other heads could not be asked about these files, and whether they had one of them."""
-    view, parts = facts.view, []
+    view = facts.view
     had = {uid for file in files for uid in file.last_had}
+    # A head with a doubt about its copy is unknown too, but it has answered.
     unknown = {
         uid for file in files for uid in file.unknown if uid in file.last_had or not view.doubt(uid, file.filename)
     }
+    clauses = []
     for uid in sorted(unknown - {view.self_uid}):
         answer = view.heads[uid]
-        part = f"{answer.name} could not be asked ({answer.reason or 'it does not know the object yet'})"
+        reason = answer.reason or "it does not know the object yet"
+        clause = f"{answer.name} could not be asked ({reason})"
         if uid in had and answer.as_of:
             age = max(0.0, (facts.now - datetime.fromisoformat(answer.as_of)).total_seconds())
-            part += f", and had {'it' if len(files) == 1 else 'some'} {format_duration(age)} ago"
-        parts.append(part)
-    return "; ".join(parts)
+            what = "it" if len(files) == 1 else "some"
+            clause += f", and had {what} {format_duration(age)} ago"
+        clauses.append(clause)
+    return "; ".join(clauses)

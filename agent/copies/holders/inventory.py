@@ -1,11 +1,10 @@
-"""What this head has of the files that objects name."""
+"""This head's inventory: the state of each file that objects name, in the form that other heads receive."""
 
 from __future__ import annotations
 
 import asyncio
 import hashlib
 from collections.abc import Awaitable, Callable, Container, Mapping
-from typing import Protocol
 
 import msgspec
 from msgspec import Struct
@@ -13,8 +12,10 @@ from msgspec import Struct
 from agent.base.advice import Text
 from agent.base.endpoint import Endpoint
 from agent.base.wire import steps_of
+from agent.copies.background.replicator import Replicator
 from agent.copies.holders.file_view import Doubt, Holding, Inventory
-from agent.copies.local.copy_state import Copy, NamedFile
+from agent.copies.local.copy_state import Copy
+from agent.copies.local.named_files import NamedFile
 from agent.copies.wire import CopyState, FailureCause
 
 MAX_FILES = 100_000
@@ -22,7 +23,9 @@ MAX_NAME_BYTES = 8 * 2**20
 """The most files in an inventory, and the most bytes of their names. Other heads see the rest as unknown."""
 MAX_INVENTORY_BYTES = 16 * 2**20
 """The most bytes that are read of another head's answer."""
-MAX_FAILURES, MAX_FAILURE_LENGTH = 20, 300
+MAX_FAILURES = 20
+MAX_FAILURE_LENGTH = 300
+"""The most failed fetches that an inventory explains, and the most characters of each reason."""
 
 
 class InventoryAnswer(Struct, frozen=True):
@@ -32,72 +35,81 @@ class InventoryAnswer(Struct, frozen=True):
     inventory: Inventory | None
 
 
-class Transfers(Protocol):
-    """What is known about the transfers to this head."""
-
-    async def list_arriving(self) -> set[str]:
-        """Return the files that are being fetched, or would be without a command if they were missing."""
-        ...
-
-    def last_failure(self, filename: str) -> Text | None:
-        """Return why the last fetch of a file failed, or None."""
-        ...
+READ_INVENTORY = Endpoint("GET", "/head/files/inventory", InventoryAnswer)
 
 
 class OwnInventory:
-    """Looks into this head's store. Methods raise Unavailable if the objects or the store cannot be read."""
+    """The source of this head's inventory. Methods raise Unavailable if the objects or the store cannot be read."""
 
     def __init__(
         self,
         list_named: Callable[[], Awaitable[Mapping[str, NamedFile]]],
-        look: Callable[[], Awaitable[Mapping[str, Copy]]],
-        transfers: Transfers,
+        inspect: Callable[[], Awaitable[Mapping[str, Copy]]],
+        replicator: Replicator,
     ) -> None:
         self.list_named = list_named
-        self._look = look
-        self._transfers = transfers
+        self._inspect = inspect
+        self._replicator = replicator
 
     async def take_inventory(self) -> Inventory:
         """Return the state of the files that objects name."""
-        arriving = await self._transfers.list_arriving()  # Before the look, because a transfer may end meanwhile.
-        copies = await self._look()
-        failures = {name: why for name in copies if (why := self._transfers.last_failure(name))}
+        # In the other order, a file whose transfer ends between the two calls would be reported as missing.
+        arriving = await self._replicator.list_arriving()
+        copies = await self._inspect()
+        failures = {name: reason for name in copies if (reason := self._replicator.last_failure(name))}
         return await asyncio.to_thread(build_inventory, copies, arriving, failures)
 
     async def answer(self, known_digest: str) -> InventoryAnswer:
-        """Return the inventory for another head."""
+        """Return the inventory for another head, or only its digest if that head already has it."""
         inventory = await self.take_inventory()
         digest = await asyncio.to_thread(lambda: hashlib.sha256(msgspec.json.encode(inventory)).hexdigest())
-        return InventoryAnswer(digest, None if digest == known_digest else inventory)
+        if digest == known_digest:
+            return InventoryAnswer(digest, None)
+        return InventoryAnswer(digest, inventory)
 
 
 def build_inventory(copies: Mapping[str, Copy], arriving: Container[str], failures: Mapping[str, Text]) -> Inventory:
     """Return the state of each file. Beyond the limits, whole files are the first to be left out."""
-    files, doubts, size = {}, {}, 0
+    files = {}
+    doubts = {}
+    total_bytes = 0
     for filename in sorted(copies, key=lambda name: (copies[name].is_whole, name))[:MAX_FILES]:
         copy = copies[filename]
         doubt = _find_doubt(copy)
-        size += (len(msgspec.json.encode(filename)) + len(doubt or "")) * (2 if doubt or copy.is_outside else 1)
-        if size > MAX_NAME_BYTES:
+        entry_bytes = len(msgspec.json.encode(filename)) + len(doubt or "")
+        if doubt or copy.is_outside:
+            entry_bytes *= 2  # The name is also in `doubts` or in `outside`.
+        total_bytes += entry_bytes
+        if total_bytes > MAX_NAME_BYTES:
             break
-        if copy.state is CopyState.MISSING:
-            files[filename] = Holding.FETCHING if filename in arriving else Holding.MISSING
-        else:
-            files[filename] = Holding.DAMAGED if copy.state is CopyState.DAMAGED else Holding.PRESENT
+        files[filename] = _find_holding(copy, is_arriving=filename in arriving)
         if doubt:
             doubts[filename] = doubt
-    failed = sorted(filename for filename in failures if files.get(filename) is Holding.MISSING)[:MAX_FAILURES]
-    reasons = {filename: str(failures[filename])[:MAX_FAILURE_LENGTH] for filename in failed}
-    whole = [filename for filename in failed if reasons[filename] == str(failures[filename])]
-    failure_steps = {name: steps for name in whole if (steps := steps_of(failures[name]))}
+
+    reasons = {}
+    failure_steps = {}
+    failed = sorted(filename for filename in failures if files.get(filename) is Holding.MISSING)
+    for filename in failed[:MAX_FAILURES]:
+        reason = str(failures[filename])
+        reasons[filename] = reason[:MAX_FAILURE_LENGTH]
+        # The steps of a truncated reason would not match its text.
+        if len(reason) <= MAX_FAILURE_LENGTH and (steps := steps_of(failures[filename])):
+            failure_steps[filename] = steps
     outside = frozenset(name for name in files if copies[name].is_outside)
     return Inventory(files, reasons, failure_steps, doubts, outside)
+
+
+def _find_holding(copy: Copy, *, is_arriving: bool) -> Holding:
+    if copy.state is CopyState.MISSING:
+        return Holding.FETCHING if is_arriving else Holding.MISSING
+    if copy.state is CopyState.DAMAGED:
+        return Holding.DAMAGED
+    return Holding.PRESENT
 
 
 def _find_doubt(copy: Copy) -> Doubt | None:
     if copy.state is CopyState.UNKNOWN:
         return Doubt.DISPUTED if copy.cause is FailureCause.AMBIGUOUS else Doubt.UNREADABLE
-    return Doubt.UNREAD if copy.state is CopyState.UNREAD else None
-
-
-READ_INVENTORY = Endpoint("GET", "/head/files/inventory", InventoryAnswer)
+    if copy.state is CopyState.UNREAD:
+        return Doubt.UNREAD
+    return None

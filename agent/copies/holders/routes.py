@@ -47,7 +47,8 @@ async def list_missing(
         "incomplete": len(missing.incomplete),
         "missing_objects": list(missing.objects),
     }
-    if unknown := sum(not view.is_lost(name) and not view.is_elsewhere(name) for name in missing.on_this_head):
+    unknown = sum(1 for name in missing.on_this_head if not view.is_lost(name) and not view.is_elsewhere(name))
+    if unknown:
         meta["unknown_elsewhere"] = unknown
     if is_operator and (damaged := await surveyor.list_damaged()):
         meta["damaged"] = sorted(damaged)

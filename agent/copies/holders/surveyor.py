@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import Callable, Collection, Mapping
 from contextlib import suppress
 from datetime import datetime, timedelta
-from typing import Annotated
+from typing import Annotated, NamedTuple
 
 import msgspec
 from msgspec import Struct
@@ -27,22 +27,32 @@ from agent.peers.messages import PeerClient
 from agent.records.record import OBJECT_KINDS, Kind
 from agent.tls.cluster_members import ClusterMembers, Head
 
-STATE_FILE = "holders.json"
-QUICK_TIMEOUT, PATIENT_TIMEOUT = 1.2, 5.0
-"""Seconds for the answers of the heads: for a report or a list, and before a head goes."""
+HOLDERS_FILE = "holders.json"
+QUICK_TIMEOUT = 1.2
+"""Seconds that a report or a list waits for the answers of the heads."""
+LONG_TIMEOUT = 5.0
+"""The same for `refresh`, and for the survey before a head is removed."""
 INTERVAL = 60.0
-"""Seconds between two surveys that nobody asked for."""
-MIN_PAUSE, PAUSE_PER_FILE = 1.0, 0.001
-"""Seconds after each of them in which a change of objects starts no other. Each file costs every head a `stat`."""
+"""Seconds between two background surveys."""
+MIN_PAUSE = 1.0
+PAUSE_PER_FILE = 0.001
+"""Seconds after a background survey in which no change starts another. Each file costs every head a `stat`."""
 SAVE_INTERVAL = timedelta(minutes=10)
 """An answer that has not changed is written again after this time, for its date."""
 MAX_AGE = 5 * INTERVAL
-"""Seconds after which the result of a survey counts no longer."""
-_OwnAnswer = tuple[set[str] | None, Inventory | None, str | None]
+"""Seconds after which the result of a survey is stale."""
+
+
+class _OwnAnswer(NamedTuple):
+    """This head's part of a survey. `reason` says why the files that objects name, or the inventory, are unknown."""
+
+    filenames: set[str] | None
+    inventory: Inventory | None
+    reason: str | None
 
 
 class SavedInventory(Struct, frozen=True):
-    """The last answer of a head."""
+    """The last answer of a head, as the state file has it."""
 
     digest: str
     inventory: Inventory
@@ -54,7 +64,7 @@ class SavedInventory(Struct, frozen=True):
 
 
 class HolderSurveyor:
-    """The cluster's view of the files."""
+    """Polls all heads for their inventories, and combines the answers into a `FileView`."""
 
     def __init__(
         self,
@@ -73,16 +83,20 @@ class HolderSurveyor:
         self._state = state
         self._live = live
         self._clock = clock
-        self._remembered: dict[str, SavedInventory] = {}
+        self._answers: dict[str, SavedInventory] = {}
         self._saved: dict[str, SavedInventory] | None = None
+        """What the state file has. None until it is loaded."""
         self._must_survey = asyncio.Event()
         self._must_save = asyncio.Event()
-        self._last, self._surveyed_at = FileView(""), 0.0
+        self._last = FileView("")
+        self._surveyed_at = 0.0
 
     @property
     def last(self) -> FileView:
         """The result of the last survey. If that is too old, nothing is known."""
-        return self._last if self._clock.monotonic() - self._surveyed_at <= MAX_AGE else FileView("")
+        if self._clock.monotonic() - self._surveyed_at > MAX_AGE:
+            return FileView("")
+        return self._last
 
     async def list_outside(self) -> frozenset[str]:
         """Return the files behind a link that leads out of this head's store. Raises Unavailable."""
@@ -90,16 +104,18 @@ class HolderSurveyor:
 
     async def list_damaged(self) -> set[str]:
         """Return the files whose copy on this head is damaged. Raises Unavailable."""
-        return {name for name, held in (await self._own.take_inventory()).files.items() if held is Holding.DAMAGED}
+        inventory = await self._own.take_inventory()
+        return {name for name, holding in inventory.files.items() if holding is Holding.DAMAGED}
 
     async def refresh(self) -> None:
-        """Survey, with patience."""
+        """Update `last` by a survey with the long timeout."""
         with suppress(Unavailable):  # The database has a finding of its own.
-            await self.survey(PATIENT_TIMEOUT)
+            await self.survey(LONG_TIMEOUT)
 
     async def survey(self, timeout: float = QUICK_TIMEOUT) -> FileView:
         """Ask all heads now. One that does not answer in time is unknown. Raises Unavailable without the members."""
-        members, states = self._members(), self._head_states().statuses
+        members = self._members()
+        statuses = self._head_states().statuses
         await self._load()
         heads = {  # A head without a version has no agent.
             uid: head
@@ -107,31 +123,26 @@ class HolderSurveyor:
             if not head.witness and (head.version or uid == members.self_uid)
         }
         others = [uid for uid in heads if uid != members.self_uid]
-        old = [uid for uid in others if compat.runs_0_2(heads[uid])]
-        old = [uid for uid in old if uid in states and states[uid].state is HeadState.UP]
+        states = {uid: statuses[uid].state for uid in others if uid in statuses}
+        up_on_0_2 = [uid for uid in others if compat.runs_0_2(heads[uid]) and states.get(uid) is HeadState.UP]
 
-        async def look_and_compare() -> tuple[_OwnAnswer, dict[str, set[str]]]:
-            here = await self._look_here(timeout, has_store=members.self_uid in heads)
-            lacks_some = here[1] is not None and Holding.MISSING in here[1].files.values()
-            # An agent of 0.2 asks the platform for each answer.
-            asked = old if lacks_some or not self._live.config.files.platform_url else []
-            return here, await compat.ask_missing_files(self._peers, asked, timeout)
-
-        ((filenames, own, own_reason), lacking), answers = await asyncio.gather(
-            look_and_compare(),
-            asyncio.gather(
-                *(self._ask(uid, heads[uid], states[uid].state if uid in states else None, timeout) for uid in others)
-            ),
+        (own, lacking_on_0_2), reasons_of_others = await asyncio.gather(
+            self._ask_self_and_0_2(up_on_0_2, timeout, has_store=members.self_uid in heads),
+            asyncio.gather(*(self._ask(uid, heads[uid], states.get(uid), timeout) for uid in others)),
         )
-        reasons = {members.self_uid: own_reason, **dict(zip(others, answers, strict=True))}
-        self._remembered = {uid: last for uid, last in self._remembered.items() if uid in others}
+        # For each head, why it has not answered, or None.
+        reasons = dict(zip(others, reasons_of_others, strict=True))
+        reasons[members.self_uid] = own.reason
+        self._answers = {uid: answer for uid, answer in self._answers.items() if uid in others}
         if self._is_worth_saving(reasons):
             self._must_save.set()
-        inventories = {uid: last.inventory for uid, last in self._remembered.items()}
-        dates = {uid: rfc3339(last.as_of) for uid, last in self._remembered.items()}
-        if own is not None:
-            inventories[members.self_uid], dates[members.self_uid] = own, rfc3339(self._clock.now())
-        is_complete = filenames is not None
+
+        inventories = {uid: answer.inventory for uid, answer in self._answers.items()}
+        dates = {uid: rfc3339(answer.as_of) for uid, answer in self._answers.items()}
+        if own.inventory is not None:
+            inventories[members.self_uid] = own.inventory
+            dates[members.self_uid] = rfc3339(self._clock.now())
+        filenames = own.filenames
         if filenames is None:
             filenames = {filename for inventory in inventories.values() for filename in inventory.files}
         names = members.names
@@ -141,16 +152,16 @@ class HolderSurveyor:
             {uid: HeadAnswer(names[uid], reasons[uid] is None, reasons[uid], dates.get(uid)) for uid in heads},
             inventories,
             can_sync=not self._live.config.store_from_platform,
-            is_complete=is_complete,
-            lacking_on_0_2=lacking,
-            down=[uid for uid in others if uid in states and states[uid].state is HeadState.DOWN],
+            is_complete=own.filenames is not None,
+            lacking_on_0_2=lacking_on_0_2,
+            down=[uid for uid in others if states.get(uid) is HeadState.DOWN],
         )
         self._surveyed_at = self._clock.monotonic()
         return self._last
 
     async def sole_files(self, uids: Collection[str]) -> dict[str, SoleFiles]:
         """Return the files that only these heads have, by uid. Raises Unavailable without the members."""
-        view = await self.survey(PATIENT_TIMEOUT)
+        view = await self.survey(LONG_TIMEOUT)
         return await asyncio.to_thread(lambda: {uid: view.sole_files(uid, uids) for uid in uids})
 
     def on_change(self, kinds: frozenset[Kind]) -> None:
@@ -159,7 +170,7 @@ class HolderSurveyor:
             self._must_survey.set()
 
     async def run_surveys(self, loops: Loops) -> None:
-        """Keep `last` and the memory current. Never returns."""
+        """Keep `last` and the heads' answers current. Never returns."""
         await loops.run_unwatched("surveys", INTERVAL, self._refresh, wake=self._must_survey)
 
     async def run_saving(self, loops: Loops) -> None:
@@ -172,10 +183,10 @@ class HolderSurveyor:
         return Pause(INTERVAL, rest=MIN_PAUSE + PAUSE_PER_FILE * len(self.last.filenames))
 
     async def _save(self) -> Pause:
-        remembered = dict(self._remembered)
+        answers = dict(self._answers)
         with suppress(Unavailable):  # The next survey tries again, and a full disk has a finding of its own.
-            await self._state.write(await asyncio.to_thread(msgspec.to_builtins, remembered))
-            self._saved = remembered
+            await self._state.write(await asyncio.to_thread(msgspec.to_builtins, answers))
+            self._saved = answers
         return Pause(None)
 
     async def _load(self) -> None:
@@ -184,35 +195,54 @@ class HolderSurveyor:
         saved: dict[str, SavedInventory] = {}
         with suppress(Unavailable, msgspec.ValidationError):  # Then nothing is known of a head until it answers.
             saved = msgspec.convert(await self._state.read() or {}, dict[str, SavedInventory])
-        self._saved, self._remembered = saved, saved | self._remembered
+        self._saved = saved
+        self._answers = saved | self._answers  # A concurrent survey may already have newer ones.
 
     def _is_worth_saving(self, reasons: Mapping[str, str | None]) -> bool:
         saved = self._saved or {}
-        return saved.keys() != self._remembered.keys() or any(
-            last.digest != saved[uid].digest
-            or abs(last.as_of - saved[uid].as_of) > (SAVE_INTERVAL if reasons[uid] is None else timedelta())
-            for uid, last in self._remembered.items()
-        )
+        if saved.keys() != self._answers.keys():
+            return True
+        for uid, answer in self._answers.items():
+            if answer.digest != saved[uid].digest:
+                return True
+            # The date of a head that answers may lag. That of a silent head is shown, so it must be exact.
+            max_lag = SAVE_INTERVAL if reasons[uid] is None else timedelta()
+            if abs(answer.as_of - saved[uid].as_of) > max_lag:
+                return True
+        return False
 
-    async def _look_here(self, timeout: float, *, has_store: bool) -> _OwnAnswer:
-        """Return the files that objects name, this head's inventory, and why one of them is unknown."""
+    async def _ask_self_and_0_2(
+        self, uids: list[str], timeout: float, *, has_store: bool
+    ) -> tuple[_OwnAnswer, dict[str, set[str]]]:
+        """Return this head's answer, and the files that these heads of 0.2 lack."""
+        own = await self._ask_self(timeout, has_store=has_store)
+        lacks_files = own.inventory is not None and Holding.MISSING in own.inventory.files.values()
+        # An agent of 0.2 queries the platform for each answer, so it is asked only if this head needs a file.
+        if not lacks_files and self._live.config.files.platform_url:
+            uids = []
+        return own, await compat.ask_missing_files(self._peers, uids, timeout)
+
+    async def _ask_self(self, timeout: float, *, has_store: bool) -> _OwnAnswer:
         filenames = None
+        inventory = None
         try:
             async with asyncio.timeout(timeout):
                 filenames = set(await self._own.list_named())
-                return filenames, await self._own.take_inventory() if has_store else None, None
+                if has_store:
+                    inventory = await self._own.take_inventory()
+                return _OwnAnswer(filenames, inventory, None)
         except Unavailable:
-            return filenames, None, "it cannot read its objects or its file store"
+            return _OwnAnswer(filenames, None, "it cannot read its objects or its file store")
         except TimeoutError:
-            return filenames, None, "it did not answer in time"
+            return _OwnAnswer(filenames, None, "it did not answer in time")
 
     async def _ask(self, uid: str, head: Head, state: HeadState | None, timeout: float) -> str | None:
-        """Ask a head, and remember its answer. Returns why there is none."""
+        """Ask a head, and remember its answer. Returns why there is none, or None."""
         if state is HeadState.DOWN or (state is HeadState.SUSPECT and timeout <= QUICK_TIMEOUT):
             return f"it is {state}"
         if compat.runs_0_2(head):
             return compat.TOO_OLD
-        last = self._remembered.get(uid)
+        last = self._answers.get(uid)
         path = READ_INVENTORY.query(known=last.digest if last else None).path
         try:
             response = await self._peers.request(uid, "GET", path, timeout=timeout, largest=MAX_INVENTORY_BYTES)
@@ -222,8 +252,10 @@ class HolderSurveyor:
             return f"it answered with the error {response.code or response.status}"
         with suppress(msgspec.ValidationError):
             answer = await asyncio.to_thread(READ_INVENTORY.decode, response.data)
-            inventory = last.inventory if last and last.digest == answer.digest else answer.inventory
+            inventory = answer.inventory
+            if last and last.digest == answer.digest:
+                inventory = last.inventory
             if inventory is not None:
-                self._remembered[uid] = SavedInventory(answer.digest[:64], inventory, self._clock.now())
+                self._answers[uid] = SavedInventory(answer.digest[:64], inventory, self._clock.now())
                 return None
         return "its answer is not valid"

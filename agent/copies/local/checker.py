@@ -1,4 +1,4 @@
-"""Collects the evidence about this head's copies. A reading is remembered for as long as its file exists."""
+"""Stats and hashes this head's copies. The reading of a file is stored for as long as the file exists."""
 
 from __future__ import annotations
 
@@ -27,12 +27,12 @@ from agent.copies.local.copy_state import (
     CopyReading,
     FileStamp,
     FoundFile,
-    NamedFile,
     ReadFailure,
     judge_copy,
     judge_outside,
     needs_reading,
 )
+from agent.copies.local.named_files import NamedFile
 from agent.copies.wire import CopyState, CopyStep, FailureCause, FileProgress
 from agent.files.disk.store_root import REMOVED_ERRORS, StoreRoot, check_path
 from agent.files.disk.stored_file import open_stored_file
@@ -41,19 +41,22 @@ from agent.files.references.named_path import match_filename
 
 log = structlog.get_logger()
 
-STATE_FILE = "checksums.json"
+READINGS_FILE = "checksums.json"
 
 ReadMode = Literal["none", "changed", "recorded", "all"]
 """Which files a check reads: none; those that have changed since they were read; all with a recorded checksum; all."""
 
-_DAMAGE_MEMORY = 90 * 86400.0
-"""Seconds for which the reading of a damaged file outlasts it. It may come back from the trash."""
+_DAMAGE_RETENTION = 90 * 86400.0
+"""Seconds for which the reading of a damaged file is kept even if the file is gone. It may return from the trash."""
 _DAMAGE_ERRORS = (errno.EIO, errno.EBADMSG, errno.EUCLEAN, errno.ENODATA, errno.EILSEQ)
 """What Linux reports for a bad sector, and for a block or a structure with a wrong checksum."""
 
 
 class CopyChecker:
-    """Looks at copies, and reads one at a time. Methods raise Unavailable if the store cannot be opened."""
+    """The source of the state of this head's copies, and the owner of their stored readings.
+
+    Methods raise Unavailable if the store cannot be opened.
+    """
 
     def __init__(self, disks: Disks, root: Path, state: PersistentState, clock: Clock) -> None:
         self._disks = disks
@@ -61,153 +64,193 @@ class CopyChecker:
         self._thread = Threads("copies")
         self._state = state
         self._clock = clock
-        self._measured: dict[str, CopyReading] | None = None
+        self._readings: dict[str, CopyReading] | None = None
         self._is_saved = True
-        self._reading = asyncio.Lock()
-        self._saving = asyncio.Lock()
-        self._seen: dict[str, tuple[CopyState, FoundFile | None]] = {}
+        self._check_lock = asyncio.Lock()
+        self._save_lock = asyncio.Lock()
+        self._announced: dict[str, tuple[CopyState, FoundFile | None]] = {}
+        """What the callbacks were last told about each file that an object names."""
         self._callbacks: list[Callable[[], object]] = []
         self.progress: FileProgress | None = None
+        """The progress of the running `check`."""
 
     def on_change(self, callback: Callable[[], object]) -> None:
-        """Call `callback` when a copy turns out to have another state, or to be another file, than before."""
+        """Call `callback` when the state of a copy has changed, or another file has replaced it."""
         self._callbacks.append(callback)
 
     async def inspect(self, files: Collection[NamedFile]) -> dict[str, Copy]:
-        """Return the copies by filename, without reading any."""
-        measured = await self._load()
+        """Return the copies by filename, from `stat` and the stored readings. No file is read."""
+        readings = await self._load()
 
-        def work() -> dict[str, Copy]:
+        def inspect_all() -> dict[str, Copy]:
             with StoreRoot(self._root) as store:
-                name = self._root.name
-                return {one.filename: _examine(store, name, one, measured.get(one.filename)) for one in files}
+                store_name = self._root.name
+                return {file.filename: _inspect(store, store_name, file, readings.get(file.filename)) for file in files}
 
+        if not files:
+            return {}
         action = f"use the file store {self._root}"
-        copies = await self._disks.store.attempt(action, work, threads=self._thread) if files else {}
+        copies = await self._disks.store.attempt(action, inspect_all, threads=self._thread)
         self._announce(copies.values())
         return copies
 
-    async def look_at_open(self, file: NamedFile, status: os.stat_result) -> Copy:
-        """Return the state of an open file by what `file` expects."""
-        return judge_copy(file, FoundFile(file.filename, FileStamp.of(status)), (await self._load()).get(file.filename))
+    async def inspect_open(self, file: NamedFile, status: os.stat_result) -> Copy:
+        """Return the state of an open file with this status, judged by what `file` expects."""
+        found = FoundFile(file.filename, FileStamp.of(status))
+        return judge_copy(file, found, await self._last_reading(file.filename))
 
-    async def check(self, file: NamedFile, reading: ReadMode) -> Copy:
-        """Return a copy, after reading it if `reading` says so. Only `changed` accepts bytes from the page cache."""
-        if not self._must_read(copy := await self._look_at(file), reading):
+    async def check(self, file: NamedFile, mode: ReadMode) -> Copy:
+        """Return a copy, after reading it if `mode` says so. Checks read one file at a time."""
+        copy = await self._inspect_one(file)
+        if not self._must_read(copy, mode):
             return copy
-        async with self._reading:
-            if not self._must_read(copy := await self._look_at(file), reading):
+        async with self._check_lock:
+            # The check that held the lock may have read this very file.
+            copy = await self._inspect_one(file)
+            if not self._must_read(copy, mode):
                 return copy
-            self.progress = progress = FileProgress(file.filename, CopyStep.CHECK, total=copy.outcome.size)
+            progress = FileProgress(file.filename, CopyStep.CHECK, total=copy.outcome.size)
+            self.progress = progress
 
             async def advance(size: int) -> bool:
                 progress.done += size
                 return True
 
-            algorithms = file.algorithms | ({DEFAULT_ALGORITHM} if reading == "all" else set())
-            from_disk = reading != "changed" or copy.state is not CopyState.UNREAD
+            algorithms = file.algorithms
+            if mode == "all":
+                algorithms = algorithms | {DEFAULT_ALGORITHM}
+            # The page cache would hide a bad sector. It is good enough only for the first read of a new version.
+            is_first_read = mode == "changed" and copy.state is CopyState.UNREAD
             try:
-                return await self.read(copy, algorithms, advance, from_disk=from_disk)
+                return await self.read(copy, algorithms, advance, from_disk=not is_first_read)
             finally:
                 self.progress = None
 
     async def read(
-        self, copy: Copy, algorithms: Collection[str], go_on: Callable[[int], Awaitable[bool]], *, from_disk: bool
+        self, copy: Copy, algorithms: Collection[str], on_block: Callable[[int], Awaitable[bool]], *, from_disk: bool
     ) -> Copy:
-        """Read a copy beside any other reading. `go_on` gets the size of each block, and can end the reading."""
+        """Hash a copy and store the result, without waiting for other reads.
+
+        `on_block` gets the size of each block, and returns False to abort.
+        """
         assert copy.found is not None
         assert copy.stamp is not None
-        hashers = [Hasher(algorithm) for algorithm in sorted(algorithms, reverse=True)]
-        stamp, failure, is_complete = copy.stamp, None, True
+        hashers = [Hasher(algorithm) for algorithm in sorted(algorithms, reverse=True)]  # The strongest first.
+        stamp = copy.stamp
+        failure = None
+        is_complete = True
         try:
             async with open_stored_file(self._disks, self._root, copy.found.path) as stored:
                 stamp = FileStamp.of(stored.status)
                 async with aclosing(stored.feed(hashers, from_disk=from_disk)) as sizes:
                     async for size in sizes:
-                        if not (is_complete := await go_on(size)):
+                        is_complete = await on_block(size)
+                        if not is_complete:
                             break
         except DiskHangs:
-            raise
+            raise  # A hung disk says nothing about this file.
         except (NotFound, Unavailable) as err:
             failure = err
-        now = await self._look_at(copy.file)
-        if now.stamp != stamp or not is_complete:
-            if now.state not in (CopyState.UNREAD, CopyState.UNCHECKED):
-                return now
+
+        # The result counts only if the name still leads to the version that was read.
+        current = await self._inspect_one(copy.file)
+        if current.stamp != stamp or not is_complete:
+            if current.state not in (CopyState.UNREAD, CopyState.UNCHECKED):
+                return current
             reason = "it changed while it was read"
-            return replace(now, state=CopyState.UNKNOWN, cause=FailureCause.CHANGED, reason=reason)
+            return replace(current, state=CopyState.UNKNOWN, cause=FailureCause.CHANGED, reason=reason)
         if failure:
-            return await self.remember_failure(copy.file, stamp, failure, now.found)
-        first, *others = (hasher.checksum for hasher in hashers)
-        return await self._keep(copy.file, CopyReading(stamp, first, tuple(others), self._now()), now.found)
+            return await self.remember_failure(copy.file, stamp, failure, current.found)
+        strongest, *others = (hasher.checksum for hasher in hashers)
+        reading = CopyReading(stamp, strongest, tuple(others), self._now())
+        return await self._store_reading(copy.file, reading, current.found)
 
     async def remember(self, file: NamedFile, status: os.stat_result, checksum: Checksum) -> Copy:
-        """Count the writing of a file as a reading."""
-        return await self._keep(file, CopyReading(FileStamp.of(status), checksum, at=self._now()))
+        """Store the checksum that was computed while a file was written, so that it need not be read."""
+        return await self._store_reading(file, CopyReading(FileStamp.of(status), checksum, at=self._now()))
 
     async def remember_failure(
         self, file: NamedFile, stamp: FileStamp, error: AgentError, found: FoundFile | None = None
     ) -> Copy:
-        """Let a failed read end what an earlier one has shown to be good. Known damage stays."""
-        is_damage = isinstance(error.__cause__, OSError) and error.__cause__.errno in _DAMAGE_ERRORS
-        known = judge_copy(file, FoundFile(file.filename, stamp), (await self._load()).get(file.filename))
-        is_damage |= known.state is CopyState.DAMAGED and known.reading is not None
-        failure = ReadFailure(error.reason, steps_of(error.message), is_damage)
-        return await self._keep(file, CopyReading(stamp, None, at=self._now(), failure=failure), found)
+        """Store a failed read. It replaces an earlier success, but a copy that was read as damaged stays damaged."""
+        is_media_error = isinstance(error.__cause__, OSError) and error.__cause__.errno in _DAMAGE_ERRORS
+        before = judge_copy(file, FoundFile(file.filename, stamp), await self._last_reading(file.filename))
+        was_damaged = before.state is CopyState.DAMAGED and before.reading is not None
+        failure = ReadFailure(error.reason, steps_of(error.message), is_media_error or was_damaged)
+        return await self._store_reading(file, CopyReading(stamp, None, at=self._now(), failure=failure), found)
 
     async def is_current(self, copy: Copy) -> bool:
         """Return whether an object still names the file, and nothing has read it since."""
-        return copy.filename in self._seen and (await self._load()).get(copy.filename) is copy.reading
+        return copy.filename in self._announced and await self._last_reading(copy.filename) is copy.reading
 
     async def list_files_with(self, checksum: Checksum) -> list[str]:
         """Return the files that had this checksum when they were last read."""
-        return [name for name, last in (await self._load()).items() if checksum in (last.checksum, *last.others)]
+        readings = await self._load()
+        return [name for name, reading in readings.items() if checksum in (reading.checksum, *reading.others)]
 
     async def last_recorded(self, filename: str) -> frozenset[Checksum]:
         """Return the last checksums that objects had for a file that this head has read."""
-        last = (await self._load()).get(filename)
-        return last.recorded if last else frozenset()
+        reading = await self._last_reading(filename)
+        return reading.recorded if reading else frozenset()
 
     async def follow_records(self, named: Mapping[str, NamedFile]) -> None:
         """Note the recorded checksums. Forget the files that no object names, and that do not exist."""
-        measured, others = await self._load(), {}
-        for name, last in measured.items():
+        readings = await self._load()
+        unnamed = {}
+        for name, reading in readings.items():
             if name not in named:
-                if not last.refute(last.recorded) or self._now() - last.time > _DAMAGE_MEMORY:
-                    others[name] = last
-            elif named[name].checksums and named[name].checksums != last.recorded:
-                measured[name], self._is_saved = replace(last, recorded=named[name].checksums), False
-        for name, copy in (await self.inspect([NamedFile(filename=name) for name in others])).items():
-            if copy.found is None and measured.get(name) is others[name]:
-                del measured[name]
+                is_damaged = bool(reading.mismatches(reading.recorded))
+                if not is_damaged or self._now() - reading.time > _DAMAGE_RETENTION:
+                    unnamed[name] = reading
+            elif named[name].checksums and named[name].checksums != reading.recorded:
+                readings[name] = replace(reading, recorded=named[name].checksums)
                 self._is_saved = False
-        self._seen = {name: seen for name, seen in self._seen.items() if name in named}
+        copies = await self.inspect([NamedFile(filename=name) for name in unnamed])
+        for name, copy in copies.items():
+            # An upload may have stored a new reading during the inspection.
+            if copy.found is None and readings.get(name) is unnamed[name]:
+                del readings[name]
+                self._is_saved = False
+        self._announced = {name: announced for name, announced in self._announced.items() if name in named}
 
     async def save(self) -> None:
         """Write the readings to the disk. If that is full, they stay in memory until the next call."""
-        async with self._saving:
+        async with self._save_lock:
             if not self._is_saved:
-                self._is_saved = True
+                self._is_saved = True  # Before the write, so that a reading which arrives during it resets the flag.
                 try:
                     await self._state.write(dict(await self._load()))
                 except Unavailable:
                     self._is_saved = False
 
-    async def _look_at(self, file: NamedFile) -> Copy:
+    async def _inspect_one(self, file: NamedFile) -> Copy:
         return (await self.inspect([file]))[file.filename]
 
-    def _must_read(self, copy: Copy, reading: ReadMode) -> bool:
-        if reading == "changed":
+    def _must_read(self, copy: Copy, mode: ReadMode) -> bool:
+        if mode == "changed":
             return bool(copy.file.checksums) and needs_reading(copy, self._now())
-        return copy.stamp is not None and (reading == "all" or (reading == "recorded" and _is_checkable(copy)))
+        if copy.stamp is None:
+            return False
+        if mode == "recorded":
+            # Without a checksum, a read can still show that a read error is over.
+            has_failed = copy.reading is not None and copy.reading.failure is not None
+            return bool(copy.file.checksums) or has_failed
+        return mode == "all"
 
-    async def _keep(self, file: NamedFile, new: CopyReading, found: FoundFile | None = None) -> Copy:
-        measured, found = await self._load(), found or FoundFile(file.filename, new.stamp)
-        before = judge_copy(file, found, old := measured.get(file.filename))
-        new = replace(new, recorded=file.checksums or (old.recorded if old else frozenset()))
-        measured[file.filename], self._is_saved = new, False
+    async def _store_reading(self, file: NamedFile, new: CopyReading, found: FoundFile | None = None) -> Copy:
+        readings = await self._load()
+        found = found or FoundFile(file.filename, new.stamp)
+        old = readings.get(file.filename)
+        before = judge_copy(file, found, old)
+        recorded = file.checksums
+        if not recorded and old:
+            recorded = old.recorded
+        new = replace(new, recorded=recorded)
+        readings[file.filename] = new
+        self._is_saved = False
         copy = judge_copy(file, found, new)
-        if new.contradicts(file) and not (old and old.checksum == new.checksum):
+        is_same_content = old is not None and old.checksum == new.checksum
+        if new.contradicts(file) and not is_same_content:
             log.warning(
                 "File differs from its checksum",
                 filename=file.filename,
@@ -216,50 +259,58 @@ class CopyChecker:
                 todo="unless it was changed on purpose, run: cw-headctl files sync",
             )
         self._announce([copy])
-        if CopyState.DAMAGED in (before.state, copy.state) or new.failure:  # To lose another costs only a reading.
+        # The start and the end of damage must survive a crash. Any other lost reading only costs another read.
+        if CopyState.DAMAGED in (before.state, copy.state) or new.failure:
             await self.save()
         return copy
 
     def _announce(self, copies: Collection[Copy]) -> None:
-        seen = {copy.filename: (copy.state, copy.found) for copy in copies if copy.file.fields}
-        if any(self._seen.get(name) != now for name, now in seen.items()):
-            self._seen |= seen
+        """Run the callbacks if one of the copies that objects name has changed."""
+        current = {copy.filename: (copy.state, copy.found) for copy in copies if copy.file.fields}
+        if any(self._announced.get(name) != state for name, state in current.items()):
+            self._announced |= current
             for callback in self._callbacks:
                 callback()
 
     def _now(self) -> float:
         return self._clock.now().timestamp()
 
+    async def _last_reading(self, filename: str) -> CopyReading | None:
+        return (await self._load()).get(filename)
+
     async def _load(self) -> dict[str, CopyReading]:
-        if self._measured is None:
+        """Return the readings by filename. The first call loads them from the disk."""
+        if self._readings is None:
             saved: dict[str, CopyReading] = {}
             with suppress(Unavailable, msgspec.ValidationError):  # Then each file is read again.
                 saved = msgspec.convert(await self._state.read() or {}, dict[str, CopyReading])
-            self._measured = saved if self._measured is None else self._measured
-        return self._measured
+            if self._readings is None:  # A concurrent call may have loaded them, and added to them since.
+                self._readings = saved
+        return self._readings
 
 
-def _is_checkable(copy: Copy) -> bool:
-    """Without a checksum, a reading can still show that a read error is over."""
-    return bool(copy.file.checksums or (copy.reading and copy.reading.failure))
-
-
-def _examine(store: StoreRoot, store_name: str, file: NamedFile, last: CopyReading | None) -> Copy:
-    """A file inside the store comes first. Of one outside, only its existence is used."""
+def _inspect(store: StoreRoot, store_name: str, file: NamedFile, last: CopyReading | None) -> Copy:
+    """Return the state of one copy. A path inside the store wins. Of one outside, only its existence is used."""
     paths = possible_paths(file.filename)
     outside = set(filter(store.leads_outside, paths))
-    inside = {path: found for path in paths if path not in outside and (found := _find(store, path))}
-    if named := match_filename(file.filename, inside, store_name):
-        return judge_copy(file, inside[named], last)
+    inside = {path: found for path in paths if path not in outside and (found := _stat(store, path))}
+    if match := match_filename(file.filename, inside, store_name):
+        return judge_copy(file, inside[match], last)
     if outside:
-        named = match_filename(file.filename, {path for path in outside if _find(store, path)}, store_name)
-        return judge_outside(file, FoundFile(named, None) if named else None)
+        existing = {path for path in outside if _stat(store, path)}
+        match = match_filename(file.filename, existing, store_name)
+        return judge_outside(file, FoundFile(match, None) if match else None)
     return judge_copy(file, None, last)
 
 
-def _find(store: StoreRoot, path: str) -> FoundFile | None:
+def _stat(store: StoreRoot, path: str) -> FoundFile | None:
+    """Return what is at a path, or None if it does not exist."""
     try:
         status = os.stat(check_path(path), dir_fd=store.fd)
     except OSError as err:
-        return None if err.errno in (*REMOVED_ERRORS, errno.ENAMETOOLONG) else FoundFile(path, None)
-    return FoundFile(path, FileStamp.of(status) if stat.S_ISREG(status.st_mode) else None)
+        if err.errno in (*REMOVED_ERRORS, errno.ENAMETOOLONG):
+            return None
+        return FoundFile(path, None)  # For example EACCES: the file may well exist.
+    if not stat.S_ISREG(status.st_mode):
+        return FoundFile(path, None)
+    return FoundFile(path, FileStamp.of(status))

@@ -1,9 +1,8 @@
-"""The state of one copy, from the evidence: what the records expect, what was read, and what is there now. Pure."""
+"""Decides the state of one copy from what the records expect, what was last read, and what is on the disk. Pure."""
 
 from __future__ import annotations
 
 import os
-from collections.abc import Mapping
 from typing import Annotated, NamedTuple
 
 from msgspec import Meta, Struct
@@ -12,51 +11,16 @@ from msgspec.structs import replace
 from agent.base.advice import AdviceStep, Message, Text, ctl, operands
 from agent.base.checksums import Checksum
 from agent.base.persistent_state import Timestamp
+from agent.copies.local.named_files import NamedFile
 from agent.copies.wire import CopyState, FailureCause, Outcome
 
 RETRY_INTERVAL = 600.0
-"""Seconds after which a copy whose reading failed is read again, though it has not changed."""
+"""Seconds after which a failed read is retried, although the file has not changed."""
 OUTSIDE = "is behind a link that leads out of the store"
 
 
-class NamedFile(Struct, frozen=True, kw_only=True):
-    """A file, and what the objects that name it record."""
-
-    filename: str
-    sizes: frozenset[int] = frozenset()
-    checksums: frozenset[Checksum] = frozenset()
-    checksum: Checksum | None = None
-    """The one by which it is fetched. None if there is none, or if nothing decides between several."""
-    is_uploaded: bool = False
-    """Its name confirms `checksum`. Then other records cannot put that in doubt."""
-    fields: Mapping[str, str] = {}
-    """The fields that name it, as `kind/uid/field`, each with its object in words."""
-    priority: int = 2
-    """0 if a boot configuration names it, 1 if it names its image or repository. The lowest is fetched first."""
-
-    @property
-    def size(self) -> int | None:
-        """The size, if the records have exactly one."""
-        return min(self.sizes) if len(self.sizes) == 1 else None
-
-    @property
-    def algorithms(self) -> set[str]:
-        """The algorithms of the recorded checksums."""
-        return {one.algorithm for one in self.checksums}
-
-    @property
-    def is_disputed(self) -> bool:
-        """Whether no content can agree with all records."""
-        return len(self.sizes) > 1 or len(self.checksums) > len(self.algorithms)
-
-    @property
-    def expected(self) -> frozenset[Checksum]:
-        """The checksums that a whole copy has."""
-        return frozenset([self.checksum]) if self.is_uploaded and self.checksum else self.checksums
-
-
 class FileStamp(NamedTuple):
-    """Changes with a file. Times are nanoseconds."""
+    """The fields of `stat` that identify one version of a file. Times are nanoseconds."""
 
     inode: int
     size: int
@@ -68,16 +32,20 @@ class FileStamp(NamedTuple):
         """Return the stamp of a file's status."""
         return cls(status.st_ino, status.st_size, status.st_mtime_ns, status.st_ctime_ns)
 
+    def has_same_content(self, other: FileStamp) -> bool:
+        """Return whether the stamps differ at most in the ctime, as they do after a chmod."""
+        return self.inode == other.inode and self.size == other.size and self.mtime == other.mtime
+
 
 class FoundFile(NamedTuple):
-    """What a filename leads to. `stamp` is None for anything but a regular file."""
+    """The directory entry that a filename resolves to. `stamp` is None for anything but a regular file."""
 
     path: str
     stamp: FileStamp | None
 
 
 class ReadFailure(Struct, frozen=True):
-    """Why a reading failed. `is_damage`: the disk cannot deliver the bytes."""
+    """The error of a failed read. `is_damage` is true if the disk cannot deliver the bytes."""
 
     reason: str
     steps: tuple[AdviceStep, ...] = ()
@@ -85,13 +53,14 @@ class ReadFailure(Struct, frozen=True):
 
 
 class CopyReading(Struct, frozen=True):
-    """The last reading of a file, which had this stamp. `at` is seconds since the epoch."""
+    """The result of the last read of a file, which had this stamp. It is stored, so its fields keep their names."""
 
     stamp: FileStamp
     checksum: Checksum | None
     others: tuple[Checksum, ...] = ()
     """Its checksums by further algorithms."""
     at: Timestamp | None = None
+    """Seconds since the epoch."""
     failure: ReadFailure | None = None
     recorded: frozenset[Checksum] = frozenset()
     """The last checksums that objects had for this name. They outlast the objects, and changes of the file."""
@@ -99,30 +68,35 @@ class CopyReading(Struct, frozen=True):
     @property
     def checksums(self) -> dict[str, Checksum]:
         """The checksums by algorithm."""
-        return {one.algorithm: one for one in (self.checksum, *self.others) if one}
+        return {checksum.algorithm: checksum for checksum in (self.checksum, *self.others) if checksum}
 
     @property
     def time(self) -> float:
         """`at`, or else the earliest time at which this version can have been read."""
         return self.at or self.stamp.ctime / 1e9
 
-    def refute(self, checksums: frozenset[Checksum]) -> set[Checksum]:
-        """Return those of the checksums that the file did not have."""
-        found = self.checksums
-        return {one for one in checksums if found.get(one.algorithm, one) != one}
+    def mismatches(self, checksums: frozenset[Checksum]) -> set[Checksum]:
+        """Return those of the checksums that the file did not have. One whose algorithm was not used is left out."""
+        computed = self.checksums
+        return {
+            checksum
+            for checksum in checksums
+            if checksum.algorithm in computed and computed[checksum.algorithm] != checksum
+        }
 
     def contradicts(self, file: NamedFile) -> bool:
-        """Return whether the file had another checksum than one that is expected, and none of the others."""
-        return bool(self.refute(file.expected)) and file.expected.isdisjoint(self.checksums.values())
+        """Return whether the file failed an expected checksum, and matched none of the others."""
+        return bool(self.mismatches(file.expected)) and file.expected.isdisjoint(self.checksums.values())
 
 
 class Copy(Struct, frozen=True):
-    """This head's copy of a file: its state, and the evidence. `reading` is None unless it is about this content."""
+    """This head's copy of a file: its state, and the evidence for it."""
 
     file: NamedFile
     state: CopyState
     found: FoundFile | None = None
     reading: CopyReading | None = None
+    """None if the file was never read, or if its content has changed since."""
     cause: FailureCause | None = None
     """What keeps it from being checked, fetched or repaired."""
     reason: Text | None = None
@@ -147,14 +121,24 @@ class Copy(Struct, frozen=True):
     @property
     def checksum(self) -> Checksum | None:
         """The checksum that was read, by the strongest algorithm."""
-        return max(self.reading.checksums.values(), default=None) if self.reading else None  # sha256 sorts after sha1.
+        if self.reading is None:
+            return None
+        return max(self.reading.checksums.values(), default=None)  # sha256 sorts after sha1.
 
     @property
     def outcome(self) -> Outcome:
         """The form for the API."""
-        size = self.stamp.size if self.stamp else None if self.found else self.file.size
-        outcome = Outcome(self.filename, self.state, size, str(self.checksum) if self.checksum else None)
-        return outcome if self.reason is None else outcome.blocked_by(self.cause, self.reason)
+        if self.stamp:
+            size: int | None = self.stamp.size
+        elif self.found:
+            size = None  # It is no regular file.
+        else:
+            size = self.file.size
+        chksum = str(self.checksum) if self.checksum else None
+        outcome = Outcome(self.filename, self.state, size, chksum)
+        if self.reason is None:
+            return outcome
+        return outcome.blocked_by(self.cause, self.reason)
 
 
 def judge_copy(file: NamedFile, found: FoundFile | None, last: CopyReading | None) -> Copy:
@@ -162,12 +146,15 @@ def judge_copy(file: NamedFile, found: FoundFile | None, last: CopyReading | Non
     if found is None:
         copy = Copy(file, CopyState.MISSING)
     elif found.stamp is not None:
-        is_about_it = last is not None and last.stamp[:3] == found.stamp[:3]  # A chmod changes only the ctime.
-        copy = _judge_file(Copy(file, CopyState.UNREAD, found, last if is_about_it else None), found.stamp)
+        if last is not None and not last.stamp.has_same_content(found.stamp):
+            last = None
+        copy = _judge_regular_file(Copy(file, CopyState.UNREAD, found, last), found.stamp)
     elif file.checksums:
         return Copy(file, CopyState.UNKNOWN, found, None, FailureCause.STORE, "it is no file that the agent may read")
     else:
         return Copy(file, CopyState.UNCHECKED, found)
+
+    # A transfer needs exactly one checksum to verify against. Without it, the copy gets a cause that blocks it.
     if copy.state in (CopyState.MISSING, CopyState.DAMAGED) and file.checksums and not file.checksum:
         return _as_disputed(copy, copy.state)
     if copy.state is CopyState.DAMAGED and not file.checksums:
@@ -183,9 +170,26 @@ def judge_outside(file: NamedFile, found: FoundFile | None) -> Copy:
     return Copy(file, CopyState.UNCHECKED, found, reason=f"it {OUTSIDE}", is_outside=True)
 
 
-def _judge_file(copy: Copy, stamp: FileStamp) -> Copy:
-    """Bad evidence lasts until the content changes. Good evidence ends with any change, which may hide a write."""
-    file, last = copy.file, copy.reading
+def needs_reading(copy: Copy, now: float) -> bool:
+    """Return whether a read would tell something new. `now` is seconds since the epoch."""
+    last = copy.reading
+    if copy.stamp is None:
+        return False
+    if last and last.failure:
+        return last.stamp != copy.stamp or abs(now - last.time) >= RETRY_INTERVAL
+    if last and last.stamp == copy.stamp:
+        return not copy.file.algorithms.issubset(last.checksums)
+    return bool(copy.file.algorithms)
+
+
+def _judge_regular_file(copy: Copy, stamp: FileStamp) -> Copy:
+    """Return the state of a regular file. `copy` is `unread`, and has the reading of this content if there is one.
+
+    Evidence of damage lasts until the content changes. Evidence that the file is intact ends with a new ctime too,
+    because a writer can restore the mtime.
+    """
+    file = copy.file
+    last = copy.reading
     is_current = last is not None and last.stamp == stamp
     if last and last.failure:
         reason = Message.from_steps(last.failure.steps, last.failure.reason)
@@ -198,29 +202,28 @@ def _judge_file(copy: Copy, stamp: FileStamp) -> Copy:
         if file.size not in (None, stamp.size):
             problem = f"it has {stamp.size} bytes instead of {file.size}"
         return replace(copy, state=CopyState.DAMAGED, reason=problem)
-    elif last and last.refute(file.expected):
-        return _as_disputed(copy, CopyState.UNKNOWN)
+    elif last and last.mismatches(file.expected):
+        return _as_disputed(copy, CopyState.UNKNOWN)  # It matches one object, and not another.
     elif last and file.expected and file.expected.issubset(last.checksums.values()):
         return replace(copy, state=CopyState.INTACT) if is_current else copy
-    least = (min if file.checksums else max)(file.sizes, default=0)  # A reading will tell which size is right.
-    if stamp.size < max(1, least):
-        problem = f"it has only {stamp.size} of its {least} bytes" if stamp.size else "it is empty"
-        return replace(copy, state=CopyState.DAMAGED, reason=problem)
-    return copy if file.checksums else replace(copy, state=CopyState.UNCHECKED, reading=last if is_current else None)
+    return _judge_by_size(copy, stamp, is_current=is_current)
+
+
+def _judge_by_size(copy: Copy, stamp: FileStamp, *, is_current: bool) -> Copy:
+    """Return the state of a regular file about which no reading decides. Only truncation can be detected."""
+    file = copy.file
+    if stamp.size == 0:
+        return replace(copy, state=CopyState.DAMAGED, reason="it is empty")
+    # If objects disagree about the size, a checksum will tell which is right. Without one, the largest size counts.
+    min_size = min(file.sizes, default=0) if file.checksums else max(file.sizes, default=0)
+    if stamp.size < min_size:
+        return replace(copy, state=CopyState.DAMAGED, reason=f"it has only {stamp.size} of its {min_size} bytes")
+    if file.checksums:
+        return copy
+    return replace(copy, state=CopyState.UNCHECKED, reading=copy.reading if is_current else None)
 
 
 def _as_disputed(copy: Copy, state: CopyState) -> Copy:
     references = ctl("files", "references", *operands(copy.filename))
     reason = Message("objects record different checksums for it. To see them: {}", references)
     return replace(copy, state=state, cause=FailureCause.AMBIGUOUS, reason=reason)
-
-
-def needs_reading(copy: Copy, now: float) -> bool:
-    """Return whether a reading would tell something new. `now` is seconds since the epoch."""
-    last = copy.reading
-    if copy.stamp is None:
-        return False
-    if last and last.failure:
-        return last.stamp != copy.stamp or abs(now - last.time) >= RETRY_INTERVAL
-    known = last.checksums if last and last.stamp == copy.stamp else {}
-    return not copy.file.algorithms.issubset(known)

@@ -1,4 +1,4 @@
-"""This head's copies, as other features see them. Each state is that of `copy_state.judge_copy`."""
+"""This head's copies, for the other features."""
 
 from __future__ import annotations
 
@@ -13,9 +13,10 @@ from agent.base.checksums import Checksum, parse_checksum
 from agent.base.disks import Disks
 from agent.base.errors import Conflict
 from agent.config import LiveConfig
-from agent.copies.local.catalog import FileCatalog, list_named_files
+from agent.copies.local.catalog import FileCatalog
 from agent.copies.local.checker import CopyChecker, ReadMode
-from agent.copies.local.copy_state import Copy, FileStamp, NamedFile
+from agent.copies.local.copy_state import Copy, FileStamp
+from agent.copies.local.named_files import NamedFile, list_named_files
 from agent.copies.wire import CopyState
 from agent.files.disk.stored_file import OpenFile, open_stored_file
 from agent.files.file_log import FileEventCause, caused_by
@@ -24,7 +25,10 @@ from agent.files.references.service import References
 
 
 class OwnCopies:
-    """Methods take any name in the store, and raise Unavailable if the records or the store cannot be read."""
+    """Access by filename to this head's copies: their state, their checksums and their bytes.
+
+    Methods take any name in the store, and raise Unavailable if the records or the store cannot be read.
+    """
 
     def __init__(
         self,
@@ -43,7 +47,7 @@ class OwnCopies:
         self._live = live
 
     def on_change(self, callback: Callable[[], object]) -> None:
-        """Call `callback` when a copy turns out to have another state, or to be another file, than before."""
+        """Call `callback` when the state of a copy has changed, or another file has replaced it."""
         self._checker.on_change(callback)
 
     async def named_files(self, *, cached: bool = True) -> Mapping[str, NamedFile]:
@@ -51,20 +55,21 @@ class OwnCopies:
         files = self._live.config.files
         if not files.platform_url:
             return await self._catalog.files()
-        return await asyncio.to_thread(list_named_files, await self._references.objects(cached=cached), files.root)
+        objects = await self._references.objects(cached=cached)
+        return await asyncio.to_thread(list_named_files, objects, files.root)
 
     async def inspect(self, filenames: Collection[str] | None = None) -> dict[str, Copy]:
-        """Return these copies, or those of all files that objects name. It reads none."""
+        """Return these copies, or those of all files that objects name. No file is read."""
         files = await self.named_files()
         names = files if filenames is None else filenames
         return await self._checker.inspect([files.get(name) or NamedFile(filename=name) for name in names])
 
-    async def read(self, filename: str, reading: ReadMode = "all") -> Copy:
+    async def read(self, filename: str, mode: ReadMode = "all") -> Copy:
         """Read a file from the disk now. The result has its SHA-256 as `checksum`, unless it could not be read."""
-        return await self._checker.check(await self._describe(filename), reading)
+        return await self._checker.check(await self._describe(filename), mode)
 
     async def remember(self, filename: str, status: os.stat_result, checksum: Checksum) -> None:
-        """Count an upload as a reading. `status` is that of the file under its final name."""
+        """Store the checksum of an upload. `status` is that of the file under its final name."""
         await self._checker.remember(NamedFile(filename=filename), status, checksum)
 
     async def last_recorded(self, filename: str) -> frozenset[Checksum]:
@@ -76,15 +81,15 @@ class OwnCopies:
         return (await self._describe(filename)).checksums or await self.last_recorded(filename)
 
     async def move_to_trash(self, copy: Copy) -> None:
-        """Make way for a repair. Raises Conflict (`changed`) unless the file is still the one that was judged."""
-        for now in await self._store.stat_files([copy.filename]):
-            if not now.is_regular:
+        """Move a damaged copy to the trash. Raises Conflict, with the code `changed` if it is not the judged file."""
+        for entry in await self._store.stat_files([copy.filename]):
+            if not entry.is_regular:
                 raise Conflict("it is a link, and a repair replaces only regular files")
-            if FileStamp(now.inode, now.size, now.mtime, now.ctime) != copy.stamp:
+            if FileStamp(entry.inode, entry.size, entry.mtime, entry.ctime) != copy.stamp:
                 raise Conflict("it has changed since it was checked", code="changed")
             await self._store.prepare_removal()
             with caused_by(FileEventCause.REPAIR):
-                (obstacle,) = await self._store.move_to_trash([now])
+                (obstacle,) = await self._store.move_to_trash([entry])
             if obstacle:
                 raise Conflict(Message("the damaged copy {}", obstacle.message))
 
@@ -94,13 +99,18 @@ class OwnCopies:
 
         Raises NotFound, and Conflict (`damaged`) if it is known not to be what this field, or else the others, record.
         """
-        file = expected = await self._describe(name := str(reference["filename"]))
-        checksum, size = parse_checksum(reference.get("chksum")), reference.get("size")
+        name = str(reference["filename"])
+        file = await self._describe(name)
+        checksum = parse_checksum(reference.get("chksum"))
+        size = reference.get("size")
+        # The field's own checksum wins, because the other objects that name the file may be wrong.
+        expected = file
         if checksum or not file.checksums:
-            sizes, checksums = frozenset([size] if size else ()), frozenset([checksum] if checksum else ())
+            sizes = frozenset([size] if size else ())
+            checksums = frozenset([checksum] if checksum else ())
             expected = NamedFile(filename=name, sizes=sizes, checksums=checksums, checksum=checksum)
         async with open_stored_file(self._disks, self._live.config.files.root, name) as stored:
-            copy = await self._checker.look_at_open(expected, stored.status)
+            copy = await self._checker.inspect_open(expected, stored.status)
             if copy.state is CopyState.DAMAGED:
                 verify = ctl("files", "verify", *operands(name))
                 reason = Message("this head's copy of {} is damaged: {}. Run: {}", name, copy.reason, verify)
@@ -112,5 +122,5 @@ class OwnCopies:
                     await self._checker.remember_failure(file, FileStamp.of(stored.status), stored.failure)
 
     async def _describe(self, filename: str) -> NamedFile:
-        """A download of the agent's own object does not wait for the platform."""
+        """Return what the agent's own records say about a file. A download must not wait for the platform."""
         return (await self._catalog.files()).get(filename) or NamedFile(filename=filename)

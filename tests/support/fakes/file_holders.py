@@ -12,8 +12,8 @@ from agent.base.checksums import Checksum
 from agent.base.errors import Unavailable
 from agent.copies.holders.inventory import OwnInventory
 from agent.copies.holders.surveyor import HolderSurveyor
-from agent.copies.local.catalog import list_named_files
-from agent.copies.local.copy_state import Copy, CopyReading, FileStamp, FoundFile, NamedFile, ReadFailure, judge_copy
+from agent.copies.local.copy_state import Copy, CopyReading, FileStamp, FoundFile, ReadFailure, judge_copy
+from agent.copies.local.named_files import NamedFile, list_named_files
 from agent.files.objects.filename_fields import possible_paths
 from agent.peers.head_status import ClusterView, HeadState, HeadStatus, QuorumState
 from agent.peers.messages import PeerResponse

@@ -1,0 +1,124 @@
+"""The files that objects name, with the sizes and checksums that the objects record. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence, Set
+from pathlib import Path
+from typing import NamedTuple
+
+from msgspec import Struct
+
+from agent.base.checksums import Checksum, parse_checksum
+from agent.copies.upload_names import is_uploaded
+from agent.files.objects.filename_fields import iter_filename_fields
+from agent.files.objects.links import StoredObject, Target, iter_links, label, targets_of
+from agent.records.record import Kind
+
+# The lowest number is fetched and verified first.
+_PRIORITY_BOOTCONFIG = 0  # A boot configuration names the file.
+_PRIORITY_BOOTED = 1  # A boot configuration links to the image or repository that names it.
+DEFAULT_PRIORITY = 2
+
+
+class NamedFile(Struct, frozen=True, kw_only=True):
+    """A file, and what the objects that name it record."""
+
+    filename: str
+    sizes: frozenset[int] = frozenset()
+    checksums: frozenset[Checksum] = frozenset()
+    checksum: Checksum | None = None
+    """The checksum that a fetch must match. None if there is none, or if the objects contradict each other."""
+    is_uploaded: bool = False
+    """Its name confirms `checksum`. Then `checksum` holds even if another object records a different one."""
+    fields: Mapping[str, str] = {}
+    """The fields that name it, as `kind/uid/field`, each with the label of its object."""
+    priority: int = DEFAULT_PRIORITY
+
+    @property
+    def size(self) -> int | None:
+        """The size, if the records have exactly one."""
+        return min(self.sizes) if len(self.sizes) == 1 else None
+
+    @property
+    def algorithms(self) -> set[str]:
+        """The algorithms of the recorded checksums."""
+        return {checksum.algorithm for checksum in self.checksums}
+
+    @property
+    def is_disputed(self) -> bool:
+        """Whether no content can agree with all records."""
+        return len(self.sizes) > 1 or len(self.checksums) > len(self.algorithms)
+
+    @property
+    def expected(self) -> frozenset[Checksum]:
+        """The checksums that an intact copy has."""
+        if self.is_uploaded and self.checksum:
+            return frozenset([self.checksum])
+        return self.checksums
+
+
+class _NamingField(NamedTuple):
+    """A field of one object that names a file, and what the object records beside it."""
+
+    path: str
+    owner: str
+    size: int | None
+    checksum: Checksum | None
+    priority: int
+
+
+def list_named_files(objects: Sequence[StoredObject], root: Path) -> dict[str, NamedFile]:
+    """Return the files that the objects name, by filename."""
+    booted = {link.target for link in iter_links(objects)}
+    fields_by_filename: dict[str, list[_NamingField]] = {}
+    for record in objects:
+        priority = _priority_of(record, booted)
+        for use in iter_filename_fields([record], root):
+            reference = record.body.get(use.field.removesuffix(".filename"))
+            checksum = None
+            if isinstance(reference, dict):
+                checksum = parse_checksum(reference.get("chksum"))
+            field = _NamingField(
+                path=f"{use.kind}/{use.uid}/{use.field}",
+                owner=f"{use.kind} {label(record)}",
+                size=use.size,
+                checksum=checksum,
+                priority=priority,
+            )
+            fields_by_filename.setdefault(use.filename, []).append(field)
+    return {filename: _combine(filename, fields) for filename, fields in fields_by_filename.items()}
+
+
+def filenames_by_priority(files: Iterable[NamedFile]) -> list[str]:
+    """Return the filenames: first those that nodes boot, and among equals the smallest file."""
+    ordered = sorted(files, key=lambda file: (file.priority, file.size is None, file.size or 0, file.filename))
+    return [file.filename for file in ordered]
+
+
+def _priority_of(record: StoredObject, booted: Set[Target]) -> int:
+    if record.kind == Kind.BOOTCONFIG:
+        return _PRIORITY_BOOTCONFIG
+    if booted.isdisjoint(targets_of(record)):
+        return DEFAULT_PRIORITY
+    return _PRIORITY_BOOTED
+
+
+def _combine(filename: str, fields: Sequence[_NamingField]) -> NamedFile:
+    """Merge what several objects record about one file."""
+    checksums = frozenset(field.checksum for field in fields if field.checksum)
+    # The name of an upload contains the start of its checksum, which settles a disagreement between objects.
+    confirmed = {checksum for checksum in checksums if is_uploaded(filename, str(checksum))}
+    candidates = confirmed or checksums
+    algorithms = {checksum.algorithm for checksum in candidates}
+    strongest = None
+    if len(candidates) == len(algorithms):  # No two candidates contradict each other.
+        strongest = max(candidates, default=None)  # sha256 sorts after sha1.
+    return NamedFile(
+        filename=filename,
+        sizes=frozenset(field.size for field in fields if field.size is not None),
+        checksums=checksums,
+        checksum=strongest,
+        is_uploaded=len(confirmed) == 1,
+        fields={field.path: field.owner for field in fields},
+        priority=min(field.priority for field in fields),
+    )
