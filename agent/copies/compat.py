@@ -6,6 +6,9 @@ import asyncio
 from collections.abc import Sequence
 from contextlib import suppress
 
+import msgspec
+from msgspec import Struct
+
 from agent.base.advice import Message
 from agent.base.errors import AgentError
 from agent.copies.wire import LIST_MISSING
@@ -31,16 +34,22 @@ def advise_upgrade(sources: Message) -> Message:
     return Message("its agent is older than 0.3.0, and fetches no file: upgrade it, or copy them from {}", sources)
 
 
+class _MissingFile(Struct):
+    """The field of an entry in GET /head/files/missing that every release has."""
+
+    filename: str
+
+
 async def ask_missing_files(peers: PeerClient, uids: Sequence[str], timeout: float) -> dict[str, set[str]]:
     """Return the files that heads of 0.2 lack, by uid. A head that does not answer is left out."""
     lacking = {}
 
     async def ask(uid: str) -> None:
-        with suppress(AgentError):
+        with suppress(AgentError, msgspec.ValidationError):
             path = LIST_MISSING.path
             response = await peers.request(uid, "GET", path, timeout=timeout, largest=MAX_LIST_RESPONSE_BYTES)
-            if response.status == 200 and isinstance(response.data, list):
-                lacking[uid] = {str(missing["filename"]) for missing in response.data}
+            if response.status == 200:
+                lacking[uid] = {file.filename for file in msgspec.convert(response.data, list[_MissingFile])}
 
     await asyncio.gather(*map(ask, uids))
     return lacking

@@ -7,10 +7,12 @@ import shutil
 import subprocess
 import sys
 import tomllib
+from itertools import zip_longest
 
 import pytest
 
 from tests.releases.api_surface import ANY, REQUIRES, api_lines
+from tests.releases.finding_surface import VARIES
 from tests.releases.surface import RELEASES, is_below, read_surface
 from tests.support.agents.daemon import ROOT, configure
 
@@ -41,10 +43,18 @@ def newly_required(file, surface):
     return {line for line in added if line.partition(REQUIRES)[0] in known}
 
 
+def is_same_finding(recorded, today):
+    """A value that was not known when the release was recorded may be spelt out today."""
+    pairs = zip_longest(recorded.split(" | "), today.split(" | "))
+    return all(then in (now, VARIES) for then, now in pairs)
+
+
 def lost_lines(file, surface):
     if file.stem == "required":
         return newly_required(file, surface)
     lost = set(file.read_text().splitlines()) - surface[file.stem]
+    if file.stem == "findings":
+        return {line for line in lost if not any(is_same_finding(line, other) for other in surface["findings"])}
     return {line for line in lost if re.sub(" allows .*", f" allows {ANY}", line) not in surface[file.stem]}
 
 

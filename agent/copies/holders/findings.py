@@ -28,8 +28,8 @@ from agent.files.findings import (
 )
 from agent.files.missing_files import MissingFiles
 
-# The recorded names of releases have `*` for these two checks. tests/releases would take plain constants for a rename.
-_MISSING, _DAMAGED = "missing files", "damaged files"
+_MISSING = "missing files"
+_DAMAGED = "damaged files"
 
 
 @dataclass(frozen=True, slots=True)
