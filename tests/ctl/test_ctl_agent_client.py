@@ -7,6 +7,7 @@ import os
 import signal
 import subprocess
 import sys
+import tempfile
 import threading
 from pathlib import Path
 
@@ -103,10 +104,10 @@ def test_a_slow_agent_is_unreachable(tmp_path: Path) -> None:
     ],
 )
 @pytest.mark.root
-def test_other_users_are_denied(tmp_path: Path, words: str, text: str) -> None:
-    for directory in (tmp_path, *tmp_path.parents[:2]):
-        directory.chmod(0o755)
-    with scripted(tmp_path, ANSWERS) as agent:
+def test_other_users_are_denied(words: str, text: str) -> None:
+    # pytest's directories are closed to other users.
+    with tempfile.TemporaryDirectory(dir="/tmp") as directory, scripted(Path(directory), ANSWERS) as agent:
+        Path(directory).chmod(0o755)
         agent.socket.chmod(0o600)
         command = [sys.executable, "-m", "agent.ctl", "--socket", str(agent.socket), *words.split()]
         drop = ["setpriv", "--reuid=65534", "--clear-groups"] if os.geteuid() == 0 else []

@@ -1,4 +1,4 @@
-"""What the agent knows about a service: the input of `service_state.assess`."""
+"""What the agent knows about a service: the input of `assessment.assess`."""
 
 from __future__ import annotations
 
