@@ -61,6 +61,9 @@ class TestThreeHeads:
         head.systemctl("restart", UNIT)
         head.run("ip", "addr", "add", f"{head.address}/24", "dev", "eth0")
         try:
+            # The cluster is well before that: the member works at the other address until its turn to restart.
+            listeners = ("ss", "--no-header", "--listening", "--tcp", "src", f"{head.address}:52392")
+            wait_for(lambda: head.run(*listeners).stdout, "the member at the head's address", 90, pause=0.5)
             recovers(cluster)
             assert url_of(head, other) == f"https://{head.address}:{PORT}"
             assert head.api("GET", "/head/peerurl").data["etcd_peer_url"] == f"https://{head.address}:52392"
