@@ -203,7 +203,7 @@ test-release: setup
 	$(say) 'Tests of a release'
 	@$(pytest) $(parallel) -m 'release and not (alone or patient or rare)'
 
-# With these, CI would take more than its 70 minutes.
+# CI leaves these out, to stay well within its time limit.
 test-rare: setup .venv/release
 	@$(pytest) $(parallel) -m rare
 

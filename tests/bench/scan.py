@@ -29,7 +29,6 @@ from agent.files.references.service import References
 from agent.files.unused.finder import UnusedFileFinder
 from agent.images.objects.record_collections import object_records
 from agent.records.record import Kind
-from agent.records.record_store import ABSENT, Put
 from agent.records.sqlite.store import SqliteStore
 from tests.support.fakes.memory_state import MemoryState
 from tests.support.machine.disks import DISKS
@@ -38,8 +37,8 @@ BASELINE = r"find {root} -type f -mmin +60 -printf '%P\n' | sort | comm -23 - {r
 RATIOS = {"flat": 1.3, "cas": 1.3, "site": 1.0}
 """The layouts, each with its goal in times of the baseline.
 
-`flat` has all files in one directory, `cas` in 65,536 directories by the beginning of their names. `site` is a store as
-sites have it: `IMAGES` images, and a mirror with a third of FILES that one repository names by its URL.
+One repository names a mirror by its URL. `flat` has the mirror's files in one directory, `cas` in 65,536 directories by
+the beginning of their names. `site` is a store as sites have it: `IMAGES` images, and a mirror with a third of FILES.
 """
 IMAGES = 500
 LAG, MEMORY = 10.0, 80.0
@@ -83,7 +82,9 @@ async def prepare(layout: str, files: int, directory: Path) -> None:
     names = []
     for n in range(files):
         name = hashlib.sha1(str(n).encode(), usedforsecurity=False).hexdigest()
-        names.append(f"{name[:2]}/{name[2:4]}/{name[4:]}" if layout == "cas" else name)
+        if layout == "cas":
+            name = f"{name[:2]}/{name[2:4]}/{name[4:]}"
+        names.append(f"mirror/{name}" if n % 100 else name)
     for folder in {os.path.dirname(name) for name in names}:
         (directory / layout / folder).mkdir(parents=True, exist_ok=True)
     written = time.time() - AGE
@@ -93,10 +94,7 @@ async def prepare(layout: str, files: int, directory: Path) -> None:
     referenced = sorted(name for n, name in enumerate(names) if n % 100)
     (directory / f"{layout}.list").write_text("".join(f"{name}\n" for name in referenced))
     async with SqliteStore.open(DISKS, directory / f"{layout}.db") as database:
-        for n in range(0, len(referenced), 1000):
-            name = f"image-{n}"
-            some = referenced[n : n + 1000]
-            await database.commit(Put(Kind.IMAGE, f"{n:032d}", {"name": name}, name, ABSENT, some))
+        await object_records(database)[Kind.REPO].create({"name": "mirror", "urls": ["http://head1/store/mirror/"]})
 
 
 def baseline(root: Path) -> float:
