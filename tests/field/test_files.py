@@ -207,7 +207,7 @@ def test_a_link_through_a_second_mount_of_the_store_counts(store: Head) -> None:
     create(store, "/images", {"name": "twice", "content": {"filename": "twice/current"}})
     becomes_unused(store, "twice/v1")
     assert "twice/v2" not in unused(store) | kept(store)
-    store.run("umount", "/srv/www")
+    store.run("umount", "--lazy", "/srv/www")  # A scan may be following the link.
 
 
 def test_a_link_that_is_set_back_to_a_removed_image_restores_it(store: Head) -> None:

@@ -15,6 +15,7 @@ def test_nothing_is_written_below_the_mount_point_and_status_says_to_mount_it(he
     head = heads.boot("unmounted", store_size="64M")
     head.start_agent()
     head.write("/root/image", b"\0image")
+    head.systemctl("stop", UNIT)  # Its first scan has the store open, and would make the unmount fail.
     head.run("sh", "-c", 'mkdir -p /mnt/disk; mount --bind "$0" /mnt/disk; umount "$0"', head.store)
     head.write("/etc/fstab", f"/mnt/disk {head.store} none bind,nofail 0 0\n")
     point, add = head.path(head.store), ("cw-headctl", "images", "add", "late", "/root/image")
