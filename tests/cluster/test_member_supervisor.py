@@ -57,6 +57,21 @@ async def test_member_without_its_data_is_replaced(heads: list[ClusterHead]) -> 
     await third.write(IMAGE)
 
 
+async def test_member_that_hangs_for_good_is_replaced(heads: list[ClusterHead], monkeypatch) -> None:
+    first, _, third = heads
+    data = third.state / "etcd.data"
+    lost = data.resolve()
+    hung = third.etcd.process
+
+    with third.etcd.frozen(), monkeypatch.context() as patch:
+        patch.setattr("agent.cluster.member.supervisor.REPLACE_AFTER", 3.0)
+        await wait_for(lambda: hung.returncode is not None, seconds=LONG)
+
+    await wait_for(lambda: data.resolve() != lost, seconds=LONG)
+    await first.wait_for_voters(*heads)
+    await third.write(IMAGE)
+
+
 async def test_a_restart_for_new_settings_waits_until_the_other_voters_suffice(heads: list[ClusterHead]) -> None:
     first, _, third = heads
     third.etcd.has_power = False

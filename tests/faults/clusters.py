@@ -35,7 +35,7 @@ async def start_head(site: Site, number: int, extra: str = "", *, has_name: bool
             text = text.replace(f"https://127.0.0.{number}", f"https://10-0-0-{number}.test")
         return text.replace(f"127.0.0.{number}", f"10.0.0.{number}")
 
-    head = await site.start(extra, number=number, edit=edit)
+    head = await site.start(extra, number=number, program=("-m", "tests.faults.keeps_member"), edit=edit)
     member = EtcdProcess(head.daemon.directory / "state" / SETTINGS_FILE)
     site.stack.push_async_callback(member.end, signal.SIGKILL)
 

@@ -10,7 +10,7 @@ import re
 import signal
 import socket
 import sys
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
 from contextlib import AsyncExitStack
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -18,7 +18,7 @@ from typing import Any, NamedTuple, TypeVar
 
 import pytest
 
-from tests.support.agents.daemon import Daemon, configure, started
+from tests.support.agents.daemon import PROGRAM, Daemon, configure, started
 from tests.support.systemd.fake_systemd import FakeSystemd
 from tests.support.systemd.private_bus import PrivateBus
 from tests.support.systemd.unit_specs import Spec
@@ -136,7 +136,13 @@ class Site:
     heads: list[Head] = field(default_factory=list)
 
     async def start(
-        self, extra: str = "", *, number: int = 0, python: Path | str = sys.executable, edit: Callable[[str], str] = str
+        self,
+        extra: str = "",
+        *,
+        number: int = 0,
+        python: Path | str = sys.executable,
+        program: Sequence[str] = PROGRAM,
+        edit: Callable[[str], str] = str,
     ) -> Head:
         """Start a head in `directory / f"head{number}"`. `edit` changes the text that `configure` has written."""
         config = configure(self.directory / f"head{number}", extra, number=number)
@@ -152,7 +158,8 @@ class Site:
         environment = {"PYTHONPATH": str(Path(__file__).with_name("site")), "FAULTS_DIRECTORY": str(self.directory)}
 
         async def run() -> Daemon:
-            daemon = self.stack.enter_context(started(config, bus=bus.address, python=python, **environment))
+            start = started(config, bus=bus.address, python=python, program=program, **environment)
+            daemon = self.stack.enter_context(start)
             assert await asyncio.to_thread(daemon.heard) == {"READY": "1"}, daemon.log
             return daemon
 

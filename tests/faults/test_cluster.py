@@ -91,17 +91,13 @@ async def test_the_own_member_is_gone_and_hangs(site: Site) -> None:
     await is_named(head, "member of the database does not answer", "journalctl -u clusterware-head-agent-etcd")
     await rest_works(head, everything(head), pause=1)
     member.has_power = True
-    await soon(partial(is_well, head))()  # If a minute has passed, the member is replaced first.
-
-    # One hang for each observer: two confirmations take a minute, and by then the agent has replaced its member.
-    with member.frozen():
-        await is_named(other, "2 of 3 voters", "journalctl -u clusterware-head-agent-etcd")
-    await soon(partial(is_well, other))()
     await soon(partial(is_well, head))()
 
     with member.frozen():
+        await is_named(other, "2 of 3 voters", "journalctl -u clusterware-head-agent-etcd")
         await is_named(head, "member of the database does not answer", "journalctl -u clusterware-head-agent-etcd")
         await rest_works(head, everything(head), pause=1)
+    await soon(partial(is_well, other))()
     await soon(partial(is_well, head))()
 
 

@@ -9,7 +9,7 @@ import signal
 import socket
 import subprocess
 import sys
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 from tests.support.agents.agent_client import AgentClient
@@ -24,7 +24,7 @@ from agent.__main__ import main
 from agent.config.mode import Mode
 raise SystemExit(main(mode=Mode(owner={os.geteuid()})))
 """
-_PROGRAM = ("-c", _OWNED) if os.geteuid() else ("-m", "agent")
+PROGRAM = ("-c", _OWNED) if os.geteuid() else ("-m", "agent")
 """Whoever runs the tests may send the requests of root."""
 
 
@@ -110,7 +110,12 @@ def configure(directory: Path, extra: str = "", *, number: int = 0, listen: str 
 
 @contextlib.contextmanager
 def started(
-    config: Path, *, bus: str = "unix:path=/nonexistent", python: Path | str = sys.executable, **environment: str
+    config: Path,
+    *,
+    bus: str = "unix:path=/nonexistent",
+    python: Path | str = sys.executable,
+    program: Sequence[str] = PROGRAM,
+    **environment: str,
 ) -> Iterator[Daemon]:
     """The daemon on this configuration; killed at the end if it still runs."""
     directory = config.parent
@@ -120,7 +125,7 @@ def started(
         notify.bind(str(path))
         notify.settimeout(TIMEOUT)
         process = subprocess.Popen(
-            [python, *_PROGRAM, "--config", str(config)],
+            [python, *program, "--config", str(config)],
             cwd=ROOT,
             env={**os.environ, "NOTIFY_SOCKET": str(path), "DBUS_SYSTEM_BUS_ADDRESS": bus, **environment},
             stderr=log,

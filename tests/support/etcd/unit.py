@@ -36,7 +36,7 @@ class EtcdProcess(EtcdChild):
 
     @contextlib.contextmanager
     def frozen(self) -> Iterator[None]:
-        """Stop the process for the time of the block. If that lasts a minute, its agent kills and replaces it."""
+        """Stop the process for the time of the block. Its agent may kill it meanwhile, to replace it."""
         process = self.process
         process.send_signal(signal.SIGSTOP)
         try:
