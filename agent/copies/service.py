@@ -60,8 +60,8 @@ class CopyService:
         self._is_witness = is_witness
         self._live = live
         self.gate = TransferGate(catalog.priority)
-        self._rates: dict[str, int] = {}
-        """The limits that a sync has set for the files that it waits for."""
+        self._rates: dict[object, tuple[str, int]] = {}
+        """The file that each sync with a rate waits for, and that rate. The newest sync is last."""
         self.failures: dict[str, Outcome] = {}
         """The files whose last fetch or repair failed."""
 
@@ -131,12 +131,13 @@ class CopyService:
             return CopyJob(selected, lambda filename: self._check(files[filename], "changed"))
 
         async def work(filename: str) -> Outcome | None:
+            key = object()
             if rate is not None:
-                self._rates[filename] = rate  # It also applies to a transfer that is running.
+                self._rates[key] = (filename, rate)  # It also applies to a transfer that is running.
             try:
                 outcome = await self.sync_file(filename, may_repair=filename in repairable)
             finally:
-                self._rates.pop(filename, None)
+                self._rates.pop(key, None)
             if outcome is not None and outcome is self.failures.get(filename):
                 log_failure(outcome)
             return outcome
@@ -209,7 +210,8 @@ class CopyService:
         name = copy.filename
 
         def current_rate() -> int:
-            return self._rates.get(name, self._live.config.files.fetch_rate)
+            rates = (rate for filename, rate in reversed(self._rates.values()) if filename == name)
+            return next(rates, self._live.config.files.fetch_rate)
 
         fetched = await self._fetcher.fetch(file, current_rate, partial(self._make_way, copy))
         await self._checker.remember(file, fetched.status, fetched.checksum)

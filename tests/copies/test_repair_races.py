@@ -8,6 +8,7 @@ from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable
 from pathlib import Path
 
 import pytest
+from typing_extensions import override
 
 from agent.base.checksums import Checksum
 from agent.base.errors import Conflict
@@ -31,6 +32,7 @@ from tests.support.fakes.file_service import FilesSetup
 from tests.support.fakes.memory_state import MemoryState
 from tests.support.fakes.memory_store import MemoryStore
 from tests.support.machine.disks import DISKS
+from tests.support.waiting import wait_for
 
 GOOD = b"\0good"
 BAD = b"\0evil"
@@ -66,6 +68,17 @@ class OtherHead:
             await self.meanwhile()
 
 
+class WatchedFetcher(Fetcher):
+    """`rate` returns the present limit of the last transfer."""
+
+    rate: Callable[[], int] | None = None
+
+    @override
+    async def fetch(self, file, rate, before_rename):
+        self.rate = rate
+        return await super().fetch(file, rate, before_rename)
+
+
 class Head:
     """The copies of a head with a real store."""
 
@@ -80,11 +93,11 @@ class Head:
         parts = PartialFiles(DISKS, root, "a" * 32)
         checker = CopyChecker(DISKS, root, MemoryState(), StillClock())
         self.spares = SpareFinder(DISKS, catalog, checker, store, root)
-        fetcher = Fetcher(DISKS, self.other, self.spares, catalog, parts, live)
+        self.fetcher = WatchedFetcher(DISKS, self.other, self.spares, catalog, parts, live)
         trash = FilesSetup(store).service.trash
         self.own = OwnCopies(DISKS, catalog, checker, store, None, live)
         self.service = CopyService(
-            DISKS, catalog, checker, fetcher, parts, store, trash, self.own, lambda: self.is_witness, live
+            DISKS, catalog, checker, self.fetcher, parts, store, trash, self.own, lambda: self.is_witness, live
         )
 
     async def record(self, content: bytes | None, size: int | None = len(GOOD)) -> None:
@@ -198,3 +211,33 @@ async def test_the_trash_is_needed_for_a_file_without_a_whole_copy(head: Head) -
     twin = upload_name("other", "content", "0" * 2 * NONCE_BYTES, checksum(GOOD))
     await head.own.read(NAME)
     assert await head.spares.select_needed([NAME, twin, "unrelated"]) == {NAME, twin}
+
+
+@pytest.mark.parametrize(
+    ("rates", "cancelled", "before", "after"),
+    [
+        ((1000, 2000), 0, 2000, 2000),
+        ((1000, 2000), 1, 2000, 1000),
+        ((1000, None), 1, 1000, 1000),
+        ((1000, None), 0, 1000, 0),
+        ((1000, 0), 1, 0, 1000),
+        ((1000, 2000, 1000), 2, 1000, 2000),
+    ],
+)
+async def test_the_rate_is_that_of_the_newest_sync_that_still_waits(
+    head: Head, rates: tuple[int | None, ...], cancelled: int, before: int, after: int
+) -> None:
+    may_end = asyncio.Event()
+    head.other.meanwhile = may_end.wait
+    jobs = [await head.service.sync_job([], [NAME], rate, dry_run=False) for rate in rates]
+    async with asyncio.TaskGroup() as group:
+        for job in jobs:
+            group.create_task(job.run(JobMonitor()))
+        await wait_for(lambda: head.fetcher.rate)
+        rate = head.fetcher.rate
+        seen = [rate()]
+        jobs[cancelled].cancel()
+        await jobs[cancelled].ended.wait()
+        seen.append(rate())
+        may_end.set()
+    assert (seen, rate()) == ([before, after], 0)
