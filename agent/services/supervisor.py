@@ -139,7 +139,6 @@ class Supervisor:
     async def run(self) -> None:
         """Follow systemd and apply the restart policy, until cancelled."""
         await self._saved.load()
-        self.restarter.load_restart_times()
         self.apply_config()
         try:
             async with self._request_runner.running() as group:
@@ -330,6 +329,7 @@ class Supervisor:
         if is_first:
             # This must precede `_update_unit`, which would restore the stops of the previous boot.
             is_after_boot = self._saved.detect_reboot(boot, self._clock.now().timestamp())
+            self.restarter.load_restart_times()  # Only now: a reboot discards them.
             log.info("Services read", units=len(units), up=sum(map(is_up, units)))
         else:
             for name in self._units.keys() - {unit.name for unit in units}:

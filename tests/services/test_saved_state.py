@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import json
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
@@ -114,6 +115,19 @@ async def test_restarts_of_the_last_hour_are_saved(machine: Machine) -> None:
         await failed(first)
     async with machine.agent() as second:
         await machine.decides(second, DecisionType.LIMIT_REACHED)
+
+
+@pytest.mark.parametrize("clock_error", [0, 7 * 86400], ids=["right clock", "clock is behind"])
+async def test_restarts_before_a_reboot_do_not_count(machine: Machine, clock_error: int) -> None:
+    """Until it is synchronized, the clock may show a time before these restarts."""
+    saved = {"boot": machine.systemd.boot - 1, "restarts": {ONE: [machine.clock.now().timestamp()]}}
+    machine.path.write_text(json.dumps(saved))
+    machine.clock.move(60 + clock_error / 2)
+    machine.clock.set_back(clock_error)
+    async with machine.agent() as supervisor:
+        machine.systemd.kill(ONE)
+        await failed(supervisor)
+        await machine.decides(supervisor, DecisionType.WAIT)
 
 
 async def test_a_pause_is_saved_until_it_ends(machine: Machine) -> None:
