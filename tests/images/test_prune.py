@@ -239,6 +239,8 @@ def test_only_the_newest_prunes_are_kept(tmp_path: Path) -> None:
     assert pruned.read(pruned.add([])) == pruned.read("2-abc") == []
     with pytest.raises(NotFound, match=f"last prune is {MAX_PRUNES + 1}-"):
         pruned.read("1-abc")
+    pruned.add([])
+    assert not (tmp_path / "1-abc.json").exists()
 
 
 @pytest.mark.parametrize(

@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import suppress
 from pathlib import Path
 
 import pytest
 
 from agent.base.errors import Conflict, NotFound, Unavailable
-from agent.images.prune.pruned_records import PrunedRecords
+from agent.images.prune.pruned_records import MAX_PRUNES, PrunedRecords
 from agent.images.prune.pruner import Pruner
 from agent.images.usage.service import UsageService
 from agent.images.wire import PruneResult
@@ -121,6 +122,28 @@ async def test_an_image_whose_file_is_booted_after_the_plan_is_never_deleted(sit
     result = await prune(make_pruner(site, after_plan=lambda: site.add_bootconfig("n", cmdline="root=/a.img")))
     assert reasons(result) == ["has a file that boot configuration n names"]
     assert await site.objects[Kind.IMAGE].get("a") == image
+
+
+@pytest.mark.parametrize("cause", ["changed", "booted", "lock lost"])
+async def test_a_prune_that_deletes_nothing_takes_no_place_of_an_undo(
+    site: ImageSite, records: InterleavedStore, cause: str
+) -> None:
+    directory = site.state / "pruned"
+    directory.mkdir(exist_ok=True)
+    for number in range(1, MAX_PRUNES + 1):
+        (directory / f"{number}-abc.json").write_text("[]")
+    before = set(directory.iterdir())
+    after_plan = {
+        "changed": lambda: site.objects[Kind.IMAGE].patch("a", {"description": "needed"}),
+        "booted": lambda: site.add_bootconfig("n", cmdline="root=/a.img"),
+        "lock lost": records.take_lock,
+    }
+    pruner = make_pruner(site, after_plan=after_plan[cause])
+    with suppress(Conflict):
+        await prune(pruner)
+    assert await site.image_names() == ["a"]
+    assert set(directory.iterdir()) == before
+    await pruner.restore("1-abc")
 
 
 async def test_the_plan_has_no_image_whose_file_is_booted(site: ImageSite) -> None:

@@ -46,7 +46,8 @@ class PrunedRecords:
         last_number = _number(earlier[-1]) if earlier else 0
         prune = f"{last_number + 1}-{token_hex(3)}"
         self.write(prune, records)
-        for old in [*earlier, prune][:-MAX_PRUNES]:
+        # One file more than the limit stays, because the new prune may still be discarded.
+        for old in earlier[:-MAX_PRUNES]:
             self._path(old).unlink()
         return prune
 
@@ -54,9 +55,13 @@ class PrunedRecords:
         """Replace the records of a prune."""
         write_atomically(self._path(prune), msgspec.json.encode(records))
 
+    def discard(self, prune: str) -> None:
+        """Forget a prune that has deleted nothing."""
+        self._path(prune).unlink()
+
     def read(self, prune: str) -> list[PrunedImage]:
         """Return the records of a prune. Raises NotFound, and Unavailable if its file is damaged."""
-        known = self._list()
+        known = self._list()[-MAX_PRUNES:]
         if prune not in known:
             last = f"Its last prune is {known[-1]}" if known else "It has pruned nothing"
             raise NotFound(f"this head has no prune {prune[:40]!r}. {last}. Ask the head that pruned the images")

@@ -135,8 +135,6 @@ class Pruner:
             prune, reasons = await self._delete_all(due, lock)
             kept += _list_kept(due, reasons)
             due = [image for image in due if image.uid not in reasons]
-        if not due:
-            prune = None  # Nothing was deleted, so there is nothing to undo.
         younger = [image for image in report.unused if (image.unused_for or 0.0) < older_than]
         freed = await asyncio.to_thread(report.freed_by, due)
         return PruneResult(
@@ -151,8 +149,8 @@ class Pruner:
             unasked=report.unasked,
         )
 
-    async def _delete_all(self, due: Sequence[ImageUsage], lock: RenewableLock) -> tuple[str, dict[str, str]]:
-        """Delete the planned images. Returns the id of the prune, and why images stay, by uid."""
+    async def _delete_all(self, due: Sequence[ImageUsage], lock: RenewableLock) -> tuple[str | None, dict[str, str]]:
+        """Delete the planned images. Returns the id of the prune if it deleted any, and why images stay, by uid."""
         records: list[Record] = []
         reasons: dict[str, str] = {}
         for image in due:
@@ -173,6 +171,7 @@ class Pruner:
                 reasons |= await self._delete_batch(batch, deleted, lock)
         except AgentError as err:
             if not deleted and err.code != _PARTLY_PRUNED:
+                await self._discard(prune)
                 raise
             done = "An image may be pruned"
             if deleted:
@@ -182,6 +181,9 @@ class Pruner:
         finally:
             for record in deleted:
                 log.info("Image pruned", object=record.uid, name=record.name, prune=prune)
+        if not deleted:
+            await self._discard(prune)
+            return None, reasons
         if len(deleted) < len(records):
             saved = [image for image in saved if image.uid not in reasons]
             with suppress(AgentError):  # The longer list does no harm: the undo skips images that exist.
@@ -189,6 +191,11 @@ class Pruner:
                     "save the records for an undo", partial(self._pruned.write, prune, saved)
                 )
         return prune, reasons
+
+    async def _discard(self, prune: str) -> None:
+        """Free the place of a prune that has deleted nothing. Only a limited number can be undone."""
+        with suppress(AgentError):  # The file does no other harm.
+            await self._disks.state.attempt("remove the records for an undo", partial(self._pruned.discard, prune))
 
     async def _delete_batch(
         self, records: Sequence[Record], deleted: list[Record], lock: RenewableLock
