@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from os.path import dirname, relpath
+
 import pytest
 
 from agent.ctl.images.kept_files import format_kept
@@ -117,6 +119,28 @@ async def test_a_list_of_checksums_stays_with_its_file_and_keeps_no_other(path: 
     setup.store.put(f"{path}.old", lines[1].encode())
     assert (sorted(await setup.unused()), await setup.kept()) == (sorted(["media/former.iso", f"{path}.old"]), {})
     assert [use.name for use in await setup.all_references.uses(path)] == ["boot"]
+
+
+@pytest.mark.parametrize("path", ["media/el9/SHA256SUMS", "media/Rocky-9-CHECKSUM", "SHA256SUMS"])
+@pytest.mark.parametrize("name", ["a.iso", "a.raw.xz"])
+@pytest.mark.parametrize("pattern", ["a.iso a.raw.xz", "latest"])
+async def test_checksums_stay_with_a_file_that_only_keep_protects(path: str, name: str, pattern: str) -> None:
+    file = f"media/el9/{name}"
+    kept = [file, f"{file}.gpg", f"{file}.sha256.asc", f"{path}.gpg"]
+    setup = make_site("text", "media/el9/former.iso", *kept)
+    setup.store.symlinks = {"latest": file}
+    setup.set(keep=(pattern,))
+    lines = [f"{'a' * 64}  {relpath(one, dirname(path) or '.')}" for one in (file, "media/el9/former.iso")]
+    setup.store.put(path, "\n".join(lines).encode())
+    setup.store.put(f"{path}.old", lines[1].encode())
+    assert set(await setup.unused()) == {"media/el9/former.iso", f"{path}.old"}
+    assert {one for one, reason in (await setup.kept()).items() if "files.keep" in reason} == {path, *kept}
+
+
+async def test_a_signature_stays_with_a_checksum_that_keep_protects() -> None:
+    setup = make_site("text", "a.iso", "a.iso.sha256", "a.iso.sha256.asc")
+    setup.set(keep=("*.sha256",))
+    assert await setup.unused() == ["a.iso"]
 
 
 async def test_a_treeinfo_leads_to_the_other_repository_of_its_release() -> None:

@@ -7,11 +7,12 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from agent.base.advice import Text
 from agent.files.objects.filename_fields import is_free_text
 from agent.files.objects.links import StoredObject, iter_links, targets_of
+from agent.files.references.checksums import is_checksum_list
 from agent.files.references.graph import Source
 from agent.files.references.guesses import PACKAGES
 from agent.files.references.keep_patterns import KeepPatterns
 from agent.files.references.scanner import scan_field, scan_names
-from agent.files.references.store_index import StoreIndex
+from agent.files.references.store_index import StoreIndex, parent_of
 from agent.files.wire import FileReferrer
 from agent.records.file_references import iter_texts
 from agent.records.record import Kind
@@ -43,8 +44,12 @@ def select_booted(objects: Sequence[StoredObject]) -> list[StoredObject]:
 
 
 def find_kept(index: StoreIndex, keep: KeepPatterns) -> dict[str, str]:
-    """Return the directories that `keep` matches, and the files outside of them that may be texts, with the pattern."""
+    """Return the directories that `keep` matches, and the files outside of them, with the pattern.
+
+    Packages are many, and no texts. They are left out unless a list of checksums may have them.
+    """
     kept = {}
+    below_list = set[str]()
     pending = [""]
     while pending:
         directory = pending.pop()
@@ -52,7 +57,12 @@ def find_kept(index: StoreIndex, keep: KeepPatterns) -> dict[str, str]:
             kept[directory] = pattern
             continue
         pending += index.subdirectories[directory]
-        for path in index.files.get(directory, ()):
-            if not path.endswith(PACKAGES) and (pattern := keep.match(index.aliases_of(path))):
+        files = index.files.get(directory, ())
+        if parent_of(directory) in below_list or any(map(is_checksum_list, files)):
+            below_list.add(directory)
+        else:
+            files = [path for path in files if not path.endswith(PACKAGES)]
+        for path in files:
+            if pattern := keep.match(index.aliases_of(path)):
                 kept[path] = pattern
     return kept

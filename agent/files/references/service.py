@@ -6,6 +6,7 @@ import asyncio
 from collections.abc import Callable, Collection, Container, Iterable, Mapping, Sequence, Set
 from contextlib import suppress
 from dataclasses import replace
+from itertools import chain
 from math import inf
 
 from agent.base.advice import Text
@@ -19,12 +20,14 @@ from agent.files.file_store import REFERENCES_UNKNOWN, FileStore, ObjectSource, 
 from agent.files.objects.filename_fields import iter_filename_fields, possible_paths
 from agent.files.objects.links import NOUNS, Link, StoredObject, find_broken_links
 from agent.files.paths import Links, add_aliases, escape_non_utf8
+from agent.files.references.checksums import iter_signed_files
+from agent.files.references.graph import Graph
 from agent.files.references.graph_builder import GraphBuilder, Inputs
 from agent.files.references.keep_patterns import KeepPatterns, compile_keep
 from agent.files.references.other_heads import Hosts, OtherHeads
 from agent.files.references.question import Question, one_question
 from agent.files.references.search import ReferenceSearch
-from agent.files.references.store_index import StoreIndex, signed_file
+from agent.files.references.store_index import StoreIndex
 from agent.files.references.text_memory import KnownText, TextMemory, TextsAnswer
 from agent.files.references.walk import Walk
 from agent.files.typed_names import store_paths
@@ -144,14 +147,22 @@ class References:
             in_trash = {escape_non_utf8(file.filename) for file in await self._store.list_trash()} if before else set()
             await self._memory.save_overruled((before & in_trash).difference(filenames) | overruled)
 
-    async def match_keep(self, filenames: Collection[str]) -> dict[str, str]:
-        """Return the files that `files.keep` protects, also through a link, each with the pattern."""
+    async def match_keep(self, filenames: Collection[str], graph: Graph | None = None) -> dict[str, str]:
+        """Return the files that `files.keep` protects, also through a link, each with the pattern.
+
+        With the `graph` of a search, it also protects the lists of checksums that have such a file.
+        """
         if (patterns := await self._keep_patterns(self._live.config.files.keep)) is None:
             return {}
         links = await self._links_by_target()
-        return await asyncio.to_thread(
-            lambda: {name: pattern for name in filenames if (pattern := patterns.match(_paths_of(name, links)))}
-        )
+        checksum_lists = graph.checksum_lists if graph else {}
+
+        def match(filename: str) -> str | None:
+            paths = _paths_of(filename, links)
+            listed = (file for path in paths for file in checksum_lists.get(path, ()))
+            return patterns.match(chain(paths, (path for file in listed for path in _paths_of(file, links))))
+
+        return await asyncio.to_thread(lambda: {name: pattern for name in filenames if (pattern := match(name))})
 
     async def unmatched_keep(self, keep: tuple[str, ...], scan: ScanResult) -> list[str]:
         """Return the parts of `files.keep` that match no file, no link, and no directory that was skipped."""
@@ -343,5 +354,5 @@ class References:
 
 
 def _paths_of(filename: str, links: Links) -> list[str]:
-    """Return a file's path, that of the file whose checksum it is, and the paths through links."""
-    return add_aliases(list(dict.fromkeys((filename, signed_file(filename)))), links)
+    """Return a file's path, those of the files whose checksum or signature it is, and the paths through links."""
+    return add_aliases(list(iter_signed_files(filename)), links)

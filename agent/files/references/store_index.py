@@ -33,11 +33,6 @@ def iter_parents(path: str) -> Iterator[str]:
         yield path
 
 
-def signed_file(path: str) -> str:
-    """Return the file whose checksum or signature this is, as `a.iso` for `a.iso.sha256`, or else the same path."""
-    return [*iter_signed_files(path)][-1]
-
-
 class StoreIndex:
     """`files` are those that a scan has found. Other paths can be added: they count as files, but are never listed."""
 

@@ -204,7 +204,7 @@ class UnusedFileFinder:
         released = await self._references.recently_released()
         explain = partial(result.references.explain_released, is_overruled=is_overruled)
         was_referenced = await asyncio.to_thread(lambda: {name: why for name in filenames if (why := explain(name))})
-        patterns = await self._references.match_keep(filenames)
+        patterns = await self._references.match_keep(filenames, result.references.graph)
 
         def keep(file: FileStat, reason: Text) -> None:
             result.kept.append(KeptFile.of(escape_non_utf8(file.filename), reason, file.allocated))
