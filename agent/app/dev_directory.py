@@ -17,6 +17,7 @@ from uuid import uuid4
 from cryptography.hazmat.primitives.asymmetric import ed25519
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
+from agent.base import file_presence
 from agent.base.durable_files import write_atomically
 from agent.base.errors import Conflict, Unavailable
 from agent.base.formatting import join_some
@@ -121,7 +122,7 @@ def reserve_ports(directory: Path) -> Iterator[Ports]:
 
 def configure(directory: Path, ports: Ports) -> Config:
     """Write the SSH key and the configuration, and return it. Raises ConfigError, Unavailable."""
-    if not (directory / SSH_KEY).exists():
+    if not file_presence.exists(directory / SSH_KEY):
         key = ed25519.Ed25519PrivateKey.generate()
         write_atomically(directory / SSH_KEY, key.private_bytes(Encoding.PEM, PrivateFormat.OpenSSH, NoEncryption()))
     path = directory / DEV_CONFIG
@@ -136,7 +137,7 @@ def configure(directory: Path, ports: Ports) -> Config:
 def _read_config(directory: Path) -> str:
     path = directory / DEV_CONFIG
     try:
-        if not path.exists():
+        if not file_presence.exists(path):
             return FIRST_CONFIG.format(uid=saved_uid(directory / STATE) or uuid4().hex)
         return path.read_text("utf-8-sig", "replace")
     except OSError as err:

@@ -12,6 +12,7 @@ from pathlib import Path
 from msgspec import Struct
 from msgspec.structs import replace
 
+from agent.base import file_presence
 from agent.base.durable_files import write_atomically
 from agent.base.errors import Unavailable
 from agent.base.mounts import require_mounted
@@ -63,7 +64,7 @@ class BootDirectory:
         try:
             listing = list_directory(self.root, names)
         except FileNotFoundError:
-            if self.root.exists():  # Somebody is deleting in it.
+            if file_presence.exists(self.root):  # Somebody is deleting in it.
                 raise
             listing = Listing({}, {}, [])
         self._note_files(listing)

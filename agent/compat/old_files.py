@@ -13,7 +13,6 @@ Every function blocks, and raises OSError.
 from __future__ import annotations
 
 import contextlib
-import os
 import secrets
 from pathlib import Path
 from typing import Annotated, Literal
@@ -21,6 +20,7 @@ from typing import Annotated, Literal
 import msgspec
 from msgspec import Meta, Struct
 
+from agent.base import file_presence
 from agent.base.durable_files import fsync_path
 from agent.base.errors import Unavailable
 from agent.base.json_codec import JSON_ERRORS
@@ -85,11 +85,11 @@ def put_away(state: Path, path: Path) -> None:
 
     The agent cannot write outside its state directory. For a file there, `imported/` gets a link to it.
     """
-    if not os.path.lexists(path) or is_put_away(state, path):
+    if not file_presence.lexists(path) or is_put_away(state, path):
         return
     (state / IMPORTED).mkdir(mode=0o700, exist_ok=True)
     target = state / IMPORTED / path.name
-    if os.path.lexists(target):  # An earlier import has left it.
+    if file_presence.lexists(target):  # An earlier import has left it.
         target.rename(f"{target}.{secrets.token_hex(4)}")
     if path.is_relative_to(state):
         path.rename(target)

@@ -6,6 +6,7 @@ import re
 from datetime import datetime, timedelta
 from pathlib import Path
 
+from agent.base import file_presence
 from agent.base.advice import Message, ctl
 from agent.base.durable_files import write_atomically
 from agent.compat import old_files
@@ -39,7 +40,7 @@ def import_ca(state: Path) -> None:
     if not has_old_ca_file(state) or (ca := read_key_file(state / CA_FILE)) is None:
         return
     key_file = state / CA_KEY_FILE
-    if key_file.exists() and key_file.read_bytes() != ca.pem():
+    if file_presence.exists(key_file) and key_file.read_bytes() != ca.pem():
         old_files.put_away(state, key_file)
     (state / CLIENT_CA_FILE).unlink(missing_ok=True)  # Without it, both files are written again, and without a key.
     write_atomically(key_file, ca.pem())

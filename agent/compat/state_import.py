@@ -14,6 +14,7 @@ from pathlib import Path
 import msgspec
 import structlog
 
+from agent.base import file_presence
 from agent.base.advice import Message, Text, ctl
 from agent.base.disks import Disks
 from agent.base.durable_files import fsync_path, write_atomically
@@ -65,7 +66,7 @@ def _prepare(state: Path, configured: Path | None) -> MembershipDirectory | None
     if _has_records(state):
         return None
     engine, database = old_files.read_engine(state), configured or _default_database(state)
-    if engine.engine == SQLITE and not any(path.exists() for path in (database, Path(f"{database}.restored"))):
+    if engine.engine == SQLITE and not _has_database(database):
         _check_nothing_missing(state, database)
         return None
     _check_no_change_runs(state, engine)
@@ -92,7 +93,7 @@ def _finish(state: Path, directory: MembershipDirectory) -> None:
     fsync_path(directory.path.parent)
     membership = directory.read()
     import_ca(state)
-    if membership.member and (state / membership.member).exists():
+    if membership.member and file_presence.exists(state / membership.member):
         (directory.path / "etcd").mkdir(mode=0o700, exist_ok=True)
         (state / membership.member).rename(directory.path / "etcd" / membership.member)
         fsync_path(directory.path / "etcd")
@@ -111,15 +112,21 @@ def _finish(state: Path, directory: MembershipDirectory) -> None:
 def _default_database(state: Path) -> Path:
     """The default of `[database] path` did not follow `[state] directory`."""
     here, fixed = state / old_files.DATABASE, StateConfig().directory / old_files.DATABASE
-    return fixed if has_old_ca_file(state) and not here.exists() and old_files.is_old_database(fixed) else here
+    if has_old_ca_file(state) and not file_presence.exists(here) and old_files.is_old_database(fixed):
+        return fixed
+    return here
 
 
 def _has_records(state: Path) -> bool:
     """Return whether a membership has records, or will get them from a cluster."""
     directories = [MembershipDirectory(path) for path in state.glob(f"{DIRECTORIES}/*/")]
-    return any(
-        one.records_path.exists() or Path(f"{one.records_path}.restored").exists() for one in directories
-    ) or any((one.path / "membership.json").exists() and one.read() != Membership() for one in directories)
+    if any(_has_database(one.records_path) for one in directories):
+        return True
+    return any(file_presence.exists(one.path / "membership.json") and one.read() != Membership() for one in directories)
+
+
+def _has_database(path: Path) -> bool:
+    return file_presence.exists(path) or file_presence.exists(Path(f"{path}.restored"))
 
 
 def _check_nothing_missing(state: Path, database: Path) -> None:
@@ -138,7 +145,7 @@ def _check_nothing_missing(state: Path, database: Path) -> None:
 
 def _check_no_change_runs(state: Path, engine: old_files.OldEngine) -> None:
     """Raise Unavailable if the first release was stopped in a change that only it can finish."""
-    changes = {name: change for name, change in _UNFINISHED_CHANGES.items() if (state / name).exists()}
+    changes = {name: change for name, change in _UNFINISHED_CHANGES.items() if file_presence.exists(state / name)}
     if engine.rescuing:
         changes[old_files.ENGINE_FILE] = Message("`{}`", ctl("database", "recover", root=True))
     for name, change in changes.items():
@@ -154,7 +161,7 @@ def _check_no_change_runs(state: Path, engine: old_files.OldEngine) -> None:
 
 
 def _copy(source: Path, target: Path) -> None:
-    if source.exists():
+    if file_presence.exists(source):
         shutil.copy2(source, target)  # The time of a copy of etcd's records says how old they are.
         target.chmod(0o600)
         fsync_path(target)

@@ -10,6 +10,7 @@ from datetime import datetime
 from pathlib import Path
 from typing import cast
 
+from agent.base import file_presence
 from agent.base.advice import Message, Text, command, ctl
 from agent.base.disks import Disks
 from agent.base.environment import Clock
@@ -58,7 +59,7 @@ class UpgradedRecords:
         ignored = await self.disks.state.run(
             find_ignored_databases, self.config.state.directory, self.config.retired.path
         )
-        self._files = [*([own] if await self.disks.state.run(own.exists) else []), *ignored]
+        self._files = [*([own] if await self.disks.state.run(file_presence.exists, own) else []), *ignored]
         with contextlib.suppress(AgentError):  # The loop tries again, and reports it.
             await self.reconcile()
         self.unlisted_tokens_end = await self.disks.state.run(find_unlisted_tokens_end, self.config.state.directory)
@@ -109,8 +110,11 @@ class UpgradedRecords:
     async def _waiting_files(self) -> Sequence[Path]:
         if self._files:
             state, files = self.config.state.directory, self._files
-            self._files = await self.disks.state.run(
-                lambda: [path for path in files if path.exists() and not old_files.is_put_away(state, path)]
+            self._files = await self.disks.state.attempt(
+                f"read {state}",
+                lambda: [
+                    path for path in filter(file_presence.exists, files) if not old_files.is_put_away(state, path)
+                ],
             )
         return self._files
 

@@ -14,7 +14,7 @@ from typing import TypeVar
 
 import structlog
 
-from agent.base import durable_files
+from agent.base import durable_files, file_presence
 from agent.base.addresses import accepted_connections, is_port_taken
 from agent.base.advice import Message, Text, command, ctl, systemctl
 from agent.base.disks import Disks
@@ -62,7 +62,7 @@ class EtcdUnit:
         """Note that the member has data. From now on it does not start without them."""
         mark = self._settings_file.with_name(NEW_MEMBER_FILE)
         # On a frozen file system, unlink(2) blocks even without a file.
-        if await prepare_in_thread(self._disks, mark.exists):
+        if await prepare_in_thread(self._disks, partial(file_presence.exists, mark)):
             await prepare_in_thread(self._disks, lambda: mark.unlink(missing_ok=True))
 
     async def read_revoked(self) -> set[str]:
@@ -90,7 +90,7 @@ class EtcdUnit:
 
     async def stop(self) -> None:
         """Stop the member, and remove its configuration so that nothing starts it. Raises Unavailable."""
-        if await prepare_in_thread(self._disks, self._settings_file.exists):
+        if await prepare_in_thread(self._disks, partial(file_presence.exists, self._settings_file)):
             try:
                 await self._run_job(JobType.STOP)
             finally:  # During a shutdown systemd accepts no jobs.
@@ -103,7 +103,7 @@ class EtcdUnit:
     def _write(self, settings: str, *, fresh: bool) -> None:
         data = Path(json.loads(settings)["data-dir"])
         data.parent.mkdir(mode=0o700, exist_ok=True)
-        if fresh and not (data / DATABASE_FILE).exists():
+        if fresh and not file_presence.exists(data / DATABASE_FILE):
             durable_files.write_atomically(self._settings_file.with_name(NEW_MEMBER_FILE), b"")
         link = self._settings_file.with_name(DATA_LINK)
         draft = link.with_name(f".{DATA_LINK}.new")

@@ -280,7 +280,7 @@ class MembershipManager:
                     await self._copy_records(directory, cluster)
                     with steps.record("leave the list of heads"):
                         await self._delete_own_record()
-                elif not await self._disks.state.run(directory.records_path.exists):
+                elif not await self._disks.state.run(directory.has_records):
                     await self._copy_records(directory, cluster)
                 break
             except Unavailable as err:

@@ -25,7 +25,7 @@ import structlog
 from msgspec import Meta, Struct
 from typing_extensions import override
 
-from agent.base import durable_files
+from agent.base import durable_files, file_presence
 from agent.base.advice import Message, command
 from agent.base.disk_usage import read_disk_usage
 from agent.base.errors import Unavailable
@@ -124,6 +124,11 @@ class MembershipDirectory:
                 )
             ) from err
 
+    @_raises_unavailable
+    def has_records(self) -> bool:
+        """Return whether `records_path` exists."""
+        return file_presence.exists(self.records_path)
+
     def write(self, membership: Membership) -> None:
         """Replace `membership.json`."""
         durable_files.write_atomically(self.path / "membership.json", msgspec.json.encode(membership))
@@ -175,7 +180,7 @@ class MembershipDirectories:
         current = self._read_link(CURRENT)
         # Beside backups or parts of itself, a missing database counts as damaged, and the agent offers a restore.
         parts = (current.path / f"records.db{suffix}" for suffix in ("", "-wal", ".restored"))
-        has_database = any(map(os.path.lexists, parts)) or any(self._state.glob("backups/*.db"))
+        has_database = any(map(file_presence.lexists, parts)) or any(self._state.glob("backups/*.db"))
         if not has_database and current.read().engine == SQLITE:
             check_no_unknown_state(self._state)
         return current
@@ -186,14 +191,15 @@ class MembershipDirectories:
         self._replace_link(CURRENT, directory)
 
     @property
+    @_raises_unavailable
     def is_first_start(self) -> bool:
         """Return whether this head has no membership yet."""
-        return not (self._state / CURRENT).is_symlink()
+        return not file_presence.is_symlink(self._state / CURRENT)
 
     @_raises_unavailable
     def pending(self) -> MembershipDirectory | None:
         """Return the directory of a join or leave that has begun."""
-        return self._read_link(NEXT) if (self._state / NEXT).is_symlink() else None
+        return self._read_link(NEXT) if file_presence.is_symlink(self._state / NEXT) else None
 
     @_raises_unavailable
     def create(self, membership: Membership) -> MembershipDirectory:
@@ -230,10 +236,11 @@ class MembershipDirectories:
             (self._state / FORMER).unlink(missing_ok=True)
         links = [self._state / name for name in (CURRENT, NEXT, FORMER)]
         # Not Path.resolve: it raises RuntimeError for a loop of links.
-        in_use = {os.path.realpath(link) for link in links if link.is_symlink()}
+        in_use = {os.path.realpath(link) for link in links if file_presence.is_symlink(link)}
         for path in (self._state / DIRECTORIES).glob("*"):
+            keep_path = MembershipDirectory(path).keep_path
             try:
-                if os.path.realpath(path) not in in_use and not MembershipDirectory(path).keep_path.exists():
+                if os.path.realpath(path) not in in_use and not file_presence.exists(keep_path):
                     shutil.rmtree(path)
                     log.info("Old membership directory removed", file=str(path))
             except OSError as err:  # It is not in use, so it must not prevent the start.

@@ -14,6 +14,7 @@ from typing import NamedTuple
 
 from agent import __version__
 from agent.app.wire import SHOW_CONFIG
+from agent.base import file_presence
 from agent.base.advice import Command, Message, Text, ctl, systemctl
 from agent.base.durable_files import write_atomically
 from agent.base.errors import Unavailable
@@ -183,7 +184,7 @@ def replace_file(path: Path, text: str) -> None:
     """Replace a file by one rename. It keeps its owner and mode; everybody can read a new file."""
     path.parent.mkdir(mode=0o755, parents=True, exist_ok=True)
     path = path.resolve()
-    status = path.stat() if path.exists() else None
+    status = path.stat() if file_presence.exists(path) else None
     mode, owner = (status.st_mode & 0o777, (status.st_uid, status.st_gid)) if status else (0o644, None)
     try:
         write_atomically(path, text.encode(errors="surrogateescape"), mode, owner)

@@ -10,6 +10,7 @@ from argparse import ArgumentParser, Namespace
 from pathlib import Path
 from uuid import uuid4
 
+from agent.base import file_presence
 from agent.base.advice import Message, Text, ctl
 from agent.base.forms import FormError, normalize_uid
 from agent.base.installation import IS_PIP
@@ -88,7 +89,7 @@ def _set_up(arguments: Namespace, done: list[str]) -> CommandResult:
     os.umask(0o022)  # With a stricter one, the agent could not read new directories.
     if IS_PIP:
         pip_setup.create_accounts()
-    if not path.exists() or text != before:
+    if not file_presence.exists(path) or text != before:
         config_command.replace_file(path, text)
         done.append(f"Wrote {path}")
     config = load_config(path)
@@ -186,7 +187,7 @@ def _edit_config(arguments: Namespace, path: Path, text: str) -> str:
 def _read_config_text(path: Path) -> str:
     """Return the configuration file, or the default one if there is none."""
     try:
-        return read_text(path) if path.exists() else "\n".join([*template(), ""])
+        return read_text(path) if file_presence.exists(path) else "\n".join([*template(), ""])
     except ConfigError as err:
         raise CliError(err.message) from None
 

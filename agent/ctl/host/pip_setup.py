@@ -11,6 +11,7 @@ from collections.abc import Iterable
 from contextlib import suppress
 from pathlib import Path
 
+from agent.base import file_presence
 from agent.base.durable_files import write_atomically
 from agent.base.errors import Unavailable
 from agent.base.installation import DATA, PACKAGE
@@ -39,7 +40,7 @@ def find_changes() -> dict[Path, str | None]:
     changes: dict[Path, str | None] = dict.fromkeys(written.keys() - wanted.keys())
     for path, text in wanted.items():
         # pip and pipx may have put their own programs there.
-        is_foreign = path in pip_files.PROGRAMS and path not in written and path.exists()
+        is_foreign = path in pip_files.PROGRAMS and path not in written and file_presence.exists(path)
         if written.get(path) != text and not is_foreign:
             changes[path] = text
     return changes

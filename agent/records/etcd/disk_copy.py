@@ -11,6 +11,7 @@ from pathlib import Path
 
 import structlog
 
+from agent.base import file_presence
 from agent.base.disks import DiskHangs, Disks
 from agent.base.durable_files import fsync_path
 from agent.base.environment import Clock
@@ -63,9 +64,11 @@ class DiskCopy:
 
     async def load(self) -> None:
         """Load the copy into the cache if it is valid."""
-        if self._path is None or not await self._disks.state.run(self._path.exists):
+        if self._path is None:
             return
         try:
+            if not await self._disks.state.run(file_presence.exists, self._path):
+                return
             copy = await self._disks.state.run(archive.read, self._path)
             written_at = (await self._disks.state.run(self._path.stat)).st_mtime
         except (AgentError, OSError) as err:

@@ -13,6 +13,7 @@ from typing import Any, NamedTuple
 
 import msgspec
 
+from agent.base import file_presence
 from agent.base.advice import Message
 from agent.base.durable_files import fsync_path
 from agent.base.errors import InvalidValue, Unavailable
@@ -88,7 +89,7 @@ def read(path: Path) -> Archive:
     Raises InvalidValue if it is not an intact database of the agent, Unavailable if it cannot be read.
     """
     try:
-        if not path.is_file():
+        if not file_presence.is_file(path):
             raise InvalidValue("cannot read this backup: it is not a regular file")
         with (
             connect(path, "read", "ro", ignore_schema_errors=compat.LACKS_STRICT) as source,

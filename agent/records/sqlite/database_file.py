@@ -12,6 +12,7 @@ from urllib.parse import quote
 
 import structlog
 
+from agent.base import file_presence
 from agent.base.disk_usage import read_disk_usage
 from agent.base.durable_files import fsync_path
 from agent.base.errors import Unavailable
@@ -99,7 +100,7 @@ def finish_restore(path: Path) -> Path:
     replaced = replaced_path(path, datetime.fromtimestamp(prepared.stat().st_mtime, UTC))
     for suffix in ("", *_COMPANION_SUFFIXES):
         old = companion_path(path, suffix)
-        if os.path.lexists(old):
+        if file_presence.lexists(old):
             old.rename(companion_path(replaced, suffix))
     fsync_path(path.parent)
     prepared.rename(path)

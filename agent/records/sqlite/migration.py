@@ -5,13 +5,13 @@ Every function blocks: call it in a thread.
 
 from __future__ import annotations
 
-import os
 import stat
 from datetime import UTC, datetime
 from pathlib import Path
 
 import structlog
 
+from agent.base import file_presence
 from agent.base.advice import Message, ctl
 from agent.base.errors import Unavailable
 from agent.records.backup_directory import BackupDirectory
@@ -31,10 +31,10 @@ def prepare_database(path: Path, backups: Path, *, exclusive: bool = False) -> N
     Raises DatabaseDamaged, and does not change the file, or Unavailable if a later attempt may succeed.
     """
     try:
-        if companion_path(path, ".restored").exists():
+        if file_presence.exists(companion_path(path, ".restored")):
             log.warning("Interrupted restore finished", file=str(path), old=str(finish_restore(path)))
-        if not os.path.lexists(path):
-            if companion_path(path, "-wal").exists():
+        if not file_presence.lexists(path):
+            if file_presence.exists(companion_path(path, "-wal")):
                 raise DatabaseDamaged.because("its file is missing, but its write-ahead log exists")
             if any(backups.glob("*.db")):
                 raise DatabaseDamaged.because("its file is missing, but backups of it exist")
