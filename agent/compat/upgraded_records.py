@@ -51,15 +51,14 @@ class UpgradedRecords:
     """Set when `reconcile` may have work."""
     unlisted_tokens_end: datetime | None = None
     _files: Sequence[Path] = ()
-    """The databases whose objects are still to be added. No new one appears while the agent runs."""
+    """The databases whose objects may still have to be added. No new one appears while the agent runs."""
 
     async def start(self) -> None:
         """Look for old databases, and do what is possible at once."""
-        own = self.directory.own_objects_path
         ignored = await self.disks.state.run(
             find_ignored_databases, self.config.state.directory, self.config.retired.path
         )
-        self._files = [*([own] if await self.disks.state.run(file_presence.exists, own) else []), *ignored]
+        self._files = [self.directory.own_objects_path, *ignored]
         with contextlib.suppress(AgentError):  # The loop tries again, and reports it.
             await self.reconcile()
         self.unlisted_tokens_end = await self.disks.state.run(find_unlisted_tokens_end, self.config.state.directory)
