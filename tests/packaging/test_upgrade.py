@@ -117,7 +117,8 @@ def test_the_backup_before_a_migration_allows_to_go_back(
 
     assert answering(head) == NEXT
     assert head.api("GET", f"/image/{image}").status == 200
-    (backup,) = head.path("/var/lib/clusterware-head-agent/backups").iterdir()
+    # On a slow machine the daily backup is there too. It has no `kept_until`.
+    (backup,) = (one["name"] for one in head.api("GET", "/database/backups").data if one["kept_until"])
     head.api("POST", "/images", {"name": "of the next version"})
 
     dpkg(head, current, "--force-downgrade")
@@ -129,8 +130,8 @@ def test_the_backup_before_a_migration_allows_to_go_back(
     why = f"its schema is version {known + 1} and this agent knows 1 to {known}; install the agent that wrote it, or"
     wait_for(lambda: why in head.journal(), "the line")
     listed = head.run("cw-headctl", "database", "backups").stdout
-    assert backup.name in listed
-    head.run("cw-headctl", "database", "restore", backup.name, "--yes")
+    assert backup in listed
+    head.run("cw-headctl", "database", "restore", backup, "--yes")
     wait_for(lambda: head.api("GET", "/images").status == 200, "the records")
     assert [one["name"] for one in head.api("GET", "/images").data.values()] == ["kept"]
     assert answering(head) == __version__
