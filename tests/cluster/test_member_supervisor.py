@@ -19,7 +19,7 @@ from agent.config.sections import EtcdConfig
 from agent.records.record import Kind
 from agent.records.record_store import Put
 from agent.tls.key_files import HEAD_CERTIFICATE_FILE
-from tests.support.agents.cluster_heads import LONG, ClusterHead, cluster_heads
+from tests.support.agents.cluster_heads import LONG, ClusterHead, cluster_heads, form_cluster
 from tests.support.waiting import wait_for
 
 pytestmark = pytest.mark.release
@@ -33,11 +33,7 @@ PROXY = "/api/v1/database/etcd/v3/kv/range"
 async def heads(tmp_path: Path) -> AsyncIterator[list[ClusterHead]]:
     """Three heads, each with an etcd member."""
     async with cluster_heads(tmp_path, 3) as made:
-        first, *others = made
-        await first.form()
-        for other in others:
-            await other.join(first)
-        await first.wait_for_voters(*made)
+        await form_cluster(*made)
         yield made
 
 
