@@ -4,22 +4,25 @@ from __future__ import annotations
 
 import asyncio
 import itertools
+import os
+import resource
 import stat
 from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
 
-from agent.base.errors import TimedOut, Unavailable
-from agent.cluster.member.copy import START_TIMEOUT, MemberCopy
+from agent.base.errors import AgentError, NotFound, TimedOut, Unavailable
+from agent.cluster.member.copy import MAX_CHILD_MEMORY, START_TIMEOUT, MemberCopy
 from agent.cluster.member.settings import DATABASE_FILE
 from agent.systemd.units import JobType
+from tests.base.skipping_loop import without_waiting
 from tests.support.fakes.clock import StillClock
 from tests.support.machine.disks import DISKS
 
 
 class Copy:
-    """A `MemberCopy`, and a systemd whose start of the temporary etcd times out, unless it has a `result`."""
+    """A `MemberCopy`, and a systemd whose start of the temporary etcd has this `result`, by default a timeout."""
 
     def __init__(self, directory: Path, clock: object = None) -> None:
         self.data = directory / "member"
@@ -27,7 +30,7 @@ class Copy:
         (self.data / DATABASE_FILE).touch()
         self.scratch = directory / "copy"
         self.jobs: list[JobType] = []
-        self.result: str | None = None
+        self.result: str | AgentError = TimedOut("the job does not end")
         self.mode = 0
         self.names: set[str] = set()
         self._copy = MemberCopy(DISKS, self, directory / "etcd", self.scratch, clock or StillClock())
@@ -38,16 +41,25 @@ class Copy:
         if verb is JobType.START:
             self.mode = stat.S_IMODE(self.scratch.stat().st_mode)
             self.names = {path.name for path in self.scratch.iterdir()}
-            if self.result is None:
-                raise TimedOut("the job does not end")
+            if isinstance(self.result, AgentError):
+                raise self.result
             return self.result
         return "done"
 
-    async def refusal(self, *, with_log: bool = True) -> str:
+    async def refusal(self, *, version: str = "3.6.12", with_log: bool = True) -> str:
         with pytest.raises(Unavailable) as refused:
-            async with self._copy.open(self.data, "3.6.12", with_log=with_log):
+            async with self._copy.open(self.data, version, with_log=with_log):
                 pass
         return refused.value.reason
+
+
+def write_script(path: Path, commands: str) -> None:
+    path.write_text(f"#!/bin/sh\n{commands}\n")
+    path.chmod(0o755)
+
+
+def list_children() -> set[int]:
+    return set(map(int, Path(f"/proc/self/task/{os.getpid()}/children").read_text().split()))
 
 
 @pytest.fixture
@@ -90,8 +102,7 @@ async def test_no_etcd_starts_on_a_failed_restore(copy: Copy, tmp_path: Path) ->
 
 async def test_an_etcd_that_ends_is_not_awaited_and_its_reason_is_shown(copy: Copy, tmp_path: Path) -> None:
     copy.result = "failed"
-    (tmp_path / "etcd").write_text("#!/bin/sh\necho 'panic: the log is corrupt'\nexit 2\n")
-    (tmp_path / "etcd").chmod(0o755)
+    write_script(tmp_path / "etcd", "echo 'panic: the log is corrupt'; exit 2")
     assert await copy.refusal() == "etcd ends with status 2: the log is corrupt"
 
 
@@ -100,3 +111,48 @@ async def test_an_etcd_that_never_answers_is_stopped(tmp_path: Path) -> None:
     copy.result = "done"
     assert "does not answer within" in await copy.refusal()
     assert copy.jobs[-1] is JobType.STOP
+
+
+@without_waiting
+async def test_a_restore_that_hangs_is_killed(copy: Copy, tmp_path: Path) -> None:
+    before = list_children()
+    write_script(tmp_path / "etcdutl", "exec /bin/sleep 600")
+    assert "etcdutl does not end within" in await copy.refusal(with_log=False)
+    assert list_children() == before
+    assert copy.jobs == []
+
+
+async def test_etcdctl_restores_only_for_an_old_etcd(copy: Copy, tmp_path: Path) -> None:
+    (tmp_path / "etcdctl").symlink_to("/bin/false")
+    assert await copy.refusal(version="3.5.16", with_log=False) == "etcdctl ends with status 1"
+    assert "needs etcdutl" in await copy.refusal(version="3.6.0", with_log=False)
+
+
+async def test_an_old_etcd_without_a_tool_starts_on_the_database_file(copy: Copy) -> None:
+    await copy.refusal(version="3.4.23", with_log=False)
+    assert "data" in copy.names
+
+
+async def test_without_the_unit_etcd_runs_as_a_child_that_cannot_call_its_former_peers(
+    copy: Copy, tmp_path: Path
+) -> None:
+    copy.result = NotFound("there is no such unit")
+    write_script(tmp_path / "etcd", 'echo "panic: $HTTPS_PROXY"; exit 2')
+    assert await copy.refusal() == "etcd ends with status 2: http://127.0.0.1:65536"
+
+
+async def test_a_child_has_a_memory_limit_and_is_killed_if_it_never_answers(tmp_path: Path) -> None:
+    before = list_children()
+    limits = set()
+    times = itertools.count(step=2 * START_TIMEOUT)
+
+    def monotonic() -> float:
+        limits.update(resource.prlimit(pid, resource.RLIMIT_DATA) for pid in list_children() - before)
+        return next(times)
+
+    copy = Copy(tmp_path, SimpleNamespace(monotonic=monotonic))
+    copy.result = "failed"
+    write_script(tmp_path / "etcd", "exec /bin/sleep 600")
+    assert "does not answer within" in await copy.refusal()
+    assert limits == {(MAX_CHILD_MEMORY, MAX_CHILD_MEMORY)}
+    assert list_children() == before

@@ -9,6 +9,7 @@ import socket
 import ssl
 import warnings
 from collections.abc import AsyncIterator
+from contextvars import Context
 from dataclasses import dataclass, replace
 from datetime import timedelta
 from pathlib import Path
@@ -20,6 +21,7 @@ from msgspec import structs
 from agent.base.errors import Unavailable
 from agent.records.record import Kind
 from agent.records.record_store import Delete
+from agent.tls.limits import ADMIT_LARGE_HANDSHAKE, LARGE_HANDSHAKE_BYTES, HandshakeTooLarge
 from agent.tls.server_tls import ServerTls
 from tests.support.agents.local_head import LocalHead
 from tests.support.fakes.cluster_members import OTHER, PEER, head
@@ -28,6 +30,8 @@ from tests.support.keys.pki import Holder, around_now, authority, certificate, c
 from tests.tls.tls_sessions import TlsSessions, ask, tls_sessions
 
 ROUTE = "/test/known-head"
+OP_NO_RX_CERTIFICATE_COMPRESSION = 1 << 34
+"""Of OpenSSL's ssl.h."""
 
 
 @pytest.fixture
@@ -250,9 +254,10 @@ def _exchange(port: int, context: ssl.SSLContext, session: ssl.SSLSession | None
         return Exchange(status, hashlib.sha256(der).hexdigest(), bool(tls.session_reused), tls.session)
 
 
-async def test_the_listener_allows_no_renegotiation_and_issues_no_tickets(here: LocalHead) -> None:
+async def test_the_listener_allows_no_renegotiation_or_compression_and_issues_no_tickets(here: LocalHead) -> None:
     context = ServerTls(here.members, lambda: here.identity).listener_context
     assert context.options & ssl.OP_NO_RENEGOTIATION
+    assert context.options & OP_NO_RX_CERTIFICATE_COMPRESSION
     assert context.num_tickets == 0
 
 
@@ -263,3 +268,24 @@ async def test_a_head_is_known_also_if_it_gets_the_certificate_of_the_site(here:
     ca = authority()
     await know(here, PEER, ca)
     assert (await ask(await tls.open(certificate(ca, PEER)), ROUTE))[1]["data"]["head"] == PEER
+
+
+async def test_a_ca_of_the_site_is_trusted_without_its_root(here: LocalHead, tls: TlsSessions) -> None:
+    ca = authority("intermediate", above=authority("root"))
+    await know(here, PEER, ca)
+    assert (await ask(await tls.open(certificate(ca, PEER)), ROUTE))[1]["data"]["head"] == PEER
+
+
+async def test_a_handshake_that_is_too_large_does_not_wait_for_the_client_to_close(here: LocalHead) -> None:
+    """The limit is exceeded by the last piece of the hello, so the server already has an answer to send."""
+    hello = ssl.MemoryBIO()
+    client = client_context(here.identity.ca_pem)
+    client.set_alpn_protocols(["x" * 250] * 13)
+    with pytest.raises(ssl.SSLWantReadError):
+        client.wrap_bio(ssl.MemoryBIO(), hello).do_handshake()
+    assert LARGE_HANDSHAKE_BYTES < hello.pending <= 2 * LARGE_HANDSHAKE_BYTES
+    server = here.agent.tls.listener_context.wrap_bio(hello, ssl.MemoryBIO(), server_side=True)
+    context = Context()
+    context.run(ADMIT_LARGE_HANDSHAKE.set, lambda: False)
+    with pytest.raises(HandshakeTooLarge):
+        context.run(server.do_handshake)

@@ -49,7 +49,8 @@ class Site:
         )
         self.ca_pem = identity.ca_pem
         self.live = LiveConfig(Config())
-        self.certificate = SiteCertificate(self.live, lambda: datetime.now(UTC))
+        self.now = lambda: datetime.now(UTC)
+        self.certificate = SiteCertificate(self.live, lambda: self.now())
         self.tls = ServerTls(lambda: ClusterMembers("c", ME, {}, {}, 1), lambda: identity, self.certificate)
         self.port = 0
 
@@ -134,3 +135,14 @@ async def test_the_site_certificate_may_have_an_rsa_key(site: Site) -> None:
     await asyncio.to_thread(subprocess.run, arguments, cwd=site.directory, check=True, capture_output=True)
     site.configure()
     assert await site.shown(client()) == ["rsa.example.org"]
+
+
+async def test_a_site_certificate_that_goes_during_a_handshake_is_not_used(site: Site) -> None:
+    def remove_key() -> datetime:
+        (site.directory / "site.key").unlink()
+        return datetime.now(UTC)
+
+    write(site.directory, "site.example.org", datetime.now(UTC))
+    site.configure()
+    site.now = remove_key  # The date is checked after the files, and before the handshake loads them.
+    assert await site.shown(client()) == [f"{ME}.heads.internal"]
