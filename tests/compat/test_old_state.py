@@ -36,8 +36,6 @@ from tests.support.agents.local_head import LocalHead
 from tests.support.etcd.unit import EtcdProcess
 from tests.support.machine.disks import DISKS
 
-pytestmark = pytest.mark.release
-
 
 class OldHead:
     """The state directory that the first release left."""
@@ -97,6 +95,7 @@ def crasher():
     return Crasher()
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("name", ["single", "cluster-etcd"])
 def test_an_import_can_be_interrupted_at_any_step(tmp_path, crasher, name):
     for step in count(1):
@@ -142,9 +141,9 @@ async def test_a_database_that_the_second_release_had_half_moved_is_whole(tmp_pa
 @pytest.mark.parametrize(
     ("name", "file", "text", "named"),
     [
-        ("cluster-etcd", "engine.json", '{"engine": "raft"}', "engine.json"),
-        ("cluster-etcd", "engine.json", "", "engine.json"),
-        ("cluster-etcd", "engine.json", '{"engine": "etcd", "directory": "../x"}', "engine.json"),
+        ("cluster-etcd", "engine.json", '{"engine": "raft"}', "engine.json .* is not valid"),
+        ("cluster-etcd", "engine.json", "", "engine.json .* is not valid"),
+        ("cluster-etcd", "engine.json", '{"engine": "etcd", "directory": "../x"}', "engine.json .* is not valid"),
         ("cluster-etcd", "engine.json", '{"engine": "etcd", "rescuing": true}', "database recover"),
         ("cluster-etcd", "engine.json", None, "etcd-1fc3aec6aebd633a"),
         ("cluster-etcd", "leaving.json", "{}", "leaving.json"),
