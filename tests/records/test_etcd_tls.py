@@ -9,11 +9,13 @@ import aiohttp
 import pytest
 
 from agent.base.clock import SystemClock
+from agent.base.errors import Unavailable
 from agent.records.etcd.client import DENIAL_TTL, EtcdClient
 from agent.records.etcd.errors import RetryElsewhere
 from agent.records.etcd.tls import HeadsTlsProvider, proxy_url
 from tests.support.agents.local_head import LocalHead, built_heads, connected_heads
 from tests.support.fakes.clock import StillClock
+from tests.support.fakes.cluster_members import members
 
 
 async def test_each_head_must_prove_its_present_record(tmp_path: Path) -> None:
@@ -64,3 +66,9 @@ async def test_a_refused_certificate_is_tried_once_a_second(tmp_path: Path, chan
         assert await refusal() == reason
         clock.move(DENIAL_TTL)
         assert "no connection to the quorum" in await refusal()  # The other agent answers.
+
+
+def test_no_request_goes_to_the_url_of_a_head_that_was_removed() -> None:
+    tls = HeadsTlsProvider(lambda: None, members, SystemClock().now)
+    with pytest.raises(Unavailable, match="has this URL any more"):
+        tls(proxy_url("https://192.0.2.9:52390"))

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from agent.base.errors import Unavailable
+from agent.base.errors import Conflict, Unavailable
 from agent.records.maintenance_lock import MAINTENANCE_LOCK
 from agent.records.record import Kind
 from agent.records.record_store import Put
@@ -69,3 +69,13 @@ async def test_a_release_leaves_the_lock_of_another_version(store: InterleavedSt
     async with make_lock(store).hold("clean"):
         await store.commit(Put(Kind.LOCK, MAINTENANCE_LOCK, {"form": "unknown"}))
     assert await store.get(Kind.LOCK, MAINTENANCE_LOCK)
+
+
+async def test_work_does_not_begin_if_other_heads_are_always_faster(store: InterleavedStore) -> None:
+    async def take_over() -> None:
+        await store.take_lock()
+        store.race("after get", Kind.LOCK, take_over)
+
+    await take_over()
+    with pytest.raises(Conflict, match="all the time"):
+        await make_lock(store, gone=["f" * 32]).acquire("clean")

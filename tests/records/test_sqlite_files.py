@@ -186,3 +186,22 @@ async def test_the_database_shrinks_when_records_are_deleted(tmp_path: Path) -> 
         await store.commit(*(Put(Kind.IMAGE, f"{n:032d}", {}) for n in range(20)))
         assert await store.reclaimable() == {}
     assert path.stat().st_size < 100_000
+
+
+async def test_a_lost_database_is_not_replaced_by_an_empty_one_beside_its_backups(tmp_path: Path) -> None:
+    (tmp_path / "backups").mkdir()
+    await fill(tmp_path / "backups/last.db", 1)
+    async with SqliteStore.open(DISKS, tmp_path / "agent.db", tmp_path / "backups") as store:
+        assert "backups of it exist" in str(store.problem)
+    assert not (tmp_path / "agent.db").exists()
+
+
+async def test_no_migration_begins_without_room_for_its_backup(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    path = tmp_path / "agent.db"
+    await _create_old_database(path, "{}")
+    fields = list(os.statvfs(tmp_path))
+    fields[3:5] = 0, 0  # f_bfree and f_bavail
+    monkeypatch.setattr(os, "statvfs", lambda _path: os.statvfs_result(fields))
+    async with SqliteStore.open(DISKS, path) as store:
+        assert "no room for a backup" in str(store.problem)
+    assert value(path, "PRAGMA user_version") == 1
