@@ -11,7 +11,7 @@ import pytest
 from typing_extensions import override
 
 from agent.base.checksums import Checksum
-from agent.base.errors import Conflict
+from agent.base.errors import Conflict, NotFound
 from agent.base.jobs import JobMonitor
 from agent.config import Config, FilesConfig, LiveConfig
 from agent.config.values import DiskShare
@@ -92,6 +92,8 @@ class Head:
         catalog = FileCatalog(self.records, root)
         parts = PartialFiles(DISKS, root, "a" * 32)
         checker = CopyChecker(DISKS, root, MemoryState(), StillClock())
+        self.catalog = catalog
+        self.checker = checker
         self.spares = SpareFinder(DISKS, catalog, checker, store, root)
         self.fetcher = WatchedFetcher(DISKS, self.other, self.spares, catalog, parts, live)
         trash = FilesSetup(store).service.trash
@@ -241,3 +243,37 @@ async def test_the_rate_is_that_of_the_newest_sync_that_still_waits(
         seen.append(rate())
         may_end.set()
     assert (seen, rate()) == ([before, after], 0)
+
+
+async def test_another_head_gets_no_file_that_no_object_names(head: Head) -> None:
+    (head.file.parent / "private").write_bytes(GOOD)
+    with pytest.raises(NotFound, match="none of its objects"):
+        await head.service.check_may_send("private")
+    with pytest.raises(NotFound, match="spare copy"):
+        async with head.spares.open("private", "private"):
+            pass
+
+
+async def test_another_head_gets_no_damaged_copy(head: Head) -> None:
+    await head.service.sync_file(NAME, may_repair=False)
+    with pytest.raises(Conflict, match="is damaged"):
+        await head.service.check_may_send(NAME)
+
+
+async def test_another_head_gets_no_unread_copy_of_another_size(head: Head) -> None:
+    head.file.write_bytes(GOOD + b"more")
+    with pytest.raises(Conflict) as refused:
+        await head.service.check_may_send(NAME)
+    assert refused.value.code == "damaged"
+
+
+@pytest.mark.parametrize("event", ["replaced", "aborted"])
+async def test_a_read_that_does_not_cover_the_present_copy_proves_no_damage(head: Head, event: str) -> None:
+    async def on_block(_size: int) -> bool:
+        if event == "replaced":
+            head.file.with_name("new").write_bytes(GOOD)
+            head.file.with_name("new").rename(head.file)
+        return event != "aborted"
+
+    copy = await head.checker.check((await head.catalog.files())[NAME], "none")
+    assert (await head.checker.read(copy, ["sha256"], on_block, from_disk=False)).state is CopyState.UNKNOWN

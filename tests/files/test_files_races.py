@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import os
 import threading
 from collections.abc import Callable, Iterator
@@ -10,10 +11,12 @@ from pathlib import Path
 
 import pytest
 
+from agent.base.errors import NotFound, Unavailable
 from agent.files.disk.leases import FileNotMovable, Lease, ignore_lease_breaks
 from agent.files.disk.local_store import LocalFileStore
 from agent.files.disk.scanner import StoreScanner, resolve_symlinks
 from agent.files.disk.store_root import StoreRoot
+from agent.files.disk.stored_file import open_stored_file
 from agent.files.file_entries import Obstacle
 from tests.support.machine.disks import DISKS
 from tests.support.machine.file_trees import present, write
@@ -215,3 +218,50 @@ async def test_a_chain_of_a_thousand_links_is_no_error(root: Path, files: LocalF
     (root / "link").symlink_to("../0")
     assert (await files.scan(frozenset())).symlinks == ["link"]
     assert await files.symlink_targets() == {}
+
+
+def before_call(monkeypatch: pytest.MonkeyPatch, function: str, name: str, action: Callable[[], object]) -> None:
+    """Run `action` before each call of this function of `os` for a file of this name."""
+    real = getattr(os, function)
+
+    def call(path: object, *arguments: object, **options: object) -> object:
+        if path == name:
+            action()
+        return real(path, *arguments, **options)
+
+    monkeypatch.setattr(os, function, call)
+
+
+async def test_a_file_that_becomes_a_pipe_before_it_is_opened_is_not_read(
+    root: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    write(root, ["file"])
+    os.mkfifo(root / "pipe")
+    before_call(monkeypatch, "open", "file", lambda: (root / "pipe").rename(root / "file"))
+    with pytest.raises(NotFound, match="not a regular file"):
+        async with open_stored_file(DISKS, root, "file"):
+            pass
+
+
+async def test_a_file_whose_status_cannot_be_read_does_not_count_as_missing(
+    root: Path, files: LocalFileStore, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def fail() -> None:
+        raise OSError(errno.EIO, os.strerror(errno.EIO))
+
+    write(root, ["file"])
+    before_call(monkeypatch, "stat", "file", fail)
+    with pytest.raises(Unavailable, match="Input/output error"):
+        await files.stat_files(["file"])
+    with pytest.raises(Unavailable, match="Input/output error"):
+        async with open_stored_file(DISKS, root, "file"):
+            pass
+
+
+async def test_a_file_on_which_another_has_a_lease_is_kept(root: Path, files: LocalFileStore) -> None:
+    ignore_lease_breaks()
+    write(root, ["file"])
+    facts = await files.stat_files(["file"])
+    with (root / "file").open("rb") as file, Lease(file.fileno()):
+        assert await files.move_to_trash(facts) == [Obstacle("is in use")]
+    assert present(root) == {"file"}

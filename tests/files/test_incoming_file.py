@@ -9,7 +9,7 @@ import tracemalloc
 import pytest
 
 from agent.base.checksums import BLOCK_BYTES, parse_checksum
-from agent.base.errors import Conflict, NoSpace, NotFound
+from agent.base.errors import Conflict, NoSpace, NotFound, Unavailable
 from agent.config.values import DiskShare
 from agent.files.disk.incoming_file import receive_file
 from agent.files.disk.stored_file import open_stored_file
@@ -115,3 +115,11 @@ async def test_only_regular_files_inside_the_store_are_opened(tmp_path, filename
             pass
     async with open_stored_file(DISKS, root, "in") as file:
         assert file.size == 1
+
+
+async def test_a_part_that_is_truncated_while_it_is_hashed_is_not_continued(tmp_path, monkeypatch):
+    (tmp_path / ".a.part").write_bytes(b"begun")
+    monkeypatch.setattr(os, "pread", lambda *_: b"")
+    with pytest.raises(Unavailable, match="Stale file handle"):
+        async with receive_file(DISKS, tmp_path, ".a.part", len(DATA), NONE, resumable=True):
+            pass

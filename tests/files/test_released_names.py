@@ -10,6 +10,7 @@ from typing import Any
 import msgspec
 import pytest
 
+from agent.base.errors import Unavailable
 from agent.config import FilesConfig
 from agent.files.references.record_objects import RecordObjects
 from agent.files.references.released_names import (
@@ -218,3 +219,15 @@ async def test_a_former_reference_keeps_a_file_in_the_trash_and_does_not_restore
     assert "referred to it. It is kept until" in kept.reason
     (again,) = (await setup.service.remove(["a.img"], dry_run=True)).search.kept
     assert again.reason.startswith("is not in the store")
+
+
+async def test_no_file_is_removed_after_a_restore_over_a_database_that_could_not_be_read() -> None:
+    files = MemoryFiles()
+    setup = await delete_an_image(files)
+    await setup.records.commit(*build_restore_releases(None, set(), "backup.db", setup.clock.now()))
+    await setup.wait(2 * 3600)
+    with pytest.raises(Unavailable) as refused:
+        await setup.service.remove(force=True)
+    assert (refused.value.code, len(files.trashed)) == ("references-unknown", 0)
+    await setup.wait(FILES.trash_ttl)
+    assert await setup.unused() == ["a.img"]

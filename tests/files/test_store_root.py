@@ -2,14 +2,18 @@
 
 from __future__ import annotations
 
+import ctypes
+import errno
 import os
 import struct
+from collections.abc import Callable
 from pathlib import Path
 
 import pytest
 
+from agent.files.disk import syscalls
 from agent.files.disk.local_store import LocalFileStore
-from agent.files.disk.renames import _check_and_rename
+from agent.files.disk.renames import _check_and_rename, move_in_one_step, move_own_file
 from agent.files.disk.scanner import StoreScanner
 from agent.files.disk.store_root import StoreRoot, path_in_store
 from tests.support.machine.disks import DISKS
@@ -36,6 +40,24 @@ def test_a_rename_without_the_help_of_the_kernel_replaces_nothing(tmp_path: Path
     with StoreRoot(tmp_path) as store, pytest.raises(FileExistsError):
         _check_and_rename("source", store.fd, "target", store.fd)
     assert (tmp_path / "target").read_text() == "new"
+
+
+@pytest.mark.parametrize("move", [move_in_one_step, move_own_file])
+def test_a_move_on_nfs_replaces_nothing(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, move: Callable[..., None]
+) -> None:
+    def refuse_flag(*_: object) -> int:
+        ctypes.set_errno(errno.EINVAL)
+        return -1
+
+    monkeypatch.setattr(syscalls._LIBC, "renameat2", refuse_flag)
+    (tmp_path / "source").write_text("old")
+    (tmp_path / "target").write_text("new")
+    with StoreRoot(tmp_path) as store:
+        with pytest.raises(FileExistsError):
+            move("source", store.fd, "target", store.fd)
+        move("source", store.fd, "free", store.fd)
+    assert {path.name: path.read_text() for path in tmp_path.iterdir()} == {"free": "old", "target": "new"}
 
 
 def write_overlay(path: Path, backing: str) -> None:

@@ -7,7 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from agent.files.references.text_memory import READ_TEXTS
+from agent.base.errors import Unavailable
+from agent.files.references.scanner import Word
+from agent.files.references.text_memory import READ_TEXTS, StoredScan, StoredText, TextTable
 from agent.records.record import Kind
 from agent.records.record_store import Delete
 from tests.support.agents.image_site import DAY, ImageSite, image_site
@@ -100,3 +102,16 @@ async def test_the_text_of_a_head_that_has_left_is_lost(heads) -> None:
 
 async def test_only_a_head_gets_the_words_of_the_texts(heads) -> None:
     assert (await heads[1].ask("GET", READ_TEXTS.path))[0] == 403
+
+
+@pytest.mark.parametrize(
+    "table",
+    [
+        pytest.param(TextTable(lines=((Word(""),),)), id="empty word"),
+        pytest.param(TextTable(texts=(StoredText(("node.ks",), 0),)), id="no such scan"),
+        pytest.param(TextTable(scans=(StoredScan((), (1,), ()),)), id="number without a line"),
+    ],
+)
+def test_a_damaged_table_is_not_taken_for_one_without_references(table: TextTable) -> None:
+    with pytest.raises(Unavailable, match="damaged"):
+        table.unpack()

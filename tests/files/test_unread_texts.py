@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import base64
 import random
+from collections.abc import Sequence
 from pathlib import Path
 
 import pytest
 
+from agent.base.errors import Unavailable
 from agent.files.references.text_reader import MAX_FILE_SIZE, MAX_REQUIRED_SIZE, MAX_TOTAL_SIZE
 from tests.files.small_store import BINARY, HOUR, URL, make_site
 from tests.support.agents.image_site import image_site
@@ -112,3 +114,26 @@ async def test_the_status_and_the_removal_name_an_emptied_text(tmp_path: Path) -
 
         (site.store / "node.ks").write_text(TEXT)
         assert await findings() == []
+
+
+async def test_a_fault_of_the_whole_store_is_not_blamed_on_a_large_text() -> None:
+    setup = make_site(f"ds={URL}/seed/", "root.img")
+    setup.store.put("seed/user-data", TEXT.encode().ljust(MAX_REQUIRED_SIZE + 1))
+    read_texts = setup.store.read_texts
+
+    async def fail(paths: Sequence[str], limit: int) -> dict[str, str]:
+        if "seed/user-data" in paths:
+            raise Unavailable("the file store does not answer")
+        return await read_texts(paths, limit)
+
+    setup.store.read_texts = fail
+    with pytest.raises(Unavailable, match="does not answer"):
+        await setup.unused()
+
+
+async def test_an_unavailable_store_is_no_proof_that_nothing_refers_to_a_file(tmp_path: Path) -> None:
+    async with image_site(tmp_path) as site:
+        await site.add_bootconfig("boot", cmdline=f"inst.ks={URL}/node.ks")
+        site.store.rename(tmp_path / "away")
+        with pytest.raises(Unavailable):
+            await site.references.uses("root.img")

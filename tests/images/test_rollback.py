@@ -13,6 +13,7 @@ from agent.images.rollback.former_files import FormerFileFinder
 from agent.images.rollback.points import read_point
 from agent.images.wire import FileReference
 from agent.records.record import Kind
+from agent.records.record_store import Put
 from tests.support.agents.image_site import BLOCK, ImageSite, image_site
 from tests.support.fakes.interleaved_store import InterleavedStore, records
 from tests.support.fakes.peers import MemoryPeers, answers
@@ -124,3 +125,38 @@ async def test_a_frozen_boot_configuration_is_refused_before_a_file_is_restored(
     await trash_kernel(site)
     assert await refusal(site, 409) == "frozen"
     assert not (site.store / "vmlinuz").exists()
+
+
+async def test_a_dry_run_changes_neither_the_record_nor_the_trash(site: ImageSite) -> None:
+    before = await site.objects[Kind.BOOTCONFIG].get("boot")
+    await trash_kernel(site)
+    await site.answer("POST", f"{ROLLBACK}?dry_run=1")
+    assert await site.objects[Kind.BOOTCONFIG].get("boot") == before
+    assert not (site.store / "vmlinuz").exists()
+
+
+async def test_a_change_that_was_not_recorded_is_not_overwritten(site: ImageSite, records: InterleavedStore) -> None:
+    boot = await site.objects[Kind.BOOTCONFIG].get("boot")
+    await records.commit(Put(Kind.BOOTCONFIG, boot.uid, {**boot.body, "cmdline": "theirs"}, "boot"))
+    assert await refusal(site, 409) == "no-rollback"
+
+
+async def test_a_boot_configuration_that_never_changed_has_no_rollback(site: ImageSite) -> None:
+    await site.add_bootconfig("new")
+    assert (await site.answer("POST", "/bootconfig/new/rollback", status=409))["code"] == "no-rollback"
+
+
+async def test_a_deleted_image_stops_the_rollback(site: ImageSite) -> None:
+    await site.objects[Kind.IMAGE].delete("old")
+    assert await refusal(site, 409) == "image-gone"
+
+
+async def test_another_checksum_of_the_image_stops_the_rollback(site: ImageSite) -> None:
+    def content(digit: str) -> dict[str, Any]:
+        return {"content": {"filename": "old.img", "size": BLOCK, "chksum": f"sha256:{digit * 64}"}}
+
+    await site.objects[Kind.IMAGE].patch("old", content("1"))
+    for image in ("old", None):
+        await site.objects[Kind.BOOTCONFIG].patch("boot", {"image": image})
+    await site.objects[Kind.IMAGE].patch("old", content("2"))
+    assert await refusal(site, 409) == "image-changed"

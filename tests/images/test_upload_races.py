@@ -97,3 +97,9 @@ async def test_an_upload_does_not_fill_a_missing_file_whose_checksum_is_disputed
     await site.objects[Kind.IMAGE].patch("a", {"content": described("shared", b"\0new")})
     assert await send(site, "PUT", CONTENT, data=b"\0new") == 200
     assert not (site.store / "shared").exists()
+
+
+@pytest.mark.parametrize(("header", "status"), [("If-Match", 412), ("If-None-Match", 422)])
+async def test_a_condition_that_cannot_be_checked_changes_nothing(site: ImageSite, header: str, status: int) -> None:
+    assert await send(site, "PUT", CONTENT, headers={header: '"1-2"'}, data=b"\0new") == status
+    assert not (await site.objects[Kind.IMAGE].get("a")).body.get("content")

@@ -2,11 +2,13 @@
 
 import base64
 import hashlib
+import io
 import json
 
 import pytest
 from aiohttp import FormData
 
+from agent.config import ApiConfig
 from tests.images.test_contents_api import CONTENT, ask, assert_unchanged, error, only, serving
 
 NEW = bytes(range(256)) * 1200
@@ -87,6 +89,8 @@ async def test_wrong_parts_change_nothing(head, parts, status):
     [
         ("\r\n\r\n\0cut off", 400),
         ("\r\nContent-Length: 99\r\n\r\n\0short\r\n--b--\r\n", 400),
+        ("\r\nContent-Transfer-Encoding: base64\r\n\r\nAAAA\r\n--b--\r\n", 400),
+        ("\r\nContent-Type: multipart/mixed; boundary=c\r\n\r\n--c\r\n\r\n\0\r\n--c--\r\n--b--\r\n", 400),
         ("\r\nno header\r\n\r\n\0\r\n--b--\r\n", 400),
         (f"\r\nRepr-Digest: {digest('sha-256')}\r\n\r\n\0\r\n--b--\r\n", 422),
     ],
@@ -98,4 +102,18 @@ async def test_a_broken_part_changes_nothing(head, rest, status):
         {"Content-Type": "multipart/mixed; boundary=b"},
     )
     assert (await ask(head, "PATCH", "/image/a/upload", data=body, headers=headers)).status == status
+    await assert_unchanged(head)
+
+
+async def test_a_digest_of_the_whole_body_is_not_silently_ignored(head):
+    parts = form(("fields", {}), ("content", NEW))
+    headers = {"Repr-Digest": digest("sha-256", b"other")}
+    assert (await ask(head, "PATCH", "/image/a/upload", data=parts, headers=headers)).status == 400
+    await assert_unchanged(head)
+
+
+async def test_the_fields_have_the_limit_of_a_body(head):
+    parts = FormData()
+    parts.add_field("fields", io.BytesIO(b"{}".ljust(ApiConfig().max_body + 1)), filename="fields")
+    assert (await ask(head, "PATCH", "/image/a/upload", data=parts)).status == 413
     await assert_unchanged(head)
