@@ -36,6 +36,7 @@ class Peers:
         return PeerResponse(self.status, {"data": {"cluster": CLUSTER, "signature": self.signatures.get(head)}})
 
     def is_valid_signature(self, pem: str, *_: object) -> bool:
+        assert isinstance(pem, str)
         return pem == self.valid
 
     def write(self, *_: object) -> bool:
@@ -47,8 +48,9 @@ def peers(tmp_path: Path) -> Peers:
     return Peers(tmp_path)
 
 
-async def test_an_invalid_signature_is_not_kept(peers: Peers) -> None:
-    peers.signatures[PEER] = "of another CA"
+@pytest.mark.parametrize("signature", ["of another CA", None])
+async def test_an_invalid_signature_is_not_kept(peers: Peers, signature: str | None) -> None:
+    peers.signatures[PEER] = signature
     signatures = peers.start_agent()
     await signatures.exchange(TWO_HEADS, [PEER])
     assert signatures.signers == set()

@@ -42,7 +42,7 @@ class OtherAgent:
     def __init__(self, uid: str, ca_pem: str = CA.pem) -> None:
         self.shown = ClusterInfo(uid, "c", "etcd", "1", ca_pem)
         self.time: datetime | None = None
-        self.answer: PeerResponse | None = None
+        self.answer: PeerResponse | Unavailable | None = None
         self.asked: list[tuple[str, str | None]] = []
         """The CA that was trusted, and the token that was sent."""
 
@@ -55,6 +55,8 @@ class OtherAgent:
     async def request(self, url: str, ca_pem: str, token: str | None, *_: Any, **__: Any) -> PeerResponse:
         """With the CA that was proved."""
         self.asked.append((ca_pem, token))
+        if isinstance(self.answer, Unavailable):
+            raise self.answer
         return self.answer or PeerResponse(200, {"data": to_builtins(self.shown)})
 
 
@@ -301,3 +303,9 @@ async def test_of_two_heads_that_use_one_token_at_once_the_second_is_refused() -
     with pytest.raises(Forbidden, match="valid for one head"):
         await cluster.join_server.add_head(cluster.request, claims)
     assert await cluster.store.get(Kind.HEAD, PEER) is None
+
+
+async def test_a_head_that_cannot_be_reached_is_not_added() -> None:
+    cluster = await Cluster().start()
+    cluster.newcomer.answer = Unavailable("connection refused")
+    assert await cluster.refusal(await cluster.token()) == "unreachable"

@@ -14,7 +14,7 @@ from typing import Any
 import pytest
 from msgspec import to_builtins
 
-from agent.base.errors import AgentError, Conflict, Forbidden, Unavailable
+from agent.base.errors import AgentError, Conflict, Forbidden, PreconditionFailed, Unavailable
 from agent.cluster.join.client import JoinParameters
 from agent.cluster.join.protocol import ClusterInfo, HeadEndpoint, JoinResponse
 from agent.cluster.membership.manager import MembershipManager
@@ -26,8 +26,10 @@ from agent.records.record_store import ETCD, SQLITE, Delete, Put
 from agent.tls.cluster_members import Head
 from agent.tokens.store import TokenStore
 from agent.web.token_claims import Claims
+from tests.base.skipping_loop import without_waiting
 from tests.cluster.memory_member import HEADS, MemoryMember
 from tests.support.fakes.cluster_members import CLUSTER, ME, OTHER, PEER, UNKNOWN_UID
+from tests.support.logs import log_lines
 from tests.support.machine.disks import DISKS
 from tests.support.waiting import wait_for
 
@@ -201,6 +203,22 @@ async def test_a_resumed_leave_keeps_the_copy_that_it_made_as_a_member(member: M
     assert (member.database.copies, member.restarts) == ({}, 1)
 
 
+@without_waiting
+async def test_a_leave_goes_on_if_others_keep_changing_the_record_of_the_head(tmp_path: Path) -> None:
+    member = Member(tmp_path, ETCD)
+    await member.load(ME, PEER, OTHER)
+
+    async def interfere() -> None:
+        if not any(line["event"] == "Leave waits for the database" for line in lines):
+            member.store.race("before commit", Kind.HEAD, interfere)
+            raise PreconditionFailed("the record has changed")
+
+    member.store.race("before commit", Kind.HEAD, interfere)
+    with log_lines() as lines:
+        await member.manager.leave()
+    assert (await member.store.get(Kind.HEAD, ME), member.restarts) == (None, 1)
+
+
 async def test_no_other_change_begins_or_ends_a_leave(member: Member) -> None:
     async with member.held_in("remove_own_member", member.manager.leave()) as leaving:
         for change in (member.manager.leave, partial(member.manager.join, INVITATION)):
@@ -283,6 +301,11 @@ async def test_a_recovery_does_not_abort_a_resumed_join(member: Member) -> None:
 async def test_no_cluster_is_formed_without_etcd(single: Member) -> None:
     single.database.is_installed = False
     assert await single.refusal(single.manager.form_cluster()) == Unavailable.default_code
+
+
+async def test_a_member_does_not_form_a_second_cluster(member: Member) -> None:
+    await member.manager.form_cluster()
+    assert member.is_unchanged
 
 
 async def test_no_write_is_accepted_while_the_records_move_to_etcd(single: Member) -> None:

@@ -137,3 +137,8 @@ def test_a_witness_and_a_head_without_a_date_are_suspicious_too(tmp_path: Path, 
     heads = heads_answer({ME: head(ME, "me"), OLD: head(OLD, "undated")}, witnesses=witnesses)
     done, _ = evict(tmp_path, ini, {"GET /heads": heads}, "--yes")
     assert evictions(done.stdout) == [OLD, NEW]
+
+
+def test_a_head_that_cannot_be_looked_up_does_not_count_as_gone(tmp_path: Path, ini: Path) -> None:
+    done, deleted = evict(tmp_path, ini, {f"GET /head/{BAD}": refused(503, "the database is damaged")}, "--yes")
+    assert (done.returncode, deleted) == (ExitStatus.FAILED, [])

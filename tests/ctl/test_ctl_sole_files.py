@@ -10,8 +10,9 @@ import pytest
 
 from agent.base.formatting import rfc3339
 from agent.cluster.wire import LeaveResult
-from agent.ctl.images.sole_files import describe_sole_files
-from agent.ctl.result import ExitStatus
+from agent.ctl.agent_client import AgentEndpoint
+from agent.ctl.images.sole_files import describe_sole_files, request_sole_files
+from agent.ctl.result import CliError, ExitStatus
 from agent.ctl.screen import in_pipe
 from agent.heads.sole_files import SoleFiles
 from tests.support.ctl.earlier_agents import NO_ROUTE
@@ -95,3 +96,8 @@ def test_an_agent_that_cannot_list_them_is_no_reason_for_a_warning(tmp_path: Pat
     with scripted(tmp_path, {f"GET /head/{UID}": ok({UID: HEAD}), f"GET /head/{UID}/sole-files": NO_ROUTE}) as agent:
         done = ctl(agent.socket, "heads", "evict", UID, "--dry-run")
     assert (done.returncode, done.stderr) == (ExitStatus.OK, "")
+
+
+def test_an_agent_that_does_not_answer_is_more_than_a_warning(tmp_path: Path) -> None:
+    with pytest.raises(CliError):
+        request_sole_files(AgentEndpoint(str(tmp_path / "absent")), UID)

@@ -14,6 +14,7 @@ from agent.records.record_store import Change, Delete, Put
 from agent.tls.cluster_members import Head
 from tests.support.fakes.clock import StillClock
 from tests.support.fakes.cluster_members import ME, PEER, SOME_KEY
+from tests.support.fakes.interleaved_store import InterleavedStore
 from tests.support.fakes.memory_store import MemoryStore
 from tests.support.keys.pki import authority
 from tests.support.logs import log_lines
@@ -219,3 +220,13 @@ async def test_an_invalid_record_makes_no_member(registry: HeadRegistry, store: 
     await store.commit(Put(Kind.HEAD, PEER, {"ssh_public": 5}))
     await registry.publish_own_head(OWN)
     assert list(registry.members.heads) == [ME]
+
+
+async def test_a_head_that_is_evicted_during_a_write_does_not_bring_its_record_back() -> None:
+    store = InterleavedStore(backend="etcd")
+    await store.commit(Put(Kind.HEAD, ME, {"ssh_public": SOME_KEY}))
+    registry = HeadRegistry(store, ME, StillClock(), shared=True)
+    await registry.load()
+    store.before_commit = lambda: store.commit(Delete(Kind.HEAD, ME))
+    await registry.publish_own_head(OWN)
+    assert await store.get(Kind.HEAD, ME) is None

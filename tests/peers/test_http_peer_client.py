@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import ssl
 from collections.abc import AsyncIterator
@@ -246,3 +247,21 @@ async def test_the_expiry_of_other_heads_certificates_is_known(asking: Asking) -
     async with peer(asking, certificate(authority(), PEER, valid=(begins, ends + timedelta(days=2))), ca):
         await asking.refusal()  # what is not proved tells nothing
         assert asking.peers.certificate_ends() == {PEER: renewed.certificate.not_valid_after_utc}
+
+
+async def test_nothing_is_sent_to_a_head_that_is_removed_during_the_handshake(asking: Asking) -> None:
+    ca = authority()
+    async with peer(asking, certificate(ca, PEER), ca) as there:
+        asyncio.get_running_loop().call_soon(asking.change, PEER, None)
+        assert "is gone" in await asking.refusal()
+    assert not there.received
+
+
+async def test_the_stream_of_a_removed_head_is_not_read_any_further(asking: Asking) -> None:
+    ca = authority()
+    async with peer(asking, certificate(ca, PEER), ca) as there:
+        there.answer = http_answer(b"data: 1\n\n").replace(b"application/json", b"text/event-stream")
+        async with asking.peers.stream(PEER, "/events", {}) as chunks:
+            asking.change(PEER, None)
+            with pytest.raises(Unavailable, match="credentials"):
+                await anext(chunks)

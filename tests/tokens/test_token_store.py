@@ -10,7 +10,7 @@ import pytest
 from agent.base.errors import Conflict, NotFound
 from agent.peers.head_registry import HeadRegistry
 from agent.records.record import Kind
-from agent.records.record_store import Put
+from agent.records.record_store import Delete, Put
 from agent.tokens.store import KEPT_RECORDS, TokenStore
 from agent.tokens.wire import TokenRecord
 from agent.web.token_claims import Claims
@@ -115,3 +115,14 @@ async def test_a_token_without_a_record_is_revoked_only_by_a_valid_id() -> None:
     assert (await tokens.revoke("0123456789abcdef"))[0].revoked
     with pytest.raises(NotFound):
         await tokens.revoke("0123456789abcde")
+
+
+async def test_a_token_is_made_although_another_head_has_just_cleaned_up() -> None:
+    room = Room()
+    await room.add("oldest", 1)
+    for number in range(KEPT_RECORDS):
+        await room.add(str(number), 2)
+    room.clock.move(3600)
+    room.store.before_commit = partial(room.store.commit, Delete(Kind.TOKEN, "oldest"))
+    await room.add("new", 1)
+    assert list(await room.tokens.all()) == ["new"]

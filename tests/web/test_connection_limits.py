@@ -57,6 +57,13 @@ def test_a_connection_with_a_request_in_progress_stays() -> None:
     assert [connection.closed for connection in busy] == [False, True, False]
 
 
+def test_a_pool_that_is_full_of_requests_in_progress_takes_no_more() -> None:
+    limiter = ConnectionLimiter(3, 100)
+    for connection in entered(limiter, 3, "192.0.2.1"):
+        connection.awaits_client = False
+    assert not limiter.acquire(Connection(), "192.0.2.2")
+
+
 def test_the_limit_depends_on_the_file_descriptors() -> None:
     limiter = ConnectionLimiter(10**9, 10**9)
     assert 0 < limiter.limit < 10**9

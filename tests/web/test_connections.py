@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+import pytest
 from aiohttp import web
 
-from agent.web.connection_limits import MAX_CONNECTIONS, ConnectionLimits
+from agent.base.errors import Unavailable
+from agent.web.connection_limits import MAX_CONNECTIONS, ConnectionLimiter, ConnectionLimits
 from agent.web.connections import HttpConnection
+from tests.web.test_connection_limits import entered
 
 
 async def answer(*_: object) -> web.StreamResponse:
@@ -29,3 +32,14 @@ async def test_tokens_cannot_use_up_the_connections_of_heads() -> None:
     assert count["head"] == 1
     assert count["known"] <= MAX_CONNECTIONS
     assert count["stranger"] == 0
+
+
+async def test_a_token_does_not_get_a_connection_beyond_the_limit() -> None:
+    limits = ConnectionLimits()
+    limits.authenticated = ConnectionLimiter(1, 1)
+    (busy,) = entered(limits.authenticated, 1, "192.0.2.1")
+    busy.awaits_client = False
+    connection = HttpConnection(web.Server(answer), lambda *_: web.Response(), limits)
+    assert connection.acquire("192.0.2.1", local=False)
+    with pytest.raises(Unavailable, match="too many busy connections"):
+        connection.mark_authenticated(head=False)

@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import AsyncIterator
 from itertools import count
 
 import pytest
+from aiohttp.test_utils import make_mocked_request
 
-from agent.base.errors import Unavailable
-from agent.web.event_streams import MAX_EVENT_BYTES, snapshot_stream, split_at_events
+from agent.base.errors import AgentError, Unauthorized, Unavailable
+from agent.web.event_streams import MAX_EVENT_BYTES, EventStreams, snapshot_stream, split_at_events
+from tests.support.fakes.cluster_members import members
 
 
 async def sent(*parts: bytes) -> AsyncIterator[bytes]:
@@ -51,3 +54,28 @@ async def test_an_unchanged_snapshot_is_followed_by_comments() -> None:
     chunks = snapshot_stream("x", read, interval=0.001, keep_alive=0.002)
     assert [await anext(chunks) for _ in range(4)][2:] == [b": still here\n\n"] * 2
     await chunks.aclose()
+
+
+@pytest.mark.parametrize("is_idle", [False, True])
+async def test_a_stream_ends_with_its_token_and_survives_a_fault_of_the_database(*, is_idle: bool) -> None:
+    streams = EventStreams()
+    refusal: AgentError = Unavailable("the database is damaged")
+
+    def authorize() -> None:
+        raise refusal
+
+    async def events() -> AsyncIterator[bytes]:
+        nonlocal refusal
+        yield b"data: before\n\n"
+        refusal = Unauthorized("the token was revoked")
+        if is_idle:
+            streams.recheck(members())
+            await asyncio.Event().wait()
+        yield b"data: after\n\n"
+
+    request = make_mocked_request("GET", "/events")
+    await streams.serve(request, authorize, events())
+    assert [call.args[0] for call in request.writer.write.call_args_list] == [
+        b"data: before\n\n",
+        b'event: end\ndata: {"reason":"the token was revoked"}\n\n',
+    ]

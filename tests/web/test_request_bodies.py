@@ -6,7 +6,8 @@ import pytest
 from hypothesis import given, seed
 from hypothesis import strategies as st
 
-from agent.base.errors import BadRequest
+from agent.base.errors import BadRequest, Unavailable
+from agent.web.http_metrics import HttpMetrics
 from agent.web.request_context import parse_object
 
 
@@ -42,3 +43,11 @@ def test_a_refusal_names_the_cause(body, cause):
 def test_any_body_gives_an_object_or_a_bad_request(body):
     with contextlib.suppress(BadRequest):
         assert isinstance(parse_object(body), dict)
+
+
+def test_all_bodies_together_have_a_limit():
+    metrics = HttpMetrics()
+    with metrics.reserve_body(6, 10), pytest.raises(Unavailable, match="too much"), metrics.reserve_body(5, 10):
+        pass
+    with metrics.reserve_body(10, 10):
+        pass

@@ -6,8 +6,12 @@ import stat
 import threading
 from concurrent.futures import ThreadPoolExecutor
 
+import pytest
+
+from agent.base.errors import Unavailable
 from agent.config import ApiConfig, Config
 from agent.web.server import open_sockets
+from tests.support.web.http import unix_listener
 
 
 def bind(path):
@@ -42,3 +46,9 @@ def test_a_directory_that_another_thread_makes_meanwhile_can_be_entered(tmp_path
             ended.set()
 
     assert modes.result() == {0o700}
+
+
+def test_the_socket_of_a_running_agent_is_not_replaced(tmp_path):
+    with unix_listener(tmp_path / "sock"), pytest.raises(Unavailable, match="another process listens"):
+        bind(tmp_path / "sock")
+    bind(tmp_path / "sock")
