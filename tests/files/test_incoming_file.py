@@ -5,6 +5,7 @@ import gc
 import hashlib
 import os
 import tracemalloc
+from pathlib import Path
 
 import pytest
 
@@ -123,3 +124,23 @@ async def test_a_part_that_is_truncated_while_it_is_hashed_is_not_continued(tmp_
     with pytest.raises(Unavailable, match="Stale file handle"):
         async with receive_file(DISKS, tmp_path, ".a.part", len(DATA), NONE, resumable=True):
             pass
+
+
+@pytest.mark.parametrize("mount_point", [".", "folder"])
+async def test_nothing_is_written_below_an_empty_mount_point(tmp_path, monkeypatch, mount_point):
+    fstab = f"/dev/absent {tmp_path / mount_point} xfs defaults 0 0\n".encode()
+    read_bytes = Path.read_bytes
+    monkeypatch.setattr(Path, "read_bytes", lambda path: fstab if path == Path("/etc/fstab") else read_bytes(path))
+    steps = []
+
+    async def receive():
+        async with receive_file(DISKS, tmp_path, ".a.part", None, NONE) as file:
+            steps.append("opened")
+            await file.finish()
+            await file.rename("folder/a")
+
+    with pytest.raises(Unavailable, match="is not mounted") as refused:
+        await receive()
+    assert refused.value.code == "not-mounted"
+    assert bool(steps) == (mount_point == "folder")
+    assert not os.listdir(tmp_path)

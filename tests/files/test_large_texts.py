@@ -20,6 +20,7 @@ from agent.files.references.readings import MAX_DECODED_SIZE, undo_escapes
 from agent.files.references.scanner import (
     MAX_FIELD_WORDS,
     MAX_NUMBERED_LINES,
+    Scan,
     TextScanner,
     TextTooLarge,
     Word,
@@ -28,11 +29,13 @@ from agent.files.references.scanner import (
 from agent.files.references.text_reader import (
     MAX_FILE_SIZE,
     MAX_REQUIRED_SIZE,
+    MAX_TENTATIVE_SIZE,
     MAX_TOTAL_SIZE,
     MAX_WORDS,
     Priority,
     TextCache,
     TextReader,
+    Unread,
 )
 from agent.files.references.walk import MAX_UNSCANNED_WORDS
 from agent.records.record import Kind, Record
@@ -142,6 +145,31 @@ def test_the_scan_ends_at_the_limit_of_words(separator: str) -> None:
         TextScanner().scan(separator.join(map(str, range(101))), 100)
 
 
+def test_the_scan_ends_at_the_limit_of_text_in_base64() -> None:
+    line = b"kernel xx".ljust(PIECE_LENGTH // 2) + b"\n"
+    packed = gzip.compress(line * 100, compresslevel=1, mtime=0)
+    block = base64.encodebytes(packed.ljust(len(line) * 100 // 16, b"\0")).decode()  # It may expand only 20-fold.
+    with pytest.raises(TextTooLarge):
+        TextScanner().scan(f"{block}#\n" * (MAX_DECODED_SIZE // (len(line) * 100) + 1), MAX_WORDS)
+
+
+async def test_a_text_is_not_scanned_after_others_in_its_batch_have_used_up_the_budget() -> None:
+    store = MemoryFiles()
+    store.put("large", b"root.img".ljust(MAX_REQUIRED_SIZE))
+    store.put("small", b"a.img")
+    store.put("last", b"b.img")
+    links = [f"link{number}" for number in range(MAX_TENTATIVE_SIZE // MAX_REQUIRED_SIZE)]
+    for link in links:
+        store.link("large", link)
+    cache = TextCache()
+    reader = TextReader(store, cache)
+    for link in links[1:]:
+        await reader.read([link], Priority.TENTATIVE)
+    contents = await reader.read([links[0], "small", "last"], Priority.TENTATIVE)
+    assert contents["last"] is Unread.OVER_LIMIT
+    assert store.files["last"].inode not in cache.known
+
+
 @pytest.mark.release
 async def test_each_of_very_many_patterns_counts() -> None:
     files = [f"n{number}-a.img" for number in range(0, 16_000, 100)]
@@ -214,6 +242,29 @@ async def test_archives_do_not_count_for_the_limit_of_all_texts() -> None:
 async def test_a_script_without_an_archive_can_be_too_large() -> None:
     setup = make_site("#!/bin/sh\n".ljust(MAX_FILE_SIZE + 1))
     assert await unread(setup) == {"ks/node.ks": "too-large"}
+
+
+async def test_a_script_that_is_too_long_for_one_budget_is_read_with_a_larger_one() -> None:
+    store = MemoryFiles()
+    store.put("driver.run", SCRIPT.ljust(MAX_REQUIRED_SIZE + 1) + make_tar().ljust(MAX_FILE_SIZE))
+    reader = TextReader(store, TextCache())
+    assert await reader.read(["driver.run"], Priority.TENTATIVE) == {"driver.run": Unread.OVER_LIMIT}
+    assert isinstance((await reader.read(["driver.run"], Priority.OPTIONAL))["driver.run"], Scan)
+
+
+async def test_a_large_script_that_is_replaced_after_its_first_bytes_were_read_counts_as_binary() -> None:
+    class ReplacedFiles(MemoryFiles):
+        @override
+        async def read_texts(self, paths: Sequence[str], limit: int) -> dict[str, str]:
+            texts = await super().read_texts(paths, limit)
+            self.put("driver.run", BINARY)
+            return texts
+
+    store = ReplacedFiles()
+    store.put("driver.run", SCRIPT.ljust(MAX_REQUIRED_SIZE + 1))
+    assert await TextReader(store, TextCache()).read(["driver.run"], Priority.TENTATIVE) == {
+        "driver.run": Unread.BINARY
+    }
 
 
 @pytest.mark.parametrize("between", ["\0", "\0" * 5000, "\0a\1b\n", "\0\x1b[0m" * 500], ids=len)

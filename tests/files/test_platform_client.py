@@ -15,7 +15,8 @@ from aiohttp import web
 from agent.base.errors import Conflict, Unavailable
 from agent.base.state_file import JsonStateFile
 from agent.config import Config, FilesConfig, LiveConfig, StateConfig
-from agent.files.platform.client import PARALLEL_REQUESTS, PlatformClient
+from agent.files.platform.answers import MAX_BYTES, MAX_OBJECTS, MAX_PAGES, MAX_VALUES, AnswerBudget
+from agent.files.platform.client import PARALLEL_REQUESTS, TIMEOUTS_IN_ALL, PlatformClient
 from agent.files.platform.objects import STATE_FILE, PlatformObjects
 from agent.records.record import Kind
 from tests.support.etcd.members import server_certificate
@@ -361,6 +362,50 @@ async def test_a_slow_answer_times_out(platform: Platform) -> None:
     platform.respond = respond
     assert "the answer was not complete within 0.1 s" in await refusal(platform.source(time_limit=0.1))
     ended.set()
+
+
+async def test_many_answers_that_are_each_in_time_have_a_limit_together(
+    platform: Platform, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    time_limit = 1000.0
+    loop = asyncio.get_running_loop()
+    real_time = loop.time
+    skipped = 0.0
+    monkeypatch.setattr(loop, "time", lambda: real_time() + skipped)
+    barrier = asyncio.Barrier(PARALLEL_REQUESTS)
+
+    async def respond_one(_request: web.Request) -> web.StreamResponse:
+        nonlocal skipped
+        if await barrier.wait() == PARALLEL_REQUESTS - 1:  # The last to arrive moves the clock, before any answer.
+            skipped += 0.75 * time_limit
+        return success({"content": stored("image")})
+
+    uids = [f"{number:032}" for number in range(2 * TIMEOUTS_IN_ALL * PARALLEL_REQUESTS)]
+    platform.respond = answering(success(uids))
+    platform.respond_one = respond_one
+    assert "reading all objects takes more than 10000 s" in await refusal(platform.source(time_limit=time_limit))
+
+
+async def test_an_answer_with_too_many_values_is_refused(platform: Platform) -> None:
+    platform.respond = answering(success(image(1), padding=[0] * MAX_VALUES))
+    assert "larger than the limit of 1,000,000 values" in await refusal(platform.source())
+
+
+@pytest.mark.parametrize(
+    ("add", "times", "unit"),
+    [
+        (lambda budget: budget.add_text(b" " * 2**20), MAX_BYTES // 2**20, "MiB"),
+        (lambda budget: budget.add_text(b"[{,," * 250), MAX_VALUES // 1000, "values"),
+        (lambda budget: budget.add_page(1000), MAX_OBJECTS // 1000, "objects"),
+        (lambda budget: budget.add_page(0), MAX_PAGES, "pages"),
+    ],
+)
+def test_all_answers_count_for_each_limit(add: Callable[[AnswerBudget], None], times: int, unit: str) -> None:
+    budget = AnswerBudget()
+    for _ in range(times):
+        add(budget)
+    with pytest.raises(ValueError, match=f"larger than the limit of .* {unit}"):
+        add(budget)
 
 
 async def test_a_server_with_an_untrusted_certificate_gets_no_token(platform: Platform) -> None:

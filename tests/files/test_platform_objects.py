@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+import asyncio
 import errno
-from collections.abc import Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from pathlib import Path
 from typing import Any
 
@@ -22,6 +23,7 @@ from agent.files.platform.objects import (
 from agent.records.record import Kind
 from tests.support.fakes.clock import StillClock
 from tests.support.fakes.memory_files import MemoryFiles
+from tests.support.fakes.memory_state import MemoryState
 
 
 def answer(*names: str) -> ReferenceSummary:
@@ -95,7 +97,9 @@ async def fetch() -> ObjectsByKind:
     return {Kind.IMAGE: {"a" * 32: {"content": {"filename": "image"}}}}
 
 
-def source(state_file: FullDisk) -> PlatformObjects:
+def source(
+    state_file: FullDisk | MemoryState, fetch: Callable[[], Awaitable[ObjectsByKind]] = fetch
+) -> PlatformObjects:
     live = LiveConfig(Config(files=FilesConfig(platform_url="https://head1/api/v1", platform_token=Path("/none"))))
     return PlatformObjects(fetch, MemoryFiles().stat_files, state_file, live, StillClock())
 
@@ -114,6 +118,22 @@ async def test_files_can_be_removed_while_the_disk_is_full(error: int) -> None:
 async def test_if_the_state_cannot_be_saved_no_file_is_unused() -> None:
     with pytest.raises(Unavailable, match="cannot save which files"):
         await source(FullDisk(errno.EROFS)).list_references()
+
+
+async def test_callers_that_wait_share_the_failure_of_the_next_reading() -> None:
+    readings = 0
+
+    async def fail() -> ObjectsByKind:
+        nonlocal readings
+        readings += 1
+        await asyncio.sleep(0)  # The other callers arrive during the first reading.
+        raise Unavailable(f"reading {readings} has failed")
+
+    objects = source(MemoryState(), fail)
+    errors = await asyncio.gather(*(objects.list_references() for _ in range(4)), return_exceptions=True)
+    assert [str(error) for error in errors] == ["reading 1 has failed", *["reading 2 has failed"] * 3]
+    with pytest.raises(Unavailable, match="reading 3"):
+        await objects.list_references()
 
 
 def test_a_name_in_a_refused_answer_is_released_later() -> None:

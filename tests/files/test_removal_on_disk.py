@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import os
 import struct
 from collections.abc import Callable, Iterator
@@ -150,3 +151,20 @@ def test_an_open_file_stays_also_where_leases_are_not_reliable(file: Path) -> No
     with StoreRoot(file.parent) as store, TrashDirectory(store) as trash, file.open("rb"):
         store.filesystem_type = 0
         assert _move_to_trash(store, trash, store.stat_file(file.name), {}) == IN_USE
+
+
+def test_a_file_stays_if_each_slot_has_its_name_and_the_disk_has_no_room_for_another(
+    file: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def refuse(*_: object, **__: object) -> None:
+        raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
+
+    with StoreRoot(file.parent) as store, TrashDirectory(store) as trash:
+        slot = trash.add(file.name)
+        file.write_bytes(b"\0new")
+        monkeypatch.setattr(os, "mkdir", refuse)
+        obstacle = _move_to_trash(store, trash, store.stat_file(file.name), {})
+    assert obstacle is not None
+    assert "every slot of the trash has a file of this name" in obstacle.reason
+    assert file.read_bytes() == b"\0new"
+    assert (file.parent / ".trash" / slot / file.name).read_bytes() == b"\0old"

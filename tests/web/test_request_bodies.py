@@ -1,14 +1,19 @@
 """Bodies of requests, as people and their tools write them."""
 
+import asyncio
 import contextlib
+from unittest.mock import Mock
 
 import pytest
+from aiohttp import StreamReader
+from aiohttp.test_utils import make_mocked_request
 from hypothesis import given, seed
 from hypothesis import strategies as st
 
 from agent.base.errors import BadRequest, Unavailable
 from agent.web.http_metrics import HttpMetrics
-from agent.web.request_context import parse_object
+from agent.web.request_context import BODY_TIMEOUT, parse_object, read_body
+from tests.base.skipping_loop import without_waiting
 
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "utf-16-le", "utf-16-be"])
@@ -51,3 +56,12 @@ def test_all_bodies_together_have_a_limit():
         pass
     with metrics.reserve_body(10, 10):
         pass
+
+
+@without_waiting
+async def test_a_body_that_stalls_is_refused_as_a_timeout():
+    payload = StreamReader(Mock(), 2**16, loop=asyncio.get_running_loop())
+    payload.feed_data(b'{"name": ')
+    with pytest.raises(BadRequest, match="timeout: the body did not arrive"):
+        async with asyncio.timeout(2 * BODY_TIMEOUT):
+            await read_body(make_mocked_request("POST", "/", payload=payload), 100)
