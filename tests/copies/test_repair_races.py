@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import asyncio
+import errno
 import hashlib
+import os
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable
 from pathlib import Path
 
@@ -11,6 +13,7 @@ import pytest
 from typing_extensions import override
 
 from agent.base.checksums import Checksum
+from agent.base.disks import DiskHangs
 from agent.base.errors import Conflict, NotFound
 from agent.base.jobs import JobMonitor
 from agent.config import Config, FilesConfig, LiveConfig
@@ -200,6 +203,17 @@ async def test_other_content_than_the_recorded_one_replaces_nothing(
     assert reason in outcome.reason
 
 
+async def test_a_source_whose_copy_ends_early_is_not_asked_again(head: Head) -> None:
+    async def complete() -> None:
+        head.other.content = GOOD
+
+    head.other.content = GOOD[:2]
+    head.other.meanwhile = complete  # Another request would succeed, so a fetcher that repeats it does not hang.
+    outcome = await head.repair()
+    assert (outcome.state, head.file.read_bytes()) == (CopyState.DAMAGED, BAD)
+    assert "has only 2 of 5 bytes" in outcome.reason
+
+
 async def test_the_deletion_of_parts_does_not_wait_for_a_transfer(head: Head) -> None:
     async with head.service.gate.admit(NAME):
         deletion = asyncio.create_task(head.service.delete_stale_partial_files())
@@ -277,3 +291,29 @@ async def test_a_read_that_does_not_cover_the_present_copy_proves_no_damage(head
 
     copy = await head.checker.check((await head.catalog.files())[NAME], "none")
     assert (await head.checker.read(copy, ["sha256"], on_block, from_disk=False)).state is CopyState.UNKNOWN
+
+
+@pytest.mark.parametrize(("error", "state"), [(errno.EIO, CopyState.DAMAGED), (errno.ESTALE, CopyState.UNKNOWN)])
+async def test_a_failed_read_gives_no_checksum_and_only_a_media_error_proves_damage(
+    head: Head, monkeypatch: pytest.MonkeyPatch, error: int, state: CopyState
+) -> None:
+    def fail(*_: object) -> bytes:
+        raise OSError(error, os.strerror(error))
+
+    head.file.write_bytes(GOOD)
+    file = (await head.catalog.files())[NAME]
+    monkeypatch.setattr(os, "pread", fail)
+    copy = await head.checker.check(file, "all")
+    assert (copy.state, copy.checksum) == (state, None)
+
+
+async def test_a_disk_that_hangs_during_a_read_leaves_a_whole_copy_whole(head: Head) -> None:
+    async def hang(_size: int) -> bool:
+        raise DiskHangs("the file store does not answer")
+
+    head.file.write_bytes(GOOD)
+    file = (await head.catalog.files())[NAME]
+    copy = await head.checker.check(file, "all")
+    with pytest.raises(DiskHangs):
+        await head.checker.read(copy, ["sha256"], hang, from_disk=False)
+    assert await head.checker.check(file, "none") == copy

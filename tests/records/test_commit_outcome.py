@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import asyncio
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
 from types import SimpleNamespace
 from typing import Any
 from unittest.mock import create_autospec
@@ -10,14 +13,19 @@ import pytest
 
 from agent.base.errors import AgentError, Unavailable
 from agent.records.etcd.cache import Cache
+from agent.records.etcd.client import EtcdClient
 from agent.records.etcd.committer import Committer
+from agent.records.etcd.endpoints import Endpoints
 from agent.records.etcd.errors import NoQuorum, QuotaExceeded, RetryElsewhere
 from agent.records.etcd.key_layout import KeyLayout
 from agent.records.etcd.messages import KeyValue, RangeResponse, ResponseHeader, ResponseOp, TxnResponse
 from agent.records.etcd.quorum_check import QuorumCheck
+from agent.records.etcd.store import EtcdStore
 from agent.records.record import Kind
 from agent.records.record_store import Put
+from tests.base.skipping_loop import without_waiting
 from tests.support.fakes.clock import StillClock
+from tests.support.machine.disks import DISKS
 
 REVISION = 7
 LOST = RetryElsewhere("no response", sent=True)
@@ -84,3 +92,42 @@ async def test_a_refusal_says_if_the_commit_may_have_been_made(
     with pytest.raises(Unavailable) as refused:
         await commit(etcd)
     assert ("not known" not in refused.value.reason) == is_known
+
+
+@asynccontextmanager
+async def open_store(flush_error: AgentError | None = None) -> AsyncIterator[EtcdStore]:
+    """Open a store that flushes the log after each commit. Its etcd accepts all commits, and stays empty."""
+
+    async def silence() -> AsyncIterator[bytes]:
+        await asyncio.Event().wait()
+        yield b""
+
+    header = ResponseHeader(revision=REVISION)
+    etcd = create_autospec(EtcdClient, instance=True)
+    etcd.clock = StillClock()
+    etcd.endpoints = Endpoints(["http://one"], etcd.clock)
+    etcd.range.return_value = RangeResponse(header)
+    etcd.call.return_value = RangeResponse(header)
+    etcd.alarms.return_value = ()
+    etcd.stream.return_value.__aenter__.side_effect = silence
+    etcd.call_member.return_value = TxnResponse(header, succeeded=True)
+    etcd.txn.side_effect = flush_error
+    async with EtcdStore.open(DISKS, etcd, "a" * 32, etcd.clock, must_flush=lambda: True) as store:
+        yield store
+
+
+@without_waiting
+async def test_a_commit_whose_flush_fails_may_have_been_made() -> None:
+    async with open_store(NoQuorum("no leader")) as store:
+        with pytest.raises(NoQuorum, match=r"no leader\. It is not known whether"):
+            await store.commit(Put(Kind.IMAGE, "1" * 32, {}))
+
+
+@without_waiting
+async def test_a_closed_store_refuses_commits_and_reads() -> None:
+    async with open_store() as store:
+        await store.commit(Put(Kind.IMAGE, "1" * 32, {}))
+    with pytest.raises(Unavailable, match="is closed"):
+        await store.list_records(Kind.IMAGE)
+    with pytest.raises(Unavailable, match="is closed"):
+        await store.commit(Put(Kind.IMAGE, "1" * 32, {}))
