@@ -40,6 +40,15 @@ class SkippingLoop(asyncio.SelectorEventLoop):
         work.add_done_callback(self._returned)
         return work
 
+    @override
+    async def shutdown_default_executor(self, *timeout: float | None) -> None:
+        """Wait for the threads in real time. Since Python 3.12 this has a timeout, which must not be skipped."""
+        self._in_threads += 1
+        try:
+            await super().shutdown_default_executor(*timeout)
+        finally:
+            self._in_threads -= 1
+
     def _returned(self, _work: object) -> None:
         self._in_threads -= 1
 
