@@ -86,7 +86,10 @@ class FailureDetector:
         if heartbeat.head not in self.peers:
             self._update_peers()
         sender = self.peers.get(heartbeat.head)
-        if sender is None or not sender.is_new(heartbeat):
+        if sender is None:
+            return
+        sender.reconsider_former_run(heartbeat, now, self._live.config.heartbeat.interval)
+        if not sender.is_new(heartbeat):
             return
         if heartbeat.boot != sender.run_id:
             for uid, heard_at in _reports(sender):

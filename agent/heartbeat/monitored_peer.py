@@ -13,6 +13,15 @@ NEVER = float("-inf")
 _MAX_OLD_RUNS = 8
 
 
+@dataclass(slots=True)
+class _LateHeartbeats:
+    """The heartbeats of a former run that have arrived after its successor began."""
+
+    run_id: str
+    first_received_at: float
+    highest_seq: int
+
+
 @dataclass(slots=True, eq=False)
 class MonitoredPeer:
     """One other head. Times are monotonic seconds of this head."""
@@ -48,11 +57,28 @@ class MonitoredPeer:
     _wrongly_stopped_run_id: str = ""
     """A run that was reported as stopped, and then sent a heartbeat to this head."""
     _old_run_ids: deque[str] = field(default_factory=lambda: deque(maxlen=_MAX_OLD_RUNS))
+    _late: _LateHeartbeats | None = None
 
     @property
     def is_restarting(self) -> bool:
         """Return whether it announced that its agent restarts, and has not been heard since."""
         return self.stopped_at is not None and self.last_heartbeat is not None and self.last_heartbeat.restarting
+
+    def reconsider_former_run(self, heartbeat: HeartbeatMessage, now: float, interval: float) -> None:
+        """Accept a former run again if it goes on sending heartbeats. Those of a run that has ended come in one burst.
+
+        The agent on a copy of the head's machine looks like a new run, until it notices the original and stops.
+        """
+        if heartbeat.boot not in self._old_run_ids:
+            return
+        late = self._late
+        if late is None or late.run_id != heartbeat.boot:
+            self._late = _LateHeartbeats(heartbeat.boot, now, heartbeat.seq)
+        elif heartbeat.seq > late.highest_seq:
+            late.highest_seq = heartbeat.seq
+            if now - late.first_received_at >= interval / 2:
+                self._old_run_ids.remove(heartbeat.boot)
+                self._late = None
 
     def is_new(self, heartbeat: HeartbeatMessage) -> bool:
         """Return False for a heartbeat of a former run, and for one that a later heartbeat has overtaken."""

@@ -241,6 +241,27 @@ def test_old_heartbeats_prove_nothing(three: Observer) -> None:
     assert three[OTHER] is DOWN
 
 
+@pytest.mark.parametrize("copy_ends", ["silently", "with a stop", "with a stop that another head reports"])
+def test_a_head_is_up_again_after_a_copy_of_its_machine_has_sent_heartbeats(three: Observer, copy_ends: str) -> None:
+    if copy_ends == "with a stop that another head reports":
+        three.receive(PEER, stopped={OTHER: ("of the copy", 0.0)})
+    else:
+        three.receive(OTHER, boot="of the copy", stopping=copy_ends == "with a stop")
+    three.wait(5, PEER, OTHER)
+    assert three[OTHER] is UP
+    three.receive(PEER, stopped={OTHER: ("of the copy", 0.0)})
+    three.wait(30, PEER, OTHER)
+    assert three[OTHER] is UP
+
+
+def test_a_burst_of_a_former_run_does_not_end_a_stop(three: Observer) -> None:
+    three.receive(OTHER, boot="second", stopping=True)
+    for _ in range(5):
+        three.receive(OTHER)
+    three.wait(1, PEER)
+    assert three.view().stopped_for == {OTHER: 1.0}
+
+
 def test_a_short_pause_of_this_head_changes_no_state(three: Observer) -> None:
     three.clock.move(4.5)
     three.detector.tick()
