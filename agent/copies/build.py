@@ -111,7 +111,7 @@ def build_copies(
         jobs=jobs,
         surveyor=surveyor,
         routes=[
-            *routes(service, jobs, own, spares),
+            *routes(service, jobs, spares),
             *holder_routes.routes(own_inventory, surveyor, files.service.missing),
         ],
         checks=holder_checks(surveyor, files.service.missing, catalog, is_witness, clock),

@@ -6,7 +6,6 @@ from agent.base.forms import MIN_RATE
 from agent.config.values import duration
 from agent.copies.fetch.spare_copies import SpareFinder
 from agent.copies.jobs import DEFAULT_WAIT, CopyJobs
-from agent.copies.local.own_copies import OwnCopies
 from agent.copies.service import CopyService
 from agent.copies.wire import (
     CANCEL_JOB,
@@ -32,15 +31,14 @@ WAIT = duration(0, 20)
     media_types=(FILE_TYPE,),
     has_transient_refusals=True,
 )
-async def send_copy(request: RequestContext, copies: CopyService, own: OwnCopies, spares: SpareFinder) -> Result:
+async def send_copy(request: RequestContext, copies: CopyService, spares: SpareFinder) -> Result:
     """Send a file that an object names, or a `spare` copy of it, to another head. Supports Range."""
     filename = request.query_param("filename")
     if spare_id := request.query_param("spare"):
         copies.check_has_store()
         opening = spares.open(filename, spare_id)
     else:
-        await copies.check_may_send(filename)
-        opening = own.open({"filename": filename})
+        opening = copies.open_to_send(filename)
     async with opening as file:
         return await send_file(request, file, int(file.status.st_ctime))  # Unlike the mtime, it never goes back.
 
@@ -85,10 +83,10 @@ async def cancel_job(request: RequestContext, jobs: CopyJobs) -> Result[JobStatu
     return Result(await jobs.cancel(request.path_param("job")))
 
 
-def routes(copies: CopyService, jobs: CopyJobs, own: OwnCopies, spares: SpareFinder) -> list[Route]:
+def routes(copies: CopyService, jobs: CopyJobs, spares: SpareFinder) -> list[Route]:
     """Return the routes about this head's copies."""
     return [
-        send_copy.bind(copies, own, spares),
+        send_copy.bind(copies, spares),
         list_spares.bind(copies, spares),
         start_verify.bind(copies, jobs),
         start_sync.bind(copies, jobs),

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import AsyncIterator, Callable, Mapping, Sequence
+from contextlib import AsyncExitStack, asynccontextmanager
 from functools import partial
 
 import structlog
@@ -23,11 +24,14 @@ from agent.copies.local.named_files import NamedFile, filenames_by_priority
 from agent.copies.local.own_copies import OwnCopies
 from agent.copies.platform_commands import PLATFORM_COMMANDS, help_command
 from agent.copies.wire import CopyAction, CopyState, FailureCause, FileProgress, Outcome
+from agent.files.disk.stored_file import OpenFile
 from agent.files.file_store import FileStore
 from agent.files.trash.service import TrashService
 from agent.files.typed_names import resolve_typed_names
 
 log = structlog.get_logger()
+
+_DAMAGED = "its copy is damaged"
 
 
 class CopyService:
@@ -95,9 +99,21 @@ class CopyService:
         if copy.state is CopyState.MISSING:
             raise NotFound("it does not have the file", code="no-file")
         if copy.state is CopyState.DAMAGED:
-            raise Conflict("its copy is damaged", code="damaged")
+            raise Conflict(_DAMAGED, code="damaged")
         if copy.state is CopyState.UNREAD and copy.stamp and file.size not in (None, copy.stamp.size):
             raise Conflict(f"its copy has {copy.stamp.size} bytes instead of {file.size}", code="damaged")
+
+    @asynccontextmanager
+    async def open_to_send(self, filename: str) -> AsyncIterator[OpenFile]:
+        """Open this head's copy for another head. Raises as `check_may_send` does."""
+        await self.check_may_send(filename)
+        async with AsyncExitStack() as stack:
+            try:
+                file = await stack.enter_async_context(self._own.open({"filename": filename}))
+            except Conflict as err:
+                # A read has found the damage since the check. Its message says "this head", and the other one shows it.
+                raise Conflict(_DAMAGED, code="damaged") from err
+            yield file
 
     def progress(self, filename: str) -> FileProgress | None:
         """Return the work on this file, or else the work that it may wait for."""

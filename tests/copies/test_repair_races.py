@@ -7,6 +7,7 @@ import errno
 import hashlib
 import os
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable
+from contextlib import asynccontextmanager
 from pathlib import Path
 
 import pytest
@@ -82,6 +83,20 @@ class WatchedFetcher(Fetcher):
         return await super().fetch(file, rate, before_rename)
 
 
+class SlowOwnCopies(OwnCopies):
+    """`meanwhile` runs before a file is opened."""
+
+    meanwhile: Callable[[], Awaitable[object]] | None = None
+
+    @override
+    @asynccontextmanager
+    async def open(self, reference):
+        if self.meanwhile:
+            await self.meanwhile()
+        async with super().open(reference) as file:
+            yield file
+
+
 class Head:
     """The copies of a head with a real store."""
 
@@ -100,7 +115,7 @@ class Head:
         self.spares = SpareFinder(DISKS, catalog, checker, store, root)
         self.fetcher = WatchedFetcher(DISKS, self.other, self.spares, catalog, parts, live)
         trash = FilesSetup(store).service.trash
-        self.own = OwnCopies(DISKS, catalog, checker, store, None, live)
+        self.own = SlowOwnCopies(DISKS, catalog, checker, store, None, live)
         self.service = CopyService(
             DISKS, catalog, checker, self.fetcher, parts, store, trash, self.own, lambda: self.is_witness, live
         )
@@ -272,6 +287,14 @@ async def test_another_head_gets_no_damaged_copy(head: Head) -> None:
     await head.service.sync_file(NAME, may_repair=False)
     with pytest.raises(Conflict, match="is damaged"):
         await head.service.check_may_send(NAME)
+
+
+async def test_another_head_gets_no_advice_for_this_one_if_the_damage_shows_late(head: Head) -> None:
+    head.own.meanwhile = lambda: head.service.sync_file(NAME, may_repair=False)
+    with pytest.raises(Conflict) as refused:
+        async with head.service.open_to_send(NAME):
+            pass
+    assert (refused.value.code, str(refused.value)) == ("damaged", "its copy is damaged")
 
 
 async def test_another_head_gets_no_unread_copy_of_another_size(head: Head) -> None:
