@@ -121,11 +121,8 @@ async def test_a_damaged_database_is_not_changed(tmp_path: Path) -> None:
 def test_a_port_in_use_is_an_error(tmp_path: Path) -> None:
     config = configure(tmp_path)
     port = int(config.read_text().split("listen = 127.0.0.1:")[1].split()[0])
-    with socket.socket() as taken:
-        taken.bind(("127.0.0.1", port))
-        taken.listen()
-        with started(config) as daemon:
-            status, logged = daemon.ended()
+    with socket.create_server(("127.0.0.1", port)), started(config) as daemon:
+        status, logged = daemon.ended()
     assert status == 1
     assert f"cannot listen on 127.0.0.1:{port}" in logged
     assert "Traceback" not in logged

@@ -80,11 +80,15 @@ class Daemon(AgentClient):
         resource.prlimit(self.process.pid, resource.RLIMIT_DATA, (size + more, size + more))
 
 
-def free_port() -> int:
-    """A TCP port on loopback that nobody uses at the moment."""
-    with socket.socket() as sock:
-        sock.bind(("127.0.0.1", 0))
-        port: int = sock.getsockname()[1]
+def free_port(address: str = "127.0.0.1") -> int:
+    """A TCP port that nobody uses, and that the kernel gives to no other test for a minute.
+
+    A connection on it is left in TIME_WAIT. So only a server that asks for this very port, with SO_REUSEADDR, gets it.
+    """
+    with socket.create_server((address, 0)) as listener, socket.create_connection(listener.getsockname()):
+        accepted, _ = listener.accept()
+        accepted.close()  # The end that closes first waits.
+        port: int = listener.getsockname()[1]
         return port
 
 
@@ -97,7 +101,8 @@ def configure(directory: Path, extra: str = "", *, number: int = 0, listen: str 
     key = directory / "ssh_key"
     if not key.exists():
         pair("ed25519", number).write(key)
-    listen = listen or f"127.0.0.{number or 1}:{free_port()}"
+    address = f"127.0.0.{number or 1}"
+    listen = listen or f"{address}:{free_port(address)}"
     uid, url = (f"{number:032d}", f"url = https://{listen}\n") if number else (UID, "")
     path = directory / "head-agent.ini"
     path.write_text(
