@@ -23,7 +23,8 @@ URL = "http://${next-server}/boot/compute/boot.ipxe"
 
 def make_file(name):
     starts = {"vmlinuz": bytes(0x202) + b"HdrS", "initrd": b"070701", "image": b"hsqs", "other": b"\0other"}
-    return starts[name.partition("-")[0]] + os.urandom(20) + bytes(100)
+    # Without a control character it may be a text, whose random words may keep other files.
+    return starts[name.partition("-")[0]] + b"\1" + os.urandom(20) + bytes(100)
 
 
 class Operator:
