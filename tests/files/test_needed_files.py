@@ -35,9 +35,9 @@ async def unused_after_min_age(head: LocalHead) -> set[str]:
     await head.unused()
     (head.store / "clock").write_text("tick")
     async with asyncio.timeout(30):
-        while "clock" not in (unused := await head.unused()):  # noqa: ASYNC110  Nothing signals an age.
+        while "clock" not in await head.unused():  # noqa: ASYNC110  Nothing signals an age.
             await asyncio.sleep(0.2)
-    return unused - {"clock"}
+    return await head.unused() - {"clock"}  # The last search may have read the references before they were so old.
 
 
 async def failures(head: LocalHead) -> dict[str, str]:
