@@ -53,6 +53,15 @@ class SkippingLoop(asyncio.SelectorEventLoop):
         self._in_threads -= 1
 
 
+class VirtualLoop(SkippingLoop):
+    """Its clock counts only the skipped time, so a busy machine changes no interval that a test measures."""
+
+    @override
+    def time(self) -> float:
+        """Return the skipped seconds."""
+        return self._skipping.skipped
+
+
 class _Selector(selectors.EpollSelector):
     def __init__(self) -> None:
         super().__init__()

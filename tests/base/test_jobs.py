@@ -10,7 +10,7 @@ import pytest
 from agent.base.errors import Unavailable
 from agent.base.jobs import FAILURE_MEMORY, JobFailed, JobMonitor
 from agent.base.loops import Loops, Pause
-from tests.base.skipping_loop import SkippingLoop
+from tests.base.skipping_loop import VirtualLoop
 from tests.support.fakes.clock import StillClock
 from tests.support.logs import log_lines
 from tests.support.machine.disks import DISKS
@@ -137,7 +137,7 @@ def test_periodic_work_with_a_bug_is_retried_and_counts_as_a_run(wakes_itself, p
         await asyncio.sleep(1)
         task.cancel()
 
-    with log_lines() as lines, asyncio.Runner(loop_factory=SkippingLoop) as runner:
+    with log_lines() as lines, asyncio.Runner(loop_factory=VirtualLoop) as runner:
         runner.run(run())
     assert [after - before for before, after in pairwise(starts)] == pytest.approx(pauses, rel=0.15)
     assert [line["event"] for line in lines] == ["Job raised an exception", "Periodic work recovered"]

@@ -17,7 +17,7 @@ from agent.base.loops import (
     run_forever,
     seconds_until_next,
 )
-from tests.base.skipping_loop import SkippingLoop
+from tests.base.skipping_loop import VirtualLoop
 from tests.support.machine.disks import DISKS
 
 
@@ -206,6 +206,6 @@ def test_work_can_choose_its_pause(pause: Pause, expected: float, *, is_woken: b
         await asyncio.sleep(86400)
         task.cancel()
 
-    with asyncio.Runner(loop_factory=SkippingLoop) as runner:
+    with asyncio.Runner(loop_factory=VirtualLoop) as runner:
         runner.run(run())
     assert [round(start - starts[0]) for start in starts] == [0, expected]

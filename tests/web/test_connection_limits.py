@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 
 from agent.web.connection_limits import MAX_LARGE_HANDSHAKES, ConnectionLimiter, ConnectionLimits
+from tests.base.skipping_loop import without_waiting
 from tests.support.waiting import wait_for
 
 
@@ -69,14 +70,15 @@ def test_the_limit_depends_on_the_file_descriptors() -> None:
     assert 0 < limiter.limit < 10**9
 
 
+@without_waiting
 async def test_a_connection_in_use_does_not_time_out() -> None:
-    limiter, now = ConnectionLimiter(timeout=0.01), asyncio.get_running_loop().time
+    limiter, now = ConnectionLimiter(timeout=1.0), asyncio.get_running_loop().time
     (used, idle) = entered(limiter, 2, "192.0.2.1")
-    used.idle_since = now() + 0.1
+    used.idle_since = now() + 20
     await wait_for(lambda: idle.closed)
     assert not used.closed
     await wait_for(lambda: used.closed)
-    assert now() >= used.idle_since + 0.01
+    assert now() >= used.idle_since + 1.0
 
 
 async def test_only_an_idle_connection_times_out() -> None:
