@@ -229,13 +229,14 @@ coverage: setup
 mutate: quick-setup build/mutation/installed
 	@tests/mutate '$(MODULES)' '$(TESTS)'
 
-# For CI: the quick tests once more, as an ordinary user.
+# For CI: the quick tests once more, as an ordinary user. Hypothesis has a fixed seed, as it has where CI is set.
 ifeq ($(installs),)
 test-without-root: test
 else
 test-without-root: setup build/debian-13 build/debian-13-libraries
 	$(say) 'An ordinary user on a minimal Debian 13'
-	@tests/in-debian build/debian-13 build/debian-13-libraries make --assume-old=lint test
+	@tests/in-debian build/debian-13 build/debian-13-libraries \
+	    PYTEST_ADDOPTS=--hypothesis-seed=0 make --assume-old=lint test
 endif
 
 bench: setup
