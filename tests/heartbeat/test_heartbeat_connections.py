@@ -342,7 +342,8 @@ async def test_reconnections_cause_no_warnings(tmp_path: Path) -> None:
                 await reissue(second)
                 await first.know(third, addresses=[third.address, f"127.0.1.{turn}"])
                 for link in list(first.agent.heartbeats.connections._connections.values()):
-                    link._socket.shutdown(socket.SHUT_RDWR) if turn % 2 else link.close()
+                    with contextlib.suppress(OSError):  # A sender with a new certificate may have just closed it.
+                        link._socket.shutdown(socket.SHUT_RDWR) if turn % 2 else link.close()
                     link.close()
                 await asyncio.sleep(0.02)
             for other in (second, third):
