@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence, Set
-from contextlib import asynccontextmanager, contextmanager, suppress
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence, Set
+from contextlib import asynccontextmanager, suppress
 from datetime import timedelta
 from functools import partial
 from pathlib import Path
@@ -56,15 +56,21 @@ class BackupManager:
         self._clock = clock
         self._on_restore = on_restore
         self._current_work: str | None = None
+        self._daily_lock = asyncio.Lock()
 
-    @contextmanager
-    def exclusive(self, work: str) -> Iterator[None]:
-        """Do `work`, such as "restore a backup", in the block. Raises Conflict (`busy`) during other such work."""
+    @asynccontextmanager
+    async def exclusive(self, work: str) -> AsyncIterator[None]:
+        """Do `work`, such as "restore a backup", in the block. Raises Conflict (`busy`) during other such work.
+
+        Nobody can foresee the daily backup, so `work` waits for it. Raises DiskHangs if that would never end.
+        """
         if self._current_work is not None:
             reason = f"cannot {work}: another request, to {self._current_work}, is running. Try again when it has ended"
             raise Conflict(reason, code="busy")
         self._current_work = work
         try:
+            async with self._disks.backup.unless_hanging(), self._daily_lock:
+                pass  # No other daily backup begins while `_current_work` is set.
             yield
         finally:
             self._current_work = None
@@ -79,15 +85,17 @@ class BackupManager:
 
     async def create(self) -> Backup:
         """Write a backup that newer ones do not replace for a time. Raises Conflict or Unavailable."""
-        with self.exclusive("make a backup"):
+        async with self.exclusive("make a backup"):
             kept = sum(backup.kept_until is not None for backup in await self.list_backups())
             # A script that makes many backups must not take the space that the database needs.
             return await self.write(_MIN_FREE_SHARE if kept >= self._live.config.database.backups else 0.0)
 
     async def create_daily(self) -> None:
         """Write the backup of this day if it is missing and the database works. Raises Unavailable."""
-        if self._store.problem is None and is_due(await self.list_backups(), self._clock.now()):
-            with suppress(Conflict), self.exclusive("make the daily backup"):  # The next call tries again.
+        if self._store.problem is not None or not is_due(await self.list_backups(), self._clock.now()):
+            return
+        async with self._daily_lock:
+            if self._current_work is None:  # Otherwise the next call tries again.
                 await self.write(_MIN_FREE_SHARE, keep=False)
 
     async def write(self, free_share: float = 0.0, *, keep: bool = True, removable: Set[str] = frozenset()) -> Backup:
@@ -135,7 +143,7 @@ class BackupManager:
 
     async def remove(self, name: str, *, force: bool = False) -> Backup:
         """Remove a backup. Raises NotFound, Unavailable, and without `force` Conflict for the only valid backup."""
-        with self.exclusive("remove a backup"):
+        async with self.exclusive("remove a backup"):
             backup = await self._get(name)
             path = self._directory.path
             others = [path / other.name for other in await self.list_backups() if other != backup]
@@ -186,7 +194,7 @@ class BackupManager:
     async def _source(self, name: str, content: bytes | None) -> AsyncIterator[Path]:
         """Yield the file of the backup with this name, or a temporary file with this content."""
         directory = self._directory
-        with self.exclusive("restore a backup"):
+        async with self.exclusive("restore a backup"):
             if content is None:
                 await self._get(name)
                 yield directory.path / name

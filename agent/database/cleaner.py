@@ -84,23 +84,22 @@ class DatabaseCleaner:
         nothing has changed. After other errors, such as `no-backup` or `lock-lost`, `data` has the actions that were
         performed, and another clean does the rest.
         """
-        with self._backups.exclusive(_WORK):
-            async with self._maintenance_lock.hold(_WORK, frees_space=True) as lock:
-                plan, leftovers = await self._make_plan()
-                if expected is not None and expected != plan.plan:
-                    reason = "the plan has changed since it was shown. Check the new plan in data, then repeat"
-                    raise Conflict(reason, code="plan-changed", data=plan)
-                state = _CleanState([], [], leftovers)
-                try:
-                    with caused_by(FileEventCause.DATABASE_CLEAN), one_question():
-                        await self._perform_all(plan.actions, state, lock)
-                except (Conflict, Unavailable) as err:
-                    raise type(err)(err.message, code=err.code, data=_clean_result(plan, state)) from err
-                finally:
-                    self.progress = None
-                    if plan.actions:
-                        log.info("Database cleaned", performed=len(state.performed), skipped=len(state.skipped))
-                return _clean_result(plan, state)
+        async with self._backups.exclusive(_WORK), self._maintenance_lock.hold(_WORK, frees_space=True) as lock:
+            plan, leftovers = await self._make_plan()
+            if expected is not None and expected != plan.plan:
+                reason = "the plan has changed since it was shown. Check the new plan in data, then repeat"
+                raise Conflict(reason, code="plan-changed", data=plan)
+            state = _CleanState([], [], leftovers)
+            try:
+                with caused_by(FileEventCause.DATABASE_CLEAN), one_question():
+                    await self._perform_all(plan.actions, state, lock)
+            except (Conflict, Unavailable) as err:
+                raise type(err)(err.message, code=err.code, data=_clean_result(plan, state)) from err
+            finally:
+                self.progress = None
+                if plan.actions:
+                    log.info("Database cleaned", performed=len(state.performed), skipped=len(state.skipped))
+            return _clean_result(plan, state)
 
     async def _perform_all(self, actions: Sequence[CleanAction], state: _CleanState, lock: RenewableLock) -> None:
         """Perform the actions in their order. Raises Conflict or Unavailable if the lock is lost.

@@ -74,7 +74,7 @@ class RecordTransfer:
         Raises InvalidValue and Conflict (`busy`, `plan-changed`); then nothing has changed. A large load takes several
         commits. If one of them fails, the same load again writes the rest.
         """
-        with self._backups.exclusive("load records"):
+        async with self._backups.exclusive("load records"):
             plan, commits = await self._plan(saved)
             if expected is not None and expected != plan.plan:
                 reason = "the plan has changed since it was shown. Check the new plan in data, then repeat"

@@ -133,7 +133,7 @@ async def test_an_evicted_head_does_not_rotate(member: Member) -> None:
 
 
 async def test_a_head_does_not_rotate_during_other_changes(member: Member) -> None:
-    with member.backups.exclusive("restore a backup"):
+    async with member.backups.exclusive("restore a backup"):
         assert await member.refusal() == "busy"
     member.memberships.begin_change(member.memberships.create(Membership(leaving=True)))
     assert await member.refusal() == "busy"

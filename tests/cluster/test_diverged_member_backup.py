@@ -69,6 +69,7 @@ async def test_the_member_stays_if_its_backup_fails(head: DivergedHead) -> None:
 
 
 async def test_the_member_stays_during_a_restore(head: DivergedHead) -> None:
-    with head.backups.exclusive("restore a backup"), pytest.raises(Conflict):
-        await head.check()
+    async with head.backups.exclusive("restore a backup"):
+        with pytest.raises(Conflict):
+            await head.check()
     assert head.steps == []

@@ -314,13 +314,13 @@ async def test_no_write_is_accepted_while_the_records_move_to_etcd(single: Membe
 
 
 async def test_no_membership_changes_during_a_restore(single: Member) -> None:
-    with single.backups.exclusive("restore a backup"):
+    async with single.backups.exclusive("restore a backup"):
         assert await single.refusal(single.manager.form_cluster()) == "busy"
         assert await single.refusal(single.manager.join(INVITATION)) == "busy"
 
 
 async def test_a_member_neither_leaves_nor_recovers_during_a_restore(member: Member) -> None:
-    with member.backups.exclusive("restore a backup"):
+    async with member.backups.exclusive("restore a backup"):
         assert await member.refusal(member.manager.leave()) == "busy"
         member.store.staleness = NO_QUORUM
         assert await member.refusal(member.manager.recover()) == "busy"

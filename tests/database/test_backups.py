@@ -298,8 +298,9 @@ async def test_backups_work_again_after_a_failed_restore(services: DatabaseServi
     for _ in range(2):
         with pytest.raises(NotFound):
             await services.backups.restore("none")
-    with services.backups.exclusive("clean the database"), pytest.raises(Conflict):
-        await services.backups.create()
+    async with services.backups.exclusive("clean the database"):
+        with pytest.raises(Conflict):
+            await services.backups.create()
     await services.backups.create()
 
 

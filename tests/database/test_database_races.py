@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import asyncio
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 from typing_extensions import override
 
+from agent.base.disks import DiskHangs, Disks
 from agent.base.errors import Conflict, PreconditionFailed, Unavailable
 from agent.database.backups import BackupManager
 from agent.database.load_plan import FORMAT
@@ -16,6 +19,7 @@ from agent.records.record_store import Delete, Put
 from agent.records.wire import Backup
 from tests.database.database_services import DatabaseServices, uid
 from tests.support.fakes.interleaved_store import InterleavedStore
+from tests.support.fakes.memory_store import MemoryStore
 from tests.support.machine.disks import DISKS
 
 
@@ -96,13 +100,58 @@ async def test_a_restore_excludes_a_removal_a_load_and_the_daily_backup(services
     backups = services.backups
     made = await backups.create()
     services.clock.move(86400)
-    with backups.exclusive("restore a backup"):
+    async with backups.exclusive("restore a backup"):
         with pytest.raises(Conflict, match="is running"):
             await backups.remove(made.name, force=True)
         with pytest.raises(Conflict, match="is running"):
             await services.transfer.load(document("a"))
         await backups.create_daily()
     assert await backups.list_backups() == [made]
+
+
+class SlowStore(MemoryStore):
+    """Its backup waits for `released`."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.entered = asyncio.Event()
+        self.released = asyncio.Event()
+
+    @override
+    async def backup(self, target: Path) -> None:
+        self.entered.set()
+        await self.released.wait()
+        await super().backup(target)
+
+
+async def test_a_request_waits_for_the_daily_backup(services: DatabaseServices) -> None:
+    store = SlowStore()
+    backups = services.make_backups(store)
+
+    async with asyncio.TaskGroup() as group:
+        group.create_task(backups.create_daily())
+        await store.entered.wait()
+        asyncio.get_running_loop().call_soon(store.released.set)
+        async with backups.exclusive("join a cluster"):
+            written = list(services.directory.glob("2*.db"))
+
+    assert len(written) == 1
+
+
+@pytest.mark.timeout(60)
+async def test_a_request_does_not_wait_for_a_daily_backup_whose_disk_hangs(services: DatabaseServices) -> None:
+    store = SlowStore()
+    disks = Disks(state=Path("/proc"), store=Path("/proc"))
+    backups = BackupManager(disks, store, services.directory, services.live, services.clock, services.tokens)
+
+    async with asyncio.TaskGroup() as group:
+        daily = group.create_task(backups.create_daily())
+        await store.entered.wait()
+        disks.backup.probe = SimpleNamespace(hangs=True, start=lambda: None)
+        with pytest.raises(DiskHangs):
+            async with backups.exclusive("join a cluster"):
+                pass
+        daily.cancel()
 
 
 @pytest.mark.parametrize("exists", [False, True])

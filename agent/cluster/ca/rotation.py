@@ -123,7 +123,7 @@ class CaRotation:
     async def _rotate(self) -> RotationResult:
         if await self.progress() is not None or self._steps is not None:
             raise Conflict("cannot rotate the CA: this head's last rotation is still running", code="busy")
-        with self._backups.exclusive("rotate the CA"):
+        async with self._backups.exclusive("rotate the CA"):
             self._steps = steps = StepLog()
             has_left = False
             try:

@@ -31,10 +31,12 @@ async def restart_if_diverged(
     # The agent's own cache may have the records of another member.
     client = EtcdClient([url], database.tls, clock)
     try:
-        async with EtcdStore.open(runtime.disks, client, uid, clock) as store:
-            with backups.exclusive("back up a member of the database"):
-                directory = live.config.state.directory / "backups"
-                backup = await BackupManager(runtime.disks, store, directory, live, clock, registry.load).write()
+        async with (
+            EtcdStore.open(runtime.disks, client, uid, clock) as store,
+            backups.exclusive("back up a member of the database"),
+        ):
+            directory = live.config.state.directory / "backups"
+            backup = await BackupManager(runtime.disks, store, directory, live, clock, registry.load).write()
     finally:
         await client.close()
     log.error(

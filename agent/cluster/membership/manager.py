@@ -128,7 +128,7 @@ class MembershipManager:
         if self._current.engine == ETCD:
             return MigrationResult(ETCD, len(await read_all_records(self._store)))
         await self._database.check_etcd_installed()
-        with self._backups.exclusive("form a cluster"):
+        async with self._backups.exclusive("form a cluster"):
             backup = await self._backups.write()
             await self._database.pause_writes("this head moves its records to etcd: try again in a few seconds")
             try:
@@ -152,7 +152,7 @@ class MembershipManager:
         self._steps = steps = StepLog()
         self.joining_url = parameters.url
         try:
-            with self._backups.exclusive("join a cluster"):
+            async with self._backups.exclusive("join a cluster"):
                 return await self._join(parameters, steps)
         except AgentError as err:
             err.data = {"steps": steps.all}
@@ -329,7 +329,7 @@ class MembershipManager:
         self._checks.check_recovery()
         if self.joining_url is not None:
             self._check_idle()
-        with self._backups.exclusive("continue alone"):
+        async with self._backups.exclusive("continue alone"):
             origin = await self.load_newest_records()
             backup, others = await self._backups.write(), self._checks.other_heads()
             directory = await self._disks.state.run(self._directories.create, Membership())
