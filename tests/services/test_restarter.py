@@ -107,6 +107,13 @@ async def test_the_start_limit_of_systemd_does_not_prevent_a_restart(setting: Se
     await wait_for(lambda: setting.state(name))
     await setting.systemd.ended(setting.systemd.start(name))
     await wait_for(lambda: (u := setting.supervisor.unit(name)) and u.restarts == 3 and u.active_state == "failed")
+
+    def mend() -> None:
+        setting.systemd.install(name, Spec(), "enabled")
+        setting.systemd.reload()
+
+    # The limit holds until the reset. A later crash could reach the agent before it has judged the start.
+    setting.systemd.next["ResetFailedUnit"] = mend
     await setting.pass_time(2)
     with log_lines() as logs:
         await setting.pass_time(10)
@@ -161,16 +168,18 @@ async def test_a_restart_that_polkit_refuses_names_the_next_command(setting: Set
 
 
 async def test_restarts_are_counted_until_the_unit_disappears(setting: Setting) -> None:
-    for pause in (10, 20):
+    results = setting.supervisor.action_runner.result_counts
+    for starts, pause in enumerate((10, 20), 1):
         await setting.fail()
         await setting.pass_time(pause)
-        await wait_for(lambda: setting.state() == "active")
+        # The unit is active before the agent judges the start. A kill in between would make that a failure.
+        await wait_for(lambda starts=starts: results[ServiceAction.START, ActionStatus.DONE] == starts)
     await setting.fail()
     await setting.pass_time(60)
     restarter = setting.supervisor.restarter
     await wait_for(lambda: restarter.reached_limit(ONE))
     assert (restarter.restart_counts[ONE].starts, restarter.restart_counts[ONE].limits_reached) == (2, 1)
-    await wait_for(lambda: setting.supervisor.action_runner.result_counts[ServiceAction.START, ActionStatus.DONE] == 2)
+    assert results[ServiceAction.START, ActionStatus.DONE] == 2
     restarter.forget(ONE)
     assert ONE not in restarter.restart_counts
 
