@@ -166,6 +166,8 @@ async def test_a_failed_check_can_restart_the_service(setting: Setting) -> None:
     setting.attempt = HANGS
     setting.configure(one=replace(CHECK, restart=True))
     await setting.failed()
+    # The back-off counts from the run of the restart policy that notices the failure.
+    await wait_for(lambda: ONE in setting.supervisor.restarter._down_since)
     await setting.more_attempts()
     assert "RestartUnit" not in setting.systemd.calls
     setting.clock.move(10)
