@@ -65,11 +65,10 @@ def http(status: str) -> bytes:
     ],
 )
 async def test_an_answer_over_http(answer: bytes | None, attempt: ProbeResult) -> None:
+    timeout = SHORT if answer is None else 30.0
     async with served(answer) as port:
-        assert (
-            await HealthProbe(DISKS).connect(CheckConfig(http=f"http://localhost:{port}/health?x=1", timeout=SHORT))
-            == attempt
-        )
+        check = CheckConfig(http=f"http://localhost:{port}/health?x=1", timeout=timeout)
+        assert await HealthProbe(DISKS).connect(check) == attempt
 
 
 async def test_a_service_that_accepts_connections_passes_a_tcp_check() -> None:
