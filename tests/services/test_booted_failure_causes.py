@@ -30,6 +30,12 @@ def wait_logged(units: UnitFiles, *words: str) -> None:
     wait_for(is_logged, f"a line with {words}", 30)
 
 
+def let_end(units: UnitFiles, name: str, gate: str) -> None:
+    """Write the file for which a service waits. The agent misses a run that ends before it has read the new unit."""
+    units.wait_seen_up(name)
+    units.head.write(gate, "")
+
+
 def test_the_error_of_a_program_is_in_each_view(units: UnitFiles) -> None:
     error = "dhcpd.conf line 3: password=***"
     script = r"printf '\033[1;31mdhcpd.conf\033[0m line 3: password=hunter2\nM\374nchen\n'; seq 12; sleep 0.3; exit 71"
@@ -51,9 +57,11 @@ def test_the_error_of_a_program_is_in_each_view(units: UnitFiles) -> None:
 
 
 def test_a_crash_that_systemd_heals_at_once_has_the_last_line_of_its_own_run(units: UnitFiles) -> None:
-    script = "test -e /run/crashed && exec sleep infinity; touch /run/crashed; echo no leases; sleep 0.5; exit 71"
+    script = "test -e /run/crashed && exec sleep infinity; touch /run/crashed; echo no leases; "
+    script += "until test -e /run/may-crash; do sleep 0.1; done; sleep 0.5; exit 71"
     units.head.write("/run/crashes", script)
     name = units.run("clusterware-healed", "ExecStart=/bin/sh /run/crashes\nRestart=always\nRestartSec=0")
+    let_end(units, name, "/run/may-crash")
     wait_logged(units, "Service failed", name, "exit status 71", "no leases")
 
 
@@ -95,7 +103,8 @@ def test_a_crash_after_a_restart_of_the_agent_has_no_lines_of_an_earlier_run(uni
 
 def test_a_start_that_its_condition_skips_is_no_failure(units: UnitFiles) -> None:
     skipped = units.run("clusterware-skipped", f"ExecCondition=/bin/false\n{SLEEP}")
-    quits = units.run("clusterware-quits", "ExecStart=/bin/sleep 1")
+    quits = units.run("clusterware-quits", "ExecStart=/bin/sh -c 'until test -e /run/may-quit; do sleep 0.1; done'")
+    let_end(units, quits, "/run/may-quit")
 
     wait_logged(units, "Service exited", quits, "Restart=always")
     assert f"Service failed unit={skipped}" not in units.head.journal()
