@@ -162,11 +162,17 @@ def _restart_journald(head: Head) -> None:
 def test_the_list_stays_correct_after_restarts_of_system_daemons(
     subject: Head, happening: Callable[[Head], None]
 ) -> None:
+    def is_shown_down() -> bool:
+        answer = subject.api("GET", "/head/services")
+        if answer.body.get("code") == "systemd-away":  # A busy machine may need longer than the agent waits.
+            return False
+        return [r["status"] for r in answer.data if r["name"] == NAME] == ["down"]
+
     pid = subject.show(UNIT, "MainPID")
     happening(subject)
 
     subject.systemctl("stop", NAME)
-    wait_for(lambda: status(subject) == "down", "the table to show it down")
+    wait_for(is_shown_down, "the table to show it down")
     wait_for(lambda: act(subject, "start", NAME).status == 200, "actions to work again")
     assert status(subject) == "up"
     assert subject.show(UNIT, "MainPID") == pid
