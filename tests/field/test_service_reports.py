@@ -204,7 +204,9 @@ def test_lines_with_since_showed_the_oldest_lines(units: UnitFiles) -> None:
     """Old versions of journalctl count --lines from --since."""
     head = units.head
     units.run("clusterware-count", "ExecStart=/bin/sh -c 'seq 5; exec sleep infinity'")
-    wait_for(lambda: head.journal("clusterware-count").endswith("5\n"), "its last line")
+    # The line of systemd can come before or after those of the program.
+    wait_for(lambda: "Started" in head.journal("clusterware-count"), "the line of systemd")
+    wait_for(lambda: "5" in head.journal("clusterware-count").splitlines(), "its last line")
 
     def read(*words: str) -> list[str]:
         output = head.run("cw-headctl", *words, "--json").stdout
