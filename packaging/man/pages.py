@@ -199,10 +199,14 @@ def also(*pages: str) -> Iterator[str]:
 
 
 def write(directory: Path, name: str, lines: Iterable[str]) -> None:
-    """Replace one page by a rename."""
-    fresh = directory / f".{name}.{os.getpid()}"
-    fresh.write_text("\n".join(lines) + "\n", encoding="utf-8")
-    fresh.replace(directory / name)
+    """Replace one page by a rename, if it has changed. Another build may be copying the directory."""
+    page = directory / name
+    content = ("\n".join(lines) + "\n").encode()
+    if page.exists() and page.read_bytes() == content:
+        return
+    fresh = directory.parent / f".{name}.{os.getpid()}"
+    fresh.write_bytes(content)
+    fresh.replace(page)
 
 
 if __name__ == "__main__":
