@@ -3,6 +3,7 @@
 import hashlib
 import os
 import re
+import signal
 
 import pytest
 
@@ -25,6 +26,15 @@ CMDLINE = f"console=ttyS0 quiet panic=-1 image=${{image-url}} {ODD_WORDS}"
 
 def boot_findings(head):
     return [one for one in head.api("GET", "/head/doctor").data["findings"] if one["check"] == "boot directory"]
+
+
+def remove(head, *paths):
+    """The agent is paused. If it repaired a directory meanwhile, `rm` would find that not empty."""
+    head.signal(signal.SIGSTOP)
+    try:
+        head.run("rm", "-r", *paths)
+    finally:
+        head.signal(signal.SIGCONT)
 
 
 def test_a_node_boots_the_upload_and_then_the_new_image_without_the_first_head(heads, tmp_path):
@@ -57,11 +67,11 @@ def test_a_node_boots_the_upload_and_then_the_new_image_without_the_first_head(h
         second.run("sh", "-c", f"rm $(grep -lF HdrS {second.store}/compute.kernel.*)")  # Only the first head has it.
         second.run("cw-headctl", "bootconfigs", "rollback", "compute", "--wait")
         heads.power_off(first)
-        second.run("sh", "-c", "rm -r /srv/boot/compute /srv/boot/.sets")  # The repair needs no quorum.
+        remove(second, "/srv/boot/compute", "/srv/boot/.sets")  # The repair needs no quorum.
         assert "1 of 2" in second.run("cw-headctl", "bootconfigs").stdout
         assert boot_node(network, uefi=True)["image"] == hashlib.sha256(images[1]).hexdigest()
 
-        second.run("rm", "-r", "/srv/boot")
+        remove(second, "/srv/boot")
         (finding,) = boot_findings(second)
         assert (finding["level"], finding["cause"]) == ("failed", "boot-unwritable")
         second.run("sh", "-c", finding["todo"].split("`")[-2])
