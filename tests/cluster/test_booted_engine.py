@@ -103,9 +103,12 @@ def test_a_restart_of_the_agent_does_not_touch_etcd(formed: Head) -> None:
 
 
 def test_an_etcd_that_was_stopped_is_started_again(formed: Head) -> None:
-    formed.systemctl("stop", ETCD)
+    pid = formed.show(ETCD, "MainPID")
+    stopped = formed.run("systemctl", "stop", ETCD, check=False)
+    assert stopped.returncode == 0 or "canceled" in stopped.stderr  # The agent's start may replace the job.
 
     wait_for(lambda: formed.systemctl("is-active", ETCD, check=False) == "active", "etcd to run again")
+    assert formed.show(ETCD, "MainPID") != pid
     wait_for(lambda: _takes_changes(formed), "the database to be back")
 
 
