@@ -74,7 +74,11 @@ async def rest_works(head: Head, works: Sequence[Work], suffers: Sequence[Work] 
 async def is_well(head: Head) -> None:
     """Check 3: within a minute `status` has no finding, and the agent is ready. Then check 4."""
     await _wait_for_status(head, lambda problems: not problems)
-    await head.daemon.data("GET", "/readyz")
+    # Skipped time may have used up nearly all of the last confirmation by a quorum. The next one needs real time.
+    async with _patience(lambda: "the database is not ready"):
+        while (unready := await head.unready()) == ["database"]:  # noqa: ASYNC110
+            await asyncio.sleep(0.1)
+    assert unready == []
     while head.named:
         events = await _wait_for_journal(head, head.named.pop(), lambda events: events[-1:] == ["cleared"])
         assert events[0] == "raised"

@@ -69,6 +69,13 @@ class Head:
         findings = (await self.daemon.data("GET", "/head/doctor"))["findings"]
         return [one for one in findings if one["level"] != "ok" and one["check"] != _NOT_INSTALLED]
 
+    async def unready(self) -> list[str]:
+        """Return the dependencies for which GET /readyz fails."""
+        status, answer = await self.daemon.ask("GET", "/readyz")
+        names = [one["name"] for one in answer["data"] if not one["ready"]]
+        assert status == (503 if names else 200), answer
+        return names
+
     def events_of(self, finding: dict[str, Any]) -> list[str]:
         """Return the events of the lines that have the ID, the subject and the cause of a finding."""
         if self.journal is None:
