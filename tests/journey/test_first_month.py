@@ -85,6 +85,10 @@ def unused(head):
     return {file["filename"] for file in head.api("GET", "/head/files/unused").data}
 
 
+def kinds_to_clean(head):
+    return {action["kind"] for action in head.api("GET", "/database/clean").data["actions"]}
+
+
 def uid(head):
     return head.path(f"{STATE}/uid").read_text().strip()
 
@@ -384,7 +388,7 @@ class Month:
         assert names(three, "images") == names(one, "images")
         self.join(three, she.runs("cw-headctl token --join", one), "--force")
         self.settle(one, two, three)
-        wait_for(lambda: two.api("GET", "/database/clean").data["actions"], "a token to expire", SECONDS, 1)
+        wait_for(lambda: "token" in kinds_to_clean(two), "a token to expire", SECONDS, 1)
         planned = data('"$auth" https://head2:52390/database/clean')["actions"]
         done = data("POST https://head2:52390/database/clean")["performed"]
         assert "token" in {action["kind"] for action in planned} & {action["kind"] for action in done}
