@@ -140,7 +140,8 @@ class Head:
     def signal(self, number: signal.Signals, unit: str = UNIT) -> None:
         """Send a signal to all processes of a unit."""
         for pid in self.processes(unit):
-            os.kill(pid, number)
+            with suppress(ProcessLookupError):  # It has just ended.
+                os.kill(pid, number)
 
     def kill_for_good(self, unit: str = UNIT) -> None:
         """Kill the processes of a unit, and mask it until `revive`."""
