@@ -119,7 +119,7 @@ def test_certificate_expires_with_its_ca() -> None:
     short = authority("a short one", valid=around_now(timedelta(days=-9), timedelta(hours=1)))
     who, shown = members({PEER: head(short.pem)}), certificate(short, PEER)
     assert recognise(who, shown).uid == PEER
-    assert "has expired" in refusal(who, shown, now=NOW + timedelta(hours=2)).reason
+    assert "has expired" in refusal(who, shown, now=datetime.now(UTC) + timedelta(hours=2)).reason
 
 
 def test_renewed_ca_with_the_same_key_is_accepted() -> None:
