@@ -29,10 +29,11 @@ def logged(tmp_path: Path) -> Iterator[Logged]:
 
             def read() -> None:
                 while True:
+                    has_ended = ended.is_set()  # First: the process may write and end just after a timeout.
                     try:
                         lines.append(journald.recv(65536))
                     except TimeoutError:
-                        if ended.is_set():
+                        if has_ended:
                             return
 
             reader = Thread(target=read)
