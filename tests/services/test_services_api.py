@@ -52,6 +52,7 @@ class Setting:
         while asked != len(self.systemd.calls):
             asked = len(self.systemd.calls)
             await asyncio.sleep(0.3)
+            await self.supervisor.table.wait_until_current(ask_systemd=True)  # A call may still be on its way.
         return asked
 
     async def table(self) -> dict[str, dict[str, Any]]:
