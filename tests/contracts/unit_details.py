@@ -23,6 +23,7 @@ class UnitDetailsContract(ManagerFixture):
         await running.recorder.state("clusterware-t-stubborn.service", "deactivating")
         with pytest.raises(DependencyFailed):
             await running.manager.run_job(JobType.START, "clusterware-t-stubborn.service", TIMEOUT, replace=False)
+        await world.finish_stop()
         assert await stopping == "done"
 
     async def test_names_of_unloaded_services_are_resolved(self, running: RunningManager, world: World) -> None:

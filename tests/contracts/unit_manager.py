@@ -56,6 +56,10 @@ class World(Protocol):
         """Let a slow service become ready."""
         ...
 
+    async def finish_stop(self) -> None:
+        """Let the stop of a stubborn service time out."""
+        ...
+
     async def systemctl(self, word: str, unit: str) -> None:
         """Start, stop, enable or disable a unit by hand."""
         ...
@@ -368,6 +372,7 @@ class UnitActionsContract(ManagerFixture):
         await running.manager.run_job(JobType.START, "clusterware-t-stubborn.service", TIMEOUT)
         with pytest.raises(TimedOut):
             await running.manager.run_job(JobType.STOP, "clusterware-t-stubborn.service", 0.3)
+        await world.finish_stop()
         unit = await running.recorder.state("clusterware-t-stubborn.service", "failed")
         assert unit.result == "timeout"
         await running.recorder.until(lambda: running.recorder.units["clusterware-t-stubborn.service"].stop_requested)

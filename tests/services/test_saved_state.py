@@ -160,7 +160,7 @@ async def test_changes_at_the_same_time_are_saved_one_after_the_other(machine: M
 
 
 async def interrupt(machine: Machine, *actions: ServiceAction) -> None:
-    """Stop the agent during actions on a service that needs a second to stop."""
+    """Stop the agent during actions on a service that is slow to stop."""
     machine.systemd.install(ONE, Spec(Behaviour.STUBBORN), "enabled")
     machine.systemd.reload()
     async with machine.agent() as first:
@@ -174,6 +174,7 @@ async def test_the_next_agent_finishes_an_interrupted_request(machine: Machine) 
     await interrupt(machine, ServiceAction.STOP, ServiceAction.START)
     async with machine.agent() as second:
         with log_lines() as logs:
+            machine.systemd.may_finish_stop.set()
             await wait_for(lambda: (unit := second.unit(ONE)) and unit.active_state == "active")
             await wait_for(
                 lambda: [line["action"] for line in logs if line["event"] == "Service action"][-1:] == ["start"]
@@ -186,6 +187,7 @@ async def test_an_old_interrupted_request_is_dropped(machine: Machine) -> None:
     machine.clock.move(MAX_RESUME_AGE + 1)
     with log_lines() as logs:
         async with machine.agent() as second:
+            machine.systemd.may_finish_stop.set()
             await wait_for(lambda: (unit := second.unit(ONE)) and unit.active_state == "failed")
     assert [line["action"] for line in logs if line["event"] == "Interrupted request dropped"] == [["stop", "start"]]
     assert machine.systemd.calls.count("StartUnit") == 0

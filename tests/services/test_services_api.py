@@ -270,6 +270,7 @@ async def test_a_slow_stop_is_a_timeout_and_continues(setting: Setting) -> None:
     status, body = await setting.act("stop,start", "clusterware-deaf")
     assert (status, body["code"]) == (504, "timeout")
     assert results(body) == {"clusterware-deaf": [("stop", "timeout"), ("start", "skipped")]}
+    setting.systemd.may_finish_stop.set()
     await setting.shows("clusterware-deaf", active_state="failed", result="timeout")
 
 

@@ -46,6 +46,9 @@ class RealWorld:
     async def finish_start(self) -> None:
         self._head.path(MAY_FINISH_START).touch()  # The service removes it at once, so no chmod may follow.
 
+    async def finish_stop(self) -> None:
+        pass  # TimeoutStopSec= ends it.
+
     async def systemctl(self, word: str, unit: str) -> None:
         await self._run("systemctl", word, unit)
 

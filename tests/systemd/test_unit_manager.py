@@ -53,6 +53,9 @@ class FakeWorld:
     async def finish_start(self) -> None:
         self.systemd.may_finish_start.set()
 
+    async def finish_stop(self) -> None:
+        self.systemd.may_finish_stop.set()
+
     async def systemctl(self, word: str, unit: str) -> None:
         match word:
             case "start":

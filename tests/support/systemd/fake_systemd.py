@@ -22,9 +22,6 @@ MANAGER = f"{NAME}.Manager"
 PROPERTIES = "org.freedesktop.DBus.Properties"
 HELPER = re.compile(r"clusterware-head-agent-(enable|disable)@(.+)\.service")
 
-KILL_AFTER = 1.0
-"""Seconds until systemd kills a service that does not stop."""
-
 
 class Refusal(Exception):
     """A D-Bus error: its name (below org.freedesktop.systemd1, or complete) and its message."""
@@ -52,6 +49,8 @@ class FakeSystemd:
         """Seconds by which each call is late."""
         self.may_finish_start = asyncio.Event()
         """A slow service stays activating until this is set."""
+        self.may_finish_stop = asyncio.Event()
+        """A stubborn service stays deactivating until this is set. Then systemd kills it."""
         self._held: list[Message] | None = None
         self.calls: list[str] = []
         """The methods that were called, in order."""
@@ -414,7 +413,7 @@ class FakeSystemd:
             case Behaviour.SULKING:
                 self._die(unit, "exit-code")
             case Behaviour.STUBBORN:
-                await asyncio.sleep(KILL_AFTER)
+                await self.may_finish_stop.wait()
                 self._die(unit, "timeout")
             case _:
                 unit.main_exit, unit.pid = now(), 0

@@ -21,7 +21,7 @@ class Behaviour(StrEnum):
     SULKING = "sulking"
     """Stops with an error."""
     STUBBORN = "stubborn"
-    """Ignores the stop. systemd kills it after a second."""
+    """Ignores the stop. A real systemd kills it after a second, the fake when the test lets it."""
 
 
 @dataclass(frozen=True)
