@@ -118,13 +118,16 @@ def _tasks(request: pytest.FixtureRequest) -> None:
 async def _no_tasks_left() -> AsyncIterator[None]:
     """Fail a test that leaves tasks behind."""
     files = _files()
+    children = _children()
+    threads = _threads()
     yield
     left = {t for t in asyncio.all_tasks() if t is not asyncio.current_task()}
     if left:  # what is already ending may end
         _, left = await asyncio.wait(left, timeout=10)
     assert not left, f"tasks were left running: {left}"
-    for _ in range(1000):  # a connection closes in turns of the loop
-        if not _opened_since(files):
+    for _ in range(1000):  # a connection closes in turns of the loop, and so does the transport of a child
+        is_reaping = any("waitpid-" in name for name in _threads() - threads)
+        if not (_opened_since(files) or _children() - children or is_reaping):
             break
         await asyncio.sleep(0.01)
 
