@@ -22,7 +22,7 @@ def test_a_failed_lookup_raises_its_error() -> None:
         start_lookup("no-address", None, flags=socket.AI_NUMERICHOST).result(10)
 
 
-async def test_the_address_of_a_record_counts_only_if_the_lookup_fails() -> None:
+async def test_the_address_of_a_record_counts_only_if_the_lookup_fails(monkeypatch: pytest.MonkeyPatch) -> None:
     loop = asyncio.get_running_loop()
     assert isinstance(loop, EventLoop)
     loop.remember_addresses({"head": ["192.0.2.1"], "127.0.0.1": ["192.0.2.2"]})
@@ -30,8 +30,10 @@ async def test_the_address_of_a_record_counts_only_if_the_lookup_fails() -> None
     async def resolve(host: str) -> set[object]:
         return {address for *_, address in await loop.getaddrinfo(host, 1, flags=socket.AI_NUMERICHOST)}
 
-    assert await resolve("head") == {("192.0.2.1", 1)}
-    assert await resolve("127.0.0.1") == {("127.0.0.1", 1)}
+    with monkeypatch.context() as patch:
+        patch.setattr(loop, "time", lambda: 0.0)  # On a running clock, a slow lookup would count as failed.
+        assert await resolve("head") == {("192.0.2.1", 1)}
+        assert await resolve("127.0.0.1") == {("127.0.0.1", 1)}
     with pytest.raises(socket.gaierror):
         await resolve("stranger")
 
