@@ -229,6 +229,7 @@ async def test_the_age_of_a_former_set_does_not_count_while_the_change_waits_for
     former, release = site.link.resolve(), threading.Event()
     hung = asyncio.create_task(site.disk.run(release.wait))
     await site.put(2)
+    site.keeper.wake()
     await site.asked.wait()
     site.clock.move(MIN_AGE)
     release.set()
