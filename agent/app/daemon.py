@@ -72,6 +72,13 @@ class Signals:
         self.restart_requested = True
         self.stop.set()
 
+    def ignore(self) -> None:
+        """Ignore the signals until the exit. Otherwise the end of the event loop would restore their default action."""
+        loop = asyncio.get_running_loop()
+        for number in (signal.SIGTERM, signal.SIGINT, signal.SIGHUP):
+            loop.remove_signal_handler(number)
+            signal.signal(number, signal.SIG_IGN)
+
 
 async def run(config_path: Path, live: LiveConfig, on_ready: Callable[[], None]) -> int:
     """Run the daemon until a signal stops it. Returns the exit status."""
@@ -112,6 +119,8 @@ async def run(config_path: Path, live: LiveConfig, on_ready: Callable[[], None])
     finally:
         finish_work(FINISH_TIMEOUT)
         logging.close()
+        if not signals.restart_requested:  # With --dev, a restart is in the same process.
+            signals.ignore()
     return status
 
 

@@ -64,6 +64,23 @@ def test_sigterm_right_after_the_start_is_a_clean_stop(tmp_path: Path) -> None:
         assert daemon.ended()[0] == 0
 
 
+SIGNALS_BEFORE_EXIT = """
+import signal
+from agent.__main__ import main
+status = main()
+for number in (signal.SIGTERM, signal.SIGINT, signal.SIGHUP):
+    signal.raise_signal(number)
+raise SystemExit(status)
+"""
+
+
+def test_a_further_signal_just_before_the_exit_changes_nothing(tmp_path: Path) -> None:
+    with started(configure(tmp_path), program=("-c", SIGNALS_BEFORE_EXIT)) as daemon:
+        daemon.heard()
+        status, logged = daemon.stop()
+    assert status == 0, logged
+
+
 async def test_the_agent_works_without_d_bus(tmp_path: Path) -> None:
     with started(configure(tmp_path)) as daemon:
         assert daemon.heard() == {"READY": "1"}
