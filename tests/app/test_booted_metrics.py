@@ -35,11 +35,12 @@ def test_restarts_by_systemd_are_counted(head: Head) -> None:
     before = Scraped.of(scrape(head)).value(restarts, unit=DNS)
     head.systemctl("kill", "--signal=KILL", DNS)
     wait_for(lambda: Scraped.of(scrape(head)).value(restarts, unit=DNS) > before, "it to be restarted")
-    wait_for(lambda: Scraped.of(scrape(head)).value("clusterware_head_unit_up", unit=DNS) == 1, "it to be up")
     states = "clusterware_head_unit_state"
-    output = {
-        dict(has)["state"] for name, has in Scraped.of(scrape(head)).series if name == states and ("unit", DNS) in has
-    }
+    # It is already up while it is activating.
+    wait_for(lambda: Scraped.of(scrape(head)).total(states, unit=DNS, state="active"), "it to be active")
+    after = Scraped.of(scrape(head))
+    assert after.value("clusterware_head_unit_up", unit=DNS) == 1
+    output = {dict(has)["state"] for name, has in after.series if name == states and ("unit", DNS) in has}
     assert output == {"active"}
 
 
