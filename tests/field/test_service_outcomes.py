@@ -51,8 +51,9 @@ def add_tftp(units: UnitFiles, name: str, service: str = SLEEP) -> None:
 @pytest.mark.parametrize(("status", "restart"), [(1, "no"), (0, "no"), (1, "always")])
 def test_a_start_was_a_success_and_the_program_had_ended(units: UnitFiles, status: int, restart: str) -> None:
     """ansible/ansible#24450: with Type=simple, the job ends before the program has read its configuration."""
+    # It ends in the middle of the watch. One that exits with 0 before the agent's answer has done its work.
     name = units.add(
-        f"clusterware-a{status}{restart}", f"Restart={restart}\nExecStart=/bin/sh -c 'sleep 0.3; exit {status}'"
+        f"clusterware-a{status}{restart}", f"Restart={restart}\nExecStart=/bin/sh -c 'sleep 1.5; exit {status}'"
     )
 
     assert services(units, "start", name, *_WATCH)[0] in (1, 3)
@@ -190,6 +191,8 @@ def test_a_part_ended_soon_after_the_restart(units: UnitFiles, spoil: Callable[[
     program = "ExecStart=/bin/sh -c 'test -e /run/bad || exec sleep infinity; sleep 0.5; exit 1'"
     units.run("clusterware-o", program, "PartOf=clusterware-n.service")
     units.wait_seen_up("clusterware-o")
+    command = units.head.path(f"/proc/{units.pid('clusterware-o')}/comm")
+    wait_for(lambda: command.read_text() == "sleep\n", "its first run to have passed the test")
     spoil()
 
     done = units.head.run("cw-headctl", "services", "restart", "clusterware-n", *_WATCH, check=False)
