@@ -196,7 +196,9 @@ endif
 
 # All other tests: booted heads, clusters, upgrades, other releases of Debian, a browser.
 # The tests that must run alone mostly wait. Their idle time goes to work that does not mind a delay.
+# Tests copy agent and build/lib while others import from them. cp fails on a compiled file that Python is just writing.
 test-release: setup
+	@$(python) -m compileall -q -j 0 agent build/lib
 	$(say) 'Alone: the first month of an administrator, and restarts under load'
 	@nice -n 10 $(MAKE) --no-print-directory test-patient > build/patient.log 2>&1 & \
 	    $(pytest) -m alone; alone=$$?; wait $$!; patient=$$?; cat build/patient.log; exit $$((alone || patient))
