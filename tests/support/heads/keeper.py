@@ -30,14 +30,11 @@ def hierarchies() -> list[Path]:
 
 
 def take_down(group: Path) -> None:
-    """Kill all processes in a control group, and remove the group."""
-    with (
-        contextlib.suppress(FileNotFoundError),
-        open(group / "cgroup.kill", "r+") as kill,
-    ):  # The hybrid hierarchy has no such file.
-        kill.write("1")
+    """Kill all processes in a control group, and remove the group. The `sweep` of another run may be doing the same."""
+    with contextlib.suppress(OSError), open(group / "cgroup.kill", "r+") as kill:
+        kill.write("1")  # The hybrid hierarchy has no such file.
     deadline = time.monotonic() + 10
-    for path in [*sorted(group.rglob("*/"), reverse=True), group]:
+    for path in [Path(place) for place, _, _ in os.walk(group, topdown=False)]:  # rglob fails if one vanishes.
         while path.is_dir():
             try:
                 path.rmdir()
