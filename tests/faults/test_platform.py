@@ -11,7 +11,7 @@ import pytest
 from aiohttp import web
 
 from agent.files.platform.client import TIMEOUT
-from tests.faults.checks import ROUNDS, Work, is_named, is_well, raises_no_alarm, rest_works
+from tests.faults.checks import Work, is_named, is_well, raises_no_alarm, rest_works
 from tests.faults.heads import Head, Site
 from tests.support.fakes.platform_server import application, from_objects, serving, tls
 from tests.support.keys.pki import authority, certificate
@@ -89,7 +89,8 @@ async def test_the_platform_is_gone(head: Head, platform: Platform) -> None:
 async def test_the_platform_hangs(head: Head, platform: Platform) -> None:
     platform.runs.clear()
     before = platform.requests
-    paths = ["/head/files/unused", "/head/files/missing", "/head/files/references"] * ROUNDS
+    # Each search reads once, and all other requests share a reading. The periodic scan may add one at the end.
+    paths = ["/head/files/unused", "/head/files/missing", "/head/files/references"] * 6
     answers = await head.site.hurry(asyncio.gather(*(head.daemon.ask("GET", path) for path in paths)))
     assert {status for status, _ in answers} == {503}
     assert platform.requests - before < len(paths) / 2, "each request has waited for all earlier ones"
