@@ -21,5 +21,8 @@ async def raises_no_alarm(head: Head, disk: Path, works: Sequence[Work]) -> None
             await asyncio.gather(head.answers(), *(work() for work in works))
             await head.site.skip(CHECK_TIMEOUT + STEP)
         assert (await asked)[0] == []
+        await head.site.skip(5)
+        # The doctor's own run must end before the next stall. A request behind it could see a work that is half done.
+        await head.problems()
 
-    await rest_works(head, [stall])
+    await rest_works(head, [stall], pause=0)
