@@ -186,6 +186,7 @@ async def test_a_leave_that_loses_the_quorum_ends_with_a_recovery(heads: list[Cl
     memberships, starts = MembershipDirectories(second.state), second.starts
     memberships.begin_change(memberships.create(Membership(leaving=True)))
     first.stop()
+    first.etcd.has_power = False  # Its agent runs for a moment longer.
     await first.etcd.end(signal.SIGKILL)
     second.restart()
     await second.restarted(starts)
