@@ -101,6 +101,27 @@ def test_a_crash_after_a_restart_of_the_agent_has_no_lines_of_an_earlier_run(uni
     wait_logged(units, "Service failed", name, "signal KILL", "journal=['a new run']")
 
 
+def test_the_next_agent_logs_a_crash_again_unless_the_service_was_stopped_since(units: UnitFiles) -> None:
+    def count_lines(name: str) -> int:
+        return units.head.journal().count(f"Service failed unit={name}")
+
+    stopped = units.run("clusterware-given-up", f"{SLEEP}\nRestart=always\nRestartSec=1h")
+    units.wait_seen_up(stopped)
+    units.head.systemctl("kill", "--signal=KILL", stopped)
+    wait_logged(units, "Service failed", stopped)
+    units.head.systemctl("stop", stopped)
+    assert units.head.show(stopped, "Result") == "signal"
+    failed = units.run("clusterware-still-failed", SLEEP, install="")
+    units.wait_seen_up(failed)
+    units.head.systemctl("kill", "--signal=KILL", failed)
+    wait_logged(units, "Service failed", failed)
+
+    units.restart_agent()
+
+    wait_for(lambda: count_lines(failed) == 2, "the line of the next agent", 30)
+    assert count_lines(stopped) == 1
+
+
 def test_a_start_that_its_condition_skips_is_no_failure(units: UnitFiles) -> None:
     skipped = units.run("clusterware-skipped", f"ExecCondition=/bin/false\n{SLEEP}")
     quits = units.run("clusterware-quits", "ExecStart=/bin/sh -c 'until test -e /run/may-quit; do sleep 0.1; done'")

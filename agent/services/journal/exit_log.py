@@ -155,7 +155,9 @@ def _has_failed(old: Unit | None, unit: Unit) -> bool:
     """Return whether a change is a new failure. Without `old`, the unit has failed before the agent saw it."""
     if not has_failed_result(unit) or not is_between_runs(unit):
         return False
-    if old is None or not is_between_runs(old):
+    if old is None:
+        return unit.active_state != "inactive"  # A stop during the wait for a restart leaves the result as it is.
+    if not is_between_runs(old):
         return True
     # A start can fail before there is a process.
     return unit.active_state == "failed" and old.active_state != "failed"
