@@ -45,6 +45,7 @@ class FakeEtcd:
         self.listed = dict(MEMBERS)
         self.is_down = False
         self.silent = {ME}
+        self.asked_for_status: list[str] = []
         self.new_leaders: list[int] = []
         self.own_url: str | None = None
         self.version = ""
@@ -61,6 +62,7 @@ class FakeEtcd:
         return member.name
 
     async def status(self, url: str, *_: object) -> StatusResponse:
+        self.asked_for_status.append(url)
         if url == self.own_url:
             return StatusResponse(leader=MEMBERS[PEER].id)
         if url not in HEADS.keys() - self.silent:
@@ -387,6 +389,15 @@ async def test_a_member_that_the_others_have_removed_is_stopped_and_forgotten(me
         async with member.changer.forward("kv/range", b"{}"):
             pass
     assert refused.value.code == "no-member"
+
+
+async def test_a_removed_member_is_not_asked_for_its_status(member: Member) -> None:
+    await member.reconcile()
+    assert OWN_URL in member.etcd.asked_for_status
+    member.etcd.asked_for_status.clear()
+    del member.etcd.listed[ME]
+    await member.reconcile()
+    assert member.etcd.asked_for_status == []
 
 
 @pytest.mark.parametrize(

@@ -43,6 +43,10 @@ MEMBERSHIP = "Cluster formed|Joined a cluster|Left the cluster|Finding raised.*c
 HEAD3_IS_REFUSED = (
     "Certificate of a client refused|code=not-a-known-head|^head3: .*(no quorum|removed from its cluster)"
 )
+REMOVED_ETCD_PANICS = (  # etcd-io/etcd#21966: any head may ask the member for its status in that moment.
+    f"^head3: systemd: {NAME}-etcd.service: Failed with result 'exit-code'"
+    "|^head3: .*Service failed.*failed to find local ID"
+)
 NOT_RHEL = "these heads have Debian"
 ALTERNATIVES = {"how-to/ansible.md"}
 """The pages that do what another one does. tests/packaging/test_ansible.py runs this one."""
@@ -166,6 +170,7 @@ class Month:
         assert "chronyd" in she.types("--head head2 services")
         assert "head3" in she.types("--all-heads services")
         she.expects(HEAD3_IS_REFUSED, because="it has no quorum, and the others that they refuse it")
+        she.expects(REMOVED_ETCD_PANICS, because="its etcd panics as it ends")
         she.types("cw-headctl leave", three)
         self.settle(one, two)
         self.join(three, she.types("token --join"), "--force")
@@ -363,6 +368,7 @@ class Month:
         assert data("/head/peerurl")["cluster"] == one.api("GET", "/head/peerurl").data["cluster"]
         she.expects(f"{HEAD_IS_DOWN}|Head removed|{MEMBERSHIP}", because="goes down, is removed, joins or leaves")
         she.expects(HEAD3_IS_REFUSED, because="A removed head that still runs has no quorum, and is refused")
+        she.expects(REMOVED_ETCD_PANICS, because="panic as it ends")
         self.lose(three)
         assert [head["uid"] for head in data('"$auth" https://head2:52390/heads/down')] == [three.uid]
         assert three.uid in str(data("DELETE https://head2:52390/heads/down"))

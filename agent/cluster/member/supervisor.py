@@ -191,8 +191,9 @@ class MemberSupervisor:
         if self._store.has_quorum:
             with contextlib.suppress(AgentError):  # If this lasts, each question about the members probes them.
                 await self.cluster.progress.sample()
-        status = await self.cluster.status(self._client_url)
         own = self._find_own(listed)
+        # A removed member panics if it is asked for its status before it has stopped (etcd-io/etcd#21966).
+        status = await self.cluster.status(self._client_url) if own is not None else None
         await self._run_own_member(listed, own, heads.get(self._uid), status)
         if status is not None:
             await self._save_etcd_version(status)
