@@ -185,10 +185,11 @@ lint: quick-setup
 	@.venv/bin/mypy
 	@.venv/bin/lint-imports | tail -n 3
 
+# With a fixed seed, each run tries the same examples. A selection by TESTS= tries new ones.
 ifeq ($(TESTS),)
 test: lint
 	$(say) 'Quick tests'
-	@$(pytest) $(parallel) -m 'not release'
+	@$(pytest) $(parallel) --hypothesis-seed=0 -m 'not release'
 else
 test: quick-setup
 	@$(pytest) $(TESTS)
@@ -231,14 +232,13 @@ coverage: setup
 mutate: quick-setup build/mutation/installed
 	@tests/mutate '$(MODULES)' '$(TESTS)'
 
-# For CI: the quick tests once more, as an ordinary user. Hypothesis has a fixed seed, as it has where CI is set.
+# For CI: the quick tests once more, as an ordinary user.
 ifeq ($(installs),)
 test-without-root: test
 else
 test-without-root: setup build/debian-13 build/debian-13-libraries
 	$(say) 'An ordinary user on a minimal Debian 13'
-	@tests/in-debian build/debian-13 build/debian-13-libraries \
-	    PYTEST_ADDOPTS=--hypothesis-seed=0 make --assume-old=lint test
+	@tests/in-debian build/debian-13 build/debian-13-libraries make --assume-old=lint test
 endif
 
 bench: setup
