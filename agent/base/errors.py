@@ -125,6 +125,12 @@ class Unavailable(AgentError):
     default_code = "unavailable"
 
 
+class WritesPaused(Unavailable):
+    """The records accept no writes while this head changes its membership."""
+
+    default_code = "changing"
+
+
 class TimedOut(AgentError):
     """An operation outside the agent took too long."""
 

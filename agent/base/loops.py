@@ -16,7 +16,7 @@ from msgspec import Struct
 
 from agent.base.advice import Message
 from agent.base.disks import DiskHangs, Disks
-from agent.base.errors import AgentError
+from agent.base.errors import AgentError, WritesPaused
 from agent.base.jobs import FAILURE_MEMORY, JobFailed, JobMonitor
 from agent.base.probe import PROBE_INTERVAL
 
@@ -207,6 +207,8 @@ def _log_run(loop: Loop, error: AgentError | None, logged_reasons: set[str]) -> 
         if logged_reasons:
             log.info("Periodic work recovered", loop=loop.name)
             logged_reasons.clear()
+    elif isinstance(error, WritesPaused):  # An operator has asked for it, and the change has its own lines.
+        log.debug("Periodic work waits", loop=loop.name, reason=error.reason)
     elif error.reason not in logged_reasons and len(logged_reasons) < MAX_LOGGED_REASONS:
         logged_reasons.add(error.reason)
         if not isinstance(error, JobFailed):  # That has its own line.

@@ -8,7 +8,7 @@ from collections.abc import AsyncIterator
 from time import monotonic
 
 from agent.base.advice import Text
-from agent.base.errors import Unavailable
+from agent.base.errors import Unavailable, WritesPaused
 from agent.base.histogram import Histogram
 
 DURATION_BUCKETS = (0.001, 0.005, 0.02, 0.1, 0.5, 2.0, 10.0)
@@ -39,9 +39,9 @@ class CommitGate:
 
     @contextlib.asynccontextmanager
     async def write(self) -> AsyncIterator[None]:
-        """Run one commit or restore. Raises Unavailable (`changing`) during a pause."""
+        """Run one commit or restore. Raises WritesPaused during a pause."""
         if self._pause_reason is not None:
-            raise Unavailable(self._pause_reason, code="changing")
+            raise WritesPaused(self._pause_reason)
         self._in_flight += 1
         self._idle.clear()
         try:
@@ -53,7 +53,7 @@ class CommitGate:
 
     @contextlib.asynccontextmanager
     async def commit(self) -> AsyncIterator[None]:
-        """Run one commit, and measure it. Raises Unavailable (`changing`) during a pause."""
+        """Run one commit, and measure it. Raises WritesPaused during a pause."""
         async with self.write():
             began = monotonic()
             try:

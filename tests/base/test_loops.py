@@ -17,7 +17,9 @@ from agent.base.loops import (
     run_forever,
     seconds_until_next,
 )
+from agent.records.commit_gate import CommitGate
 from tests.base.skipping_loop import VirtualLoop
+from tests.support.logs import log_lines
 from tests.support.machine.disks import DISKS
 
 
@@ -209,3 +211,26 @@ def test_work_can_choose_its_pause(pause: Pause, expected: float, *, is_woken: b
     with asyncio.Runner(loop_factory=VirtualLoop) as runner:
         runner.run(run())
     assert [round(start - starts[0]) for start in starts] == [0, expected]
+
+
+def test_work_that_meets_a_pause_of_the_writes_is_no_warning() -> None:
+    gate = CommitGate()
+    runs = 0
+
+    async def work() -> None:
+        nonlocal runs
+        runs += 1
+        if runs == 3:
+            raise Unavailable("there is no quorum")
+        async with gate.write():
+            pass
+
+    async def run() -> None:
+        await gate.pause("this head is joining a cluster")
+        task = asyncio.create_task(Loops(DISKS).run_unwatched("members", 100, work))
+        await asyncio.sleep(1000)
+        task.cancel()
+
+    with log_lines() as lines, asyncio.Runner(loop_factory=VirtualLoop) as runner:
+        runner.run(run())
+    assert [line["reason"] for line in lines if line["log_level"] == "warning"] == ["there is no quorum"]
