@@ -39,7 +39,10 @@ CRON_JOB = "sed -n 's/^0 .* root //p' /etc/cron.d/clusterware-heads | env -i PAT
 """Runs the job of monitor.md as cron does. Its output would be the mail."""
 # On a slow machine, a state that she causes lasts long enough for its finding to be logged.
 HEAD_IS_DOWN = "Head is down|Heartbeats do not reach a head|Finding raised.*cause=(head|member)-down"
-MEMBERSHIP = "Cluster formed|Joined a cluster|Left the cluster|Finding raised.*cause=two-members"
+MEMBERSHIP = (  # The run that confirms a finding of one join may meet her next join.
+    "Cluster formed|Joined a cluster|Left the cluster"
+    "|Finding raised.*cause=(two-members|member-missing|member-without-vote)"
+)
 HEAD3_IS_REFUSED = (
     "Certificate of a client refused|code=not-a-known-head|^head3: .*(no quorum|removed from its cluster)"
 )
