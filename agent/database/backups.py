@@ -20,7 +20,7 @@ from agent.config import LiveConfig
 from agent.database.object_changes import compare_objects, read_objects
 from agent.database.packed_backups import describe_packed
 from agent.database.wire import RestorePlan, RestoreResult
-from agent.files.references.released_names import build_restore_releases, is_like_filename
+from agent.files.references.roots.released_names import build_restore_releases, is_like_filename
 from agent.images import compat
 from agent.images.references.use_marks import ALL_IMAGES, build_mark
 from agent.records.backup_directory import BackupDirectory, is_due, select_surplus

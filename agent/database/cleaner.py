@@ -26,7 +26,7 @@ from agent.database.wire import CleanAction, CleanPlan, CleanResult, SkippedActi
 from agent.files.file_log import FileEventCause, caused_by
 from agent.files.file_store import FileStoreCleaner, Leftover
 from agent.files.objects.links import find_broken_links, to_finding
-from agent.files.references.question import one_question
+from agent.files.references.texts.question import one_question
 from agent.records.backup_directory import select_surplus
 from agent.records.maintenance_lock import MaintenanceLock, RenewableLock
 from agent.records.record import OBJECT_KINDS, Kind, RecordFinding

@@ -8,6 +8,7 @@ from functools import partial
 from agent.base.state_file import JsonStateFile
 from agent.doctor.doctor import DoctorCheck
 from agent.feature import Feature, Runtime
+from agent.files import boot_needs
 from agent.files.disk.dev_store import TrustingFileStore
 from agent.files.disk.local_store import LocalFileStore
 from agent.files.file_store import FileStore, ObjectSource
@@ -16,10 +17,10 @@ from agent.files.metrics import file_metrics
 from agent.files.platform import objects as platform_objects
 from agent.files.platform.client import PlatformClient
 from agent.files.platform.objects import PlatformObjects, references_unknown_reason
-from agent.files.references import boot_needs, text_memory
-from agent.files.references.other_heads import OtherHeads
-from agent.files.references.record_objects import RecordObjects
+from agent.files.references.roots.record_objects import RecordObjects
 from agent.files.references.service import References
+from agent.files.references.texts import memory as text_memory
+from agent.files.references.texts.other_heads import OtherHeads
 from agent.files.routes import routes
 from agent.files.trash.service import SelectSpares
 from agent.files.unused.file_service import FileService

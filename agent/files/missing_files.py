@@ -14,7 +14,7 @@ from agent.files.batches import batches
 from agent.files.file_store import FileStore, PathStatus
 from agent.files.objects.filename_fields import iter_filename_fields, possible_paths
 from agent.files.objects.links import StoredObject, find_broken_links, label
-from agent.files.references.named_path import match_filename
+from agent.files.references.match.named_path import match_filename
 from agent.files.references.service import References
 from agent.files.wire import FileReferrer, MissingFile, MissingObject
 

@@ -15,9 +15,9 @@ from agent.config import LiveConfig
 from agent.files.file_entries import TrashedFile, format_timestamp
 from agent.files.paths import escape_non_utf8
 from agent.files.platform.objects import COLLECTION_NAMES, PlatformObjects
-from agent.files.references.question import Question, one_question
 from agent.files.references.service import References
-from agent.files.references.text_memory import READ_TEXTS, TextsAnswer
+from agent.files.references.texts.memory import READ_TEXTS, TextsAnswer
+from agent.files.references.texts.question import Question, one_question
 from agent.files.typed_names import resolve_typed_names
 from agent.files.unused.file_service import FileService
 from agent.files.wire import (

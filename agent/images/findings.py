@@ -13,7 +13,7 @@ from agent.base.formatting import join_some
 from agent.doctor.doctor import DoctorCheckResult
 from agent.doctor.finding import warning
 from agent.files.file_kinds import OTHER_KIND
-from agent.files.references.roots import select_booted
+from agent.files.references.roots.fields import select_booted
 from agent.files.references.service import References
 from agent.images.validation.file_roles import detect_kind_of, iter_roles, read_start
 from agent.records.record import OBJECT_KINDS, Record

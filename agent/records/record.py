@@ -20,7 +20,7 @@ class Kind(StrEnum):
     LOCK = "lock"
     TOKEN = "token"
     RELEASE = "release"
-    """Names of files that an object had until a short time ago (`agent.files.references.released_names`)."""
+    """Names of files that an object had until a short time ago (`agent.files.references.roots.released_names`)."""
 
 
 OBJECT_KINDS = (Kind.IMAGE, Kind.BOOTCONFIG, Kind.REPO)

@@ -24,7 +24,7 @@ import structlog
 from agent.base.clock import SystemClock
 from agent.config import Config, FilesConfig, LiveConfig
 from agent.files.disk.local_store import LocalFileStore
-from agent.files.references.record_objects import RecordObjects
+from agent.files.references.roots.record_objects import RecordObjects
 from agent.files.references.service import References
 from agent.files.unused.finder import UnusedFileFinder
 from agent.images.objects.record_collections import object_records

@@ -16,7 +16,7 @@ from typing_extensions import override
 from agent.base.errors import Conflict, InvalidValue, NotFound, Unavailable
 from agent.database.backups import BackupManager
 from agent.database.findings import _examine_backups
-from agent.files.references.released_names import list_releases
+from agent.files.references.roots.released_names import list_releases
 from agent.records.record import Kind
 from agent.records.record_store import Delete, Put
 from agent.records.wire import Backup

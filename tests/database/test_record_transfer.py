@@ -14,7 +14,7 @@ from agent.database.backups import BackupManager
 from agent.database.load_plan import FORMAT
 from agent.database.record_transfer import RecordTransfer
 from agent.database.wire import SavedRecord, SavedRecords
-from agent.files.references.released_names import list_releases
+from agent.files.references.roots.released_names import list_releases
 from agent.images.objects.schemas import BOOTCONFIGS, IMAGES, REPOS
 from agent.records.record import Kind
 from agent.records.record_store import ABSENT, Put

@@ -14,7 +14,9 @@ from agent.copies.holders import inventory
 from agent.database.cleaner import MAX_FINDINGS
 from agent.files.platform import answers as platform_answers
 from agent.files.platform import client as platform_client
-from agent.files.references import readings, scanner, text_reader, walk
+from agent.files.references import walk
+from agent.files.references.texts import reader as text_reader
+from agent.files.references.words import readings, scanner
 from agent.files.unused.guessed_files import MAX_KEPT_LISTED, MAX_MEASURED
 from agent.heads import routes as heads
 from agent.heads.sole_files import MAX_SOLE_FILES

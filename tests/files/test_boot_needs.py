@@ -13,7 +13,7 @@ from agent.base.clock import SystemClock
 from agent.base.formatting import join_some
 from agent.copies.local.checker import CopyChecker
 from agent.copies.local.named_files import list_named_files
-from agent.files.references.boot_needs import BootNeeds
+from agent.files.boot_needs import BootNeeds
 from agent.records.record import Kind, Record
 from agent.records.record_schema import json_roundtrip
 from tests.support.agents.image_site import ImageSite, image_site

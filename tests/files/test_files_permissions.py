@@ -16,7 +16,7 @@ import pytest
 from agent.base.advice import command
 from agent.base.errors import Unavailable
 from agent.files.disk.local_store import LocalFileStore
-from agent.files.references.text_reader import MAX_REQUIRED_SIZE
+from agent.files.references.texts.reader import MAX_REQUIRED_SIZE
 from agent.files.wire import KeptFile
 from tests.support.fakes.file_service import FilesSetup, SetReferences
 from tests.support.machine.disks import DISKS

@@ -9,7 +9,7 @@ from hypothesis import given, seed
 from hypothesis import strategies as st
 
 from agent.config import load
-from agent.files.references.keep_patterns import KeepPatterns
+from agent.files.references.match.keep_patterns import KeepPatterns
 
 RESCUE, MEMTEST, ROCKY, OLD = "rescue.iso", "memtest.iso", "Rocky 9.iso", "isos/old.iso"
 FILES = [RESCUE, MEMTEST, ROCKY, OLD, "live.img", "a,b;c.img", "disk [1].img", "build #2.img", "#recycle/x", "bob's"]

@@ -15,18 +15,7 @@ import pytest
 from typing_extensions import override
 
 from agent.files.paths import add_aliases
-from agent.files.references.lines import MAX_WORD_LENGTH, PIECE_LENGTH, iter_decoded_lines, iter_written_lines
-from agent.files.references.readings import MAX_DECODED_SIZE, undo_escapes
-from agent.files.references.scanner import (
-    MAX_FIELD_WORDS,
-    MAX_NUMBERED_LINES,
-    Scan,
-    TextScanner,
-    TextTooLarge,
-    Word,
-    scan_field,
-)
-from agent.files.references.text_reader import (
+from agent.files.references.texts.reader import (
     MAX_FILE_SIZE,
     MAX_REQUIRED_SIZE,
     MAX_TENTATIVE_SIZE,
@@ -38,6 +27,17 @@ from agent.files.references.text_reader import (
     Unread,
 )
 from agent.files.references.walk import MAX_UNSCANNED_WORDS
+from agent.files.references.words.lines import MAX_WORD_LENGTH, PIECE_LENGTH, iter_decoded_lines, iter_written_lines
+from agent.files.references.words.readings import MAX_DECODED_SIZE, undo_escapes
+from agent.files.references.words.scanner import (
+    MAX_FIELD_WORDS,
+    MAX_NUMBERED_LINES,
+    Scan,
+    TextScanner,
+    TextTooLarge,
+    Word,
+    scan_field,
+)
 from agent.records.record import Kind, Record
 from tests.files.small_store import BINARY, URL, make_site
 from tests.support.fakes.file_service import FilesSetup, SetReferences

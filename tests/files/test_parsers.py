@@ -17,14 +17,14 @@ from agent.files.objects.filename_fields import possible_paths
 from agent.files.objects.link_targets import iter_link_targets
 from agent.files.objects.object_urls import parse_file_url
 from agent.files.paths import add_aliases, escape_non_utf8, unescape_non_utf8
-from agent.files.references.guesses import Guesses
-from agent.files.references.keep_patterns import KeepPatterns
-from agent.files.references.lines import MAX_WORD_LENGTH, PIECE_LENGTH, iter_written_lines
-from agent.files.references.matcher import Matcher, may_be_head
-from agent.files.references.named_path import match_filename
-from agent.files.references.scanner import Scan, TextScanner, scan_field, scan_names
-from agent.files.references.store_index import StoreIndex
-from agent.files.references.text_memory import KnownText, TextTable
+from agent.files.references.match.keep_patterns import KeepPatterns
+from agent.files.references.match.matcher import Guesses
+from agent.files.references.match.named_path import match_filename
+from agent.files.references.match.paths import Matcher, may_be_head
+from agent.files.references.match.store_index import StoreIndex
+from agent.files.references.texts.memory import KnownText, TextTable
+from agent.files.references.words.lines import MAX_WORD_LENGTH, PIECE_LENGTH, iter_written_lines
+from agent.files.references.words.scanner import Scan, TextScanner, scan_field, scan_names
 from agent.records.file_references import extract_names, find_references, is_text
 from tests.support.any_input import for_any
 

@@ -7,7 +7,7 @@ from fnmatch import fnmatchcase
 from hypothesis import given
 from hypothesis import strategies as st
 
-from agent.files.references.path_patterns import PathPatterns
+from agent.files.references.match.path_patterns import PathPatterns
 
 PATTERNS = st.text("ab/*", max_size=12).filter(lambda pattern: pattern.strip("*"))
 

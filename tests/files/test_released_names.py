@@ -12,8 +12,8 @@ import pytest
 
 from agent.base.errors import Unavailable
 from agent.config import FilesConfig
-from agent.files.references.record_objects import RecordObjects
-from agent.files.references.released_names import (
+from agent.files.references.roots.record_objects import RecordObjects
+from agent.files.references.roots.released_names import (
     ReleasedNames,
     build_change_releases,
     build_restore_releases,

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from agent.ctl.images.kept_files import format_kept
-from agent.files.references.text_reader import MAX_REQUIRED_SIZE, MAX_TENTATIVE_SIZE, MAX_TOTAL_SIZE
+from agent.files.references.texts.reader import MAX_REQUIRED_SIZE, MAX_TENTATIVE_SIZE, MAX_TOTAL_SIZE
 from agent.files.references.walk import MAX_DEPTH, MAX_SMALL_TREE
 from tests.files.small_store import BINARY, HOUR, URL, make_site
 from tests.support.fakes.file_service import FilesSetup

@@ -12,7 +12,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from typing_extensions import override
 
-from agent.files.references.scanner import scan_field
+from agent.files.references.words.scanner import scan_field
 from agent.records.record import Kind, Record
 from tests.files.small_store import setup, store
 from tests.support.fakes.file_service import FilesSetup, SetReferences

@@ -11,8 +11,8 @@ import pytest
 
 from agent.config import Config, FilesConfig, LiveConfig
 from agent.files.platform.objects import PlatformObjects
-from agent.files.references.record_objects import RecordObjects
-from agent.files.references.released_names import delete_expired, list_releases
+from agent.files.references.roots.record_objects import RecordObjects
+from agent.files.references.roots.released_names import delete_expired, list_releases
 from agent.images.objects.record_collections import object_records
 from agent.records.record import Kind
 from tests.support.fakes.file_service import FilesSetup

@@ -7,7 +7,7 @@ import tracemalloc
 import pytest
 
 from agent.base.errors import Unavailable
-from agent.files.references.text_reader import MAX_FILE_SIZE, MAX_REQUIRED_SIZE, MAX_TOTAL_SIZE, MAX_WORDS
+from agent.files.references.texts.reader import MAX_FILE_SIZE, MAX_REQUIRED_SIZE, MAX_TOTAL_SIZE, MAX_WORDS
 from agent.files.references.walk import MAX_DEPTH, MAX_SMALL_TREE
 from tests.files.small_store import setup, store
 from tests.support.fakes.file_service import FilesSetup, SetReferences

@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 
 from agent.base.errors import Unavailable
-from agent.files.references.scanner import Word
-from agent.files.references.text_memory import READ_TEXTS, StoredScan, StoredText, TextTable
+from agent.files.references.texts.memory import READ_TEXTS, StoredScan, StoredText, TextTable
+from agent.files.references.words.scanner import Word
 from agent.records.record import Kind
 from agent.records.record_store import Delete
 from tests.support.agents.image_site import DAY, ImageSite, image_site

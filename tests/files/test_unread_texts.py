@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from agent.base.errors import Unavailable
-from agent.files.references.text_reader import MAX_FILE_SIZE, MAX_REQUIRED_SIZE, MAX_TOTAL_SIZE
+from agent.files.references.texts.reader import MAX_FILE_SIZE, MAX_REQUIRED_SIZE, MAX_TOTAL_SIZE
 from tests.files.small_store import BINARY, HOUR, URL, make_site
 from tests.support.agents.image_site import image_site
 from tests.support.fakes.file_service import FilesSetup

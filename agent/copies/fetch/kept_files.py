@@ -18,7 +18,7 @@ from agent.copies.local.checker import CopyChecker
 from agent.copies.local.named_files import NamedFile
 from agent.copies.wire import CopyState
 from agent.files.objects.links import StoredObject
-from agent.files.references.remembered_names import RememberedNames, release_names
+from agent.files.remembered_names import RememberedNames, release_names
 
 REPLACED_FILE = "replaced-files.json"
 

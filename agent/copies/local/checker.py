@@ -37,7 +37,7 @@ from agent.copies.wire import CopyState, CopyStep, FailureCause, FileProgress
 from agent.files.disk.store_root import REMOVED_ERRORS, StoreRoot, check_path
 from agent.files.disk.stored_file import open_stored_file
 from agent.files.objects.filename_fields import possible_paths
-from agent.files.references.named_path import match_filename
+from agent.files.references.match.named_path import match_filename
 
 log = structlog.get_logger()
 

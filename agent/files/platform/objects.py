@@ -26,8 +26,8 @@ from agent.files.file_entries import FileStat
 from agent.files.file_store import ObjectSource
 from agent.files.objects.filename_fields import possible_paths
 from agent.files.objects.links import find_links_without_file, has_file, hold_reason, targets_of
-from agent.files.references.released_names import find_certain_names
-from agent.files.references.remembered_names import RememberedNames, release_names
+from agent.files.references.roots.released_names import find_certain_names
+from agent.files.remembered_names import RememberedNames, release_names
 from agent.files.unused_rules import effective_min_age
 from agent.records.file_references import find_references
 from agent.records.record import Kind

@@ -11,11 +11,11 @@ from msgspec.structs import replace
 
 from agent.base.advice import Text
 from agent.files.paths import escape_non_utf8
-from agent.files.references.checksums import iter_signed_files
-from agent.files.references.matcher import Match
-from agent.files.references.scanner import Scan
-from agent.files.references.store_index import StoreIndex, iter_parents, parent_of
-from agent.files.references.text_reader import Unread
+from agent.files.references.match.paths import Match
+from agent.files.references.match.store_index import StoreIndex, iter_parents, parent_of
+from agent.files.references.texts.reader import Unread
+from agent.files.references.words.checksums import iter_signed_files
+from agent.files.references.words.scanner import Scan
 from agent.files.unused_rules import is_rsync_leftover
 from agent.files.wire import FileReferrer
 

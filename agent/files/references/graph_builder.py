@@ -17,15 +17,15 @@ from agent.files.objects.filename_fields import is_free_text
 from agent.files.objects.links import StoredObject
 from agent.files.paths import Links, escape_non_utf8
 from agent.files.references.graph import TEXT_FILE, Graph, Source
-from agent.files.references.keep_patterns import KeepPatterns
-from agent.files.references.matcher import Matcher, path_of
-from agent.files.references.other_heads import Hosts
-from agent.files.references.roots import KEEP, find_kept, scan_objects, scan_released, select_booted
-from agent.files.references.scanner import demote_words
-from agent.files.references.store_index import StoreIndex, name_of
-from agent.files.references.text_memory import KnownText, TextMemory
-from agent.files.references.text_reader import TextCache, TextReader, Unread
+from agent.files.references.match.keep_patterns import KeepPatterns
+from agent.files.references.match.paths import Matcher, path_of
+from agent.files.references.match.store_index import StoreIndex, name_of
+from agent.files.references.roots.fields import KEEP, find_kept, scan_objects, scan_released, select_booted
+from agent.files.references.texts.memory import KnownText, TextMemory
+from agent.files.references.texts.other_heads import Hosts
+from agent.files.references.texts.reader import TextCache, TextReader, Unread
 from agent.files.references.walk import Site, Walk
+from agent.files.references.words.scanner import demote_words
 from agent.files.wire import FileReferrer, UnreadText
 from agent.records.file_references import DIRECTORY_SUFFIX, is_text, normalize_path
 from agent.records.record import Record

@@ -20,16 +20,16 @@ from agent.files.file_store import REFERENCES_UNKNOWN, FileStore, ObjectSource, 
 from agent.files.objects.filename_fields import iter_filename_fields, possible_paths
 from agent.files.objects.links import NOUNS, Link, StoredObject, find_broken_links
 from agent.files.paths import Links, add_aliases, escape_non_utf8
-from agent.files.references.checksums import iter_signed_files
 from agent.files.references.graph import Graph
 from agent.files.references.graph_builder import GraphBuilder, Inputs
-from agent.files.references.keep_patterns import KeepPatterns, compile_keep
-from agent.files.references.other_heads import Hosts, OtherHeads
-from agent.files.references.question import Question, one_question
+from agent.files.references.match.keep_patterns import KeepPatterns, compile_keep
+from agent.files.references.match.store_index import StoreIndex
 from agent.files.references.search import ReferenceSearch
-from agent.files.references.store_index import StoreIndex
-from agent.files.references.text_memory import KnownText, TextMemory, TextsAnswer
+from agent.files.references.texts.memory import KnownText, TextMemory, TextsAnswer
+from agent.files.references.texts.other_heads import Hosts, OtherHeads
+from agent.files.references.texts.question import Question, one_question
 from agent.files.references.walk import Walk
+from agent.files.references.words.checksums import iter_signed_files
 from agent.files.typed_names import store_paths
 from agent.files.unused_rules import effective_min_age
 from agent.files.wire import FileReferrer

@@ -23,8 +23,8 @@ from agent.files.file_log import FileEventCause, caused_by
 from agent.files.file_store import FileStore
 from agent.files.missing_files import MissingFiles
 from agent.files.paths import escape_non_utf8, unescape_non_utf8
+from agent.files.references.match.store_index import StoreIndex
 from agent.files.references.service import References
-from agent.files.references.store_index import StoreIndex
 from agent.files.trash.service import FileTotals, SelectSpares, TrashService
 from agent.files.unused.disk_space import DiskSpace
 from agent.files.unused.finder import SearchResult, SearchTotals, UnusedFile, UnusedFileFinder, result_meta

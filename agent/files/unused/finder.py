@@ -22,9 +22,9 @@ from agent.files.file_kinds import BACKING_KINDS
 from agent.files.file_store import FileStore
 from agent.files.paths import escape_non_utf8
 from agent.files.references.graph import Graph
+from agent.files.references.match.store_index import iter_parents
 from agent.files.references.search import ReferenceSearch
 from agent.files.references.service import References
-from agent.files.references.store_index import iter_parents
 from agent.files.unused.guessed_files import MAX_KEPT_LISTED, GuessedFiles, describe_guessed
 from agent.files.unused_rules import hard_link_reason, keep_reason, untraced_reason, unused_reason
 from agent.files.wire import DanglingLink, KeptFile, StoredFile, UnusedMeta

@@ -14,7 +14,7 @@ from agent.files.file_store import FileStore
 from agent.files.objects.filename_fields import is_free_text
 from agent.files.paths import escape_non_utf8, unescape_non_utf8
 from agent.files.references.graph import Graph, Mark, Source
-from agent.files.references.store_index import iter_parents
+from agent.files.references.match.store_index import iter_parents
 from agent.files.wire import KeptFile, KeptGroup
 
 MAX_KEPT_LISTED = 1000

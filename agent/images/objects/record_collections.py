@@ -8,7 +8,7 @@ from datetime import UTC, datetime
 from functools import partial
 
 from agent.files.objects.links import LINK_FIELDS, pin_links
-from agent.files.references.released_names import build_change_releases
+from agent.files.references.roots.released_names import build_change_releases
 from agent.images.objects.schemas import SCHEMAS
 from agent.images.references.use_marks import build_change_traces
 from agent.images.rollback.points import build_point

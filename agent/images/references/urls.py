@@ -13,9 +13,9 @@ from typing import NamedTuple
 from agent.base.forms import normalize_uid
 from agent.files.objects.links import StoredObject, targets_of
 from agent.files.references.graph import Graph
-from agent.files.references.path_patterns import PathPatterns
-from agent.files.references.readings import fold
-from agent.files.references.scanner import scan_field
+from agent.files.references.match.path_patterns import PathPatterns
+from agent.files.references.words.readings import fold
+from agent.files.references.words.scanner import scan_field
 from agent.files.wire import FileReferrer
 from agent.records.file_references import iter_texts
 from agent.records.record import Kind

@@ -12,7 +12,7 @@ from typing import Any
 
 from agent.base.forms import normalize_uid
 from agent.files.objects.links import StoredObject
-from agent.files.references.released_names import USE, ReleasedNames, build_change_releases, build_release_put
+from agent.files.references.roots.released_names import USE, ReleasedNames, build_change_releases, build_release_put
 from agent.images.references.links import iter_image_links
 from agent.images.references.urls import iter_keys_in_fields
 from agent.records.record import Kind, Record

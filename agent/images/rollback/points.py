@@ -13,7 +13,7 @@ from typing import Any
 import msgspec
 from msgspec import Struct
 
-from agent.files.references.released_names import USE, ReleasedNames
+from agent.files.references.roots.released_names import USE, ReleasedNames
 from agent.records.record import Kind, Record
 from agent.records.record_schema import Body
 from agent.records.record_store import Put, RecordStore

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 from agent.files.objects.filename_fields import possible_paths
 from agent.files.objects.links import StoredObject
-from agent.files.references.roots import select_booted
+from agent.files.references.roots.fields import select_booted
 from agent.files.references.search import ReferenceSearch
 from agent.images.usage.unused_rules import content_of, index_images, key_of
 from agent.images.wire import ImageKey

@@ -15,8 +15,8 @@ from msgspec import Meta, Struct, field
 
 from agent.base.persistent_state import MAX_TIMESTAMP
 from agent.files.objects.links import StoredObject, targets_of
-from agent.files.references.released_names import USE, ReleasedNames
-from agent.files.references.remembered_names import seconds_since
+from agent.files.references.roots.released_names import USE, ReleasedNames
+from agent.files.remembered_names import seconds_since
 from agent.images.references.use_marks import ALL_IMAGES
 from agent.images.usage.unused_rules import content_of, source_of
 from agent.images.wire import ImageKey

@@ -17,7 +17,7 @@ from agent.base.persistent_state import PersistentState
 from agent.config import LiveConfig
 from agent.copies import compat
 from agent.files.objects.links import StoredObject, targets_of
-from agent.files.references.released_names import USE, ReleasedNames, list_releases
+from agent.files.references.roots.released_names import USE, ReleasedNames, list_releases
 from agent.files.references.search import ReferenceSearch
 from agent.files.references.service import References
 from agent.files.unused.finder import SearchTotals

@@ -7,12 +7,12 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from agent.base.advice import Text
 from agent.files.objects.filename_fields import is_free_text
 from agent.files.objects.links import StoredObject, iter_links, targets_of
-from agent.files.references.checksums import is_checksum_list
 from agent.files.references.graph import Source
-from agent.files.references.guesses import PACKAGES
-from agent.files.references.keep_patterns import KeepPatterns
-from agent.files.references.scanner import scan_field, scan_names
-from agent.files.references.store_index import StoreIndex, parent_of
+from agent.files.references.match.keep_patterns import KeepPatterns
+from agent.files.references.match.matcher import PACKAGES
+from agent.files.references.match.store_index import StoreIndex, parent_of
+from agent.files.references.words.checksums import is_checksum_list
+from agent.files.references.words.scanner import scan_field, scan_names
 from agent.files.wire import FileReferrer
 from agent.records.file_references import iter_texts
 from agent.records.record import Kind

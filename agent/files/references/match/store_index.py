@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from itertools import groupby
 
 from agent.files.paths import Links, add_aliases
-from agent.files.references.checksums import iter_signed_files
+from agent.files.references.words.checksums import iter_signed_files
 
 _MAX_TARGETS = 50
 

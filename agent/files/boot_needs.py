@@ -22,10 +22,10 @@ from agent.files.objects.links import StoredObject, Target, has_file, iter_links
 from agent.files.objects.object_urls import parse_file_url
 from agent.files.paths import escape_non_utf8, unescape_non_utf8
 from agent.files.references.graph_builder import list_unread
-from agent.files.references.matcher import may_be_head, shorten_host
-from agent.files.references.named_path import match_path
-from agent.files.references.other_heads import Hosts
+from agent.files.references.match.named_path import match_path
+from agent.files.references.match.paths import may_be_head, shorten_host
 from agent.files.references.service import References
+from agent.files.references.texts.other_heads import Hosts
 from agent.files.references.walk import Walk
 from agent.files.wire import UnreadText
 from agent.records.record import Kind

@@ -8,7 +8,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 
-from agent.files.references.readings import decode_base64
+from agent.files.references.words.readings import decode_base64
 
 MAX_WORD_LENGTH = 4096
 """PATH_MAX. Pieces overlap by this much, so each reference is whole in one of them."""

@@ -15,7 +15,7 @@ from agent.files.batches import batches
 from agent.files.disk.text_encodings import HEAD_SIZE, SHEBANG
 from agent.files.file_store import REFERENCES_UNKNOWN, FileStore, FileVersion
 from agent.files.paths import escape_non_utf8
-from agent.files.references.scanner import Scan, TextScanner, TextTooLarge, Word
+from agent.files.references.words.scanner import Scan, TextScanner, TextTooLarge, Word
 
 MAX_FILE_SIZE = 16 * 2**20
 """Bytes. A larger text is not read. The archive at the end of a script does not count."""

@@ -13,10 +13,10 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from agent.files.paths import escape_non_utf8
-from agent.files.references.checksums import is_checksum_line
-from agent.files.references.image_urls import find_image_keys, find_keys_in_paths
-from agent.files.references.lines import MAX_WORD_LENGTH, iter_decoded_lines, iter_written_lines, split_comment
-from agent.files.references.readings import MAX_DECODED_SIZE, mark_computed_parts, undo_escapes, unquote_shape
+from agent.files.references.words.checksums import is_checksum_line
+from agent.files.references.words.image_urls import find_image_keys, find_keys_in_paths
+from agent.files.references.words.lines import MAX_WORD_LENGTH, iter_decoded_lines, iter_written_lines, split_comment
+from agent.files.references.words.readings import MAX_DECODED_SIZE, mark_computed_parts, undo_escapes, unquote_shape
 from agent.records.file_references import DIRECTORY_SUFFIX, is_text
 
 MAX_NUMBERED_LINES = 10_000

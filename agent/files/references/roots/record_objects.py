@@ -14,8 +14,8 @@ from agent.config import FilesConfig, LiveConfig
 from agent.files.clock_jumps import STEADY_TIME, ClockJumpDetector
 from agent.files.file_store import REFERENCES_UNKNOWN
 from agent.files.objects.links import hold_reason
-from agent.files.references import released_names
-from agent.files.references.released_names import ReleasedNames
+from agent.files.references.roots import released_names
+from agent.files.references.roots.released_names import ReleasedNames
 from agent.files.unused_rules import effective_min_age
 from agent.records.record import OBJECT_KINDS, Record
 from agent.records.record_store import ETCD, RecordStore

@@ -16,8 +16,8 @@ from agent.base.errors import Unavailable
 from agent.base.persistent_state import PersistentState
 from agent.config import LiveConfig
 from agent.files.paths import escape_non_utf8, unescape_non_utf8
-from agent.files.references.remembered_names import RememberedNames, release_names
-from agent.files.references.scanner import Line, Scan
+from agent.files.references.words.scanner import Line, Scan
+from agent.files.remembered_names import RememberedNames, release_names
 
 STATE_FILE = "text-files.json"
 """The file in the state directory that has the `TextFileState`."""

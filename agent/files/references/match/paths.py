@@ -12,8 +12,8 @@ from typing import NamedTuple
 
 from agent.files.objects.filename_fields import list_suffixes
 from agent.files.paths import unescape_non_utf8
-from agent.files.references.scanner import Line, Word
-from agent.files.references.store_index import StoreIndex, iter_parents, join, name_of, parent_of
+from agent.files.references.match.store_index import StoreIndex, iter_parents, join, name_of, parent_of
+from agent.files.references.words.scanner import Line, Word
 from agent.records.file_references import compose
 
 

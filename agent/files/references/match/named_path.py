@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Container
 
 from agent.files.objects.filename_fields import list_suffixes
-from agent.files.references.matcher import Matcher
-from agent.files.references.scanner import Word
-from agent.files.references.store_index import StoreIndex
+from agent.files.references.match.paths import Matcher
+from agent.files.references.match.store_index import StoreIndex
+from agent.files.references.words.scanner import Word
 from agent.records.file_references import normalize_path
 
 

@@ -12,11 +12,11 @@ from functools import cache, lru_cache
 from itertools import chain
 
 from agent.files.batches import batches
-from agent.files.references.matcher import Match, MatchedLine, may_be_head, path_of
-from agent.files.references.path_patterns import PathPatterns
-from agent.files.references.readings import fold
-from agent.files.references.scanner import Line, Scan, Word
-from agent.files.references.store_index import StoreIndex, iter_parents, name_of, parent_of
+from agent.files.references.match.path_patterns import PathPatterns
+from agent.files.references.match.paths import Match, MatchedLine, may_be_head, path_of
+from agent.files.references.match.store_index import StoreIndex, iter_parents, name_of, parent_of
+from agent.files.references.words.readings import fold
+from agent.files.references.words.scanner import Line, Scan, Word
 from agent.files.unused_rules import is_rsync_leftover
 
 PACKAGES = (".rpm", ".drpm", ".deb", ".udeb", ".ddeb", ".apk", ".whl", ".conda", ".gz", ".xz", ".zst", ".bz2")

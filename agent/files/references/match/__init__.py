@@ -1,0 +1,1 @@
+"""From a word, its place and the index of the store to edges. Pure."""

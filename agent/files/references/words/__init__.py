@@ -1,0 +1,1 @@
+"""From a text to its words. Fields of objects and text files are read alike. Pure."""
