@@ -84,7 +84,8 @@ def scan(lines: list[str], names: Container[str]) -> Iterator[Entry]:
         indent = len(whole) - len(whole.lstrip())
         if entry and entry.key and line:
             is_escaped = re.search(r"(?:^|[\s,])\\$", entry.value) is not None
-            begins_entry = _begins_entry_after_keep if (section, entry.key) == ("files", "keep") else _begins_entry
+            has_filenames = section == "files" and entry.key in ("keep", "unsearched")
+            begins_entry = _begins_entry_after_keep if has_filenames else _begins_entry
             if (is_escaped or indent > key_indent) and not begins_entry(line, names):
                 entry.value = f"{entry.value[:-1] if is_escaped else entry.value}\n{line}"
                 entry.last = index

@@ -228,6 +228,12 @@ class FilesConfig:
         "How often this head verifies its checksums. 0 is never. If empty: 30d, and 0 on the platform's store.",
     )
     keep: tuple[str, ...] = key((), FILE_PATTERNS, "Files that are never removed, even if no object refers to them.")
+    unsearched: tuple[str, ...] = key(
+        (),
+        FILE_PATTERNS,
+        "Directories and files that are kept, and not searched for references. A file that only they name becomes "
+        "unused. In such a directory, boot files and texts that a certain path names are still read.",
+    )
     platform_url: str = key(
         "",
         PLATFORM_URL,

@@ -21,9 +21,10 @@ from agent.files.objects.filename_fields import iter_filename_fields, list_suffi
 from agent.files.objects.links import StoredObject, Target, has_file, iter_links, label
 from agent.files.objects.object_urls import parse_file_url
 from agent.files.paths import escape_non_utf8, unescape_non_utf8
+from agent.files.references.graph import Origin
 from agent.files.references.graph_builder import list_unread
+from agent.files.references.match.hosts import may_be_head, shorten_host
 from agent.files.references.match.named_path import match_path
-from agent.files.references.match.paths import may_be_head, shorten_host
 from agent.files.references.service import References
 from agent.files.references.texts.other_heads import Hosts
 from agent.files.references.walk import Walk
@@ -127,7 +128,7 @@ def _list_urls(walk: Walk, objects: Sequence[StoredObject], hosts: Hosts) -> _Ur
         user = root.name or root.uid if root.kind == Kind.BOOTCONFIG else None
         if root.kind == Kind.REPO and root.field.startswith("urls"):
             user = users.get((root.kind, root.uid)) or users.get((root.kind, root.name or ""))
-        if user is None or source.head or source.is_stale or source.path in walk.outside:
+        if user is None or source.head or source.origin is Origin.REMEMBERED or source.path in walk.outside:
             continue
         for word in (word for line in source.scan.lines for word in line if word.is_whole_url):
             host = word.host or ""

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence, Set
+from collections.abc import Callable, Mapping, Sequence, Set
 from dataclasses import dataclass, field
 from typing import Protocol
 
@@ -10,6 +10,7 @@ from msgspec import Struct
 
 from agent.base.advice import Text
 from agent.base.disk_usage import DiskUsage
+from agent.base.errors import Unavailable
 from agent.files.file_entries import FileContent, FileInspection, FileStat, Obstacle, TrashedFile
 from agent.files.objects.links import StoredObject
 from agent.files.wire import KeptFile
@@ -17,6 +18,24 @@ from agent.records.record import RecordFinding
 
 REFERENCES_UNKNOWN = "references-unknown"
 """The error code if the agent cannot know which files are referenced."""
+
+SelectFiles = Callable[[str, list[str]], list[str]]
+"""Gets a directory and some of its files during a scan, and returns those to list. An exception ends the scan."""
+
+
+class TextUnreadable(Unavailable):
+    """A text file cannot be read."""
+
+    default_code = REFERENCES_UNKNOWN
+
+
+class TextForbidden(TextUnreadable):
+    """The agent lacks the permission to read it. Unlike an I/O error, that is normal, as for `etc/shadow`."""
+
+
+def select_all(_directory: str, files: list[str]) -> list[str]:
+    """The `SelectFiles` of a whole scan."""
+    return files
 
 
 class ObjectSource(Protocol):
@@ -94,7 +113,7 @@ class FileStore(Protocol):
         """Measure the store's disk. The disk also counts as full if the store's quota is reached."""
         ...
 
-    async def scan(self, names: Set[str]) -> ScanResult:
+    async def scan(self, names: Set[str], select: SelectFiles = select_all) -> ScanResult:
         """Find the files whose path is not in `names`.
 
         Hidden files and directories are left out, except those of unfinished transfers (`is_temporary`).

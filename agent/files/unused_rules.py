@@ -4,7 +4,7 @@ Why was a file not removed? `cw-headctl files unused` shows the reason. It is th
 
 1. An object refers to the file, to a symbolic link that leads to it, or to the file whose checksum it is. Such files
    are not in the output. `cw-headctl files references FILE` shows the objects. See `references/graph.py`.
-   A file that only a guess keeps is in the output, with that guess. See `references/guesses.py`.
+   A file that only a guess keeps is in the output, with that guess. See `references/match/`.
 2. An object referred to it less than `files.min_age` ago, or before a backup was restored. See `released_names.py`.
 3. It matches a pattern of `files.keep`, it is on another file system, the agent's user may not move it, or it is
    younger than `files.min_age`. See `keep_patterns.py` and `keep_reason`.
@@ -125,6 +125,8 @@ def is_temporary(name: str) -> bool:
 
 def is_rsync_leftover(filename: str) -> bool:
     """Return whether a path is certainly that of an unfinished transfer by rsync."""
+    if "/." not in f"/{filename}":
+        return False
     *directories, name = filename.split("/")
     return any(one in _TEMPORARY_DIRECTORIES for one in directories) or _RSYNC_FILE.fullmatch(name) is not None
 

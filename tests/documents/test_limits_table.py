@@ -15,7 +15,9 @@ from agent.database.cleaner import MAX_FINDINGS
 from agent.files.platform import answers as platform_answers
 from agent.files.platform import client as platform_client
 from agent.files.references import walk
+from agent.files.references.match import scope
 from agent.files.references.texts import reader as text_reader
+from agent.files.references.texts import unscanned
 from agent.files.references.words import readings, scanner
 from agent.files.unused.guessed_files import MAX_KEPT_LISTED, MAX_MEASURED
 from agent.heads import routes as heads
@@ -119,10 +121,10 @@ LIMITS = {
     "different lines of a text file whose numbers are exact": scanner.MAX_NUMBERED_LINES,
     "different words of a field, and four more for each of its characters": scanner.MAX_FIELD_WORDS,
     "words of a text file that `status` follows": walk.MAX_UNSCANNED_WORDS,
-    "paths that `status` follows from the boot configurations": walk.MAX_UNSCANNED_PATHS,
-    "files in a directory tree whose texts are all read": walk.MAX_SMALL_TREE,
+    "paths that `status` follows from the boot configurations": unscanned.MAX_UNSCANNED_PATHS,
+    "files in a directory tree whose texts are all read": scope.MAX_SMALL_TREE,
     "all text files that only small trees lead to, each of up to 1 MiB": (
-        text_reader.MAX_TENTATIVE_SIZE,
+        text_reader.MAX_SMALL_TREES_SIZE,
         text_reader.MAX_WORDS,
         walk.MAX_DEPTH,
     ),

@@ -16,7 +16,7 @@ import pytest
 from agent.base.advice import command
 from agent.base.errors import Unavailable
 from agent.files.disk.local_store import LocalFileStore
-from agent.files.references.texts.reader import MAX_REQUIRED_SIZE
+from agent.files.references.texts.reader import MAX_SCRIPT_SIZE
 from agent.files.wire import KeptFile
 from tests.support.fakes.file_service import FilesSetup, SetReferences
 from tests.support.machine.disks import DISKS
@@ -71,7 +71,7 @@ def run(command: str) -> None:
 async def test_a_small_referenced_file_that_cannot_be_read_may_name_any_file(root: Path, files: LocalFileStore) -> None:
     write(root, ["root.img", "old.img", "large"])
     (root / "ks.cfg").write_text("liveimg --url=http://head1/root.img")
-    os.truncate(root / "large", MAX_REQUIRED_SIZE + 1)
+    os.truncate(root / "large", MAX_SCRIPT_SIZE + 1)
     for name in ("ks.cfg", "large"):
         (root / name).chmod(0o600)
     references = FilesSetup(files, SetReferences({"ks.cfg", "large"})).all_references

@@ -17,11 +17,11 @@ from typing_extensions import override
 from agent.files.paths import add_aliases
 from agent.files.references.texts.reader import (
     MAX_FILE_SIZE,
-    MAX_REQUIRED_SIZE,
-    MAX_TENTATIVE_SIZE,
+    MAX_SCRIPT_SIZE,
+    MAX_SMALL_TREES_SIZE,
     MAX_TOTAL_SIZE,
     MAX_WORDS,
-    Priority,
+    Quota,
     TextCache,
     TextReader,
     Unread,
@@ -116,7 +116,7 @@ def test_a_url_with_something_appended_is_not_whole() -> None:
 
 def test_a_comment_goes_on_after_a_cut() -> None:
     words = words_of(f"a.img # {'x ' * PIECE_LENGTH} b.img")
-    assert [word.text for word in words if word.is_literal] == ["a.img"]
+    assert [word.text for word in words if word.may_be_certain] == ["a.img"]
 
 
 def test_base64_across_a_cut_is_decoded() -> None:
@@ -155,17 +155,17 @@ def test_the_scan_ends_at_the_limit_of_text_in_base64() -> None:
 
 async def test_a_text_is_not_scanned_after_others_in_its_batch_have_used_up_the_budget() -> None:
     store = MemoryFiles()
-    store.put("large", b"root.img".ljust(MAX_REQUIRED_SIZE))
+    store.put("large", b"root.img".ljust(MAX_SCRIPT_SIZE))
     store.put("small", b"a.img")
     store.put("last", b"b.img")
-    links = [f"link{number}" for number in range(MAX_TENTATIVE_SIZE // MAX_REQUIRED_SIZE)]
+    links = [f"link{number}" for number in range(MAX_SMALL_TREES_SIZE // MAX_SCRIPT_SIZE)]
     for link in links:
         store.link("large", link)
     cache = TextCache()
     reader = TextReader(store, cache)
     for link in links[1:]:
-        await reader.read([link], Priority.TENTATIVE)
-    contents = await reader.read([links[0], "small", "last"], Priority.TENTATIVE)
+        await reader.read([link], Quota.SMALL_TREE)
+    contents = await reader.read([links[0], "small", "last"], Quota.SMALL_TREE)
     assert contents["last"] is Unread.OVER_LIMIT
     assert store.files["last"].inode not in cache.known
 
@@ -181,8 +181,8 @@ async def test_each_of_very_many_patterns_counts() -> None:
 async def test_a_text_over_a_limit_by_itself_is_read_once_and_hides_no_other() -> None:
     bomb = pack(("x" * 999 + "\n") * (MAX_DECODED_SIZE // 900))
     store = CountedFiles()
-    store.put("texts/bomb", f"{bomb}{'A' * 2 * MAX_REQUIRED_SIZE}".encode())
-    store.put("texts/other", b"root.img".ljust(MAX_REQUIRED_SIZE + 1))
+    store.put("texts/bomb", f"{bomb}{'A' * 2 * MAX_SCRIPT_SIZE}".encode())
+    store.put("texts/other", b"root.img".ljust(MAX_SCRIPT_SIZE + 1))
     store.put("root.img", BINARY)
     setup = FilesSetup(store, SetReferences({"/texts/"}))
     for _ in range(2):
@@ -193,13 +193,13 @@ async def test_a_text_over_a_limit_by_itself_is_read_once_and_hides_no_other() -
 
 async def test_a_large_text_is_scanned_once_although_its_readers_give_up() -> None:
     store = CountedFiles()
-    store.put("large", b"root.img".ljust(MAX_REQUIRED_SIZE + 1))
+    store.put("large", b"root.img".ljust(MAX_SCRIPT_SIZE + 1))
     store.may_read.clear()
     cache = TextCache()
-    first = asyncio.create_task(TextReader(store, cache).read(["large"], Priority.OPTIONAL))
+    first = asyncio.create_task(TextReader(store, cache).read(["large"], Quota.GUESS))
     await store.is_reading.wait()
     first.cancel()
-    second = asyncio.create_task(TextReader(store, cache).read(["large"], Priority.OPTIONAL))
+    second = asyncio.create_task(TextReader(store, cache).read(["large"], Quota.GUESS))
     store.may_read.set()
     await second
     assert store.read == ["large"]
@@ -222,7 +222,7 @@ def make_tar() -> bytes:
     return buffer.getvalue()
 
 
-@pytest.mark.parametrize("size", [0, MAX_REQUIRED_SIZE, MAX_FILE_SIZE])
+@pytest.mark.parametrize("size", [0, MAX_SCRIPT_SIZE, MAX_FILE_SIZE])
 @pytest.mark.parametrize("archive", [random.Random(1).randbytes(4096), make_tar()], ids=["compressed", "tar"])
 async def test_a_script_ends_where_its_archive_begins(archive: bytes, size: int) -> None:
     setup = make_site("", "root.img", "old.iso", path="driver.run")
@@ -246,10 +246,10 @@ async def test_a_script_without_an_archive_can_be_too_large() -> None:
 
 async def test_a_script_that_is_too_long_for_one_budget_is_read_with_a_larger_one() -> None:
     store = MemoryFiles()
-    store.put("driver.run", SCRIPT.ljust(MAX_REQUIRED_SIZE + 1) + make_tar().ljust(MAX_FILE_SIZE))
+    store.put("driver.run", SCRIPT.ljust(MAX_SCRIPT_SIZE + 1) + make_tar().ljust(MAX_FILE_SIZE))
     reader = TextReader(store, TextCache())
-    assert await reader.read(["driver.run"], Priority.TENTATIVE) == {"driver.run": Unread.OVER_LIMIT}
-    assert isinstance((await reader.read(["driver.run"], Priority.OPTIONAL))["driver.run"], Scan)
+    assert await reader.read(["driver.run"], Quota.SMALL_TREE) == {"driver.run": Unread.OVER_LIMIT}
+    assert isinstance((await reader.read(["driver.run"], Quota.GUESS))["driver.run"], Scan)
 
 
 async def test_a_large_script_that_is_replaced_after_its_first_bytes_were_read_counts_as_binary() -> None:
@@ -261,10 +261,8 @@ async def test_a_large_script_that_is_replaced_after_its_first_bytes_were_read_c
             return texts
 
     store = ReplacedFiles()
-    store.put("driver.run", SCRIPT.ljust(MAX_REQUIRED_SIZE + 1))
-    assert await TextReader(store, TextCache()).read(["driver.run"], Priority.TENTATIVE) == {
-        "driver.run": Unread.BINARY
-    }
+    store.put("driver.run", SCRIPT.ljust(MAX_SCRIPT_SIZE + 1))
+    assert await TextReader(store, TextCache()).read(["driver.run"], Quota.SMALL_TREE) == {"driver.run": Unread.BINARY}
 
 
 @pytest.mark.parametrize("between", ["\0", "\0" * 5000, "\0a\1b\n", "\0\x1b[0m" * 500], ids=len)

@@ -5,8 +5,9 @@ from __future__ import annotations
 import pytest
 
 from agent.ctl.images.kept_files import format_kept
-from agent.files.references.texts.reader import MAX_REQUIRED_SIZE, MAX_TENTATIVE_SIZE, MAX_TOTAL_SIZE
-from agent.files.references.walk import MAX_DEPTH, MAX_SMALL_TREE
+from agent.files.references.match.scope import MAX_SMALL_TREE
+from agent.files.references.texts.reader import MAX_SCRIPT_SIZE, MAX_SMALL_TREES_SIZE, MAX_TOTAL_SIZE
+from agent.files.references.walk import MAX_DEPTH
 from tests.files.small_store import BINARY, HOUR, URL, make_site
 from tests.support.fakes.file_service import FilesSetup
 
@@ -22,8 +23,8 @@ def make_tree(text: str) -> FilesSetup:
 
 def put_logs(setup: FilesSetup, directory: str, total: int) -> None:
     """Write a little more than `total` bytes."""
-    setup.store.put(f"{directory}/0", b"x".ljust(MAX_REQUIRED_SIZE))
-    for number in range(total // MAX_REQUIRED_SIZE):
+    setup.store.put(f"{directory}/0", b"x".ljust(MAX_SCRIPT_SIZE))
+    for number in range(total // MAX_SCRIPT_SIZE):
         setup.store.link(f"{directory}/0", f"{directory}/{number + 1}")
 
 
@@ -49,7 +50,7 @@ async def test_a_small_tree_that_keep_protects_is_a_guess_also_for_other_heads()
     table = (await setup.all_references.tell_texts("", fresh=False)).table
     (text,) = [one for one in table.unpack() if one.path == SCRIPT]
     assert text.is_root
-    assert not any(word.is_literal for line in text.scan.lines for word in line)
+    assert not any(word.may_be_certain for line in text.scan.lines for word in line)
 
 
 async def test_packages_count_and_a_large_tree_is_named() -> None:
@@ -67,9 +68,9 @@ async def test_packages_count_and_a_large_tree_is_named() -> None:
 async def test_a_limit_in_a_small_tree_is_named_and_is_no_warning(limit: str) -> None:
     setup = make_tree(f"wget -r {URL}/scripts/")
     if limit == "total":
-        put_logs(setup, "scripts/z", MAX_TENTATIVE_SIZE)
+        put_logs(setup, "scripts/z", MAX_SMALL_TREES_SIZE)
     elif limit == "file":
-        setup.store.put("scripts/z/log", b"x\n".ljust(MAX_REQUIRED_SIZE + 1))
+        setup.store.put("scripts/z/log", b"x\n".ljust(MAX_SCRIPT_SIZE + 1))
     else:
         setup.store.put("scripts/z/first", b"n0")
         for number in range(MAX_DEPTH):

@@ -7,8 +7,9 @@ import tracemalloc
 import pytest
 
 from agent.base.errors import Unavailable
-from agent.files.references.texts.reader import MAX_FILE_SIZE, MAX_REQUIRED_SIZE, MAX_TOTAL_SIZE, MAX_WORDS
-from agent.files.references.walk import MAX_DEPTH, MAX_SMALL_TREE
+from agent.files.references.match.scope import MAX_SMALL_TREE
+from agent.files.references.texts.reader import MAX_FILE_SIZE, MAX_SCRIPT_SIZE, MAX_TOTAL_SIZE, MAX_WORDS
+from agent.files.references.walk import MAX_DEPTH
 from tests.files.small_store import setup, store
 from tests.support.fakes.file_service import FilesSetup, SetReferences
 from tests.support.fakes.memory_files import MemoryFiles
@@ -42,7 +43,7 @@ BINARY = b"hsqs\0"
         ("/storage/.private/ks", {".private/ks": "liveimg /root.img"}, "root.img"),
         ("/seed/", {"seed/anything": "uri: http://h/root.img"}, "root.img"),
         ("/tree/", {"tree/EFI/BOOT/grub.cfg": "initrd /root.img"}, "root.img"),
-        ("ks.cfg", {"ks.cfg": "root.img".rjust(2 * MAX_REQUIRED_SIZE)}, "root.img"),
+        ("ks.cfg", {"ks.cfg": "root.img".rjust(2 * MAX_SCRIPT_SIZE)}, "root.img"),
     ],
     ids=lambda value: str(value)[:20],
 )
@@ -166,8 +167,8 @@ async def test_beyond_a_limit_nothing_is_unused(setup: FilesSetup, store: Memory
         for number in range(MAX_DEPTH + 1):
             store.put(f"n{number}", f"n{number + 1}".encode())
     elif limit == "MiB":
-        store.put("hosts/first", b"x".rjust(MAX_REQUIRED_SIZE))
-        for number in range(MAX_TOTAL_SIZE // MAX_REQUIRED_SIZE):
+        store.put("hosts/first", b"x".rjust(MAX_SCRIPT_SIZE))
+        for number in range(MAX_TOTAL_SIZE // MAX_SCRIPT_SIZE):
             store.link("hosts/first", f"hosts/{number}")
     else:
         for number in range(MAX_WORDS // 100_000 + 1):

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from agent.base.errors import Unavailable
-from agent.files.references.texts.reader import MAX_FILE_SIZE, MAX_REQUIRED_SIZE, MAX_TOTAL_SIZE
+from agent.files.references.texts.reader import MAX_FILE_SIZE, MAX_SCRIPT_SIZE, MAX_TOTAL_SIZE
 from tests.files.small_store import BINARY, HOUR, URL, make_site
 from tests.support.agents.image_site import image_site
 from tests.support.fakes.file_service import FilesSetup
@@ -55,7 +55,7 @@ async def test_the_deleted_file_of_a_retired_node_and_an_empty_placeholder_are_n
 
 
 async def test_a_kickstart_file_with_an_embedded_driver_is_read() -> None:
-    driver = base64.encodebytes(random.Random(1).randbytes(2 * MAX_REQUIRED_SIZE)).decode()
+    driver = base64.encodebytes(random.Random(1).randbytes(2 * MAX_SCRIPT_SIZE)).decode()
     setup = make_site(f"%pre\nbase64 -d <<END\n{driver}END\nsanboot $name.iso", "a.iso")
     assert await setup.kept() == {"a.iso": f'may be meant by "$name.iso" in ks/node.ks:{len(driver.split()) + 4}'}
 
@@ -73,8 +73,8 @@ async def test_what_keep_protects_keeps_its_files() -> None:
 
 async def test_what_keep_protects_makes_no_search_fail() -> None:
     setup = make_site("text", "old.iso")
-    setup.store.put("logs/0", b"x".ljust(MAX_REQUIRED_SIZE))
-    for number in range(MAX_TOTAL_SIZE // MAX_REQUIRED_SIZE):
+    setup.store.put("logs/0", b"x".ljust(MAX_SCRIPT_SIZE))
+    for number in range(MAX_TOTAL_SIZE // MAX_SCRIPT_SIZE):
         setup.store.link("logs/0", f"logs/{number + 1}")
     setup.set(keep=("logs",))
     assert await setup.unused() == ["old.iso"]
@@ -118,7 +118,7 @@ async def test_the_status_and_the_removal_name_an_emptied_text(tmp_path: Path) -
 
 async def test_a_fault_of_the_whole_store_is_not_blamed_on_a_large_text() -> None:
     setup = make_site(f"ds={URL}/seed/", "root.img")
-    setup.store.put("seed/user-data", TEXT.encode().ljust(MAX_REQUIRED_SIZE + 1))
+    setup.store.put("seed/user-data", TEXT.encode().ljust(MAX_SCRIPT_SIZE + 1))
     read_texts = setup.store.read_texts
 
     async def fail(paths: Sequence[str], limit: int) -> dict[str, str]:

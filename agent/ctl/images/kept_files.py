@@ -64,7 +64,7 @@ def _format_unread(text: UnreadText) -> Line:
 def _format_unsearched(paths: Sequence[str]) -> list[Line]:
     if not paths:
         return []
-    reason = "too large or unreadable. Protect files that only these name with [files] keep."
+    reason = "too large, unreadable or excluded. Protect files that only these name with [files] keep."
     return [about(f"Not fully searched for references: {join_some(paths)}", reason)]
 
 

@@ -43,7 +43,7 @@ from agent.files.disk.trash_directory import (
 )
 from agent.files.file_entries import FileContent, FileInspection, FileStat, Obstacle, TrashedFile
 from agent.files.file_kinds import OTHER_KIND, detect_kind
-from agent.files.file_store import FileVersion, PathStatus, ScanResult
+from agent.files.file_store import FileVersion, PathStatus, ScanResult, SelectFiles, select_all
 
 T = TypeVar("T")
 
@@ -112,9 +112,9 @@ class LocalFileStore:
 
         return await self._with_root(work)
 
-    async def scan(self, names: Set[str]) -> ScanResult:
+    async def scan(self, names: Set[str], select: SelectFiles = select_all) -> ScanResult:
         """Scan the store. Ends early if the caller is cancelled."""
-        scanner = StoreScanner(names)
+        scanner = StoreScanner(names, select)
         try:
             result = await self._with_root(scanner.run, self._scan_thread)
         finally:

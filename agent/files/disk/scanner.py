@@ -9,18 +9,22 @@ from __future__ import annotations
 
 import errno
 import os
+import posixpath
 import re
-from collections.abc import Mapping, Sequence, Set
+import stat
+from collections.abc import Callable, Mapping, Sequence, Set
 from contextlib import suppress
+from functools import cache
 from pathlib import Path
 
 from agent.base.advice import command
+from agent.files.batches import batches
 from agent.files.disk.permission_problems import read_problem
 from agent.files.disk.store_root import REMOVED_ERRORS, StoreRoot, path_in_store, real_path
 from agent.files.disk.trash_directory import TRASH_NAME, path_in_trash
 from agent.files.file_entries import Obstacle, TrashedFile
 from agent.files.file_kinds import backing_file
-from agent.files.file_store import ScanResult
+from agent.files.file_store import ScanResult, SelectFiles, select_all
 from agent.files.unused_rules import is_temporary
 from agent.files.wire import KeptFile
 
@@ -31,7 +35,8 @@ _LOST_AND_FOUND = "lost+found"
 class StoreScanner:
     """One scan, which runs in a thread. Set `cancelled` to end it early."""
 
-    def __init__(self, referenced_names: Set[str]) -> None:
+    def __init__(self, referenced_names: Set[str], select: SelectFiles = select_all) -> None:
+        self._select = select
         self._names = referenced_names
         self._unreferenced: list[str] = []
         self._referenced: list[str] = []
@@ -67,25 +72,30 @@ class StoreScanner:
         unreferenced: list[str] = []
         subdirectories: list[str] = []
         with os.scandir(path) as entries:
-            for entry in entries:
-                filename = prefix + entry.name
-                is_file = entry.is_file(follow_symlinks=False)
-                if is_file and is_referenced(filename):  # Nearly all entries of a large store end in these two.
-                    referenced.append(shared[filename])
-                elif is_file and filename[len(prefix)] != ".":
-                    unreferenced.append(filename)
-                elif entry.is_symlink():
-                    self.symlinks.append(filename)
-                elif entry.name[0] == "." and not ("/." in f"/{directory}" or is_temporary(entry.name)):
-                    continue
-                elif is_file:
-                    unreferenced.append(filename)
-                elif not entry.is_dir(follow_symlinks=False) or filename == _LOST_AND_FOUND:
-                    continue
-                elif filename in store.mounts:
-                    self._skipped.append(KeptFile(filename, "is another file system, which the agent does not scan"))
-                else:
-                    subdirectories.append(filename)
+            for batch in batches(entries):
+                files: list[str] = []
+                for entry in batch:
+                    filename = prefix + entry.name
+                    is_file = entry.is_file(follow_symlinks=False)
+                    if is_file and is_referenced(filename):  # Nearly all entries of a large store end in these two.
+                        referenced.append(shared[filename])
+                    elif is_file and filename[len(prefix)] != ".":
+                        files.append(filename)
+                    elif entry.is_symlink():
+                        self.symlinks.append(filename)
+                    elif entry.name[0] == "." and not ("/." in f"/{directory}" or is_temporary(entry.name)):
+                        continue
+                    elif is_file:
+                        files.append(filename)
+                    elif not entry.is_dir(follow_symlinks=False) or filename == _LOST_AND_FOUND:
+                        continue
+                    elif filename in store.mounts:
+                        self._skipped.append(
+                            KeptFile(filename, "is another file system, which the agent does not scan")
+                        )
+                    else:
+                        subdirectories.append(filename)
+                unreferenced += self._select(directory, files)
         # Most directories of a large store have only referenced files, and need no further system call.
         if unreferenced or subdirectories:
             os.stat(f"{path}.")  # Raises EACCES without the right to enter it, and ENOENT if it has vanished.
@@ -109,10 +119,21 @@ def resolve_symlinks(root: str, links: Sequence[str]) -> dict[str, str]:
     A link to the root has the path "".
     """
     status = os.stat(root)
-    resolved = {link: real_path(f"{root}/{link}") for link in links}
+    real_directory = cache(real_path)
+    resolved = {link: _follow_link(f"{root}/{link}", real_directory) for link in links}
     targets = {link: path_in_store(path, root, status) for link, path in resolved.items()}
     # The target of an endless link is itself.
     return {link: target for link, target in targets.items() if target is not None and target != link}
+
+
+def _follow_link(link: str, real_directory: Callable[[str], str]) -> str:
+    """As `real_path`, which would examine each directory above each of the thousands of links of a root file system."""
+    with suppress(OSError):
+        directory, _, name = posixpath.join(link.rpartition("/")[0], os.readlink(link)).rpartition("/")
+        target = posixpath.join(real_directory(directory or "/"), name)
+        if name not in ("", ".", "..") and not stat.S_ISLNK(os.lstat(target).st_mode):
+            return target
+    return real_path(link)
 
 
 def find_overlays(store: StoreRoot, bases: Sequence[str], trash: Sequence[TrashedFile]) -> dict[str, str]:

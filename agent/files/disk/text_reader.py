@@ -8,17 +8,16 @@ import stat
 from contextlib import suppress
 
 from agent.base.advice import Message, command
-from agent.base.errors import Unavailable
 from agent.files.disk.permission_problems import read_problem
 from agent.files.disk.store_root import FILE_FLAGS, REMOVED_ERRORS, StoreRoot, check_path
 from agent.files.disk.text_encodings import HEAD_SIZE, decode_text, detect_encoding
 from agent.files.file_entries import Obstacle
-from agent.files.file_store import REFERENCES_UNKNOWN
+from agent.files.file_store import TextForbidden, TextUnreadable
 from agent.files.paths import escape_non_utf8
 
 
 def read_text(store: StoreRoot, path: str, limit: int) -> str | None:
-    """Return the first `limit` bytes of a text file, or None if there is none. Raises Unavailable."""
+    """Return the first `limit` bytes of a text file, or None if there is none. Raises TextUnreadable."""
     try:
         fd = os.open(check_path(path), FILE_FLAGS & ~os.O_NOFOLLOW, dir_fd=store.fd)
         try:
@@ -33,7 +32,7 @@ def read_text(store: StoreRoot, path: str, limit: int) -> str | None:
             escape_non_utf8(path),
             _find_obstacle(store, path, err),
         )
-        raise Unavailable(reason, code=REFERENCES_UNKNOWN) from err
+        raise (TextForbidden if isinstance(err, PermissionError) else TextUnreadable)(reason) from err
 
 
 def _read(fd: int, limit: int) -> str | None:
@@ -50,4 +49,7 @@ def _find_obstacle(store: StoreRoot, path: str, err: OSError) -> Obstacle:
     if err.errno == errno.EACCES:
         with suppress(OSError):
             return read_problem(full_path, os.stat(full_path), store.group)
-    return Obstacle.with_command(f"cannot be read: {err.strerror}", command("namei", "-l", full_path))
+    reason = f"cannot be read: {err.strerror}"
+    if not isinstance(err, PermissionError):
+        reason += ". If that lasts, replace it, or add it to [files] unsearched and what it names to [files] keep"
+    return Obstacle.with_command(reason, command("namei", "-l", full_path))

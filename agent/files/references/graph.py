@@ -3,24 +3,34 @@
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from functools import cached_property
+from enum import Enum, auto
+from functools import cache, cached_property
 
 from msgspec.structs import replace
 
 from agent.base.advice import Text
 from agent.files.paths import escape_non_utf8
-from agent.files.references.match.paths import Match
+from agent.files.references.budget import checkpoint
+from agent.files.references.match.edge import Edge, Match, Strength
 from agent.files.references.match.store_index import StoreIndex, iter_parents, parent_of
 from agent.files.references.texts.reader import Unread
 from agent.files.references.words.checksums import iter_signed_files
-from agent.files.references.words.scanner import Scan
+from agent.files.references.words.word import Scan
 from agent.files.unused_rules import is_rsync_leftover
 from agent.files.wire import FileReferrer
 
 TEXT_FILE = "text file"
 """`kind` of a root that is a text file which no object leads to, such as one that another head keeps."""
+
+
+class Origin(Enum):
+    """Where the words of a text come from."""
+
+    READ = auto()
+    REMEMBERED = auto()
+    """The file could not be read, and they are the last ones that are known."""
 
 
 @dataclass(eq=False, slots=True)
@@ -31,17 +41,15 @@ class Source:
     path: str = ""
     head: str = ""
     """The uid of the head that has the text file, if that is another one."""
-    is_stale: bool = False
-    """The file could not be read, and `scan` is the last one that is known."""
-    edges: list[tuple[int, Match]] = field(default_factory=list)
-    """Each with the number of its line."""
-    is_tentative: bool = False
+    origin: Origin = Origin.READ
+    edges: list[Edge] = field(default_factory=list)
+    is_in_small_tree: bool = False
     """Only a small tree leads to it."""
 
     @property
     def is_guess(self) -> bool:
-        """Whether all its edges are only possible."""
-        return self.is_stale or self.is_tentative
+        """Whether all its edges count as guesses."""
+        return self.origin is Origin.REMEMBERED or self.is_in_small_tree
 
 
 @dataclass(frozen=True, eq=False, slots=True)
@@ -61,7 +69,7 @@ class Mark:
 
     @property
     def cause(self) -> Mark | None:
-        """The last edge that is only possible. None if all are definite."""
+        """The last edge that is a guess. None if all are certain."""
         return self if self.is_guess else self.before and self.before.cause
 
 
@@ -85,10 +93,13 @@ class Marks:
         """Yield all files of the scan with their marks. Those of a directory come together, if it decides for all."""
         mixed = set(map(parent_of, self.paths))
         for directory, files in self._index.files.items():
-            if directory in mixed or "/." in "/".join(["", *files]):
+            checkpoint(f"{directory}/")
+            mark = _choose(map(self.paths.get, (directory, *iter_parents(directory))))
+            is_certain = mark is not None and mark.cause is None
+            if (directory in mixed and not is_certain) or "/." in "/".join(["", *files]):
                 yield from ((self.find(filename), (filename,)) for filename in files)
             else:
-                yield _choose(map(self.paths.get, (directory, *iter_parents(directory)))), files
+                yield mark, files
 
     def list_files(self) -> set[str]:
         """Return the marked files of the scan. The time does not depend on the number of the others."""
@@ -114,14 +125,16 @@ class Graph:
     """Names that count for a time only, each with the reason. They keep files, but restore none."""
     texts: dict[str, list[Source]] = field(default_factory=dict)
     """By their path. Heads may have different texts at one path."""
-    implied: dict[str, list[str]] = field(default_factory=dict)
+    implied: dict[str, set[str]] = field(default_factory=dict)
     """What a directory leads to: the text files below it that count, and the targets of its links."""
-    small_trees: dict[str, list[str]] = field(default_factory=dict)
+    small_trees: dict[str, set[str]] = field(default_factory=dict)
     """The other files below each small directory. Those that are texts count as guesses."""
     checksum_lists: dict[str, Sequence[str]] = field(default_factory=dict)
     """Each with the files that it lists. It stays while one of them does."""
-    skipped_trees: set[str] = field(default_factory=set)
-    """The large directories below which some files were not read."""
+    is_read_whole: dict[str, bool] = field(default_factory=dict)
+    """For each directory that an edge names."""
+    unsearched: Collection[str] = ()
+    """The directories and files that `[files] unsearched` matches."""
     skipped_texts: dict[str, Unread] = field(default_factory=dict)
     """The files that were not read, and that are not worth a warning."""
 
@@ -136,38 +149,37 @@ class Graph:
         return self.mark(self.former_roots)
 
     def mark(self, roots: Iterable[Source]) -> Marks:
-        """Mark all that these roots lead to, breadth first, and by definite edges before any other."""
+        """Mark all that these roots lead to, breadth first, and by certain edges before any other."""
         paths: dict[str, Mark] = {}
         texts: dict[Source, Mark | None] = {}
-        queues = {is_definite: deque[tuple[Mark, Sequence[str]]]() for is_definite in (True, False)}
-        queued = set[tuple[int, bool]]()
+        queues = {strength: deque[tuple[Mark, Collection[str]]]() for strength in Strength}
+        queued = set[tuple[frozenset[str], Strength]]()
 
-        def follow(source: Source, before: Mark | None, *, is_certain: bool) -> None:
+        def follow(source: Source, before: Mark | None, strength_before: Strength) -> None:
             texts[source] = before
             for line, match in source.edges:
-                is_guess = source.is_guess or not match.is_definite
-                is_definite = is_certain and not is_guess
-                if (key := (id(match.paths), is_definite)) not in queued:
-                    queued.add(key)
-                    queues[is_definite].append((Mark(source, line, match.spelling, is_guess, before), match.paths))
+                is_guess = source.is_guess or not match.is_certain
+                strength = Strength.GUESS if is_guess else strength_before
+                if (match.paths, strength) not in queued:
+                    queued.add((match.paths, strength))
+                    queues[strength].append((Mark(source, line, match.spelling, is_guess, before), match.paths))
 
         for root in roots:
-            follow(root, None, is_certain=True)
-        for is_definite, queue in queues.items():
+            follow(root, None, Strength.CERTAIN)
+        for strength, queue in queues.items():
             while queue:
                 mark, targets = queue.popleft()
-                for path in targets:
-                    if path in paths:
-                        continue
+                checkpoint(mark.source.path)
+                for path in sorted(target for target in targets if target not in paths):
                     paths[path] = mark
                     if path in self.implied:
                         queue.append((mark, self.implied[path]))
-                    if others := [one for one in self.small_trees.get(path, ()) if one in self.texts]:
+                    if others := [other for other in self.small_trees.get(path, ()) if other in self.texts]:
                         guess = Mark(mark.source, mark.line, mark.spelling, is_guess=True, before=mark.before)
-                        queues[False].append((guess if is_definite else mark, others))
+                        queues[Strength.GUESS].append((guess if strength is Strength.CERTAIN else mark, others))
                     for text in self.texts.get(path, ()):
                         if text not in texts:
-                            follow(text, mark, is_certain=is_definite)
+                            follow(text, mark, strength)
         # These come last, so that their words keep nothing.
         marks = Marks(self.index, paths, texts)
         for path, listed in self.checksum_lists.items():
@@ -198,40 +210,50 @@ class Graph:
         wanted = {one for path in paths for one in (*iter_signed_files(path), *iter_parents(path))}
         wanted.update([one for path in wanted for one in self.checksum_lists.get(path, ())])
         wanted.update(path for path, implied in self.implied.items() if not wanted.isdisjoint(implied))
-        fits: dict[int, bool] = {}
+        fits = cache(lambda targets: not wanted.isdisjoint(targets))
         found = []
         for source in self.marks.texts:
-            for _, match in source.edges:
-                if id(match.paths) not in fits:
-                    fits[id(match.paths)] = not wanted.isdisjoint(match.paths)
-            if matches := [match for _, match in source.edges if fits[id(match.paths)]]:
-                named = next((one for one in (matches[0].paths[0], matches[0].spelling) if one in paths), paths[0])
-                found += self._list_chains_to(named, source, is_definite=any(match.is_definite for match in matches))
+            if matches := [match for _, match in source.edges if fits(match.paths)]:
+                named = self._choose_spelling(matches[0], paths)
+                found += self._list_chains_to(named, source, is_certain=any(match.is_certain for match in matches))
         return found
 
     def list_named_by_texts(self) -> Iterator[FileReferrer]:
         """Yield a chain for each file that a text file names, sorted by file. A pattern is left out: it may fit all."""
-        is_definite: dict[tuple[str, Source], bool] = {}
+        is_certain: dict[tuple[str, Source], bool] = {}
         for source in self.marks.texts:
             for _, match in source.edges if source.path else ():
                 for path in () if match.is_pattern else match.paths:
                     if path != source.path and path not in self.index.subdirectories:
-                        is_definite[path, source] = match.is_definite or is_definite.get((path, source), False)
-        for path, source in sorted(is_definite, key=lambda pair: (pair[0], pair[1].path)):
-            yield from self._list_chains_to(path, source, is_definite=is_definite[path, source])
+                        is_certain[path, source] = match.is_certain or is_certain.get((path, source), False)
+        for path, source in sorted(is_certain, key=lambda pair: (pair[0], pair[1].path)):
+            yield from self._list_chains_to(path, source, is_certain=is_certain[path, source])
 
-    def _list_chains_to(self, path: str, source: Source, *, is_definite: bool) -> list[FileReferrer]:
-        """Return the chains through a text to a path. `is_definite` is about the last edge alone."""
+    def list_unsearched(self) -> list[str]:
+        """Return the trees, each with a final slash, and the files that were not fully searched for references."""
+        trees = {path for path, is_whole in self.is_read_whole.items() if not is_whole}
+        tops = (tree for tree in trees if trees.isdisjoint(iter_parents(tree)))
+        paths = dict.fromkeys((*sorted(self.unsearched), *sorted(tops), *sorted(self.skipped_texts)))
+        return [f"{path}/" if path in self.index.subdirectories else path for path in paths]
+
+    def _choose_spelling(self, match: Match, paths: Sequence[str]) -> str:
+        """Return the one of a file's paths that a word has. A link comes before its target."""
+        links = [path for path in paths if path in match.paths and self.index.targets_of(path)]
+        named = (path for path in paths if path in match.paths)
+        return next((path for path in (*links, *named, match.spelling) if path in paths), paths[0])
+
+    def _list_chains_to(self, path: str, source: Source, *, is_certain: bool) -> list[FileReferrer]:
+        """Return the chains through a text to a path. `is_certain` is about the last edge alone."""
         mark = self.marks.texts[source]
-        is_guess = not is_definite or source.is_guess or bool(mark and mark.cause)
+        is_guess = not is_certain or source.is_guess or bool(mark and mark.cause)
         return [replace(chain, filename=escape_non_utf8(path), guess=is_guess) for chain in self.list_chains(source)]
 
     @cached_property
     def _roots_by_path(self) -> dict[str, dict[Source, None]]:
-        """The roots that name each text file literally."""
+        """The roots that name each text file for certain."""
         by_path: dict[str, dict[Source, None]] = {}
         for root in self.roots:
-            for path in (path for _, match in root.edges if match.is_definite for path in match.paths):
+            for path in (path for _, match in root.edges if match.is_certain for path in match.paths):
                 if path in self.texts and path != root.path:
                     by_path.setdefault(path, {})[root] = None
         return by_path

@@ -12,18 +12,22 @@ from urllib.parse import quote, unquote
 from agent.base.advice import Text
 from agent.base.environment import Clock
 from agent.config import LiveConfig
-from agent.files.file_store import FileStore, ScanResult
+from agent.files.file_store import FileStore, ScanResult, TextUnreadable
 from agent.files.objects.filename_fields import is_free_text
 from agent.files.objects.links import StoredObject
 from agent.files.paths import Links, escape_non_utf8
-from agent.files.references.graph import TEXT_FILE, Graph, Source
+from agent.files.references.graph import TEXT_FILE, Graph, Origin, Source
+from agent.files.references.links import KnownLinks
+from agent.files.references.match.edge import Match, Strength
 from agent.files.references.match.keep_patterns import KeepPatterns
-from agent.files.references.match.paths import Matcher, path_of
+from agent.files.references.match.matcher import Matcher
+from agent.files.references.match.scope import Scope
 from agent.files.references.match.store_index import StoreIndex, name_of
-from agent.files.references.roots.fields import KEEP, find_kept, scan_objects, scan_released, select_booted
+from agent.files.references.roots.configured import Protection, find_kept, find_unsearched
+from agent.files.references.roots.fields import ObjectKey, key_of, scan_objects, scan_released, select_booted
 from agent.files.references.texts.memory import KnownText, TextMemory
 from agent.files.references.texts.other_heads import Hosts
-from agent.files.references.texts.reader import TextCache, TextReader, Unread
+from agent.files.references.texts.reader import Quota, TextCache, TextReader, Unread
 from agent.files.references.walk import Site, Walk
 from agent.files.references.words.scanner import demote_words
 from agent.files.wire import FileReferrer, UnreadText
@@ -37,26 +41,29 @@ class Inputs(NamedTuple):
     """What a search has read before it follows the texts."""
 
     scan: ScanResult
+    incomplete: Collection[str]
+    """The directories of which the scan has only some files."""
     absent: Collection[str]
     """Paths that count as files of the store, such as those in the trash."""
-    links: Links
+    links: KnownLinks
     released: Mapping[str, Text]
     objects: Sequence[StoredObject]
     keep: KeepPatterns | None
+    unsearched: KeepPatterns | None
     hosts: Hosts
     min_age: float
 
 
 class Built(NamedTuple):
-    """`fields` are the roots of each object, by its `id`."""
+    """`fields` are the roots of each object."""
 
     graph: Graph
-    fields: dict[int, list[Source]]
+    fields: dict[ObjectKey, list[Source]]
     unread: list[UnreadText]
 
 
 class GraphBuilder:
-    """Methods raise Unavailable if a text that is required cannot be read, or at a limit."""
+    """Methods raise Unavailable as `TextReader.read` does."""
 
     def __init__(self, store: FileStore, memory: TextMemory, live: LiveConfig, clock: Clock) -> None:
         self._store = store
@@ -66,24 +73,33 @@ class GraphBuilder:
         self._cache = TextCache()
         self._unread: dict[str, object] = {}
         """Each text that the last search could not read, with the scan of its field or else the value of `keep`."""
+        self._scope = Scope(StoreIndex((), {}))
+        """That of the last scan. A walk without a scan cannot tell a root file system."""
+
+    def clear_cache(self) -> None:
+        """Free the memory of the texts that were read."""
+        self._cache.retain(frozenset())
 
     async def build(self, inputs: Inputs) -> Built:
         """Build the graph of the whole store. One caller at a time."""
         fields = await asyncio.to_thread(lambda: list(scan_objects(inputs.objects)))
         roots = {root: referrer for _, root, referrer in fields}
-        outward = set(inputs.scan.symlinks).difference(*inputs.links.values())
-        index = await asyncio.to_thread(_make_index, inputs.scan, inputs.links, roots, [*outward, *inputs.absent])
+        outward = set(inputs.scan.symlinks).difference(*inputs.links.by_target.values())
+        index = await asyncio.to_thread(_make_index, inputs, roots, outward)
+        unsearched = await asyncio.to_thread(find_unsearched, index, inputs.unsearched) if inputs.unsearched else {}
+        self._scope = await asyncio.to_thread(Scope, index, unsearched)
         reader = TextReader(self._store, self._cache)
-        unscanned = outward | {directory.filename for directory in inputs.scan.skipped}
+        unscanned = outward.union(inputs.incomplete, (directory.filename for directory in inputs.scan.skipped))
         walk = await self._start(reader, index, inputs.hosts, unscanned)
         graph = walk.graph
         graph.roots |= roots
-        await walk.follow(list(roots), is_required=True)
-        kept = await asyncio.to_thread(find_kept, index, inputs.keep) if inputs.keep else {}
+        graph.unsearched = unsearched
+        await walk.follow(list(roots), Strength.CERTAIN)
+        kept = await asyncio.to_thread(_list_protected, index, inputs.keep, unsearched)
         await self._follow_text_roots(walk, kept)
         await walk.follow_small_trees()
         await walk.read_checksum_lists()
-        graph.roots |= await asyncio.to_thread(_list_tentative_roots, graph, kept)
+        graph.roots |= await asyncio.to_thread(_list_small_tree_roots, graph, kept)
         unread = list_unread(walk)
         origins = await asyncio.to_thread(lambda: {path: self._find_origin(graph, path) for path in walk.unread})
 
@@ -95,13 +111,13 @@ class GraphBuilder:
         await self._memory.save_texts(await asyncio.to_thread(_list_own_texts, graph, shared))
         self._cache.retain(reader.versions)
         self._unread = origins
-        by_object: dict[int, list[Source]] = {}
+        by_object: dict[ObjectKey, list[Source]] = {}
         for one, root, _ in fields:
-            by_object.setdefault(id(one), []).append(root)
+            by_object.setdefault(key_of(one), []).append(root)
         return Built(graph, by_object, unread)
 
-    async def walk_booted(self, objects: Sequence[StoredObject], links: Links, hosts: Hosts) -> Walk:
-        """Follow the literal words of what is booted, without a scan. Also look again at what was not read."""
+    async def walk_booted(self, objects: Sequence[StoredObject], links: KnownLinks, hosts: Hosts) -> Walk:
+        """Follow the paths in what is booted, without a scan. Also look again at what was not read."""
 
         def scan() -> tuple[dict[Source, FileReferrer], list[str]]:
             fields = scan_objects(select_booted(objects))
@@ -111,10 +127,12 @@ class GraphBuilder:
 
         unread = self._unread
         roots, paths = await asyncio.to_thread(scan)
-        walk = await self._start(TextReader(self._store, self._cache), StoreIndex((), links), hosts, None)
+        reader = TextReader(self._store, self._cache, tolerated=TextUnreadable)  # Nothing is removed by this walk.
+        index = await asyncio.to_thread(StoreIndex, (), links.by_target, links.current)
+        walk = await self._start(reader, index, hosts, None)
         walk.graph.roots |= roots
-        await walk.follow(list(roots), is_required=False)
-        await walk.read(dict.fromkeys(paths, False))
+        await walk.follow(list(roots), Strength.GUESS)
+        await walk.read(dict.fromkeys(paths, Strength.GUESS), Quota.GUESS)
         return walk
 
     async def match_fields(self, objects: Sequence[StoredObject], paths: Sequence[str], links: Links) -> Graph:
@@ -123,9 +141,9 @@ class GraphBuilder:
         def match() -> Graph:
             roots = {root: referrer for _, root, referrer in scan_objects(objects)}
             graph = Graph(StoreIndex(paths, links), roots)
-            matcher = Matcher(graph.index, self._live.config.files.root.name, frozenset())
+            matcher = Matcher(graph.index, self._scope, self._live.config.files.root.name, frozenset())
             for root in roots:
-                root.edges += [(0, one) for line in matcher.match_lines(root.scan.lines) for one in line.matches]
+                root.edges += matcher.match_paths("", root.scan).list_edges()
             return graph
 
         return await asyncio.to_thread(match)
@@ -136,10 +154,10 @@ class GraphBuilder:
 
     async def _start(self, reader: TextReader, index: StoreIndex, hosts: Hosts, unscanned: set[str] | None) -> Walk:
         texts = await self._memory.list_texts()
-        site = Site(self._live.config.files.root.name, hosts.own | hosts.others, unscanned, texts)
+        site = Site(self._live.config.files.root.name, hosts.own | hosts.others, self._scope, unscanned, texts)
         return await asyncio.to_thread(Walk, self._store, reader, index, site)
 
-    async def _follow_text_roots(self, walk: Walk, kept: Mapping[str, str]) -> None:
+    async def _follow_text_roots(self, walk: Walk, kept: Mapping[str, Protection]) -> None:
         """The texts that `keep` matches are roots, and so are those that another head calls so."""
         graph = walk.graph
 
@@ -147,25 +165,26 @@ class GraphBuilder:
             found = {
                 text.path: FileReferrer("", TEXT_FILE, text.head, escape_non_utf8(text.path), "")
                 for text in known
-                if text.head and text.is_root
+                if text.head and text.is_root and text.path not in graph.unsearched
             }
-            for path, pattern in kept.items():
-                found |= dict.fromkeys(walk.list_texts(path), _describe_keep(pattern))
+            for path, protection in kept.items():
+                match = Match(protection.pattern, frozenset([path]), is_explicit="*" not in protection.pattern)
+                found |= dict.fromkeys(walk.frontier.list_texts(match), protection.referrer)
             return dict(sorted(found.items()))
 
         known = await self._memory.list_texts()
         referrers = await asyncio.to_thread(list_texts)
-        new = await walk.read(dict.fromkeys(referrers, False))
+        new = await walk.read(dict.fromkeys(referrers, Strength.GUESS), Quota.GUESS)
         graph.roots |= {text: referrer for path, referrer in referrers.items() for text in graph.texts.get(path, ())}
-        await walk.follow(new, is_required=False)
+        await walk.follow(new, Strength.GUESS)
 
     async def _follow_former_roots(self, walk: Walk, released: Mapping[str, Text]) -> None:
-        """What a text named may have been a guess, so it is not required. An earlier search has read it."""
+        """What a text named may have been a guess, so it counts as one. An earlier search has read it."""
         by_texts = {name: reason for name, reason in (await self.list_released()).items() if name not in released}
-        for reasons, is_required in ((released, True), (by_texts, False)):
+        for reasons, strength in ((released, Strength.CERTAIN), (by_texts, Strength.GUESS)):
             roots = await asyncio.to_thread(scan_released, reasons)
             walk.graph.former_roots |= roots
-            await walk.follow(list(roots), is_required=is_required)
+            await walk.follow(list(roots), strength)
         await walk.follow_small_trees()
         await walk.read_checksum_lists()
 
@@ -178,33 +197,43 @@ class GraphBuilder:
 def list_unread(walk: Walk) -> list[UnreadText]:
     """Return the texts that a walk could not read, also on other heads."""
     found = [UnreadText(escape_non_utf8(path), problem.value) for path, problem in sorted(walk.unread.items())]
-    stale = (text for texts in walk.graph.texts.values() for text in texts if text.head and text.is_stale)
-    return [*found, *(UnreadText(escape_non_utf8(text.path), Unread.UNREADABLE.value, text.head) for text in stale)]
+    for text in chain.from_iterable(walk.graph.texts.values()):
+        if text.head and text.origin is Origin.REMEMBERED:
+            found.append(UnreadText(escape_non_utf8(text.path), Unread.UNREADABLE.value, text.head))
+    return found
 
 
-def _describe_keep(pattern: str) -> FileReferrer:
-    return FileReferrer("", KEEP, "", pattern, "[files] keep")
+def _list_protected(
+    index: StoreIndex, keep: KeepPatterns | None, unsearched: Mapping[str, str]
+) -> dict[str, Protection]:
+    protected = {path: Protection("unsearched", pattern) for path, pattern in unsearched.items()}
+    if keep:
+        protected |= {path: Protection("keep", pattern) for path, pattern in find_kept(index, keep).items()}
+    return protected
 
 
-def _list_tentative_roots(graph: Graph, kept: Mapping[str, str]) -> dict[Source, FileReferrer]:
+def _list_small_tree_roots(graph: Graph, kept: Mapping[str, Protection]) -> dict[Source, FileReferrer]:
     """Return the texts that were read only because `keep` matches their small tree."""
     return {
-        text: _describe_keep(pattern)
-        for directory, pattern in kept.items()
-        for path in graph.small_trees.get(directory, ())
+        text: protection.referrer
+        for directory, protection in kept.items()
+        for path in sorted(graph.small_trees.get(directory, ()))
         for text in graph.texts.get(path, ())
-        if text.is_tentative
+        if text.is_in_small_tree
     }
 
 
-def _make_index(scan: ScanResult, links: Links, roots: Mapping[Source, FileReferrer], absent: list[str]) -> StoreIndex:
+def _make_index(inputs: Inputs, roots: Mapping[Source, FileReferrer], outward: Iterable[str]) -> StoreIndex:
     """A file that a field names counts also where this head lacks it: a text may name it too."""
-    words = {path_of(word) for root in roots for line in root.scan.lines for word in line}
+    scan = inputs.scan
+    words = {word.path for root in roots for line in root.scan.lines for word in line}
     # The scan has a hidden file only because the records name it. It must never become unused.
     listed = (path for path in scan.referenced if path in words or not name_of(path).startswith("."))
-    index = StoreIndex(chain(scan.unreferenced, listed), links)
+    index = StoreIndex(chain(scan.unreferenced, listed), inputs.links.by_target, inputs.links.current)
+    for directory in inputs.incomplete:
+        index.add_directory(directory)
     named = (normalize_path(referrer.filename) for referrer in roots.values() if referrer.filename)
-    for path in chain(absent, named):
+    for path in chain(outward, inputs.absent, named):
         if path.strip(".") and not path.startswith("/"):
             for place in index.follow_links(path):
                 index.add(place)
@@ -238,9 +267,8 @@ def _list_own_texts(graph: Graph, shared: Iterable[Source]) -> list[KnownText]:
         for text in texts:
             if text.head:
                 continue
-            # On another head it is a root, and its literal words would be definite.
-            scan = demote_words(text.scan) if text.is_tentative and text in private else text.scan
-            known.append(
-                KnownText(path, scan, "", tuple(graph.index.aliases_of(path)[1:]), text in private, text.is_stale)
-            )
+            # On another head it is a root, and its paths would be certain.
+            scan = demote_words(text.scan) if text.is_in_small_tree and text in private else text.scan
+            aliases = tuple(graph.index.aliases_of(path)[1:])
+            known.append(KnownText(path, scan, "", aliases, text in private, text.origin is Origin.REMEMBERED))
     return known

@@ -12,6 +12,7 @@ from agent.files.objects.filename_fields import is_free_text
 from agent.files.objects.links import StoredObject
 from agent.files.paths import escape_non_utf8
 from agent.files.references.graph import Graph, Mark, Marks, Source
+from agent.files.references.roots.fields import ObjectKey, key_of
 from agent.files.wire import UnaskedHead, UnreadText
 
 _NAMED_BY_FORMER_TEXT = "a text file names it that was referenced a short time ago"
@@ -24,8 +25,8 @@ class ReferenceSearch:
     graph: Graph
     scan: ScanResult
     objects: Sequence[StoredObject]
-    fields: Mapping[int, Sequence[Source]]
-    """The roots of each object, by its `id`."""
+    fields: Mapping[ObjectKey, Sequence[Source]]
+    """The roots of each object."""
     overruled: Container[str]
     unread: Sequence[UnreadText] = ()
     unasked: Sequence[UnaskedHead] = ()
@@ -38,7 +39,7 @@ class ReferenceSearch:
         return chain(self.scan.referenced, self.scan.unreferenced)
 
     def is_referenced(self, filename: str) -> bool:
-        """Return whether a root leads to a file. For one that was overruled, only definite edges count."""
+        """Return whether a root leads to a file. For one that was overruled, only certain edges count."""
         mark = self.graph.marks.find(filename)
         if mark is None:
             return False
@@ -72,7 +73,11 @@ class ReferenceSearch:
                 guessed.setdefault(cause, []).extend(files)
         return unreferenced, guessed
 
+    def list_roots(self, objects: Iterable[StoredObject]) -> list[Source]:
+        """Return the fields of some of the objects."""
+        return [root for stored_object in objects for root in self.fields.get(key_of(stored_object), ())]
+
     def mark(self, objects: Iterable[StoredObject], *, with_free_text: bool = True) -> Marks:
         """Mark from some of the objects alone."""
-        roots = (root for one in objects for root in self.fields.get(id(one), ()))
+        roots = self.list_roots(objects)
         return self.graph.mark(one for one in roots if with_free_text or not is_free_text(self.graph.roots[one].field))

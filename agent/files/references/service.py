@@ -6,8 +6,7 @@ import asyncio
 from collections.abc import Callable, Collection, Container, Iterable, Mapping, Sequence, Set
 from contextlib import suppress
 from dataclasses import replace
-from itertools import chain
-from math import inf
+from functools import partial
 
 from agent.base.advice import Text
 from agent.base.disks import Disks
@@ -19,17 +18,20 @@ from agent.files.file_entries import FileStat
 from agent.files.file_store import REFERENCES_UNKNOWN, FileStore, ObjectSource, ScanResult
 from agent.files.objects.filename_fields import iter_filename_fields, possible_paths
 from agent.files.objects.links import NOUNS, Link, StoredObject, find_broken_links
-from agent.files.paths import Links, add_aliases, escape_non_utf8
+from agent.files.paths import escape_non_utf8
+from agent.files.references.budget import BudgetExceeded, limited
 from agent.files.references.graph import Graph
 from agent.files.references.graph_builder import GraphBuilder, Inputs
+from agent.files.references.guard import SearchGuard
+from agent.files.references.links import KnownLinks, LinkHistory
 from agent.files.references.match.keep_patterns import KeepPatterns, compile_keep
 from agent.files.references.match.store_index import StoreIndex
+from agent.files.references.roots.configured import Protection, ScanFilter, list_spellings, match_files
 from agent.files.references.search import ReferenceSearch
 from agent.files.references.texts.memory import KnownText, TextMemory, TextsAnswer
 from agent.files.references.texts.other_heads import Hosts, OtherHeads
 from agent.files.references.texts.question import Question, one_question
 from agent.files.references.walk import Walk
-from agent.files.references.words.checksums import iter_signed_files
 from agent.files.typed_names import store_paths
 from agent.files.unused_rules import effective_min_age
 from agent.files.wire import FileReferrer
@@ -67,8 +69,8 @@ class References:
         self._builder = GraphBuilder(store, self._memory, live, clock)
         self._lock = asyncio.Lock()
         """For each change of the memory."""
-        self._links: dict[tuple[str, str], float] = {}
-        """Each link and its target, with the monotonic time at which the link was found changed, or else infinity."""
+        self._links = LinkHistory()
+        self.guard = SearchGuard(live, clock, self._builder.clear_cache)
         self._answer_lock = asyncio.Lock()
         self._answered = ""
         """The token of the question for which this head has searched. Empty if it has learned something since."""
@@ -118,9 +120,13 @@ class References:
         return TextsAnswer(known) if answer.digest == known else answer
 
     async def walk_booted(self) -> tuple[Walk, Sequence[StoredObject]]:
-        """Follow what the boot configurations name literally, without a scan. Also returns all objects."""
+        """Follow the paths in the boot configurations, without a scan. Also returns all objects."""
         objects = await self.objects(cached=True)
-        return await self._builder.walk_booted(objects, await self._links_by_target(), self.list_hosts()), objects
+        links = await self._read_links()
+        # Not through the guard: the status must not wait for a search, nor share its back-off.
+        with suppress(BudgetExceeded), limited(self.guard.limits):
+            return await self._builder.walk_booted(objects, links, self.list_hosts()), objects
+        raise Unavailable("the boot configurations lead to too many texts", code=REFERENCES_UNKNOWN)
 
     async def filter_referenced(self, filenames: Collection[str]) -> set[str]:
         """Return the files to which a root leads now. The result does not depend on a clock."""
@@ -147,30 +153,27 @@ class References:
             in_trash = {escape_non_utf8(file.filename) for file in await self._store.list_trash()} if before else set()
             await self._memory.save_overruled((before & in_trash).difference(filenames) | overruled)
 
-    async def match_keep(self, filenames: Collection[str], graph: Graph | None = None) -> dict[str, str]:
-        """Return the files that `files.keep` protects, also through a link, each with the pattern.
+    async def match_keep(self, filenames: Collection[str], graph: Graph | None = None) -> dict[str, Protection]:
+        """Return the files that `files.keep` or `files.unsearched` protects, also through a link.
 
-        With the `graph` of a search, it also protects the lists of checksums that have such a file.
+        With the `graph` of a search, they also protect the lists of checksums that have such a file.
         """
-        if (patterns := await self._keep_patterns(self._live.config.files.keep)) is None:
-            return {}
-        links = await self._links_by_target()
+        settings = self._live.config.files
         checksum_lists = graph.checksum_lists if graph else {}
-
-        def match(filename: str) -> str | None:
-            paths = _paths_of(filename, links)
-            listed = (file for path in paths for file in checksum_lists.get(path, ()))
-            return patterns.match(chain(paths, (path for file in listed for path in _paths_of(file, links))))
-
-        return await asyncio.to_thread(lambda: {name: pattern for name in filenames if (pattern := match(name))})
+        protected: dict[str, Protection] = {}
+        for key, value in (("unsearched", settings.unsearched), ("keep", settings.keep)):
+            if patterns := await self._keep_patterns(value):
+                links = (await self._read_links()).by_target
+                protected |= await asyncio.to_thread(match_files, filenames, key, patterns, links, checksum_lists)
+        return protected
 
     async def unmatched_keep(self, keep: tuple[str, ...], scan: ScanResult) -> list[str]:
         """Return the parts of `files.keep` that match no file, no link, and no directory that was skipped."""
         if (patterns := await self._keep_patterns(keep)) is None:
             return []
-        links = await self._links_by_target()
+        links = await asyncio.to_thread(patterns.select_links, (await self._read_links()).by_target)
         groups = (scan.unreferenced, scan.referenced, scan.symlinks, [one.filename for one in scan.skipped])
-        paths = (path for names in groups for name in names for path in _paths_of(name, links))
+        paths = (path for names in groups for name in names for path in list_spellings(name, links))
         return await asyncio.to_thread(patterns.unmatched, paths)
 
     async def uses(self, filename: str = "") -> list[FileReferrer]:
@@ -185,14 +188,16 @@ class References:
             graph = (await self.search(paths[:1] if not filename.startswith("/") else ())).graph
         except Unavailable as err:
             failure = err
-            graph = await self._builder.match_fields(objects, paths, await self._links_by_target())
+            graph = await self._builder.match_fields(objects, paths, (await self._read_links()).by_target)
 
         def find() -> list[FileReferrer]:
             if not filename:
                 return [*iter_filename_fields(objects, self._live.config.files.root), *graph.list_named_by_texts()]
             places = [place for path in reversed(paths) for place in (path, *graph.index.follow_links(path))]
             places.sort(key=graph.index.has, reverse=True)
-            return graph.list_referrers([alias for place in places for alias in _paths_of(place, graph.index.links)])
+            return graph.list_referrers(
+                [alias for place in places for alias in list_spellings(place, graph.index.links)]
+            )
 
         uses = await asyncio.to_thread(find)
         if failure is not None and not uses:
@@ -233,7 +238,7 @@ class References:
         return [record for source in self._sources for record in await source.list_objects(cached=cached)]
 
     def list_hosts(self) -> Hosts:
-        """Return the names of the heads. Without them, only fewer URLs are definite."""
+        """Return the names of the heads. Without them, only fewer URLs are certain."""
         with suppress(Unavailable):
             if self._other_heads is not None:
                 return self._other_heads.list_hosts()
@@ -306,14 +311,21 @@ class References:
         found = await asyncio.gather(*(source.list_references() for source in self._sources))
         sets = [names for names in found if names]
         indexed = sets[0] if len(sets) == 1 else await asyncio.to_thread(set[str]().union, *sets)
-        scan = await self._store.scan(indexed)
+        return await self.guard.run(partial(self._scan_and_walk, indexed, filenames))
+
+    async def _scan_and_walk(self, indexed: Set[str], filenames: Collection[str]) -> ReferenceSearch:
+        unsearched = await self._keep_patterns(self._live.config.files.unsearched)
+        scan_filter = ScanFilter(unsearched)
+        scan = await self._store.scan(indexed, scan_filter.select)
         inputs = Inputs(
             scan,
+            scan_filter.incomplete,
             filenames,
-            await self._links_by_target(),
+            await self._read_links(),
             await self._released_by_sources(),
             await self.objects(cached=True),
             await self._keep_patterns(self._live.config.files.keep),
+            unsearched,
             self.list_hosts(),
             self.min_age,
         )
@@ -341,18 +353,5 @@ class References:
         if reason := self._unknown_reason():
             raise Unavailable(reason, code=REFERENCES_UNKNOWN)
 
-    async def _links_by_target(self) -> dict[str, list[str]]:
-        """Return the links. A former target counts for `files.min_age`, because nodes may still boot from it."""
-        present = dict.fromkeys((await self._store.symlink_targets()).items(), inf)
-        now, min_age = self._clock.monotonic(), self.min_age
-        former = {pair: min(since, now) for pair, since in self._links.items()}
-        self._links = {pair: since for pair, since in former.items() if now - since < min_age} | present
-        links: dict[str, list[str]] = {}
-        for link, target in self._links:
-            links.setdefault(target, []).append(link)
-        return links
-
-
-def _paths_of(filename: str, links: Links) -> list[str]:
-    """Return a file's path, those of the files whose checksum or signature it is, and the paths through links."""
-    return add_aliases(list(iter_signed_files(filename)), links)
+    async def _read_links(self) -> KnownLinks:
+        return self._links.update(await self._store.symlink_targets(), self._clock.monotonic(), self.min_age)

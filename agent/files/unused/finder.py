@@ -21,8 +21,7 @@ from agent.files.file_entries import FileInspection, FileStat, format_timestamp
 from agent.files.file_kinds import BACKING_KINDS
 from agent.files.file_store import FileStore
 from agent.files.paths import escape_non_utf8
-from agent.files.references.graph import Graph
-from agent.files.references.match.store_index import iter_parents
+from agent.files.references.budget import checkpoint
 from agent.files.references.search import ReferenceSearch
 from agent.files.references.service import References
 from agent.files.unused.guessed_files import MAX_KEPT_LISTED, GuessedFiles, describe_guessed
@@ -88,16 +87,11 @@ def result_meta(files: Sequence[StoredFile], kept: Sequence[KeptFile], search: S
         meta["unread"] = list(search.references.unread[:MAX_KEPT_LISTED])
     if search.references.unasked:
         meta["unasked"] = list(search.references.unasked)
-    if unsearched := _list_unsearched(search.references.graph):
-        meta["unsearched"] = unsearched
+    if unsearched := search.references.graph.list_unsearched():
+        meta["unsearched"] = list(map(escape_non_utf8, unsearched[:MAX_KEPT_LISTED]))
     if dangling:
         meta["dangling"] = dangling[:MAX_KEPT_LISTED]
     return meta
-
-
-def _list_unsearched(graph: Graph) -> list[str]:
-    trees = [f"{one}/" for one in graph.skipped_trees if graph.skipped_trees.isdisjoint(iter_parents(one))]
-    return [escape_non_utf8(one) for one in (*sorted(trees), *sorted(graph.skipped_texts))[:MAX_KEPT_LISTED]]
 
 
 @dataclass(slots=True)
@@ -152,6 +146,8 @@ class UnusedFileFinder:
 
     async def find(self, *, ask: bool = False) -> SearchResult:
         """Search the whole store, with `ask` after the other heads. Raises Unavailable if anything cannot be read."""
+        if ask:  # Before the lock, so that the requests that wait for a search share its failure.
+            self._references.guard.end_backoff()
         async with self._lock:
             started = self._clock.monotonic()
             try:
@@ -175,6 +171,9 @@ class UnusedFileFinder:
     async def _search(self, *, ask: bool) -> SearchResult:
         self._progress = Progress(0, 0, "scan the store")
         search = await self._references.search(ask=ask)
+        return await self._references.guard.run(partial(self._evaluate, search))
+
+    async def _evaluate(self, search: ReferenceSearch) -> SearchResult:
         unreferenced, guessed = await asyncio.to_thread(search.divide)
         result = SearchResult(search)
         result.scanned = search.scan.file_count
@@ -204,7 +203,7 @@ class UnusedFileFinder:
         released = await self._references.recently_released()
         explain = partial(result.references.explain_released, is_overruled=is_overruled)
         was_referenced = await asyncio.to_thread(lambda: {name: why for name in filenames if (why := explain(name))})
-        patterns = await self._references.match_keep(filenames, result.references.graph)
+        protected = await self._references.match_keep(filenames, result.references.graph)
 
         def keep(file: FileStat, reason: Text) -> None:
             result.kept.append(KeptFile.of(escape_non_utf8(file.filename), reason, file.allocated))
@@ -213,14 +212,15 @@ class UnusedFileFinder:
         candidates: list[tuple[FileStat, FileInspection]] = []
         for number, batch in enumerate(batches(filenames)):
             self._progress = Progress(number * BATCH_SIZE, len(filenames), "check the files")
+            checkpoint(batch[0])
             closed: list[FileStat] = []
             for file in await self._store.stat_files(batch):
                 if not file.is_regular:
                     continue
                 if file.filename in was_referenced:
                     keep(file, was_referenced[file.filename])
-                elif file.filename in patterns:
-                    keep(file, f"matches `{patterns[file.filename]}` of files.keep")
+                elif protection := protected.get(file.filename):
+                    keep(file, f"matches `{protection.pattern}` of files.{protection.key}")
                 elif reason := keep_reason(file, now, min_age):
                     keep(file, reason)
                 else:
@@ -240,6 +240,7 @@ class UnusedFileFinder:
             names.update(file.inode for file in await self._store.list_trash())
         counted = set[int]()
         for file, inspection in candidates:
+            checkpoint(file.filename)
             if overlay := overlays.get(file.filename):
                 keep(file, f"is the backing file of {escape_non_utf8(overlay)}")
                 continue

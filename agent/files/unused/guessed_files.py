@@ -13,7 +13,7 @@ from agent.files.batches import batches
 from agent.files.file_store import FileStore
 from agent.files.objects.filename_fields import is_free_text
 from agent.files.paths import escape_non_utf8, unescape_non_utf8
-from agent.files.references.graph import Graph, Mark, Source
+from agent.files.references.graph import Graph, Mark, Origin, Source
 from agent.files.references.match.store_index import iter_parents
 from agent.files.wire import KeptFile, KeptGroup
 
@@ -123,5 +123,5 @@ def _explain(graph: Graph, cause: Mark) -> str:
     if _is_description(graph, source):
         return f"only text keeps it: {place}"
     where = " on another head" if source.head else ""
-    when = ", when that was last read" if source.is_stale else ""
+    when = ", when that was last read" if source.origin is Origin.REMEMBERED else ""
     return f'may be meant by "{escape_non_utf8(cause.spelling)}" in {place}{where}{when}'

@@ -33,7 +33,7 @@ def find_files(unused: Collection[ImageKey], search: ReferenceSearch) -> UnusedI
     if not unused:
         return UnusedImageFiles({}, {})
     images = {key: image for key, image in index_images(search.objects).items() if key in unused}
-    own_roots = {root for image in images.values() for root in search.fields.get(id(image), ())}
+    own_roots = set(search.list_roots(images.values()))
     # What all other objects reach stays, whichever images are deleted.
     needed = search.graph.mark(root for root in search.graph.roots if root not in own_roots)
     by_image = {key: set[str]() for key in unused}

@@ -13,7 +13,7 @@ from agent.base.errors import Unavailable
 from agent.files.disk.text_encodings import HEAD_SIZE, decode_text, detect_encoding
 from agent.files.file_entries import FileContent, FileInspection, FileStat, Obstacle, TrashedFile
 from agent.files.file_kinds import detect_kind
-from agent.files.file_store import FileVersion, PathStatus, ScanResult
+from agent.files.file_store import FileVersion, PathStatus, ScanResult, SelectFiles, select_all
 from agent.files.unused_rules import is_temporary
 from agent.files.wire import KeptFile
 
@@ -103,14 +103,14 @@ class MemoryFiles:
         self._available()
         return DiskUsage(100, int(100 - self.full), self.full, 0.0)
 
-    async def scan(self, names: Set[str]) -> ScanResult:
+    async def scan(self, names: Set[str], select: SelectFiles = select_all) -> ScanResult:
         """Return the files that are not in `names`."""
         self._available()
         await asyncio.sleep(0)
         unreferenced = []
         for filename in filter(_is_scanned, self.files):
             if filename not in names:
-                unreferenced.append(filename)
+                unreferenced += select(filename.rpartition("/")[0], [filename])
         referenced = [filename for filename in self.files if filename in names]
         return ScanResult(
             unreferenced, sum(map(_is_scanned, self.files)), list(self.skipped), referenced, list(self.symlinks)

@@ -1,4 +1,4 @@
-"""`[files] keep`: a file is kept if any reading of the line names it. Pure.
+"""`[files] keep` and `[files] unsearched`: a file is kept if any reading of the line names it. Pure.
 
 A space, a comma or a semicolon can separate two patterns, or be a part of a name. So each run of neighboring words is
 a pattern, with and without its quotes, brackets and escapes.
@@ -16,6 +16,9 @@ from functools import lru_cache
 from unicodedata import normalize
 
 from agent.config.ini import could_be_items, split_comment
+from agent.files.paths import Links
+from agent.files.references.budget import checkpoint
+from agent.files.references.match.store_index import parent_of
 
 _MAX_WORDS = 10
 """The most words in one name."""
@@ -44,6 +47,8 @@ class KeepPatterns:
         self._line = ", ".join(keep)
         self._words = list(re.finditer(r"[^\s,;]+", self._line))
         self._comments = list(_comment_spans(keep))
+        self._fixed_parts = set[str]()
+        """Of each part of a pattern between stars and slashes, the text before its first other wildcard."""
         readings = list(self._read(roots))
         self._all = _Matcher(readings)
         self._plain = _Matcher([reading for reading in readings if not reading.needs_separator])
@@ -52,6 +57,20 @@ class KeepPatterns:
         """Return the pattern that matches one of a file's paths, its name, or a directory above it."""
         found = (reading for path in paths for reading in self._readings_of(path))
         return next((reading.text for reading in found), None)
+
+    def match_file(self, path: str) -> str | None:
+        """Return a pattern that matches a file, and not because it matches a directory above it."""
+        inherited = set(self._readings_of(parent_of(path)))
+        return next((reading.text for reading in self._readings_of(path) if reading not in inherited), None)
+
+    def select_links(self, links: Links) -> Links:
+        """Return the links that matter. Of neighbors with one target, one stands for all that no pattern names."""
+
+        def key_of(link: str) -> str:
+            directory, _, name = normalize("NFC", link).rpartition("/")
+            return link if any(part in name for part in self._fixed_parts) else f"{directory}/"
+
+        return {target: list({key_of(link): link for link in paths}.values()) for target, paths in links.items()}
 
     def unmatched(self, paths: Iterable[str]) -> list[str]:
         """Return the parts of the line that match none of the paths in any reading. Comments need no match."""
@@ -71,6 +90,7 @@ class KeepPatterns:
         return [self._line[start:end] for start, end in spans]
 
     def _readings_of(self, path: str) -> Iterator[_Reading]:
+        checkpoint()
         return (self._all if _SEPARATOR.search(path) else self._plain).readings_of(normalize("NFC", f"/{path}/"))
 
     def _is_comment(self, position: int) -> bool:
@@ -88,6 +108,8 @@ class KeepPatterns:
         for start, end in self._spans():
             text = self._line[start:end]
             if not self._is_prose(start) and (patterns := set(_patterns(text, roots))):
+                parts = (part for pattern in patterns for part in re.findall(r"[^*/]+", pattern))
+                self._fixed_parts.update(re.split(r"[?\[]", part)[0] for part in parts)
                 needs = all(_SEPARATOR.search(re.sub(r"\[[^\]]*\]", "", pattern)) for pattern in patterns)
                 regex = "|".join(translate(f"*/{pattern}/*") for pattern in sorted(patterns))
                 yield _Reading(text, range(bisect_left(starts, start), bisect_left(starts, end)), regex, needs)
@@ -112,7 +134,7 @@ class _Matcher:
             yield from (reading for reading, regex in self._readings if regex.match(path))
 
 
-@lru_cache(maxsize=2)
+@lru_cache(maxsize=4)
 def compile_keep(keep: tuple[str, ...], roots: tuple[str, ...]) -> KeepPatterns:
     """Return the readings of `files.keep`. They are made once for each configuration."""
     return KeepPatterns(keep, roots)

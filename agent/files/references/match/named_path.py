@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Container
 
 from agent.files.objects.filename_fields import list_suffixes
-from agent.files.references.match.paths import Matcher
+from agent.files.references.match.paths import PathRule
 from agent.files.references.match.store_index import StoreIndex
-from agent.files.references.words.scanner import Word
+from agent.files.references.words.word import Word
 from agent.records.file_references import normalize_path
 
 
@@ -20,12 +20,11 @@ def match_path(path: str, existing: Container[str], store_name: str) -> str | No
     found = [suffix for suffix in list_suffixes(path) if suffix in existing]
     if not found:
         return None
-    matcher = Matcher(StoreIndex(found, {}), store_name, frozenset())
-    (line,) = matcher.match_lines([(Word(path, is_literal=True, host=""),)])
-    for match in line.matches:
+    rule = PathRule(StoreIndex(found, {}), store_name, frozenset())
+    for match in rule.look_up(Word(path, may_be_certain=True, host="")).matches:
         for named in filter(found.__contains__, match.paths):
-            # The matcher takes the store's name for the store, but a directory in the store may have that name too.
-            if match.is_definite or store_name in named.split("/")[:-1]:
+            # The rule takes the store's name for the store, but a directory in the store may have that name too.
+            if match.is_certain or store_name in named.split("/")[:-1]:
                 return named
     return None
 

@@ -9,7 +9,7 @@ _KEY_LENGTH = 8
 
 
 class PathPatterns:
-    """Patterns in which `*` stands for any text, also with slashes. Each must have another character too.
+    """Patterns in which `*` stands for any text, also with slashes.
 
     A pattern is filed under a short piece of its fixed text, which every matching path contains. One regular expression
     for all patterns would try each of them on each path, and takes kilobytes for each while it is compiled.
@@ -23,7 +23,7 @@ class PathPatterns:
 
     def find(self, path: str) -> set[str]:
         """Return the patterns that match the whole path."""
-        return {pattern for pattern in self._candidates(path) if _matches(pattern, path)}
+        return {pattern for pattern in self._candidates(path) if matches_pattern(pattern, path)}
 
     def _choose_key(self, pattern: str) -> str:
         """Return the piece under which the fewest patterns are filed."""
@@ -33,12 +33,16 @@ class PathPatterns:
                 if key not in self._by_key:
                     return key
                 keys.append(key)
-        return min(keys, key=lambda key: len(self._by_key[key]))
+        return min(keys, key=lambda key: len(self._by_key[key]), default="")
 
     def _candidates(self, path: str) -> Iterator[str]:
-        for length in self._key_lengths:
-            for key in self._by_key.keys() & _pieces(path, length):
-                yield from self._by_key[key]
+        keys: Iterable[str]
+        if len(self._by_key) < len(path) * len(self._key_lengths):  # There are fewer keys than pieces of the path.
+            keys = filter(path.__contains__, self._by_key)
+        else:
+            keys = (key for length in self._key_lengths for key in self._by_key.keys() & _pieces(path, length))
+        for key in keys:
+            yield from self._by_key[key]
 
 
 def _pieces(text: str, length: int) -> Iterator[str]:
@@ -46,7 +50,7 @@ def _pieces(text: str, length: int) -> Iterator[str]:
     return (text[start : start + length] for start in range(len(text) - length, -1, -1))
 
 
-def _matches(pattern: str, path: str) -> bool:
+def matches_pattern(pattern: str, path: str) -> bool:
     """Match as `fnmatch` does, which would compile a regular expression for each pattern."""
     first, *others = pattern.split("*")
     if not others or not path.startswith(first):

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import groupby
 
 from agent.files.paths import Links, add_aliases
+from agent.files.references.budget import checkpoint
 from agent.files.references.words.checksums import iter_signed_files
 
 _MAX_TARGETS = 50
@@ -34,9 +35,12 @@ def iter_parents(path: str) -> Iterator[str]:
 
 
 class StoreIndex:
-    """`files` are those that a scan has found. Other paths can be added: they count as files, but are never listed."""
+    """`files` are those that a scan has found. Other paths can be added: words name them, but they are never listed.
 
-    def __init__(self, files: Iterable[str], links: Links) -> None:
+    `links` also has former targets, and `current_links` the target of each link that exists.
+    """
+
+    def __init__(self, files: Iterable[str], links: Links, current_links: Mapping[str, str] | None = None) -> None:
         self.links = links
         self.files: dict[str, list[str]] = {}
         """By their directory."""
@@ -48,9 +52,16 @@ class StoreIndex:
         self._targets: dict[str, list[str]] = {}
         self._names: dict[str, set[str]] = {}
         self._by_signed_file: dict[str, dict[str, list[str]]] = {}
+        self._current_links = current_links or {}
+        self._existing_files: dict[str, set[str]] = {}
+        self._parents: dict[str, tuple[str, ...]] = {}
         for directory, paths in groupby(files, parent_of):
+            checkpoint(f"{directory}/")
             self.files.setdefault(directory, []).extend(paths)
-            self._add_directory(directory)
+            self.add_directory(directory)
+        for link in self._current_links:
+            self.add_directory(parent_of(link))
+        self._existing_directories = set(self.subdirectories)
         for target, paths_of_links in links.items():
             for link in paths_of_links:
                 self._targets.setdefault(link, []).append(target)
@@ -58,13 +69,42 @@ class StoreIndex:
             self.by_name.setdefault(name_of(link), []).append(link)
             self.add(link)
 
-    def add(self, path: str) -> None:
-        """Add a path that no scan lists, such as a hidden file, one in the trash, or one on another head."""
+    def add(self, path: str, *, is_file: bool = False) -> None:
+        """Add a path that no scan lists, such as one in the trash or on another head. `is_file` says that it exists."""
         directory, _, name = path.rpartition("/")
-        self._add_directory(directory)
+        existing = self._list_existing_files(directory)
+        if path in existing:
+            return
+        if is_file:
+            existing.add(path)
+        self.add_directory(directory)
         self.added.setdefault(directory, set()).add(path)
         if directory in self._names:
             self._names[directory].add(name)
+
+    def add_directory(self, path: str) -> None:
+        """Add a directory, and those above it."""
+        for directory in reversed((path, *iter_parents(path))) if path not in self.subdirectories else ():
+            if directory not in self.subdirectories:
+                parent, _, name = directory.rpartition("/")
+                self.subdirectories[directory] = []
+                self.subdirectories[parent].append(directory)
+                self.by_name.setdefault(name, []).append(directory)
+                self._names.get(parent, set()).add(name)
+
+    def is_file(self, path: str) -> bool:
+        """Return whether a path leads to a file that this head has now."""
+        target = self._resolve(path)
+        directory = parent_of(target)
+        return directory in self.subdirectories and target in self._list_existing_files(directory)
+
+    def is_directory(self, path: str) -> bool:
+        """Return whether a path leads to a directory below which the scan has found something."""
+        return self._resolve(path) in self._existing_directories
+
+    def exists(self, path: str) -> bool:
+        """Return whether a path leads to such a file or directory."""
+        return self.is_directory(path) or self.is_file(path)
 
     def names_in(self, directory: str) -> set[str]:
         """Return the names of all that is in a directory. A file counts as long as its checksum is there."""
@@ -94,7 +134,9 @@ class StoreIndex:
         """Yield a directory and all below it, each before its subdirectories."""
         pending = [top] if top in self.subdirectories else []
         while pending:
-            yield (directory := pending.pop())
+            directory = pending.pop()
+            checkpoint(f"{directory}/")
+            yield directory
             pending += self.subdirectories[directory]
 
     def has(self, path: str) -> bool:
@@ -106,8 +148,20 @@ class StoreIndex:
         """Return where a link leads, and led a short time ago. Nothing for any other path."""
         return self._targets.get(path, ())
 
+    def list_directory_links(self) -> list[str]:
+        """Return the links that lead to directories."""
+        return [link for target, links in self.links.items() if target in self.subdirectories for link in links]
+
+    def parents_of(self, path: str) -> tuple[str, ...]:
+        """Return the directory of a path, and those of the links to it."""
+        if path not in self._parents:
+            names = filter(None, (path, *self.links.get(path, ())))
+            self._parents[path] = tuple(dict.fromkeys(map(parent_of, names)))
+        return self._parents[path]
+
     def follow_links(self, path: str) -> list[str]:
         """Return the places to which a path leads."""
+        checkpoint()
         if not self._targets:
             return [path]
         places = [""]
@@ -122,13 +176,19 @@ class StoreIndex:
 
     def aliases_of(self, path: str) -> list[str]:
         """Return the path, and those that lead to it through links."""
+        checkpoint(path)
         return add_aliases([path], self.links)
 
-    def _add_directory(self, path: str) -> None:
-        for directory in reversed((path, *iter_parents(path))) if path not in self.subdirectories else ():
-            if directory not in self.subdirectories:
-                parent, _, name = directory.rpartition("/")
-                self.subdirectories[directory] = []
-                self.subdirectories[parent].append(directory)
-                self.by_name.setdefault(name, []).append(directory)
-                self._names.get(parent, set()).add(name)
+    def _resolve(self, path: str) -> str:
+        if not self._current_links:
+            return path
+        target = ""
+        for part in path.split("/"):
+            step = join(target, part)
+            target = self._current_links.get(step, step)
+        return target
+
+    def _list_existing_files(self, directory: str) -> set[str]:
+        if directory not in self._existing_files:
+            self._existing_files[directory] = set(self.files.get(directory, ()))
+        return self._existing_files[directory]

@@ -1,4 +1,4 @@
-"""Where the graph begins: the fields of the objects, and what `[files] keep` matches. Pure."""
+"""Where the graph begins: the fields of the objects, and the names that they had. Pure."""
 
 from __future__ import annotations
 
@@ -8,17 +8,17 @@ from agent.base.advice import Text
 from agent.files.objects.filename_fields import is_free_text
 from agent.files.objects.links import StoredObject, iter_links, targets_of
 from agent.files.references.graph import Source
-from agent.files.references.match.keep_patterns import KeepPatterns
-from agent.files.references.match.matcher import PACKAGES
-from agent.files.references.match.store_index import StoreIndex, parent_of
-from agent.files.references.words.checksums import is_checksum_list
 from agent.files.references.words.scanner import scan_field, scan_names
 from agent.files.wire import FileReferrer
 from agent.records.file_references import iter_texts
 from agent.records.record import Kind
 
-KEEP = "keep"
-"""`kind` of a root that is a pattern of `[files] keep`."""
+ObjectKey = tuple[type, str, str]
+
+
+def key_of(stored_object: StoredObject) -> ObjectKey:
+    """Return what identifies an object. The platform's may have the uid of one of the agent's."""
+    return type(stored_object), stored_object.kind, stored_object.uid
 
 
 def scan_objects(objects: Iterable[StoredObject]) -> Iterator[tuple[StoredObject, Source, FileReferrer]]:
@@ -41,28 +41,3 @@ def select_booted(objects: Sequence[StoredObject]) -> list[StoredObject]:
     """Return the boot configurations, and the images and repositories that they name."""
     targets = {link.target for link in iter_links(objects)}
     return [one for one in objects if one.kind == Kind.BOOTCONFIG or not targets.isdisjoint(targets_of(one))]
-
-
-def find_kept(index: StoreIndex, keep: KeepPatterns) -> dict[str, str]:
-    """Return the directories that `keep` matches, and the files outside of them, with the pattern.
-
-    Packages are many, and no texts. They are left out unless a list of checksums may have them.
-    """
-    kept = {}
-    below_list = set[str]()
-    pending = [""]
-    while pending:
-        directory = pending.pop()
-        if directory and (pattern := keep.match(index.aliases_of(directory))):
-            kept[directory] = pattern
-            continue
-        pending += index.subdirectories[directory]
-        files = index.files.get(directory, ())
-        if parent_of(directory) in below_list or any(map(is_checksum_list, files)):
-            below_list.add(directory)
-        else:
-            files = [path for path in files if not path.endswith(PACKAGES)]
-        for path in files:
-            if pattern := keep.match(index.aliases_of(path)):
-                kept[path] = pattern
-    return kept

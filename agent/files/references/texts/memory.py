@@ -16,7 +16,8 @@ from agent.base.errors import Unavailable
 from agent.base.persistent_state import PersistentState
 from agent.config import LiveConfig
 from agent.files.paths import escape_non_utf8, unescape_non_utf8
-from agent.files.references.words.scanner import Line, Scan
+from agent.files.references.budget import checkpoint
+from agent.files.references.words.word import Line, Scan
 from agent.files.remembered_names import RememberedNames, release_names
 
 STATE_FILE = "text-files.json"
@@ -33,7 +34,8 @@ class KnownText(NamedTuple):
     """Its paths through links, which another head may not have."""
     is_root: bool = False
     """What leads to it is known only on its head, such as `[files] keep`."""
-    is_stale: bool = False
+    is_remembered: bool = False
+    """Its head could not read it, and `scan` is the last one that is known."""
 
 
 class StoredText(Struct, frozen=True, omit_defaults=True):
@@ -65,17 +67,15 @@ class TextTable(Struct, frozen=True):
     def of(cls, texts: Iterable[KnownText]) -> TextTable:
         """Return the table of some texts."""
         lines: dict[Line, int] = {}
-        by_identity: dict[int, int] = {}
         scans: dict[StoredScan, int] = {}
         stored = []
         for text in texts:
-            for line in text.scan.lines:
-                if id(line) not in by_identity:
-                    by_identity[id(line)] = lines.setdefault(line, len(lines))
-            positions = tuple(by_identity[id(line)] for line in text.scan.lines)
+            checkpoint(text.path)
+            positions = tuple(lines.setdefault(line, len(lines)) for line in text.scan.lines)
             scan = StoredScan(positions, text.scan.numbers, tuple(sorted(text.scan.images)))
             paths = tuple(map(escape_non_utf8, (text.path, *text.aliases)))
-            stored.append(StoredText(paths, scans.setdefault(scan, len(scans)), text.head, text.is_root, text.is_stale))
+            position = scans.setdefault(scan, len(scans))
+            stored.append(StoredText(paths, position, text.head, text.is_root, text.is_remembered))
         return cls(tuple(lines), tuple(scans), tuple(stored))
 
     def unpack(self) -> list[KnownText]:
@@ -189,7 +189,9 @@ class TextMemory:
         texts = [*(text for text in old if text.head not in outdated), *new]
         paths = {text.path for text in texts}
         # The next search keeps one of these only if something still refers to it.
-        lost = {text.path: KnownText(text.path, text.scan, is_stale=True) for text in old if text.path not in paths}
+        lost = {
+            text.path: KnownText(text.path, text.scan, is_remembered=True) for text in old if text.path not in paths
+        }
         digests = {uid: digest for uid, digest in before.digests.items() if uid in members}
         digests |= {uid: answers[uid].digest for uid in tables}
         await self._save(replace(before, digests=digests), [*lost.values(), *texts])

@@ -12,7 +12,7 @@ import msgspec
 
 from agent.base.errors import AgentError
 from agent.base.wire import QUESTION_HEADER
-from agent.files.references.match.paths import shorten_host
+from agent.files.references.match.hosts import shorten_host
 from agent.files.references.texts.memory import READ_TEXTS, TextsAnswer
 from agent.files.wire import UnaskedHead
 from agent.heads.peer_status import PeerStatus

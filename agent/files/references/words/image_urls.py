@@ -13,11 +13,11 @@ _URL_START = re.compile(r"/image(?:/([^/*]*+\*[^/]*+))?\Z")
 _URL_END = re.compile(r"(\*[^/]*)/content")
 
 
-def find_image_keys(line: str, *, is_literal: bool) -> Iterator[str]:
+def find_image_keys(line: str, *, is_as_written: bool) -> Iterator[str]:
     """Yield the keys in one reading of a line."""
     if "image/" in line or "/content" in line:
         for url in filter(_may_be_image, iter_object_urls(line)):
-            if len(url.key) <= _MAX_KEY_LENGTH and not (is_literal and "*" in url.key):
+            if len(url.key) <= _MAX_KEY_LENGTH and not (is_as_written and "*" in url.key):
                 yield url.key
             if url.is_api and url.kind == Kind.IMAGE and url.key.startswith("*"):
                 yield "*"  # The computed part may have the whole key, and a slash.

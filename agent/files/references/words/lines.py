@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator
+from io import StringIO
 
 from agent.files.references.words.readings import decode_base64
 
@@ -30,7 +31,14 @@ _COMMENT = re.compile(r"(?<!\S)#")
 
 def iter_written_lines(text: str) -> Iterator[tuple[int, str]]:
     """Yield the lines with their numbers: as they are, and joined where they are continued. Long ones are cut."""
-    text = _blank_embedded_files(text)
+    code, comments = _split_xml_comments(_blank_embedded_files(text))
+    yield from _iter_lines(code)
+    for number, line in _iter_lines(comments):
+        if line.strip():
+            yield number, f"# {line}"
+
+
+def _iter_lines(text: str) -> Iterator[tuple[int, str]]:
     first: tuple[int, int] | None = None  # The number and the position of the first of some continued lines.
     for number, (start, line) in enumerate(_split_lines(text), start=1):
         for piece in _cut_line(line):
@@ -108,6 +116,27 @@ def _join_continued(block: str) -> Iterator[str]:
     for piece in _cut(block):
         for continuation in _CONTINUATIONS:
             yield from continuation.sub("", piece).split("\n")
+
+
+def _split_xml_comments(text: str) -> tuple[str, str]:
+    """Return a text without its comments in XML, and those alone. Both have the line numbers of the text."""
+    if "<!--" not in text:
+        return text, ""
+    code = StringIO()
+    comments = StringIO()
+    copied = 0
+    position = 0
+    while (start := text.find("<!--", position)) >= 0:
+        position = start + len("<!--")
+        if text[start - 1 : start] not in " \t\r\n>":  # A script only handles XML: `sed 's/<!--//'`.
+            continue
+        if (end := text.find("-->", position)) < 0:
+            break
+        code.write(text[copied:start] + " " + "\n" * text.count("\n", start, end))
+        comments.write("\n" * text.count("\n", copied, start) + " " + text[position:end])
+        copied = end + len("-->")
+        position = copied
+    return code.getvalue() + text[copied:], comments.getvalue()
 
 
 def _blank_embedded_files(text: str) -> str:

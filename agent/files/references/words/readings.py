@@ -14,7 +14,6 @@ import unicodedata
 import zlib
 from collections.abc import Callable
 from contextlib import suppress
-from functools import lru_cache
 from urllib.parse import unquote
 
 from agent.files.disk.text_encodings import HEAD_SIZE, decode_text, detect_encoding
@@ -55,6 +54,7 @@ _QUOTES = re.compile(r"""["'^\\\u200b-\u200d\u2018-\u201f\ufeff]""")
 _WORD_CHARACTER = re.compile(r"[\w.+~%*/-]")
 _MANY_MARKS = re.compile(r"[^\w\0-\x7f]{30}")
 """To sort a run of combining marks takes quadratic time. A grapheme joiner ends the run (UAX #15, section 13)."""
+_PLAIN_PATH = re.compile(r"[A-Za-z0-9_./+-]*")
 _STARS = re.compile(r"\*{2,}")
 
 
@@ -66,9 +66,10 @@ def unquote_shape(text: str) -> str:
     return _STARS.sub("*", _QUOTES.sub("", text))
 
 
-@lru_cache(maxsize=4096)
 def fold(text: str) -> str:
     """Return the form in which words and paths are compared loosely."""
+    if _PLAIN_PATH.fullmatch(text):
+        return text.lower()
     return unquote_shape(text).casefold()
 
 

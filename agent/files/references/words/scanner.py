@@ -9,14 +9,15 @@ from contextlib import suppress
 from functools import lru_cache
 from urllib.parse import unquote
 
-from msgspec import Struct
 from msgspec.structs import replace
 
 from agent.files.paths import escape_non_utf8
+from agent.files.references.budget import checkpoint
 from agent.files.references.words.checksums import is_checksum_line
 from agent.files.references.words.image_urls import find_image_keys, find_keys_in_paths
 from agent.files.references.words.lines import MAX_WORD_LENGTH, iter_decoded_lines, iter_written_lines, split_comment
 from agent.files.references.words.readings import MAX_DECODED_SIZE, mark_computed_parts, undo_escapes, unquote_shape
+from agent.files.references.words.word import Line, Scan, Word
 from agent.records.file_references import DIRECTORY_SUFFIX, is_text
 
 MAX_NUMBERED_LINES = 10_000
@@ -42,7 +43,7 @@ _WHOLE_URL = re.compile(
 )
 """In quotes or not. Without quotes, the last group is missing if something is appended to the URL. To fail there would
 make the search start again at each further URL in the same word, and take quadratic time."""
-_LITERAL_PATH = re.compile(r"[\w%+~:/. -]*[^\W_]/?")
+_FIXED_PATH = re.compile(r"[\w%+~:/. -]*[^\W_]/?")
 _NFS = re.compile(r"\bnfs4?:(?:[\w=,]*:)?([\w.-]+):(?=/)")
 """How dracut and Anaconda write such a URL."""
 _QUOTED_NAME = re.compile(r"""(?<![^\s=(])(["'])([\w./+-]++(?: [\w./+-]++){1,5})\1""")
@@ -54,38 +55,10 @@ _COMMAND = re.compile(r"\s*([A-Za-z]+)(?!\S)")
 _PLAIN_LINE = re.compile(r"(?!.*__)[\w./ \t=:,#-]*", re.ASCII)
 _BACKUP_COPY = re.compile(r"""(\b(?:cp|mv) (?:-\S++ ){0,8}("?\$[\w{}]+"?)) \2\.\w+""")
 """`cp $f $f.bak` writes a file. It does not read all that end so."""
-_SCRIPT = re.compile(r"""["'`\\%&{(\[<?\n]""")
+_SCRIPT = re.compile(r"""["'`\\%&{(\[<?\n]|\./""")
+"""In such a field, a name without a slash may be in any directory too. `./a` becomes such a name."""
 _NO_CHARACTER = re.compile("[\0\ud800-\udc7f\udd00-\udfff]")
 """No name on a disk has these."""
-
-
-class Word(Struct, frozen=True, array_like=True, gc=False):
-    """A name or a path, with `*` for each part that is computed. Bytes that are not UTF-8 are escaped."""
-
-    text: str
-    is_literal: bool = False
-    """It stands so in the text, outside of comments, descriptions and lists of checksums."""
-    host: str | None = None
-    """If it is the path of a URL. Empty for what is known to be a path on this head."""
-    is_whole_url: bool = False
-    may_be_directory: bool = False
-    """Also without a slash, since it may be the value of a variable."""
-    may_be_anywhere: bool = False
-    """A script may look for it in any directory, after a `cd` or through an alias."""
-    written: str = ""
-    """With the names of its variables."""
-
-
-Line = tuple[Word, ...]
-
-
-class Scan(Struct, frozen=True):
-    """The different lines of a text that have words, and the number of each."""
-
-    lines: tuple[Line, ...] = ()
-    numbers: tuple[int, ...] = ()
-    images: frozenset[str] = frozenset()
-    """The uid or the name in each URL of an image."""
 
 
 class TextTooLarge(Exception):
@@ -164,6 +137,7 @@ class TextScanner:
         count = 0
         length = 0
         for number, padded in _iter_lines(text):
+            checkpoint()
             written = padded.strip()
             if written in recent:
                 continue
@@ -196,11 +170,11 @@ def scan_field(text: str, *, is_file: bool = False, is_free_text: bool = False) 
     def restrict(word: Word) -> Word:
         if is_file or is_free_text:
             return Word(word.text, host=word.host, written=word.written)
-        return replace(word, may_be_anywhere=is_script)
+        return replace(word, may_be_anywhere=word.may_be_anywhere if "/" in word.text else is_script)
 
     lines = [tuple(map(restrict, line)) for line in scan.lines]
     if is_file:
-        path = Word(_normalize(text), is_literal=True, host="")
+        path = Word(_normalize(text), may_be_certain=True, host="")
         lines = [(path, *(word for line in lines for word in line if word.text != path.text))]
     return Scan(tuple(lines), (0,) * len(lines), frozenset() if is_file else scan.images)
 
@@ -211,14 +185,17 @@ def scan_names(names: Iterable[str]) -> Scan:
     for name in names:
         is_path = name.endswith(DIRECTORY_SUFFIX) or name.startswith("/")
         path = name.removesuffix(DIRECTORY_SUFFIX)
-        for text in {path, _unquote(path)}:
-            words.append(Word(escape_non_utf8(text), is_literal="*" not in text, host="" if is_path else None))
+        # The index has each path of a command line or a URL with a leading slash.
+        may_be_anywhere = name.startswith("/") and name == path
+        for text in dict.fromkeys((path, _unquote(path))):
+            host = "" if is_path else None
+            words.append(Word(escape_non_utf8(text), "*" not in text, host, may_be_anywhere=may_be_anywhere))
     return Scan((tuple(words),), (0,))
 
 
 def demote_words(scan: Scan) -> Scan:
-    """Return a scan in which no word is literal, so that all are guesses."""
-    lines = tuple(tuple(replace(word, is_literal=False) for word in line) for line in scan.lines)
+    """Return a scan in which all words are guesses."""
+    lines = tuple(tuple(replace(word, may_be_certain=False) for word in line) for line in scan.lines)
     return replace(scan, lines=lines)
 
 
@@ -235,16 +212,14 @@ def _iter_lines(text: str) -> Iterator[tuple[int, str]]:
 
 def _scan_line(written: str) -> tuple[Line, tuple[str, ...]]:
     """Return the words of a line, each in its most certain use, and the keys of its images."""
-    words: dict[str, Word] = {}
-    open_ended: dict[str, Word] = {}
+    words: dict[tuple[str, str | None], Word] = {}
     images = set[str]()
     for word in _iter_words(_NO_CHARACTER.sub("?", written), images):
-        words.setdefault(word.text, word)
-        if word.text.endswith(("-", "_")) and "/" in word.text:
-            open_ended.setdefault(word.text, Word(f"{word.text}*", host=word.host))
-    for word in open_ended.values():
-        words.setdefault(word.text, word)
-    line = tuple(word for text, word in words.items() if text.strip("/.") and len(text) < MAX_WORD_LENGTH)
+        words.setdefault((word.text, word.host), word)
+    for text, host in list(words):
+        if text.endswith(("-", "_")) and "/" in text:  # Something is appended.
+            words.setdefault((f"{text}*", host), Word(f"{text}*", host=host))
+    line = tuple(word for word in words.values() if word.text.strip("/.") and len(word.text) < MAX_WORD_LENGTH)
     return line, tuple(map(escape_non_utf8, images))
 
 
@@ -259,21 +234,21 @@ def _iter_words(line: str, images: set[str]) -> Iterator[Word]:
         yield Word(command[1], may_be_anywhere=True)
     yield from _iter_written_words(code)
     for comment in comments:
-        yield from (replace(word, is_literal=False, is_whole_url=False) for word in _iter_written_words(comment))
+        yield from (replace(word, may_be_certain=False, is_whole_url=False) for word in _iter_written_words(comment))
     shapes = set[str]()
     tokens = set[str]()  # Most are the same in all readings.
     for reading in undo_escapes(line):
-        images.update(find_image_keys(reading, is_literal=True))
+        images.update(find_image_keys(reading, is_as_written=True))
         if reading == line and _PLAIN_LINE.fullmatch(line):
             continue
         new_shapes = mark_computed_parts(reading) - shapes
         shapes |= new_shapes
         for shape in sorted(map(unquote_shape, new_shapes)):
-            images.update(find_image_keys(shape, is_literal=False))
+            images.update(find_image_keys(shape, is_as_written=False))
             for token in _LOOSE_TOKEN.finditer(shape):
                 if token[0] not in tokens:
                     tokens.add(token[0])
-                    yield from _make_words(token[2], token[1], is_literal=False)
+                    yield from _make_words(token[2], token[1], may_be_certain=False)
 
 
 def _iter_written_words(code: str) -> Iterator[Word]:
@@ -281,27 +256,29 @@ def _iter_written_words(code: str) -> Iterator[Word]:
         if url[5] and url[6] is None:
             continue
         path = re.split(r"\?(?=\w+=)|#", url[3] or url[5])[0]
-        if _LITERAL_PATH.fullmatch(path):
+        if _FIXED_PATH.fullmatch(path):
             host = _host_of(url[2] or url[4] or "")
-            yield Word(_normalize(_unquote(path)), is_literal=True, host=host, is_whole_url=True, may_be_anywhere=True)
+            yield Word(
+                _normalize(_unquote(path)), may_be_certain=True, host=host, is_whole_url=True, may_be_anywhere=True
+            )
     for directory in _DIRECTORY_OPTION.findall(code):
-        yield Word(directory, is_literal=True, host="", may_be_anywhere=True)
+        yield Word(directory, may_be_certain=True, host="", may_be_anywhere=True)
     for _, name in _QUOTED_NAME.findall(code):
-        yield Word(_normalize(name), is_literal=True)
+        yield Word(_normalize(name), may_be_certain=True)
     for authority, written in dict.fromkeys(token.groups() for token in _TOKEN.finditer(code)):
         pattern = _VARIABLE.sub("*", written)
         if "*" not in pattern:
             for spelling in dict.fromkeys((written, _unquote(written))):
-                yield from _make_words(spelling, authority, is_literal=True)
+                yield from _make_words(spelling, authority, may_be_certain=True)
             continue
         if written[0] == "$" and pattern.startswith("*/") and pattern.count("*") == 1:  # `${base}` is a server.
-            yield from _make_words(pattern[1:], None, is_literal=True)
-        yield from _make_words(pattern, authority, is_literal=False, written=escape_non_utf8(written))
+            yield from _make_words(pattern[1:], None, may_be_certain=True)
+        yield from _make_words(pattern, authority, may_be_certain=False, written=escape_non_utf8(written))
 
 
-def _make_words(text: str, authority: str | None, *, is_literal: bool, written: str = "") -> Sequence[Word]:
+def _make_words(text: str, authority: str | None, *, may_be_certain: bool, written: str = "") -> Sequence[Word]:
     host = None if authority is None else _host_of(authority)
-    word = Word(_normalize(text), is_literal, host, may_be_directory=True, may_be_anywhere=True, written=written)
+    word = Word(_normalize(text), may_be_certain, host, may_be_directory=True, may_be_anywhere=True, written=written)
     if text[-1] in ".!" and text.strip(".!/"):  # The end of a sentence.
         return word, replace(word, text=_normalize(text.rstrip(".!")))
     return (word,)

@@ -1,0 +1,125 @@
+"""Decides which files a walk reads next, from the edges that it has found. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from agent.files.references.budget import checkpoint
+from agent.files.references.graph import Graph
+from agent.files.references.match.edge import Match, Reach, Strength
+from agent.files.references.match.scope import PACKAGES, Scope, Zone, is_boot_file, is_small_tree
+from agent.files.references.match.store_index import iter_parents, join, parent_of
+from agent.files.references.words.checksums import is_checksum_list
+from agent.files.unused_rules import is_rsync_leftover
+
+_TREEINFO = ".treeinfo"
+"""An installer reads it in the directory that it is given. It names the other repositories of a release."""
+
+
+class Frontier:
+    """It records in the graph what each directory leads to."""
+
+    def __init__(self, graph: Graph, scope: Scope) -> None:
+        self.named: dict[str, Reach] = {}
+        """The directories that edges name."""
+        self._graph = graph
+        self._index = graph.index
+        self._scope = scope
+        self._followed = set[Match]()
+        self._entered = set[tuple[str, Reach, bool]]()
+        self._in_small_trees = set[str]()
+        self._parents_of_named = set[str]()
+        self._searched_for_lists = set[str]()
+
+    def select(self, matches: Iterable[Match]) -> dict[str, Strength]:
+        """Return the files to read for these edges. Those that a certain edge names itself are certain."""
+        selected: dict[str, Strength] = {}
+        for match in dict.fromkeys(matches):
+            if (key := match._replace(spelling="")) in self._followed:
+                continue
+            self._followed.add(key)
+            for path in self.list_texts(match):
+                if match.is_certain and path in match.paths:
+                    selected[path] = Strength.CERTAIN
+                else:
+                    selected.setdefault(path, Strength.GUESS)
+        return dict(sorted(selected.items()))
+
+    def list_texts(self, match: Match) -> set[str]:
+        """Return the files to read for one edge, without those of a directory that was entered in this way before."""
+        texts = set[str]()
+        pending = [(path, match) for path in match.paths]
+        while pending:
+            path, edge = pending.pop()
+            checkpoint(path)
+            self._parents_of_named.add(parent_of(path))
+            if path not in self._index.subdirectories:
+                if not self._index.targets_of(path) and self._scope.may_read(path, edge):
+                    texts.add(path)
+            elif (path, edge.reach, edge.is_explicit) not in self._entered:
+                self._entered.add((path, edge.reach, edge.is_explicit))
+                texts |= self._enter(path, edge)
+                pending += self._list_link_targets(path, edge)
+        return texts
+
+    def take_small_trees(self) -> list[str]:
+        """Return the other files of the small trees since the last call."""
+        paths = sorted(self._in_small_trees)
+        self._in_small_trees.clear()
+        return paths
+
+    def take_checksum_lists(self) -> list[str]:
+        """Return the lists of checksums beside and above what edges have named since the last call."""
+        directories = {path for start in self._parents_of_named for path in (start, *iter_parents(start))}
+        directories -= self._searched_for_lists
+        self._searched_for_lists |= directories
+        searched = (directory for directory in directories if self._scope.zone_of(directory) is Zone.OPEN)
+        files = (path for directory in searched for path in self._index.files.get(directory, ()))
+        return sorted(set(filter(is_checksum_list, files)) - self._scope.unsearched)
+
+    def _enter(self, top: str, match: Match) -> set[str]:
+        """Return the texts of a directory. Below its first level only boot files count, and the rest of a small tree.
+
+        A large tree is a mirror or a root file system, whose thousands of texts would name nearly anything.
+        """
+        index = self._index
+        graph = self._graph
+        self.named[top] = max(match.reach, self.named.get(top, match.reach))
+        is_small = is_small_tree(index, top)
+        texts = {join(top, _TREEINFO)} - self._scope.unsearched
+        others = set[str]()
+        is_whole = True
+        for directory in index.walk(top):
+            takes_all = directory == top and match.reach is Reach.ALL_TEXTS
+            for path in index.list_paths(directory):
+                if path.endswith(PACKAGES) or index.targets_of(path) or is_rsync_leftover(path):
+                    continue
+                is_text = takes_all or is_boot_file(path)
+                if not (is_text or is_small) or not self._scope.may_read(path, match):
+                    is_whole = False
+                elif is_text:
+                    texts.add(path)
+                else:
+                    others.add(path)
+        graph.implied.setdefault(top, set()).update(texts)
+        graph.small_trees.setdefault(top, set()).update(others)
+        graph.is_read_whole[top] = is_whole or graph.is_read_whole.get(top, False)
+        self._in_small_trees |= others
+        return texts
+
+    def _list_link_targets(self, top: str, match: Match) -> list[tuple[str, Match]]:
+        """A link is like a path that the site has written, unless it is in a root file system: `bin -> usr/bin`."""
+        index = self._index
+        found: list[tuple[str, Match]] = []
+        for directory in index.walk(top):
+            if not (links := index.added.get(directory)):
+                continue
+            is_explicit = not self._scope.is_in_root(f"{directory}/")
+            edge = match._replace(is_explicit=is_explicit)
+            for target in {target for link in links for target in index.targets_of(link)}:
+                # The links within a system's own files lead to nothing new.
+                is_inside = target.startswith(f"{top}/")
+                if is_explicit or not is_inside or self._scope.zone_of(target) is Zone.OPEN:
+                    found.append((target, edge))
+        self._graph.implied[top].update(target for target, _ in found)
+        return found

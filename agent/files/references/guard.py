@@ -1,0 +1,87 @@
+"""Runs searches within their budget, and backs off after one has exceeded it."""
+
+from __future__ import annotations
+
+import asyncio
+import gc
+from collections.abc import Awaitable, Callable
+from typing import NamedTuple, TypeVar
+
+from agent.base.advice import Message, ctl, systemctl
+from agent.base.environment import Clock
+from agent.base.errors import Unavailable
+from agent.config import FilesConfig, LiveConfig
+from agent.files.file_store import REFERENCES_UNKNOWN
+from agent.files.paths import escape_non_utf8
+from agent.files.references.budget import BudgetExceeded, Limits, limited
+
+T = TypeVar("T")
+
+FIRST_BACKOFF = 3600.0
+"""Seconds. They double with each further failure."""
+MAX_BACKOFF = 86400.0
+
+
+class _Failure(NamedTuple):
+    """The last search that exceeded the budget. `until` is monotonic."""
+
+    reason: Message
+    settings: FilesConfig
+    backoff: float
+    until: float
+
+
+class SearchGuard:
+    """One piece of work runs at a time, so that their memory does not add up. `release` empties the caches."""
+
+    def __init__(self, live: LiveConfig, clock: Clock, release: Callable[[], None]) -> None:
+        self.limits = Limits()
+        self._live = live
+        self._clock = clock
+        self._release = release
+        self._lock = asyncio.Lock()
+        self._failure: _Failure | None = None
+
+    def end_backoff(self) -> None:
+        """Let the next search try again, because somebody has asked for it."""
+        self._failure = None
+
+    async def run(self, work: Callable[[], Awaitable[T]]) -> T:
+        """Raises Unavailable past the budget. Then it does so at once, for a while or until `[files]` changes."""
+        async with self._lock:
+            settings = self._live.config.files
+            last = self._failure
+            if last and last.settings == settings and self._clock.monotonic() < last.until:
+                raise Unavailable(last.reason, code=REFERENCES_UNKNOWN)
+            try:
+                with limited(self.limits) as budget:
+                    return await work()
+            except asyncio.CancelledError:
+                budget.exhaust()
+                raise
+            except BudgetExceeded as err:
+                reason = _explain(err)
+            # Outside of the handler, whose traceback holds all the memory of the search.
+            backoff = min(2 * last.backoff, MAX_BACKOFF) if last else FIRST_BACKOFF
+            self._failure = _Failure(reason, settings, backoff, self._clock.monotonic() + backoff)
+            self._release()
+            await asyncio.to_thread(gc.collect)
+            raise Unavailable(reason, code=REFERENCES_UNKNOWN)
+
+
+def _explain(err: BudgetExceeded) -> Message:
+    if not err.path:
+        return Message(
+            "cannot tell which files are needed: the search takes more than {}, most of it for the objects and the "
+            "top directory of the store. Remove what is obsolete there, then run: {}",
+            err.limit,
+            ctl("files", "unused"),
+        )
+    return Message(
+        "cannot tell which files are needed: the search takes more than {}, most of it for {}. To keep that without "
+        "searching it, add it to [files] unsearched. Files that only its texts name then become unused, unless "
+        "[files] keep protects them. Then run: {}",
+        err.limit,
+        escape_non_utf8(err.path),
+        systemctl("reload", "clusterware-head-agent"),
+    )

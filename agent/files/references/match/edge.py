@@ -1,0 +1,47 @@
+"""An edge of the graph: what a word names, and how surely."""
+
+from __future__ import annotations
+
+from enum import Enum, IntEnum, auto
+from typing import NamedTuple
+
+
+class Strength(Enum):
+    """Of an edge. A chain has that of its weakest edge."""
+
+    CERTAIN = auto()
+    GUESS = auto()
+
+
+class Reach(IntEnum):
+    """Which files of a directory are read because an edge names it. A higher value includes the lower one."""
+
+    BOOT_FILES = auto()
+    ALL_TEXTS = auto()
+
+
+class Match(NamedTuple):
+    """What a word names. A directory stands for all below it."""
+
+    spelling: str
+    """Only the part of the word that fits the paths. The rest of a text may be a secret."""
+    paths: frozenset[str]
+    """A frozenset caches its hash, so thousands of words can share a large one as a key."""
+    strength: Strength = Strength.GUESS
+    reach: Reach = Reach.ALL_TEXTS
+    is_pattern: bool = False
+    """The word has a variable or a wildcard."""
+    is_explicit: bool = False
+    """The word is the path of a file, or a URL on a head. Only that has a system's own file read: see `Scope`."""
+
+    @property
+    def is_certain(self) -> bool:
+        """Whether this is no guess."""
+        return self.strength is Strength.CERTAIN
+
+
+class Edge(NamedTuple):
+    """A match, with the number of its line."""
+
+    line: int
+    match: Match

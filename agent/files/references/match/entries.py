@@ -1,0 +1,71 @@
+"""The files and directories that the rules for guesses compare with words. Case and quotes do not count."""
+
+from __future__ import annotations
+
+from collections.abc import Container, Iterable, Iterator
+from functools import cached_property
+
+from agent.files.references.budget import checkpoint
+from agent.files.references.match.scope import PACKAGES, Scope, Zone
+from agent.files.references.match.store_index import StoreIndex, name_of, parent_of
+from agent.files.references.words.readings import fold
+from agent.files.unused_rules import is_rsync_leftover
+
+
+class Entries:
+    """Some paths of the store. A link among them also stands for its target."""
+
+    def __init__(self, index: StoreIndex, paths: Iterable[str]) -> None:
+        self.index = index
+        self.paths = list(paths)
+        self._named: dict[str, frozenset[str]] = {}
+
+    @cached_property
+    def by_name(self) -> dict[str, list[str]]:
+        """The paths by their folded last part."""
+        by_name: dict[str, list[str]] = {}
+        for path in self.paths:
+            checkpoint(path)
+            by_name.setdefault(fold(name_of(path)), []).append(path)
+        return by_name
+
+    def find(self, name: str) -> frozenset[str]:
+        """Return what has this folded name."""
+        if name not in self.by_name:
+            return frozenset()
+        if name not in self._named:
+            self._named[name] = self.resolve(self.by_name[name])
+        return self._named[name]
+
+    def resolve(self, paths: Iterable[str]) -> frozenset[str]:
+        """Replace each link by its targets."""
+        return frozenset(target for path in paths for target in self.index.targets_of(path) or (path,))
+
+
+def list_directories(index: StoreIndex) -> Entries:
+    """Return all directories below the store, and the links to directories."""
+    return Entries(index, [*filter(None, index.subdirectories), *index.list_directory_links()])
+
+
+def list_files(index: StoreIndex, scope: Scope, kept: Container[str], *, with_system: bool) -> Entries:
+    """Return the files for which a guess can change something.
+
+    Those below a directory that is `kept` need no further reason, and its boot files are read anyway. So only the texts
+    count there that a guess would have read: `with_system`, an explicit one.
+    """
+    zones = (Zone.OPEN, Zone.SYSTEM) if with_system else (Zone.OPEN,)
+    directory_links = set(index.list_directory_links())
+
+    def iter_files() -> Iterator[str]:
+        covered = set[str]()
+        for directory in index.walk(""):
+            if directory in kept or parent_of(directory) in covered or directory in scope.unsearched:
+                covered.add(directory)
+            if directory not in covered:
+                yield from index.list_paths(directory)
+            elif scope.zone_of(directory) in zones:
+                yield from [path for path in index.list_paths(directory) if not path.endswith(PACKAGES)]
+
+    return Entries(
+        index, (path for path in iter_files() if path not in directory_links and not is_rsync_leftover(path))
+    )

@@ -1,0 +1,162 @@
+"""The rule that guesses by a pattern: a word with a variable or a wildcard, which may stand for any text.
+
+Each path is examined once for thousands of words, so the time grows with the sum of both.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Iterable, Iterator
+
+from agent.files.batches import batches
+from agent.files.references.budget import checkpoint
+from agent.files.references.match.edge import Match, Reach
+from agent.files.references.match.entries import Entries
+from agent.files.references.match.path_patterns import PathPatterns, matches_pattern
+from agent.files.references.match.store_index import StoreIndex, join, parent_of
+from agent.files.references.words.readings import fold
+from agent.files.references.words.word import MAX_PARTS, Word, is_system_path
+
+_EXTENSIONS = re.compile(r"(?:\.[\w*]{1,8}){1,3}\Z")
+_MIN_FIXED = 3
+"""Letters and digits that are evidence on their own."""
+_WORDS_PER_PASS = 15_000
+"""The patterns of a word take kilobytes, so only those of so many words exist at a time."""
+_MAX_LINKS = 8
+"""On the way to one file."""
+
+
+def match_directories(words: Iterable[Word], directories: Entries, store_name: str) -> dict[Word, list[Match]]:
+    """Return the directories that each word may mean."""
+    found: dict[Word, list[Match]] = {}
+    for word, pattern, paths in _iter_fitting(words, directories, store_name):
+        is_path = "/" in word.text
+        if is_path or (word.may_be_directory and _is_evidence(pattern)):
+            spelling = word.path if word.ends_as_directory else _spell(word, pattern)
+            reach = Reach.ALL_TEXTS if is_path else Reach.BOOT_FILES
+            found.setdefault(word, []).append(Match(spelling, paths, reach=reach, is_pattern=True))
+    return found
+
+
+def match_files(words: Iterable[Word], files: Entries, store_name: str) -> dict[Word, list[Match]]:
+    """Return the files that each word may mean."""
+    found: dict[Word, list[Match]] = {}
+    for word, pattern, paths in _iter_fitting(
+        (word for word in words if not word.ends_as_directory), files, store_name
+    ):
+        found.setdefault(word, []).append(Match(_spell(word, pattern), paths, is_pattern=True))
+    return found
+
+
+def _iter_fitting(
+    words: Iterable[Word], entries: Entries, store_name: str
+) -> Iterator[tuple[Word, str, frozenset[str]]]:
+    for batch in batches(words, _WORDS_PER_PASS):
+        pairs = [(word, pattern) for word in batch for pattern in _iter_patterns(word, fold(store_name))]
+        fitting = find_fitting({pattern for _, pattern in pairs}, entries) if pairs else {}
+        yield from ((word, pattern, fitting[pattern]) for word, pattern in pairs if pattern in fitting)
+
+
+def find_fitting(patterns: Collection[str], entries: Entries) -> dict[str, frozenset[str]]:
+    """Return the paths that each pattern matches, also through links, without those whose directory it matches too."""
+    origins = _follow_links(patterns, entries.index)
+    compiled = PathPatterns(origins)
+    hits: dict[str, list[str]] = {}
+    for path in entries.paths:
+        checkpoint(path)
+        for pattern in compiled.find(fold(path)):
+            for origin in origins[pattern]:
+                hits.setdefault(origin, []).append(path)
+    fitting = {}
+    shared: dict[frozenset[str], frozenset[str]] = {}  # Many patterns match the same paths.
+    while hits:
+        pattern, found = hits.popitem()
+        checkpoint(found[len(found) // 2])
+        paths = entries.resolve(found)
+        tops = frozenset(path for path in paths if not path or parent_of(path) not in paths)
+        fitting[pattern] = shared.setdefault(tops, tops)
+    return fitting
+
+
+def _follow_links(patterns: Collection[str], index: StoreIndex) -> dict[str, set[str]]:
+    """Return the patterns and what they become behind links to directories, each with those that it stands for.
+
+    With `nodes/n1 -> root`, `nodes/*/a` becomes `root/a` and `root/*/a`. A link for each node adds nothing to that,
+    while to spell each file through each link would take the product of both.
+    """
+    origins = {pattern: {pattern} for pattern in patterns}
+    links = index.list_directory_links()
+    new = {pattern: {pattern} for pattern in patterns if links}
+    for _ in range(_MAX_LINKS):
+        if not new:
+            break
+        before = new
+        new = {}
+        for pattern, rewritten in _iter_rewritten(before, links, index):
+            if further := before[pattern] - origins.setdefault(rewritten, set()):
+                origins[rewritten] |= further
+                new.setdefault(rewritten, set()).update(further)
+    return origins
+
+
+def _iter_rewritten(patterns: Iterable[str], links: Iterable[str], index: StoreIndex) -> Iterator[tuple[str, str]]:
+    """Yield each pattern whose start matches a link, and the same with the link's target as its start."""
+    rests: dict[str, list[tuple[str, str]]] = {}
+    for pattern in patterns:
+        checkpoint()
+        for cut in re.finditer("[/*]", pattern):  # A link ends before a slash, or within a star.
+            start = pattern[: cut.end()].removesuffix("/")
+            if start.strip("*"):
+                rests.setdefault(start, []).append((pattern, pattern[cut.start() :].removeprefix("/")))
+    starts = PathPatterns(rests)
+    seen = set[tuple[str, str]]()
+    for link in links:
+        for start in starts.find(fold(link)):
+            checkpoint(link)
+            for target in map(fold, index.targets_of(link)):
+                if (start, target) not in seen and not matches_pattern(start, target):
+                    seen.add((start, target))
+                    rewritten = ((pattern, join(target, rest)) for pattern, rest in rests[start])
+                    yield from rewritten
+
+
+def _spell(word: Word, pattern: str) -> str:
+    parts = (word.written or word.text).rstrip("/").split("/")[-pattern.count("/") - 1 :]
+    if pattern.startswith("*/") and parts[0] in word.text.split("/") and "*" not in parts[0]:
+        del parts[0]  # It stands before an alias, and fits nothing in the store.
+    return "/".join(parts)
+
+
+def _iter_patterns(word: Word, store_name: str) -> Iterator[str]:
+    """Yield the ends of a word that can be paths of the store, if they have more than punctuation."""
+    path = fold(word.path)
+    if "/" not in word.text:
+        if _is_evidence(path) or ("." in path and any(map(str.isalnum, path))):
+            yield from (path, f"*/{path}")
+        return
+    parts = re.sub(r"^(?:\.*/)+", "", path).split("/")[-MAX_PARTS:]
+    for start, part in enumerate(parts):
+        end = "/".join(parts[start:])
+        variables = sum("*" in dropped for dropped in "/".join(parts[:start]).lstrip("*/").split("/"))
+        if variables > 1 or (variables and part == "*"):
+            return
+        is_below_root = (word.host is not None and start <= 1) or (start and parts[start - 1] == store_name)
+        if not any(map(str.isalnum, end)):
+            if is_below_root and end.strip("*/."):
+                yield end
+        elif _is_evidence(end) or is_below_root or (not is_system_path(path) and _has_anchor(end)):
+            yield end
+            has_alias = word.host is not None and "*" in end and _is_evidence(part)
+            if not start or "*" in parts[start - 1] or has_alias:
+                yield f"*/{end}"
+
+
+def _is_evidence(pattern: str) -> bool:
+    stem = _EXTENSIONS.sub("", pattern)
+    fixed = sum(map(str.isalnum, stem))
+    return fixed >= _MIN_FIXED or (fixed > 0 and (stem != pattern or "/" in stem))
+
+
+def _has_anchor(pattern: str) -> bool:
+    """A few letters count as an extension, or as the start of a name."""
+    return "." in pattern or pattern[:2].isalnum()

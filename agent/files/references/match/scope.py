@@ -1,0 +1,104 @@
+"""Decides which files a search reads as texts. A file that is not read is still kept by what names it."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Iterator
+from enum import Enum, auto
+
+from agent.files.references.match.edge import Match
+from agent.files.references.match.store_index import StoreIndex, iter_parents, join, parent_of
+
+MAX_SMALL_TREE = 1000
+"""Files in a tree that is read whole. People write small trees. Mirrors and root file systems are large."""
+PACKAGES = (".rpm", ".drpm", ".deb", ".udeb", ".ddeb", ".apk", ".whl", ".conda", ".spack", ".gz", ".xz", ".zst", ".bz2")
+"""The files of a mirror. They are not text, so a search need not look at each."""
+SYSTEM_DIRECTORIES = ("usr", "bin", "sbin", "lib", "lib64", "var/lib", "var/cache", "var/log")
+"""Where a root file system has the files of its packages."""
+_SITE_DIRECTORIES = ("usr/local", "var/lib/tftpboot")
+_LIBRARY_DIRECTORIES = ("site-packages", "dist-packages", "node_modules")
+"""These count as the system's anywhere in a root, also below `opt`."""
+_PACKAGE_INDEX = re.compile(
+    r"(?:repodata(?:_from_packages)?|channeldata|run_exports|patch_instructions|build_cache/index)\.json\Z"
+    r"|\.spec\.(?:yaml|json|manifest\.json)(?:\.sig)?\Z|/blobs/sha256/"
+)
+"""Of conda and Spack. They are large, and name only the packages of their own mirror."""
+_BOOT_FILE_ENDINGS = (".ks", ".pxe", ".ipxe", ".cfg", ".seed", ".preseed", ".ign", ".menu", "kickstart")
+
+
+class Zone(Enum):
+    """Which texts of a directory are read, apart from boot files."""
+
+    OPEN = auto()
+    """All that an edge leads to."""
+    SYSTEM = auto()
+    """Those that an explicit edge leads to. The thousands of texts of a system name nearly anything."""
+    UNSEARCHED = auto()
+    """Those that a certain path names."""
+
+
+def is_boot_file(path: str) -> bool:
+    """Return whether installers or boot loaders read a file of this name."""
+    directory, _, name = f"/{path}".rpartition("/")
+    if name in ("user-data", "vendor-data"):
+        return True
+    return name.endswith(_BOOT_FILE_ENDINGS) or directory.endswith("/pxelinux.cfg")
+
+
+class Scope:
+    """The zones of a store. `unsearched` are the directories and the files that `[files] unsearched` names."""
+
+    def __init__(self, index: StoreIndex, unsearched: Collection[str] = ()) -> None:
+        self.unsearched = frozenset(unsearched)
+        self._roots = set(_find_root_file_systems(index))
+        self._borders: dict[str, Zone] = {"": Zone.OPEN}
+        """The directories at which a zone begins."""
+        self._zones: dict[str, Zone] = {}
+        for root in self._roots:
+            self._borders |= {join(root, name): Zone.SYSTEM for name in SYSTEM_DIRECTORIES}
+            self._borders |= {join(root, name): Zone.OPEN for name in _SITE_DIRECTORIES}
+        for name in _LIBRARY_DIRECTORIES:
+            self._borders |= dict.fromkeys(filter(self.is_in_root, index.by_name.get(name, ())), Zone.SYSTEM)
+
+    def is_in_root(self, path: str) -> bool:
+        """Return whether a path is in an unpacked root file system."""
+        return not self._roots.isdisjoint(iter_parents(path))
+
+    def zone_of(self, directory: str) -> Zone:
+        """Return the zone of the files in a directory."""
+        if directory not in self._zones:
+            above = (directory, *iter_parents(directory))
+            nearest = next(self._borders[path] for path in above if path in self._borders)
+            self._zones[directory] = nearest if self.unsearched.isdisjoint(above) else Zone.UNSEARCHED
+        return self._zones[directory]
+
+    def may_read(self, path: str, match: Match) -> bool:
+        """Return whether a file is read because `match` names it, or a directory above it."""
+        if path.endswith(PACKAGES) or path in self.unsearched:
+            return False
+        if is_boot_file(path):
+            return True
+        zone = self.zone_of(parent_of(path))
+        if zone is Zone.UNSEARCHED:
+            return match.is_certain and path in match.paths
+        if zone is Zone.SYSTEM:
+            return match.is_explicit
+        return (match.is_explicit and path in match.paths) or not _PACKAGE_INDEX.search(path)
+
+
+def is_small_tree(index: StoreIndex, top: str) -> bool:
+    """Return whether all texts below a directory are read."""
+    count = 0
+    for directory in index.walk(top):
+        count += len(index.files.get(directory, ()))
+        if count > MAX_SMALL_TREE:
+            return False
+    return True
+
+
+def _find_root_file_systems(index: StoreIndex) -> Iterator[str]:
+    """A small tree of the same shape is an overlay, which the site has written."""
+    for usr in index.by_name.get("usr", ()):
+        names = index.names_in(usr)
+        if "bin" in names and not names.isdisjoint(("lib", "lib64")) and not is_small_tree(index, usr):
+            yield parent_of(usr)

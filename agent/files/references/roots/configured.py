@@ -1,0 +1,116 @@
+"""What `[files] keep` and `[files] unsearched` match in the store. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from itertools import chain
+from typing import NamedTuple
+
+from agent.files.paths import Links, add_aliases
+from agent.files.references.budget import checkpoint
+from agent.files.references.match.keep_patterns import KeepPatterns
+from agent.files.references.match.scope import PACKAGES, is_boot_file
+from agent.files.references.match.store_index import StoreIndex, parent_of
+from agent.files.references.words.checksums import is_checksum_list, iter_signed_files
+from agent.files.wire import FileReferrer
+
+KEEP = "keep"
+"""`kind` of a root that is a pattern of one of these keys."""
+MAX_UNSEARCHED_FILES = 200_000
+"""A scan lists so many files of unsearched directories, and after that only their boot files."""
+
+
+class Protection(NamedTuple):
+    """The key of `[files]` that keeps a path, and its pattern."""
+
+    key: str
+    pattern: str
+
+    @property
+    def referrer(self) -> FileReferrer:
+        """The root of the texts that it keeps."""
+        return FileReferrer("", KEEP, "", self.pattern, f"[files] {self.key}")
+
+
+class ScanFilter:
+    """Keeps a scan within the budget of its search. The names of millions of files alone would exceed that."""
+
+    def __init__(self, unsearched: KeepPatterns | None) -> None:
+        self.incomplete = set[str]()
+        """The directories of which only the boot files were listed."""
+        self._unsearched = unsearched
+        self._room = MAX_UNSEARCHED_FILES
+
+    def select(self, directory: str, files: list[str]) -> list[str]:
+        """Return those of some files of a directory that the scan lists."""
+        checkpoint(f"{directory}/")
+        if not (files and directory and self._unsearched and self._unsearched.match([directory])):
+            return files
+        if len(files) <= self._room:
+            self._room -= len(files)
+            return files
+        self.incomplete.add(directory)
+        return list(filter(is_boot_file, files))
+
+
+def find_kept(index: StoreIndex, keep: KeepPatterns) -> dict[str, str]:
+    """Return the directories that `keep` matches, and the files outside of them, with the pattern.
+
+    Packages are many, and no texts. They are left out unless a list of checksums may have them.
+    """
+    links = keep.select_links(index.links)
+    kept = {}
+    below_list = set[str]()
+    pending = [""]
+    while pending:
+        directory = pending.pop()
+        if directory and (pattern := keep.match(add_aliases([directory], links))):
+            kept[directory] = pattern
+            continue
+        pending += index.subdirectories[directory]
+        files = index.files.get(directory, ())
+        if parent_of(directory) in below_list or any(map(is_checksum_list, files)):
+            below_list.add(directory)
+        else:
+            files = [path for path in files if not path.endswith(PACKAGES)]
+        for path in files:
+            checkpoint(path)
+            if pattern := keep.match(add_aliases([path], links)):
+                kept[path] = pattern
+    return kept
+
+
+def find_unsearched(index: StoreIndex, unsearched: KeepPatterns) -> dict[str, str]:
+    """As `find_kept`, and the files that a further pattern names within such a directory. Those are never read."""
+    found = find_kept(index, unsearched)
+
+    def iter_files() -> Iterator[str]:
+        for top in found:
+            for directory in index.walk(top):
+                yield from (path for path in index.files.get(directory, ()) if not path.endswith(PACKAGES))
+
+    return found | {path: pattern for path in iter_files() if (pattern := unsearched.match_file(path))}
+
+
+def match_files(
+    filenames: Iterable[str],
+    key: str,
+    patterns: KeepPatterns,
+    links: Links,
+    checksum_lists: Mapping[str, Sequence[str]],
+) -> dict[str, Protection]:
+    """Return the files that the patterns of a key protect. A list of checksums stays with each file that it has."""
+    links = patterns.select_links(links)
+    protected = {}
+    for filename in filenames:
+        paths = list_spellings(filename, links)
+        listed = (file for path in paths for file in checksum_lists.get(path, ()))
+        if pattern := patterns.match(chain(paths, (path for file in listed for path in list_spellings(file, links)))):
+            protected[filename] = Protection(key, pattern)
+    return protected
+
+
+def list_spellings(filename: str, links: Links) -> list[str]:
+    """Return a file's path, those of the files whose checksum or signature it is, and the paths through links."""
+    checkpoint(filename)
+    return add_aliases(list(iter_signed_files(filename)), links)
